@@ -232,13 +232,22 @@ fn open_parts(
     Ok((log, state))
 }
 
-/// Moves all files to `damaged/`, where people can look at them. An older `damaged/` is deleted.
+/// Moves all files to `damaged/`, where people can look at them. After a crash in the middle, the next call goes on.
+///
+/// What is in `damaged/` may be all that is left of the metadata. So it gives way only to newer data, and never to the files
+/// of a blank member.
 fn set_aside(dir: &Path) -> io::Result<()> {
     // This goes first, because without it the rest does not count, even after a crash.
     Identity::remove(dir)?;
     let damaged = dir.join(DAMAGED);
-    files::remove_tree(&damaged)?;
-    fs::create_dir(&damaged)?;
+    let in_the_way = PARTS.iter().any(|part| dir.join(part).exists() && damaged.join(part).exists());
+    if in_the_way && took_part(&damaged) && !took_part(dir) {
+        return discard(dir);
+    }
+    if in_the_way {
+        files::remove_tree(&damaged)?;
+    }
+    fs::create_dir_all(&damaged)?;
     for part in PARTS {
         match fs::rename(dir.join(part), damaged.join(part)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -247,6 +256,15 @@ fn set_aside(dir: &Path) -> io::Result<()> {
     }
     files::sync_dir(&damaged)?;
     files::sync_dir(dir)
+}
+
+/// Deletes the files of a blank member. The state goes before the witness, because a state alone counts as data.
+fn discard(dir: &Path) -> io::Result<()> {
+    for path in PARTS.iter().rev().map(|part| dir.join(part)).filter(|path| path.exists()) {
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+        files::sync_dir(dir)?;
+    }
+    Ok(())
 }
 
 /// Makes sure that this raft id never votes again, even if the process ends right now.
@@ -273,13 +291,17 @@ pub fn is_marked_lost(dir: &Path) -> bool {
 /// Whether this directory had the data of a member and lost it. After a crash while a new directory is formatted there
 /// are files in `damaged/` too, but these never took part in anything.
 pub fn has_lost_data(dir: &Path) -> bool {
-    let damaged = dir.join(DAMAGED);
-    match WitnessFile::open(&damaged.join("slots")) {
+    took_part(&dir.join(DAMAGED))
+}
+
+/// Whether the files in this folder are of a member that has voted or has taken an entry.
+fn took_part(folder: &Path) -> bool {
+    match WitnessFile::open(&folder.join("slots")) {
         Ok(Some((_, witness))) => {
             witness.last.is_some() || witness.vote.is_some_and(|vote| vote != Vote::default())
         }
         // The witness is made before the state.
-        _ => damaged.join("state").exists(),
+        _ => folder.join("state").exists(),
     }
 }
 

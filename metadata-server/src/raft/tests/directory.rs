@@ -257,6 +257,34 @@ async fn a_crash_while_a_directory_is_formatted_loses_nothing() {
     assert!(!has_lost_data(home.dir.path()));
 }
 
+/// A member was killed while it moved its files to `damaged/`, or while it formatted its directory afterwards. The next start
+/// deleted what was there already, and with it the reason not to form a second cluster.
+#[tokio::test]
+async fn a_crash_while_data_is_given_up_deletes_none_of_it() {
+    let parts = ["log", "slots", "state"];
+    for moved in 1..=parts.len() {
+        let home = Home::new();
+        home.fill(3).await;
+        fs::write(home.path("log/note"), "of the first log").unwrap();
+        fs::remove_file(home.path("identity")).unwrap();
+        fs::create_dir(home.path("damaged")).unwrap();
+        for part in &parts[..moved] {
+            fs::rename(home.path(part), home.path("damaged").join(part)).unwrap();
+        }
+        shut(home.open()).await;
+        fs::remove_file(home.path("identity")).unwrap();
+        shut(home.open()).await;
+        assert!(home.path("damaged/log/note").exists(), "{moved} moved");
+        assert!(home.path("damaged/state").exists() && has_lost_data(home.dir.path()), "{moved} moved");
+
+        // Newer data takes the place of the older.
+        home.fill(3).await;
+        mark_lost(home.dir.path(), "a test").unwrap();
+        shut(home.open()).await;
+        assert!(!home.path("damaged/log/note").exists() && has_lost_data(home.dir.path()), "{moved} moved");
+    }
+}
+
 /// At the start, entries are applied that were committed before, and they need a row whose block is damaged. Once each
 /// start ended there, with an error that no command helped against. Later the member gave its data up at once, although
 /// nobody else had it.
