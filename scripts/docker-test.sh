@@ -37,7 +37,7 @@ trap 'exit 143' TERM
 install() { # PACKAGE..
   [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null 2>&1 || lack "missing: $*; install them, or start a Docker engine"
   say "Installing $*"
-  # Something else may be installed at the same time: apt-get waits for its lock only if it is told to.
+  # Something else may be installed at the same time: apt-get waits for its lock only with this option.
   local apt=(apt-get -qq -o DPkg::Lock::Timeout=300)
   "${apt[@]}" install -y --no-install-recommends "$@" >"$work/apt.log" 2>&1 ||
     { "${apt[@]}" update && "${apt[@]}" install -y --no-install-recommends "$@"; } >"$work/apt.log" 2>&1 ||

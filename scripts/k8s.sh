@@ -77,7 +77,7 @@ need_podman() {
   [ ${#missing[@]} -gt 0 ] || return 0
   command -v apt-get >/dev/null 2>&1 || lack "missing: ${missing[*]}"
   say "Installing ${missing[*]}"
-  # Something else may be installed at the same time: apt-get waits for its lock only if it is told to.
+  # Something else may be installed at the same time: apt-get waits for its lock only with this option.
   local apt=(apt-get -qq -o DPkg::Lock::Timeout=300)
   "${apt[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null 2>&1 ||
     { "${apt[@]}" update && "${apt[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null; } || lack "apt-get could not install ${missing[*]}"

@@ -108,7 +108,7 @@ def tagged(s3, stranger, refused):
     assert stranger.get_object(**target)["Body"].read() == b"tagged"
     assert stranger.get_object_tagging(**target)["TagSet"] == [{"Key": "for", "Value": "all"}]
     refused("AccessDenied", stranger.get_object, Bucket=BUCKET, Key="closed")
-    # What is not there yet has no tags.
+    # An object that does not exist yet has no tags.
     wrong = policy(statement("Allow", "*", "s3:PutObject", "/*", **only_if))
     refused("MalformedPolicy", s3.put_bucket_policy, Bucket=BUCKET, Policy=wrong)
     s3.delete_bucket_policy(Bucket=BUCKET)

@@ -188,7 +188,7 @@ impl<'a> Ledger<'a> {
                 continue;
             }
             let output = self.cluster.command(["stat", &Self::address(name)]).output()?;
-            // The exit code for what is not there.
+            // This exit code says that the file does not exist.
             if *outcome == Outcome::Unknown && output.status.code() == Some(3) {
                 continue;
             }

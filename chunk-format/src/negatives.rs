@@ -47,7 +47,7 @@ impl Sample {
     }
 
     /// Opens changed bytes under the chunk id they have now, so that later checks are what fires.
-    fn open_anew(&self, changed: &[u8]) -> Result<Bytes, E> {
+    fn open_with_new_id(&self, changed: &[u8]) -> Result<Bytes, E> {
         open(&self.secret, self.length(), &id_of(changed), changed)
     }
 
@@ -69,7 +69,7 @@ fn every_header_byte() {
     let header = sample.sealed.bytes.len() - 64;
     for place in header..header + 32 {
         let bytes = sample.changed(|bytes| bytes[place] ^= 1);
-        assert_eq!(sample.open_anew(&bytes), Err(E::HeaderMismatch), "header byte {}", place - header);
+        assert_eq!(sample.open_with_new_id(&bytes), Err(E::HeaderMismatch), "header byte {}", place - header);
     }
 }
 
@@ -77,16 +77,16 @@ fn every_header_byte() {
 fn frames_swapped_and_tags_rotated() {
     let sample = sample();
     let bytes = sample.changed(|bytes| bytes[..2 * FRAME].rotate_left(FRAME));
-    assert_eq!(sample.open_anew(&bytes), Err(E::FrameForged { index: 0 }));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::FrameForged { index: 0 }));
     // With their tags: the index in the nonce fires.
     let tags = sample.plain.len();
     let bytes = sample.changed(|bytes| {
         bytes[..2 * FRAME].rotate_left(FRAME);
         bytes[tags..tags + 32].rotate_left(16);
     });
-    assert_eq!(sample.open_anew(&bytes), Err(E::FrameForged { index: 0 }));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::FrameForged { index: 0 }));
     let bytes = sample.changed(|bytes| bytes[tags..tags + 48].rotate_left(16));
-    assert_eq!(sample.open_anew(&bytes), Err(E::FrameForged { index: 0 }));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::FrameForged { index: 0 }));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn last_frame_dropped() {
     };
     let bytes = sample.changed(cut);
     let (expected, found) = (sample.sealed.bytes.len() as u64, bytes.len() as u64);
-    assert_eq!(sample.open_anew(&bytes), Err(E::LengthMismatch { expected, found }));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::LengthMismatch { expected, found }));
     // With the length lowered everywhere, the header is as rebuilt, but Z was made with the true one.
     let length = 2 * FRAME as u64;
     let lowered = sample.changed(|bytes| {
@@ -119,7 +119,7 @@ fn commitment_of_another_secret() {
         let at = bytes.len() - 32;
         bytes[at..].copy_from_slice(other.expose());
     });
-    assert_eq!(sample.open_anew(&bytes), Err(E::CommitmentMismatch));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::CommitmentMismatch));
     let stranger = open(&secret_of(b"other"), sample.length(), &sample.sealed.id, &sample.sealed.bytes);
     assert_eq!(stranger, Err(E::CommitmentMismatch));
 }
@@ -171,7 +171,7 @@ fn frame_of_another_chunk() {
         bytes[FRAME..2 * FRAME].copy_from_slice(&other.bytes[FRAME..2 * FRAME]);
         bytes[tag..tag + 16].copy_from_slice(&other.bytes[tag..tag + 16]);
     });
-    assert_eq!(sample.open_anew(&bytes), Err(E::FrameForged { index: 1 }));
+    assert_eq!(sample.open_with_new_id(&bytes), Err(E::FrameForged { index: 1 }));
 }
 
 /// Who has the content secret can make another frame with a valid tag: only the tree sees it.
@@ -187,7 +187,7 @@ fn forged_frame_under_the_true_key() {
         bytes[tag..tag + 16].copy_from_slice(&forged.bytes[tag..tag + 16]);
     });
     // Were the chunk id not checked, it would open: tags alone prove nothing here.
-    assert!(sample.open_anew(&bytes).unwrap() == forged_plain);
+    assert!(sample.open_with_new_id(&bytes).unwrap() == forged_plain);
 
     let plan = RangePlan::new(sample.length(), FRAME as u64, 10).unwrap();
     let proof = tree::proof(&sample.sealed.groups, &plan.sent());

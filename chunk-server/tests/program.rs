@@ -78,7 +78,7 @@ async fn get(tls: &Tls, address: &str, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn it_serves_until_it_is_told_to_stop() {
+async fn it_serves_until_it_gets_the_signal_to_stop() {
     let files = files();
     let mut child = start(&files, "n1");
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();

@@ -66,7 +66,7 @@ impl Dials {
         }
     }
 
-    /// Notes that a node failed. Returns whether the leader should be told: only for the first of several failures in a
+    /// Notes that a node failed. Returns whether to report it to the leader: only for the first of several failures in a
     /// row.
     pub fn node_failed(&self, node: &v1::NodeAddress, connection_suspect: bool) -> bool {
         if connection_suspect && let Ok(expect) = chunk_server(node) {

@@ -341,7 +341,7 @@ async fn an_interrupted_put_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_source_begins_anew() {
+async fn a_changed_source_starts_over() {
     let cluster = Cluster::start(3).await;
     let dir = tempfile::tempdir().unwrap();
     let (source, note) = (dir.path().join("source"), dir.path().join("note"));
@@ -360,7 +360,7 @@ async fn a_changed_source_begins_anew() {
 
 /// The second put went on with the upload of the first one, and so with its number of copies.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_put_with_another_number_of_copies_begins_anew() {
+async fn a_put_with_another_number_of_copies_starts_over() {
     let cluster = Cluster::start(3).await;
     let dir = tempfile::tempdir().unwrap();
     let (source, note) = (dir.path().join("source"), dir.path().join("note"));
@@ -412,13 +412,13 @@ async fn put_again_after(what_happens: fn(&mut World)) -> Cluster {
 
 /// Every further put said that the bucket of the interrupted one is gone, although there was a new one with its name.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_put_into_a_bucket_that_was_made_again_begins_anew() {
+async fn a_put_into_a_bucket_that_was_made_again_starts_over() {
     put_again_after(|world| world.metadata.make_bucket_again()).await;
 }
 
 /// An interrupted put went on, and was acknowledged although no chunk server had its first chunks any more.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_put_whose_chunks_are_lost_begins_anew() {
+async fn an_interrupted_put_whose_chunks_are_lost_starts_over() {
     let cluster = put_again_after(|world| world.metadata.lose_open_uploads()).await;
     assert_eq!(cluster.world.lock().metadata.aborted, 1);
 }

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rules_are_told_in_words() {
+    fn rules_are_described_in_words() {
         let rule =
             LifecycleRule { prefix: "tmp/".into(), expire_days: 30, abort_days: 7, ..Default::default() };
         assert_eq!(describe(&rule), "tmp/*: files after 30 days, unfinished uploads after 7 days");

@@ -15,7 +15,7 @@ use crate::{CliError, Context, format, password, table};
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n\nWhoever has the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it."
+    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it."
 )]
 pub(crate) struct ShareArgs {
     #[command(subcommand)]

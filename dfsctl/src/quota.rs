@@ -8,7 +8,7 @@ use crate::{CliError, Context, format, table};
 
 /// Show what buckets and users have, and limit it
 ///
-/// A bucket counts for the user to whom it belongs, whoever writes there. All bytes of a file count, also if the
+/// A bucket counts for the user to whom it belongs, no matter who writes there. All bytes of a file count, also if the
 /// cluster has equal content already. Older versions and deleted files that are kept for a while do not use up the
 /// quota. They have an allowance of the same size, and when it is used up, the oldest of them are deleted early.
 #[derive(clap::Args, Debug)]

@@ -421,7 +421,7 @@ async fn a_closed_terminal_leaves_no_part_of_a_file() {
 /// the target was a file, it said "opening a: File exists". If the source was a directory, it said "no such
 /// file". If there was nothing to copy or delete, it ended with 0.
 #[tokio::test(flavor = "multi_thread")]
-async fn mistakes_are_told_once_and_in_words() {
+async fn mistakes_are_reported_once_and_in_words() {
     let shell = Shell::new().await;
     shell.write("tree/a", b"a");
     shell.write("tree/bad name\n", b"b");

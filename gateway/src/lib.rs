@@ -46,7 +46,7 @@ pub struct Gateway {
 /// What an operator can change about the answers.
 #[derive(Clone, Debug)]
 pub struct Behaviour {
-    /// The region that S3 clients are told.
+    /// The region that the gateway reports to S3 clients.
     pub region: String,
     /// Names of this gateway under which a bucket may stand before a dot, as in `photos.s3.example.com`.
     pub hosts: Vec<String>,

@@ -44,7 +44,7 @@ pub struct Settings {
     /// Failure domain of this machine, as chunk servers name theirs; copies there are preferred [default: none]
     #[arg(long)]
     pub domain: Option<String>,
-    /// Region that S3 clients are told [default: us-east-1]
+    /// Region to report to S3 clients [default: us-east-1]
     #[arg(long)]
     pub region: Option<String>,
     /// Names of this gateway before which a bucket may stand, as in photos.s3.example.com.

@@ -93,7 +93,7 @@ async fn a_range_is_answered_with_these_bytes_and_conditions_count_first() {
     bench.stop().await;
 }
 
-/// A page that somebody has uploaded could act in the name of whoever looks at it.
+/// A page that somebody has uploaded could act in the name of the user who looks at it.
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_html_comes_as_a_download() {
     let bench = Bench::start().await;

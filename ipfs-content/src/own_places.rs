@@ -64,7 +64,7 @@ mod tests {
 
     /// Two requests for folders of which nobody had a block held up everybody else for half a minute.
     #[test]
-    fn whoever_waits_for_much_leaves_places_for_others() {
+    fn a_request_that_waits_for_much_leaves_places_for_others() {
         let first = Places::new();
         let greedy: Vec<_> = (0..SHARED / SHARE).map(|_| first.of_another()).collect();
         let taken: Vec<_> = greedy.iter().map(take_all).collect();

@@ -213,8 +213,8 @@ impl Published {
     }
 
     /// Compares what the publisher of `file` says with what others say about the same block. If they do not agree, the block is
-    /// made, to find out who is right. This has to happen first, because callers are
-    /// told the length of a file before they get its content.
+    /// made, to find out who is right. This has to happen first, because callers
+    /// learn the length of a file before they get its content.
     ///
     /// # Errors
     /// If this publisher lies, or the file cannot be read.

@@ -126,7 +126,7 @@ async fn every_block_of_a_published_file_can_be_had_and_no_other() {
 
 /// Somebody publishes a file with the digests of another one. Nobody may get wrong bytes, or lose those of the other file.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_publishes_what_is_not_true_harms_nobody() {
+async fn a_publisher_who_lies_harms_nobody() {
     let cluster = Cluster::start(3).await;
     let (content, other) = (data(3 * MIB, 3), data(3 * MIB, 4));
     put(&cluster, "/bucket/true", &content).await;

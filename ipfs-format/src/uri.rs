@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_from_content() {
+    fn names_are_not_taken_for_content() {
         for text in ["ipns://docs.ipfs.tech/a", "/ipns/docs.ipfs.tech/a", "dweb:/ipns/docs.ipfs.tech/a"] {
             assert_eq!(parse(text), Err(FormatError::AddressHasName));
             let expected = NamedPath { name: "docs.ipfs.tech".to_owned(), path: vec!["a".to_owned()] };

@@ -5,7 +5,7 @@
 //! 1. A principal that is disabled, and a credential that was revoked or has expired, may do nothing. [`Viewer::load`]
 //!    checks that, and nobody else can make a [`Viewer`].
 //! 2. What the credential is restricted to, and what the principal's role allows, are upper bounds.
-//! 3. What the policy of a bucket forbids, nobody may do there, whoever it is.
+//! 3. Nobody at all may do in a bucket what its policy forbids.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
 //! 5. Others need a permission: their own, one of a group of theirs, or one of all users. Or the bucket's owner has let them
 //!    in with the means of S3: access lists (`access/lists.rs`) and a policy (`access/policies.rs`). `access/rules.rs` puts
@@ -486,7 +486,7 @@ fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Answe
     Ok(if all.into_iter().any(may) { Answer::Yes } else { Answer::Hidden })
 }
 
-/// Settings such as access lists. Whoever manages a bucket may look at them and change them.
+/// Settings such as access lists. Those who manage a bucket may look at them and change them.
 fn look_at_setting(
     kv: &dyn KvRead,
     viewer: &Viewer,

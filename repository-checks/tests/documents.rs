@@ -284,7 +284,7 @@ fn wrong_names_are_found() {
         "put.rs::sen",
         "b/src/",
         "Put::receive",
-        "what_is_gone_is_told",
+        "what_is_gone_is_reported",
         "no-such-scenario",
     ] {
         assert!(missing(&tree, sources, wrong).is_some(), "{wrong}");

@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misspelt_variable_is_told_and_a_foreign_one_is_not() {
+    fn a_misspelt_variable_is_reported_and_a_foreign_one_is_not() {
         let names = ["DFS_SEGMENT_BYTE", "DFS_METADATA_SERVICE_HOST", "DFS_ID", "PATH"];
         let found = misspelt::<Settings>(names.map(String::from).into_iter());
         assert_eq!(

@@ -21,7 +21,7 @@ pub struct Places {
 
 struct Shared {
     shares: FairShares,
-    /// Wakes whoever waits for this, or has to give it back.
+    /// Wakes the task that waits for this, or has to give it back.
     signals: BTreeMap<Number, Arc<Notify>>,
 }
 
@@ -98,7 +98,7 @@ impl Place {
         shared.wake(&recalled);
     }
 
-    /// Returns when others wait for this, who have less than this caller. Whoever holds it has a moment to end, and
+    /// Returns when others wait for this, who have less than this caller. The holder has a moment to end, and
     /// nothing is taken away by force.
     pub async fn recalled(&self) {
         while !self.places.lock().shares.is_recalled(self.caller, self.number) {

@@ -1,6 +1,6 @@
 //! The folder of a server that a test runs in its own process. Only for tests.
 //!
-//! A server goes on writing for a moment after it was told to end: open calls finish, and databases are closed. A test that
+//! A server goes on writing for a moment after it got the order to end: open calls finish, and databases are closed. A test that
 //! ended removed the folder meanwhile. Then files were left behind, or the next server in this folder did not start.
 
 use std::fs::{self, File};

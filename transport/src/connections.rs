@@ -49,10 +49,10 @@ pub fn admit_user(extensions: &http::Extensions, user: PrincipalId) {
 }
 
 /// Says for whom a request is served, and nothing of its connection. That of callers without a credential stays a
-/// stranger's. People with a share link are told apart in this way too.
+/// stranger's. This also distinguishes people with a share link.
 pub fn serve_for(extensions: &http::Extensions, user: PrincipalId) {
     if let Some(request) = extensions.get::<RequestUser>() {
-        // Whoever was named first has shown the credential of this request.
+        // The user who was named first has shown the credential of this request.
         let _ = request.0.set(user);
     }
 }

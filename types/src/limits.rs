@@ -75,7 +75,7 @@ pub const MAX_SEALED_BUCKET_TAGS_BYTES: usize = 80 * 1024;
 
 // Rules of CORS, as in S3.
 pub const MAX_CORS_RULES: usize = 100;
-/// All rules of a bucket. Whoever asks for them without a credential has them compared, so there are not too many.
+/// All rules of a bucket. They are compared for callers without a credential too, so there must not be too many.
 pub const MAX_CORS_BYTES: usize = 32 * 1024;
 
 // Chunks (sealing.md).
@@ -165,7 +165,7 @@ pub const FULL_FREE_BYTES: u64 = 8 * MIB;
 pub const DISK_LOOK_MS: u64 = 1_000;
 /// For how long the leader relies on what a voter last said about its disk.
 pub const DISK_REPORT_LIFETIME_MS: u64 = 30_000;
-/// Servers that were members of the metadata service once, and are told that it goes on without them.
+/// Servers that were members of the metadata service once. The members tell them that it goes on without them.
 pub const MAX_FORMER_MEMBERS: usize = 32;
 /// For how long such a call keeps servers without data from forming a cluster of their own. Members call as often as they
 /// look at their disks.
@@ -313,7 +313,7 @@ pub const DEFAULT_KEEP_MS: u64 = 24 * 3600 * 1000;
 pub const DEFAULT_DEADLINE_MS: u64 = 10_000;
 /// Longest that a server works on one call, if its caller is known and wants to wait for so long.
 pub const MAX_DEADLINE_MS: u64 = 60_000;
-/// The longest time that a client can be told to give a call, in seconds. It tries again until that is over.
+/// The longest time that a client can be set to wait for a call, in seconds. It tries again until that is over.
 pub const MAX_TIMEOUT_SECONDS: u64 = 3600;
 
 // Chunk servers.
@@ -579,7 +579,7 @@ const _: () = assert!(MAX_INVENTORY_ENTRIES as usize * 128 <= MAX_GRPC_MESSAGE_B
 const _: () = assert!(COPIES_BESIDE_USERS > 0 && COPIES_BESIDE_USERS <= MAX_COPIES);
 const _: () = assert!(2 * TOKEN_LEEWAY_MS < ACCESS_TOKEN_MS && ACCESS_TOKEN_MS < SESSION_MS);
 const _: () = assert!(MAX_SESSIONS < MAX_CREDENTIALS);
-// Whoever waits for memory always gets it from others, who then send what they have.
+// A request that waits for memory always gets it from others, which then send what they have.
 const _: () = assert!(MAX_GATEWAY_REQUESTS * GATEWAY_FREE_BYTES <= GATEWAY_CONTENT_BYTES / 2);
 const _: () = assert!(2 * MAX_CHECKED_PIECES * 72 < MAX_GRPC_MESSAGE_BYTES);
 // A ticket has two places and the facts of its request, and must fit into a header.

@@ -9,7 +9,7 @@ mc cat dfs/music/piped | cmp - files/film
 
 rm files/film
 echo changed > 'files/new &+'
-# With the attributes of files, and without what is not there any more.
+# This keeps the attributes of files, and removes the objects of deleted files.
 mc mirror --preserve --overwrite --remove ./files dfs/music
 rm -r copy
 mc mirror dfs/music ./copy

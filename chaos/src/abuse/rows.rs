@@ -284,7 +284,7 @@ pub const ROWS: &[Row] = &[
         "published files that are not what their CID says, and readers who take more than others can spare",
         false,
         &[
-            "ipfs-content/tests/content.rs::whoever_publishes_what_is_not_true_harms_nobody",
+            "ipfs-content/tests/content.rs::a_publisher_who_lies_harms_nobody",
             "ipfs-content/tests/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
             "metadata-core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
             "ipfs-content/src/folder.rs::folders_without_entries_end_soon",

@@ -249,7 +249,7 @@ mod tests {
         drop(wrong);
         net.reset("n1");
         assert!(said_back(&mut stream, b"two").is_err());
-        let mut anew = TcpStream::connect(address).unwrap();
-        assert_eq!(said_back(&mut anew, b"new").unwrap(), b"new");
+        let mut fresh = TcpStream::connect(address).unwrap();
+        assert_eq!(said_back(&mut fresh, b"new").unwrap(), b"new");
     }
 }

@@ -89,7 +89,7 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
 type Answers = BTreeMap<&'static str, usize>;
 
 const DONE: &str = "done";
-/// What a client may be told: it won, there was no room, or nobody could tell in time.
+/// The answers that a client may get: it won, there was no room, or nobody could tell in time.
 const MAY_BE: &[&str] =
     &[DONE, "quota_exceeded", "unknown_outcome", "timeout", "unavailable", "overloaded", "not_enough_nodes"];
 

@@ -52,7 +52,7 @@ impl Index for Spoiled {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_index_that_turns_bad_is_made_anew_while_the_node_runs() {
+async fn an_index_that_turns_bad_is_rebuilt_while_the_node_runs() {
     let cluster = TestCluster::start().await;
     let dir = TestFolder::create();
     let (bad, opens) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));

@@ -42,7 +42,7 @@ impl<'a> Servers<'a> {
 }
 
 impl Counters {
-    /// Reads the text format of Prometheus. What is not there counts as 0.
+    /// Reads the text format of Prometheus. A missing metric counts as 0.
     fn parse(text: &str) -> Self {
         let mut found = Self::default();
         for line in text.lines().filter(|line| !line.starts_with('#')) {

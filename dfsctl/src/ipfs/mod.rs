@@ -116,7 +116,7 @@ mod tests {
     const V0: &str = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
 
     #[test]
-    fn content_is_told_from_files_of_the_cluster() {
+    fn addresses_of_content_differ_from_those_of_files() {
         for text in
             ["ipfs://CID/a", "ipfs://ipfs/CID/a", "/ipfs/CID/a", "CID/a", "https://ipfs.io/ipfs/CID/a"]
         {

@@ -41,7 +41,7 @@ static DOCUMENTS: LazyLock<Places> =
 /// A body that was read as a whole.
 pub struct Document {
     pub bytes: Bytes,
-    /// The memory that it takes, if it is long. Whoever keeps something that was made of the document keeps this too.
+    /// The memory that it takes, if it is long. Keep this as long as you keep anything that was made of the document.
     pub place: Option<Place>,
 }
 

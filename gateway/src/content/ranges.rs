@@ -13,7 +13,7 @@ pub enum ByteRange {
 }
 
 impl ByteRange {
-    /// None if nothing was asked for, or something that we do not understand, such as several ranges. Whoever asks gets the
+    /// None if nothing was asked for, or something that we do not understand, such as several ranges. The caller gets the
     /// whole file then, as from S3.
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         Self::read(text(headers)?)

@@ -48,7 +48,7 @@ pub async fn put(
     let length = incoming.length().unwrap_or(0);
     let md5_bytes = gateway.behaviour.md5_bytes;
     let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
-    // Whoever may not write here, or has no room left, hears it before the content is sent.
+    // A caller who may not write here, or has no room left, is refused before the content is sent.
     let is_long = length > MAX_INLINE_BYTES as u64;
     let early = if is_long { Some(begin(client, path, length, options.policy).await?) } else { None };
     let first = body.next().await?;

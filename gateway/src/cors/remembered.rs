@@ -58,7 +58,7 @@ impl Remembered {
         Ok(self.remember(bucket, rules))
     }
 
-    /// Remembers new rules of a bucket at once, so that whoever has set them can rely on them.
+    /// Remembers new rules of a bucket at once, so that the user who has set them can rely on them.
     pub fn remember(&self, bucket: &str, rules: Vec<CorsRule>) -> Rules {
         let (bytes, rules) = (bytes(bucket, &rules), Arc::new(rules));
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);

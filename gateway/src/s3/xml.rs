@@ -162,7 +162,7 @@ impl Writer {
         }
     }
 
-    /// An owner, or whoever else is meant.
+    /// Writes an element that names a user, such as an owner.
     pub fn person(&mut self, element: &str, id: &str, name: &str) {
         self.open(element);
         self.text("ID", id);

@@ -124,7 +124,7 @@ impl Search {
         self.peers.values().all(|state| matches!(state, State::HasNot | State::Left))
     }
 
-    /// All who were asked for something, so that they can be told when it is over.
+    /// All peers that were asked for something, so that we can tell them when the search is over.
     pub fn asked(&self) -> BTreeSet<PeerId> {
         self.peers.keys().copied().collect()
     }

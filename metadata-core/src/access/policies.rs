@@ -246,7 +246,7 @@ mod tests {
         ] {
             assert_eq!(fits(pattern, text), expected, "{pattern} {text}");
         }
-        // Many stars take no more time than few. Whoever tries all ways to put texts in their places never ends here.
+        // Many stars take no more time than few. Code that tried all ways to put texts in their places would never end here.
         assert!(!fits(&"*a".repeat(10_000), &format!("{}b", "a".repeat(1000))));
     }
 

@@ -23,7 +23,7 @@ macro_rules! s3_actions {
                 match self { $(Self::$name => Place::$place,)* }
             }
 
-            /// The action that a permission must have for it. None: it is about a setting, and whoever manages the bucket
+            /// The action that a permission must have for it. None: it is about a setting, and those who manage the bucket
             /// may do it.
             pub fn action(self) -> Option<Action> {
                 match self { $(Self::$name => $action,)* }

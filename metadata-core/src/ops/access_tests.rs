@@ -337,7 +337,7 @@ fn before_level_3_nothing_of_this_exists() {
     world.user("authenticated");
 }
 
-/// A gateway shows a ticket for each request. Whoever took over a gateway must not get more with it than was asked for.
+/// A gateway shows a ticket for each request. Somebody who took over a gateway must not get more with it than was asked for.
 #[test]
 fn a_ticket_is_good_for_what_it_was_given_and_no_more() {
     let (mut world, ann, _, photos) = world();
@@ -380,7 +380,7 @@ fn a_ticket_is_good_for_what_it_was_given_and_no_more() {
     }
     let make = world.viewer(ann).within(places(&[("new", "", Actions::ALL)]));
     assert!(allowed(&make, Operation::CreateBucket) && allowed(&make, Operation::DeleteBucket));
-    // Whoever may make a bucket may also share it, but no request that was signed asks for that.
+    // A user who may make a bucket may also share it, but no request that was signed asks for that.
     for operation in [Operation::ShareBucket, Operation::Rename, Operation::CreateApiKey] {
         assert!(!allowed(&make, operation), "{operation:?}");
         assert!(allowed(&world.viewer(ann), operation), "{operation:?}");

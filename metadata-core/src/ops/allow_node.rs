@@ -1,4 +1,4 @@
-//! AllowNode: an operator lets a server register under the name of a node that was removed. Otherwise whoever has the
+//! AllowNode: an operator lets a server register under the name of a node that was removed. Otherwise anybody with the
 //! old certificate could come back into the cluster with an empty data directory.
 
 use dfs_proto::v1;

@@ -57,7 +57,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginUpload) -> OpResult {
     } else {
         buckets::for_key(ctx, &c.bucket_id, &c.key, S3Action::PutObject)?
     };
-    // Whoever asks for an access list that the file cannot have learns it before the content is sent.
+    // A caller who asks for an access list that the file cannot have learns it before the content is sent.
     let access_list = if is_part { None } else { access_lists::asked(ctx, &bucket)? };
     if is_part {
         check_whole(ctx, c)?

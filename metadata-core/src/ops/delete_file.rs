@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn another_tenant_sees_no_bucket_and_a_lost_race_is_told() {
+    fn another_tenant_sees_no_bucket_and_a_lost_race_is_reported() {
         let mut world = World::new();
         let (ann, bob) = (world.user("ann"), world.user("bob"));
         let id = world.ok(ann, bucket("photos", 3, 0)).created_id;

@@ -121,7 +121,7 @@ fn unpublishing_by_root_gives_up_after_many_of_others() {
 }
 
 #[test]
-fn digests_that_begin_in_the_same_way_are_told_apart() {
+fn digests_that_begin_in_the_same_way_are_not_confused() {
     let (mut world, ann, photos) = world();
     let mut other = digest(1);
     other[31] = 2;

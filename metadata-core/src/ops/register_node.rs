@@ -248,7 +248,7 @@ mod tests {
         world.ok(CLUSTER, register("n1", "a", 3));
     }
 
-    /// Whoever had the certificate of a removed node could bring it back with an empty data directory.
+    /// Anybody with the certificate of a removed node could bring it back with an empty data directory.
     #[test]
     fn a_removed_node_comes_back_only_if_an_operator_lets_it_in() {
         for level in [RELEASE_0_2, RELEASE_0_3] {

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_changed_is_told() {
+    fn a_source_that_changed_is_not_renamed() {
         let mut world = World::new();
         let ann = world.user("ann");
         let id = world.ok(ann, bucket("photos", 3, 0)).created_id;

@@ -33,7 +33,7 @@ fn set(versioning: Versioning) -> Kind {
     Kind::SetBucket(v1::SetBucket { name: "photos".into(), versioning, ..Default::default() })
 }
 
-/// As S3 deletes: also what is not there.
+/// Deletes as S3 does, also if the file does not exist.
 fn mark(bucket: &[u8], key: &str) -> Kind {
     let Kind::DeleteFile(c) = delete(bucket, key) else { unreachable!() };
     Kind::DeleteFile(v1::DeleteFile { mark_missing: true, ..c })
@@ -116,7 +116,7 @@ fn each_version_stays_until_it_is_deleted_by_its_number() {
 
 /// S3 deletes names that have nothing, and each time there is one more delete marker.
 #[test]
-fn only_s3_marks_what_is_not_there() {
+fn only_s3_marks_a_missing_file_as_deleted() {
     let (mut world, ann, photos) = world();
     world.fails(ann, mark(&photos, "a"), ErrorCode::NotFound);
     world.ok(ann, set(Versioning::On));

@@ -21,7 +21,7 @@ pub fn upload(kv: &dyn KvRead, id: UploadId) -> Result<Option<v1::UploadRow>, Df
 }
 
 /// An upload that is open or committed. It must belong to the viewer, unless that is an administrator, and the viewer must
-/// still be allowed to write in its bucket. Whoever manages the bucket sees all multipart uploads there. Errors:
+/// still be allowed to write in its bucket. Those who manage the bucket see all multipart uploads there. Errors:
 /// `upload_not_found`, `permission_denied`.
 pub fn upload_for(kv: &dyn KvRead, viewer: &Viewer, id: UploadId) -> Result<v1::UploadRow, DfsError> {
     let missing = || DfsError::new(ErrorCode::UploadNotFound, format!("there is no upload {id}"));

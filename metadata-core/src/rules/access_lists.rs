@@ -1,7 +1,7 @@
 //! Access lists of buckets and files: who may let whom in, and what follows from it. What a list means is in
 //! `access/lists.rs`.
 //!
-//! Whoever manages a bucket can let anybody in. Those who only write there can name users. They can open a file to many only
+//! Those who manage a bucket can let anybody in. Those who only write there can name users. They can open a file to many only
 //! where the bucket's own list is open to the same ones.
 
 use bytes::Bytes;

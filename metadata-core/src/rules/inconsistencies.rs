@@ -304,7 +304,7 @@ mod tests {
 
     /// Each entry writes these rows again, so nothing is lost without them.
     #[test]
-    fn the_rows_of_entries_themselves_are_written_anew() {
+    fn the_rows_of_entries_themselves_are_written_again() {
         let (mut world, ann, _) = world();
         world.plant::<AppliedMeta>(&Field, Some(b""));
         world.plant::<StateHash>(&Field, Some(b"\x07"));

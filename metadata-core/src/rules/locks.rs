@@ -10,7 +10,7 @@
 //!
 //! Only versions of buckets with object lock are ever locked. Versioning stays on there, so a write, a deletion or a rename
 //! leaves all versions, and none of them expires. What still deletes versions asks [`release`] or [`check_purge`]. And
-//! `versions.rs` drops no version that is locked, whoever wants it.
+//! `versions.rs` drops no version that is locked, no matter who asks.
 //!
 //! A retention is over when both clocks of the cluster say so. Cluster time stands still while there is no leader, and wall
 //! clocks can be wrong. So a lock can last longer than it should, and never ends too early.

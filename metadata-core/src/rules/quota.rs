@@ -1,4 +1,4 @@
-//! What a quota allows, and what somebody is told who has reached one.
+//! What a quota allows, and the messages for those who have reached one.
 
 use dfs_proto::v1;
 use dfs_types::limits::{

@@ -14,7 +14,7 @@ pub(crate) fn check(sealed: &[u8]) -> Check {
     forms::at_most(sealed, MAX_SEALED_TAGS_BYTES, "sealed tags")
 }
 
-/// The tags that a command brings which is older than tags. Whoever may write a file may give it tags, unless a policy
+/// The tags that a command brings which is older than tags. A user who may write a file may give it tags, unless a policy
 /// forbids that.
 pub(crate) fn given(ctx: &Ctx<'_>, file: Target<'_>, sealed: &Bytes) -> Result<Bytes, Fault> {
     if !sealed.is_empty() {

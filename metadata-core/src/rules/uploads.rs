@@ -23,7 +23,7 @@ pub(crate) const NEVER_IDLE: u64 = u64::MAX;
 /// does not exist, and neither does one that has become a part: it takes no more pages and no commit. Release 0.2 does
 /// not look at the bucket here, and applies the same log below feature level 3.
 ///
-/// Multipart uploads do not expire, so whoever manages the bucket finds those of others too, and can end them.
+/// Multipart uploads do not expire, so a user who manages the bucket finds those of others too, and can end them.
 pub(crate) fn find(ctx: &Ctx<'_>, id: &[u8]) -> Result<(UploadId, v1::UploadRow), Fault> {
     let id = UploadId::from_slice(id)?;
     match ctx.get::<Uploads>(&id)? {

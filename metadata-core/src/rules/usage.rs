@@ -1,6 +1,6 @@
 //! What each bucket has, what all buckets of a user have together, and whether their quotas allow it.
 //!
-//! A version counts with the length of its plaintext, for its bucket and for the owner of the bucket, whoever wrote it.
+//! A version counts with the length of its plaintext, for its bucket and for the owner of the bucket, no matter who wrote it.
 //! Commands say here which versions and uploads come and go. [`settle`] writes the sums when a command ends. If a
 //! user's command has raised one above its quota, the whole command is refused. So two commands never take the same
 //! room.

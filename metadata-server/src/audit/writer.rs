@@ -72,7 +72,7 @@ impl Block {
 }
 
 impl Writer {
-    /// Writes until it is told to stop, or nobody is left who could send something.
+    /// Writes until it gets the order to stop, or nobody is left who could send something.
     pub fn run(mut self, mut items: mpsc::Receiver<Item>) {
         let mut stop = false;
         while !stop {

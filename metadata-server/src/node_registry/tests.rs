@@ -135,7 +135,7 @@ fn a_loss_is_held_until_it_is_accepted_or_over() {
     assert_eq!(registry.inventoried(&node, INCARNATION, 9, 9), None);
 }
 
-/// Servers were started with older data directories, and a put was told that they have what they had before.
+/// Servers were started with older data directories, and a put got the answer that they still have what they had before.
 #[test]
 fn a_copy_is_sure_if_it_is_newer_than_the_registration_or_was_seen_since() {
     let node = NodeId::new("n1").unwrap();

@@ -37,7 +37,7 @@ fn not_zero(name: &str, given: Option<u64>, most: u64) -> Result<u64, Problem> {
 
 /// Make a share link
 ///
-/// For a file, or for a folder with all files in it. Whoever has the link can read that as long as you can. Only this answer
+/// For a file, or for a folder with all files in it. Anybody with the link can read that as long as you can. Only this answer
 /// has the link.
 #[utoipa::path(post, path = "/links", tag = "links", operation_id = "create_link", request_body = CreateLink,
     responses((status = 201, description = "Made.", body = NewLink), OfLinkCreate))]

@@ -26,7 +26,7 @@ pub async fn set_bucket_quota(
 
 /// Limit a user
 ///
-/// Only for administrators. The limits hold for all buckets of the user together, whoever writes there. Both are
+/// Only for administrators. The limits hold for all buckets of the user together, no matter who writes there. Both are
 /// replaced, so `{}` ends them. What is stored stays, also if it is more.
 #[utoipa::path(put, path = "/users/{name}/quota", tag = "users", operation_id = "set_user_quota", request_body = SetQuota,
     params(("name" = String, Path, description = "name of the user")),

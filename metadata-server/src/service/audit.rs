@@ -351,7 +351,7 @@ pub async fn keep(operations: Operations, shutdown: Shutdown) -> Result<(), DfsE
         match operations.parts.audit.second().await {
             Ok(end) => {
                 if let Err(error) = operations.tell_end(end).await {
-                    tracing::debug!(%error, "the end of the audit log is told later");
+                    tracing::debug!(%error, "the end of the audit log will be reported later");
                 }
             }
             Err(error) => tracing::error!(%error, "records of the last second could be lost in a power loss"),

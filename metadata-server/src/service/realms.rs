@@ -42,7 +42,7 @@ impl Session {
     }
 
     /// Refuses content for the upload of somebody else. Those who manage the bucket see the multipart uploads of others too. But
-    /// the chunks are in the realm of the user who began the upload. Whoever added content there could find out what that user
+    /// the chunks are in the realm of the user who began the upload. Somebody who added content there could find out what that user
     /// has stored anywhere.
     pub(super) fn must_have_begun(&self, id: UploadId, row: &v1::UploadRow) -> Result<(), DfsError> {
         let viewer = self.viewer()?;

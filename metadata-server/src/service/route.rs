@@ -331,7 +331,7 @@ mod tests {
         }
     }
 
-    /// A change was passed on and made, and its answer was lost. The next try found no place, and the caller was told that
+    /// A change was passed on and made, and its answer was lost. The next try found no place, and the caller got the answer that
     /// nothing had been done.
     #[test]
     fn after_a_lost_answer_no_error_says_that_nothing_was_done() {

@@ -96,7 +96,7 @@ async fn a_mass_delete_is_a_security_event() {
     server.stop().await;
 }
 
-/// Calls that only members may make left no trace, whoever made them.
+/// Calls that only members may make left no trace, no matter who made them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stranger_who_calls_like_a_member_is_noticed() {
     let server = TestServer::start_with(|settings| settings.alarms = vec!["refused_logins=3".into()]).await;

@@ -30,7 +30,7 @@ async fn forward(server: &TestServer, from: &str, request: v1::ForwardRequest) -
     RaftClient::new(channel).forward(request).await.unwrap().into_inner()
 }
 
-/// A call that is passed on names any user. Whoever had a certificate of a metadata server that was taken out of the
+/// A call that is passed on names any user. Anybody with a certificate of a metadata server that was taken out of the
 /// cluster could call as the administrator.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_members_pass_calls_on() {

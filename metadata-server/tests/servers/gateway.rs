@@ -322,7 +322,7 @@ async fn access_lists_show_no_names_to_strangers(server: &TestServer) {
     assert_eq!(code(stranger.get_bucket_access(ask(policy)).await), ErrorCode::PermissionDenied);
 }
 
-/// A policy is told by words of a request, and the service has them only from what was signed.
+/// The words of a request say which setting it changes, and the service takes them only from what was signed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ticket_for_a_setting_changes_that_setting_alone() {
     let server = TestServer::start().await;

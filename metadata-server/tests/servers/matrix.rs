@@ -284,7 +284,7 @@ mod requests {
         share_bucket: ShareBucketRequest, Manage, |t| {
             mutation: mutation(), bucket: t.bucket.clone(), with: "bob".into(), actions: 3
         };
-        // Whoever may do anything in the bucket sees whose it is.
+        // A user who has any right in the bucket sees whose it is.
         get_bucket_access: GetBucketAccessRequest, See, |t| {
             name: t.bucket.clone(), setting: v1::AccessSetting::List.into()
         };

@@ -506,7 +506,7 @@ async fn deleted_chunks_leave_the_nodes_after_the_trash_period() {
         ..Default::default()
     };
     admin.delete(delete).await.unwrap();
-    eventually("the node is told to delete", || {
+    eventually("the node gets the order to delete", || {
         let deleted = server.fleet.deletes.lock().unwrap().iter().any(|(_, id)| *id == file.chunk.id);
         async move { deleted.then_some(()) }
     })

@@ -146,7 +146,7 @@ fn a_check_touches_nothing_and_finds_what_would_keep_it_from_starting() {
 }
 
 #[test]
-fn a_misspelt_variable_is_told() {
+fn a_misspelt_variable_is_reported() {
     let place = Place::new();
     let out = place.command().env("DFS_LOG_LEVLE", "debug").args(["--check-config"]).output().unwrap();
     assert!(text(&out.stderr).contains("did you mean DFS_LOG_LEVEL?"), "{}", text(&out.stderr));

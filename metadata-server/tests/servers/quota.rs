@@ -1,4 +1,4 @@
-//! Quotas through real servers: many clients at once, a change of leader, and what callers are told.
+//! Quotas through real servers: many clients at once, a change of leader, and the answers that callers get.
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;

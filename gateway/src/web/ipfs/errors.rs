@@ -36,9 +36,9 @@ mod tests {
         for code in ErrorCode::ALL {
             let problem = for_strangers(Problem::new(*code, "m1.internal:8080 does not answer"));
             assert_eq!(problem.status().as_u16(), code.http_status());
-            let is_told = problem.error().message.contains("m1");
+            let names_server = problem.error().message.contains("m1");
             let is_inside = code.http_status() >= 500 && *code != ErrorCode::Unimplemented;
-            assert_eq!(is_told, !is_inside && *code != ErrorCode::Overloaded, "{code}");
+            assert_eq!(names_server, !is_inside && *code != ErrorCode::Overloaded, "{code}");
         }
         let own = Problem::new(ErrorCode::Unavailable, "nowhere").with_status(StatusCode::BAD_GATEWAY);
         assert_eq!(for_strangers(own).error().message, "nowhere");

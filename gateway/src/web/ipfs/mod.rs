@@ -201,7 +201,7 @@ fn answered(answer: Result<Response, Problem>) -> Response {
     })
 }
 
-/// `/ipfs/?uri=ipfs://CID/PATH`, to which browsers can be told to bring such addresses.
+/// `/ipfs/?uri=ipfs://CID/PATH`, to which a browser can send such addresses if it is set up for that.
 async fn by_uri(request: Request) -> Response {
     let (head, _) = request.into_parts();
     answered(Query::of(&head).map_err(Problem::from).and_then(|query| by_address(query.get("uri"))))

@@ -7,7 +7,7 @@
 //! [`visitor`]: who comes, and what the link gives. [`pages`]: the HTML. [`listed`]: what is in a folder. [`zip`]: all of it in one
 //! file, whose bytes are in `archive` and whose names in `names`.
 //!
-//! The secret stands in the URL. So no log, metric or trace may have the URLs of this port, and browsers are told not to
+//! The secret stands in the URL. So no log, metric or trace may have the URLs of this port, and a header asks browsers not to
 //! pass them on.
 
 mod archive;
@@ -72,7 +72,7 @@ async fn open(State(links): State<Links>, request: Request) -> Response {
     kept_private(links.answer(head).await.unwrap_or_else(ErrorPage::into_response))
 }
 
-/// Whoever learns the URL has the link. Browsers do not tell it to others, and search engines do not list it.
+/// Anybody who learns the URL can use the link. Browsers do not tell it to others, and search engines do not list it.
 fn kept_private(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));

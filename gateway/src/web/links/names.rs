@@ -1,4 +1,4 @@
-//! Names of files as a zip has them. Whoever may write into a shared folder chooses the keys, and somebody else unpacks the zip.
+//! Names of files as a zip has them. Those who may write into a shared folder choose the keys, and somebody else unpacks the zip.
 //! So no name leads out of the folder, and none has characters that a system does not take.
 
 use dfs_types::ids::hex;

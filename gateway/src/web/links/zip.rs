@@ -138,7 +138,7 @@ impl Folder {
     ) -> Result<(), DfsError> {
         let mut content = match self.client.open_read(path, ReadRange::default()).await {
             Ok(content) => content,
-            // It was deleted after it was listed, or a policy keeps it from whoever has made the link.
+            // It was deleted after it was listed, or a policy keeps it from the user who made the link.
             Err(error) if [ErrorCode::NotFound, ErrorCode::PermissionDenied].contains(&error.code) => {
                 return Ok(());
             }

@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_told_in_its_own_term_alone() {
+    fn an_order_is_passed_on_only_in_its_own_term() {
         let order = Order::default();
         let request = |term| VoteRequest { vote: Vote::new(term, 2), last_log_id: None };
         assert_eq!(order.for_request(&request(5)), None);

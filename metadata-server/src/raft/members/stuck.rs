@@ -94,7 +94,7 @@ pub async fn watch(
 
 /// Whether a member that answers would take entries of the next leader.
 ///
-/// One that lacks entries which are gone from the log gets a whole snapshot first, from whoever leads. If the lead changed
+/// One that lacks entries which are gone from the log gets a whole snapshot first, from the leader. If the lead changed
 /// meanwhile, the snapshot would begin again. With much metadata it would never arrive.
 pub(super) fn takes_entries(answer: &v1::HelloResponse, purged: Option<LogId>) -> bool {
     let has_room = !answer.disk.as_ref().is_some_and(has_no_room);

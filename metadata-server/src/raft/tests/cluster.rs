@@ -360,7 +360,7 @@ async fn a_leader_put_back_in_time_does_not_lead_on() {
 /// All members end, and the whole directory of one is replaced by an old copy. No leader remembers what it
 /// acknowledged, but the others have written down what it had, so it stops before it votes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_put_back_in_time_while_nobody_led_is_told() {
+async fn a_member_put_back_in_time_while_nobody_led_stops() {
     let mut group = Group::formed(&["m1", "m2", "m3"]).await;
     group.propose(tick(3)).await;
     group.agree().await;

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_for_a_refusal_is_told() {
+    fn each_reason_for_a_refusal_is_reported() {
         let mut world = World::new();
         let good = world.v4("/photos/a", "");
         let Shown::V4(shown) = good.clone() else { panic!("it is of version 4") };
