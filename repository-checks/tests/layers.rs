@@ -257,15 +257,36 @@ fn scenarios_call_helpers_and_never_each_other() {
         if ["lib.rs", "main.rs", "suite.rs", "scenarios/mod.rs"].contains(&name.as_str()) {
             continue;
         }
-        let own = ["use super::{Context, Scenario", "use super::*"];
-        let in_scenarios = name.starts_with("scenarios/");
-        let calls_another =
-            in_scenarios && text.contains("super::") && !own.iter().any(|own| text.contains(own));
+        let calls_another = name.starts_with("scenarios/") && reaches_another_scenario(&text);
         if calls_another || text.contains("scenarios::") {
             wrong.push(format!("chaos/src/{name}:{line}: {}", text.trim()));
         }
     }
     assert!(wrong.is_empty(), "put what several scenarios need beside their folder: {wrong:#?}");
+}
+
+/// Whether a line of a scenario takes more from its folder than what `scenarios/mod.rs` has for all of them.
+fn reaches_another_scenario(line: &str) -> bool {
+    const FOR_ALL: &[&str] = &["Context", "Scenario", "amount", "rounds"];
+    if !line.contains("super::") {
+        return false;
+    }
+    let names = line.trim().strip_prefix("use super::").and_then(|rest| rest.strip_suffix(';'));
+    let Some(names) = names else { return true };
+    names.trim_matches(['{', '}']).split(", ").any(|name| !FOR_ALL.contains(&name))
+}
+
+/// The check looked only at the beginning of an import, so one scenario got another one by naming it last.
+#[test]
+fn a_scenario_is_found_at_any_place_of_an_import() {
+    for line in
+        ["use super::{Context, Scenario, s3};", "use super::*;", "use super::{", "super::s3::python()"]
+    {
+        assert!(reaches_another_scenario(line), "{line}");
+    }
+    for line in ["use super::{Context, Scenario, amount};", "use super::rounds;", "use crate::content;"] {
+        assert!(!reaches_another_scenario(line), "{line}");
+    }
 }
 
 /// What is linked into a crate that decides counts, not only what its own manifest names. metadata-core once had tonic

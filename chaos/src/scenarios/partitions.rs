@@ -58,12 +58,7 @@ fn not_ready(cluster: &Cluster, member: &str) -> Result<()> {
 }
 
 /// Waits until so many more changes are acknowledged to the wanted clients.
-pub(super) fn more_changes(
-    load: &Load,
-    count: usize,
-    patience: Duration,
-    wanted: impl Fn(u32) -> bool,
-) -> Result<()> {
+fn more_changes(load: &Load, count: usize, patience: Duration, wanted: impl Fn(u32) -> bool) -> Result<()> {
     let before = load.acknowledged(&wanted);
     until("changes to be acknowledged", patience, || {
         let now = load.acknowledged(&wanted) - before;

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::{Context, Scenario, s3};
+use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
 use crate::curl::Curl;
@@ -124,7 +124,7 @@ fn published(cluster: &Cluster, variables: &str, lines: &str) -> Result<()> {
 /// What the README and `make run` say for S3 tools. The command line of AWS comes from Python's registry, the others from the
 /// system.
 fn s3_tools(cluster: &Cluster, said: &str, readme: &str) -> Result<()> {
-    let python = s3::python()?;
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let preparation = format!("PATH=$PATH:{}\n", python.parent().context("a folder")?.display());
     shell(cluster, &format!("{preparation}{readme}"))?;
 

@@ -12,6 +12,7 @@ use dfs_client::{ApiKeyOptions, Client, v1};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Process, checked};
 use crate::content;
+use crate::faults::needs;
 use crate::wait::until;
 
 pub const S3: Scenario = Scenario {
@@ -27,7 +28,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const SHORT: &str = "3";
 
 fn run(context: &Context) -> Result<()> {
-    let python = python()?;
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&ClusterOptions::default().gateways(2))?;
     let users = Users::new(&cluster, &python)?;
 
@@ -43,14 +44,6 @@ fn run(context: &Context) -> Result<()> {
     users.walk(&["end", note])?;
 
     links(&cluster, &users)
-}
-
-/// The Python that has the packages.
-pub(super) fn python() -> Result<PathBuf> {
-    let mut venv = Command::new(top().join("scripts/venv.sh"));
-    venv.arg(top().join("chaos/s3/requirements.txt"));
-    let printed = checked("scripts/venv.sh", venv.output()?)?;
-    Ok(PathBuf::from(String::from_utf8(printed)?.trim()))
 }
 
 fn top() -> PathBuf {
