@@ -88,7 +88,7 @@ pub fn plan(deficits: &[Deficit], nodes: &[LiveNode], avoid: &Avoid, limits: Lim
 }
 
 /// Orders for chunks that have enough copies, but in too few domains: one copy in a new domain for each.
-pub fn plan_spread(chunks: &[ChunkView], nodes: &[LiveNode], avoid: &Avoid, limits: Limits) -> Plan {
+pub fn plan_domain_balance(chunks: &[ChunkView], nodes: &[LiveNode], avoid: &Avoid, limits: Limits) -> Plan {
     let lacks = chunks.iter().map(|chunk| Lack { chunk, missing: 1, new_domain: true });
     plan_lacks(lacks, nodes, avoid, limits)
 }
@@ -441,10 +441,10 @@ mod tests {
         let names = [("n1", "a"), ("n2", "b"), ("n3", "b"), ("n4", "c"), ("n5", "a")];
         let mut nodes: Vec<LiveNode> = names.iter().map(|(name, domain)| live(name, domain)).collect();
         let chunks = [chunk];
-        let spread = plan_spread(&chunks, &nodes, &Avoid::default(), LIMITS);
-        assert_eq!(spread.orders.iter().map(|order| order.target.as_str()).collect::<Vec<_>>(), ["n4"]);
+        let planned = plan_domain_balance(&chunks, &nodes, &Avoid::default(), LIMITS);
+        assert_eq!(planned.orders.iter().map(|order| order.target.as_str()).collect::<Vec<_>>(), ["n4"]);
         nodes[3].writable = false;
-        let nowhere = plan_spread(&chunks, &nodes, &Avoid::default(), LIMITS);
+        let nowhere = plan_domain_balance(&chunks, &nodes, &Avoid::default(), LIMITS);
         assert_eq!((nowhere.orders.len(), nowhere.hopeless.len()), (0, 1), "n5 would not help");
 
         let added = crate::testing::change(world.chunk_key(ann, 1), world.at("n4"));

@@ -77,11 +77,11 @@ impl DomainBalance {
     }
 
     /// Gives each of these chunks a copy in a new domain, and takes one away that shares its domain with another.
-    async fn spread(&mut self, table: &NodeTable, crowded: &[ChunkView]) -> Result<(), DfsError> {
+    async fn balance(&mut self, table: &NodeTable, crowded: &[ChunkView]) -> Result<(), DfsError> {
         let now = self.operations.now();
         let nodes = live_nodes(&self.operations, table, &self.pace, NodeRegistry::unreserved);
         let avoid = self.failures.avoid(now);
-        let plan = repair::plan_spread(crowded, &nodes, &avoid, limits(self.timing, ROUND));
+        let plan = repair::plan_domain_balance(crowded, &nodes, &avoid, limits(self.timing, ROUND));
         let (operations, pace, term) = (self.operations.clone(), self.pace.clone(), self.term);
         let (operations, pace) = (&operations, &pace);
         let copies = plan.orders.into_iter().map(|order| async move {
@@ -157,7 +157,7 @@ impl Work for DomainBalance {
         let looked = began.elapsed();
         shed(&self.operations, &surplus).await?;
         if !crowded.is_empty() {
-            self.spread(&table, &crowded).await?;
+            self.balance(&table, &crowded).await?;
         }
         Ok(slow_pause(self.timing, looked))
     }
