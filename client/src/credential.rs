@@ -34,10 +34,8 @@ pub(crate) fn header(token: &str) -> Result<MetadataValue<Ascii>> {
 }
 
 fn nobody() -> DfsError {
-    DfsError::new(
-        ErrorCode::Unauthenticated,
-        "you are not logged in: log in with `dfsctl login`, or name an API key",
-    )
+    DfsError::new(ErrorCode::Unauthenticated, "you are not logged in")
+        .with_advice("log in with `dfsctl login`, or name an API key")
 }
 
 impl Credential {

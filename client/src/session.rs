@@ -45,7 +45,7 @@ fn failed(path: &Path, error: &std::io::Error) -> DfsError {
 }
 
 fn ended(why: &str) -> DfsError {
-    DfsError::new(ErrorCode::Unauthenticated, format!("{why}: log in again with `dfsctl login`"))
+    DfsError::new(ErrorCode::Unauthenticated, why).with_advice("log in again with `dfsctl login`")
 }
 
 impl Session {
@@ -272,5 +272,6 @@ mod tests {
             error.code == ErrorCode::Unauthenticated && error.message.contains("dfsctl login"),
             "{error}"
         );
+        assert!(error.has_advice, "dfsctl would add a hint about API keys");
     }
 }

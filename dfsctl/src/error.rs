@@ -114,12 +114,13 @@ impl From<DfsError> for CliError {
 
 /// What a person can do about an error, if its message does not say so.
 fn hint(error: &DfsError) -> Option<String> {
+    if error.has_advice {
+        return None;
+    }
     let hint = match error.code {
         ErrorCode::BucketNotFound => {
             "create it with `dfsctl bucket create NAME`; `dfsctl bucket ls` lists all buckets"
         }
-        // The message says what to do.
-        ErrorCode::Unauthenticated if error.message.contains("log in") => return None,
         ErrorCode::Unauthenticated => {
             "name a good API key as api_key_file in dfsctl.toml, or log in with `dfsctl login`"
         }
@@ -150,6 +151,19 @@ mod tests {
         for code in ErrorCode::ALL {
             assert_eq!(Exit::from(*code).code(), code.exit_code(), "{code}");
         }
+    }
+
+    /// The hint was left out if the message had the words "log in". So it depended on how another crate worded its errors.
+    #[test]
+    fn advice_takes_the_place_of_the_hint_in_any_words() {
+        let refused = DfsError::new(ErrorCode::Unauthenticated, "this key cannot log in");
+        assert!(CliError::from(refused).hint.is_some());
+        let ended =
+            DfsError::new(ErrorCode::Unauthenticated, "it has ended").with_advice("begin another one");
+        assert_eq!(
+            CliError::from(ended.context("listing")).to_string(),
+            "listing: it has ended: begin another one"
+        );
     }
 
     /// An API key that had expired was "not one of this cluster's". If `mv -n` found the new name taken, "somebody changed

@@ -26,6 +26,7 @@ impl From<v1::ErrorDetail> for DfsError {
             chunks: detail.chunks.iter().map(|c| ChunkNeed { index: c.index, need: need(c.touch) }).collect(),
             row: Vec::new(),
             delete_marker: detail.delete_marker,
+            has_advice: false,
         }
     }
 }

@@ -151,6 +151,8 @@ pub struct DfsError {
     pub row: Vec<u8>,
     /// For `not_found`: the version id of the delete marker that is there. Empty if there is none that S3 shows.
     pub delete_marker: String,
+    /// Whether the message ends with what to do, so that a program need not add a hint. This is not sent to others.
+    pub has_advice: bool,
 }
 
 /// A chunk that lacks durable copies, and what the client has to do about it.
@@ -171,7 +173,21 @@ pub enum Need {
 impl DfsError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         let message = message.into();
-        Self { code, message, chunks: Vec::new(), row: Vec::new(), delete_marker: String::new() }
+        Self {
+            code,
+            message,
+            chunks: Vec::new(),
+            row: Vec::new(),
+            delete_marker: String::new(),
+            has_advice: false,
+        }
+    }
+
+    /// Ends the message with what a person can do about the error.
+    pub fn with_advice(mut self, advice: &str) -> Self {
+        self.message = format!("{}: {advice}", self.message);
+        self.has_advice = true;
+        self
     }
 
     pub fn chunks_missing(message: impl Into<String>, chunks: Vec<ChunkNeed>) -> Self {
