@@ -132,9 +132,7 @@ async fn a_leader_that_leaves_hands_the_lead_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_alone_hands_nothing_over_and_others_take_no_order_but_their_leaders() {
-    let group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(5)).await;
-    group.agree().await;
+    let group = Group::three_with_total(5).await;
     let leader = group.leader().await;
     let term = group.at(&leader).metrics_snapshot().term;
     let follower = group.follower().await;
@@ -287,9 +285,7 @@ async fn members_are_added_removed_and_moved_while_it_runs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lost_its_tail_is_blank_afterwards() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(3)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(3).await;
     let follower = group.follower().await;
     let old_id = group.at(&follower).me().raft_id;
     group.kill(&follower).await;
@@ -307,9 +303,7 @@ async fn a_follower_that_lost_its_tail_is_blank_afterwards() {
 /// The whole disk is put back to an earlier moment, together with the witness. Only the leader can know that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_put_back_in_time_stops_itself() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(3)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(3).await;
     let leader = group.leader().await;
     let follower = group.follower().await;
     let old_id = group.at(&follower).me().raft_id;
@@ -339,9 +333,7 @@ async fn a_follower_put_back_in_time_stops_itself() {
 /// them what it lost. Both are right.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_put_back_in_time_does_not_lead_on() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(3)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(3).await;
     let leader = group.leader().await;
     let earlier = group.copy_of_disk(&leader).await;
     group.leader().await;
@@ -361,9 +353,7 @@ async fn a_leader_put_back_in_time_does_not_lead_on() {
 /// acknowledged, but the others have written down what it had, so it stops before it votes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_put_back_in_time_while_nobody_led_stops() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(3)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(3).await;
     let earlier = group.copy_of_disk("m2").await;
     group.propose(tick(1)).await;
     group.agree().await;

@@ -36,9 +36,7 @@ impl Group {
 /// The third one had no majority any more, and not always the last changes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_damaged_members_one_waits_until_the_other_is_back() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(5)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(5).await;
     let (leader, damaged) = group.leader_and_others().await;
     damaged.iter().for_each(|name| group.find_damage(name));
     let stopped = damaged.iter().map(|name| Box::pin(group.at(name).stopped()));
@@ -62,9 +60,7 @@ async fn of_two_damaged_members_one_waits_until_the_other_is_back() {
 /// gave its data up, and the change was on one disk only.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_stays_until_the_others_have_everything() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(5)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(5).await;
     let (leader, others) = group.leader_and_others().await;
     let [damaged, late] = others.as_slice() else { panic!("{others:?}") };
     group.losses.lose(&leader, late, 1000);
@@ -88,9 +84,7 @@ async fn a_damaged_member_stays_until_the_others_have_everything() {
 /// no majority without it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_cannot_apply_an_entry_still_votes() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(5)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(5).await;
     let (_, others) = group.leader_and_others().await;
     let [damaged, away] = others.as_slice() else { panic!("{others:?}") };
     let raft_id = group.at(damaged).me().raft_id;

@@ -21,7 +21,7 @@ use transport::{
 };
 
 use super::lossy::{self, Losses, Room};
-use super::toy::{Toy, hash, total};
+use super::toy::{Toy, hash, tick, total};
 use crate::kv::Compression;
 use crate::raft::{Consensus, Formation, ForwardHandler, RaftSettings};
 use crate::space::Space;
@@ -189,6 +189,14 @@ impl Group {
         let formations = timeout(PATIENCE, join_all(forming)).await.expect("formed");
         let formed = formations.iter().filter(|formation| *formation.as_ref().unwrap() == Formation::Formed);
         assert_eq!(formed.count(), 1);
+        group
+    }
+
+    /// The members m1, m2 and m3, after all of them have applied one tick of this size.
+    pub(super) async fn three_with_total(millis: u64) -> Self {
+        let group = Self::formed(&["m1", "m2", "m3"]).await;
+        group.propose(tick(millis)).await;
+        group.agree().await;
         group
     }
 

@@ -80,9 +80,7 @@ async fn one_of_three_goes_on_and_the_others_cannot_lead_it_back() {
 /// Everything in the log of the member counts, also entries of which it did not hear any more that they were committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_only_the_log_has_is_kept() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(1)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(1).await;
     let leader = group.leader().await;
     let others: Vec<String> = group.running.keys().filter(|name| **name != leader).cloned().collect();
     for name in &others {
@@ -143,9 +141,7 @@ async fn new_servers_under_old_names_form_no_second_cluster() {
 /// the same.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_former_member_that_went_on_alone_ends_no_member() {
-    let mut group = Group::formed(&["m1", "m2", "m3"]).await;
-    group.propose(tick(5)).await;
-    group.agree().await;
+    let mut group = Group::three_with_total(5).await;
     group.kill("m3").await;
     let leader = group.leader().await;
     group.at(&leader).remove_member("m3", soon()).await.unwrap();
