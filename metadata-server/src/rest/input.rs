@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_types::ErrorCode;
 use dfs_types::limits::MAX_HTTP_BODY_BYTES;
-use http_body_util::LengthLimitError;
+use futures::StreamExt as _;
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Error as _, MapAccess, SeqAccess, Unexpected, Visitor};
 
@@ -119,10 +119,15 @@ pub async fn json_up_to<T: DeserializeOwned>(
     if declared.and_then(|length| length.parse::<u64>().ok()).is_some_and(|n| n > most as u64) {
         return Err(too_large());
     }
-    let bytes = axum::body::to_bytes(body, most).await.map_err(|error| {
-        let too_long = std::error::Error::source(&error).is_some_and(|cause| cause.is::<LengthLimitError>());
-        if too_long { too_large() } else { invalid("the body ended early, or its framing is wrong") }
-    })?;
+    // Each piece is copied at once, because one of a few bytes may hold on to the whole buffer that it was received in.
+    let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
+    while let Some(piece) = pieces.next().await {
+        let piece = piece.map_err(|_| invalid("the body ended early, or its framing is wrong"))?;
+        if bytes.len() + piece.len() > most {
+            return Err(too_large());
+        }
+        bytes.extend_from_slice(&piece);
+    }
     read_json(&bytes)
 }
 
@@ -233,6 +238,20 @@ mod tests {
         for bad in ["limit=-1", "limit=4294967296", "limit=", "limit=x"] {
             assert!(read(bad).unwrap().parse::<u32>("limit").is_err(), "{bad}");
         }
+    }
+
+    /// All pieces of a body were kept until its end. One of a single byte counted as one byte, and kept a whole buffer of the
+    /// connection in memory.
+    #[tokio::test]
+    async fn no_piece_of_a_body_is_kept() {
+        let buffer = std::sync::Arc::new(());
+        let pieces = futures::stream::iter(["{", "\"a\":1", "}"]).map(move |text| {
+            assert_eq!(std::sync::Arc::strong_count(&buffer), 1, "a piece before {text:?} is still there");
+            let piece = transport::body::holding(bytes::Bytes::from(text), std::sync::Arc::clone(&buffer));
+            Ok::<_, std::io::Error>(piece)
+        });
+        let read = json::<serde_json::Value>(&HeaderMap::new(), Body::from_stream(pieces)).await;
+        assert_eq!(read.ok(), Some(serde_json::json!({"a": 1})));
     }
 
     #[test]
