@@ -4,6 +4,9 @@
 //! All bodies together have room for [`MAX_BODY_BYTES_IN_FLIGHT`]. A request for which none is left is refused at once:
 //! if it waited, requests that each hold a part of the room would wait for each other. For the same reason there is
 //! always some left: one user can take half of the room, and the next one half of what is left.
+//!
+//! A request takes memory before any byte of its body has come. So it counts with its head and [`REQUEST_BYTES`] from the
+//! beginning.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -16,7 +19,9 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
-use dfs_types::limits::{BODY_DEADLINE_MS, MAX_BODY_BYTES_IN_FLIGHT};
+use dfs_types::limits::{
+    BODY_DEADLINE_MS, HEADER_ENTRY_BYTES, MAX_BODY_BYTES_IN_FLIGHT, REQUEST_BUFFER_BYTES, REQUEST_BYTES,
+};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -53,8 +58,7 @@ impl BodyLimits {
     /// `timeout` if the body takes too long, `overloaded` if there is no room for it. The handler's own answer to the
     /// incomplete body is dropped.
     pub async fn run(&self, request: Request, next: Next, user: PrincipalId) -> Result<Response, DfsError> {
-        let room = Arc::clone(&self.room);
-        let held = Arc::new(Held { room, user, bytes: AtomicUsize::new(0), end: OnceLock::new() });
+        let held = Arc::new(self.hold(&request, user)?);
         let body = Arc::clone(&held);
         let request = request.map(|inner| Body::new(bounded(inner, body)));
         let response = next.run(request).await;
@@ -63,10 +67,30 @@ impl BodyLimits {
             None => Ok(response),
         }
     }
+
+    /// Takes the room for a request without its body.
+    ///
+    /// # Errors
+    /// `overloaded` if there is none.
+    pub fn hold(&self, request: &Request, user: PrincipalId) -> Result<Held, DfsError> {
+        let room = Arc::clone(&self.room);
+        let held = Held { room, user, bytes: AtomicUsize::new(0), end: OnceLock::new() };
+        held.take(REQUEST_BYTES + head_bytes(request))?;
+        Ok(held)
+    }
+}
+
+fn head_bytes(request: &Request) -> usize {
+    let uri = request.uri();
+    let target = uri.authority().map_or(0, |host| host.as_str().len())
+        + uri.path_and_query().map_or(0, |path| path.as_str().len());
+    let headers = request.headers().iter();
+    target
+        + headers.map(|(name, value)| HEADER_ENTRY_BYTES + name.as_str().len() + value.len()).sum::<usize>()
 }
 
 /// What one request has of the room, given back on drop.
-struct Held {
+pub struct Held {
     room: Arc<Mutex<Room>>,
     user: PrincipalId,
     bytes: AtomicUsize,
@@ -76,7 +100,7 @@ struct Held {
 
 impl Held {
     fn take(&self, bytes: usize) -> Result<(), DfsError> {
-        // The last frame is often empty.
+        // Most bodies fit into their buffer, and the last frame is often empty.
         if bytes == 0 {
             return Ok(());
         }
@@ -122,9 +146,12 @@ fn bounded(body: Body, held: Arc<Held>) -> impl HttpBody<Data = Bytes, Error = a
     let ends = Instant::now() + Duration::from_millis(BODY_DEADLINE_MS);
     // Made when the body first has to be waited for, which is seldom.
     let mut timer: Option<Pin<Box<Sleep>>> = None;
+    let mut buffer_left = REQUEST_BUFFER_BYTES;
     Observed::new(body, move |next: NextFrame<axum::Error>, cx: &mut Context<'_>| match next {
         Poll::Ready(Some(Ok(frame))) => {
-            let taken = held.take(frame.data_ref().map_or(0, Bytes::len));
+            let bytes = frame.data_ref().map_or(0, Bytes::len);
+            let taken = held.take(bytes.saturating_sub(buffer_left));
+            buffer_left = buffer_left.saturating_sub(bytes);
             Poll::Ready(Some(taken.map(|()| frame).map_err(|error| held.cut_off(error))))
         }
         Poll::Pending => {
@@ -168,9 +195,17 @@ mod tests {
         router(bodies, user).oneshot(request).await.unwrap().status().as_u16()
     }
 
-    /// A body of three bytes that never ends, because the caller stays connected.
-    fn stalled() -> Body {
-        let begun = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::from_static(b"abc"))]);
+    /// What a request of these tests counts if its body is short.
+    const ONE: usize = REQUEST_BYTES + "/length".len();
+
+    /// The longest body with which a request counts as much as so many short ones.
+    fn worth(requests: usize) -> Vec<u8> {
+        vec![0; (requests - 1) * ONE + REQUEST_BUFFER_BYTES]
+    }
+
+    /// A body that begins with these bytes and never ends, because the caller stays connected.
+    fn stalled(bytes: Vec<u8>) -> Body {
+        let begun = futures::stream::iter([Ok::<_, std::io::Error>(bytes)]);
         Body::from_stream(begun.chain(futures::stream::pending()))
     }
 
@@ -179,7 +214,8 @@ mod tests {
     async fn a_body_that_never_ends_is_given_up() {
         let bodies = BodyLimits::default();
         let begun = Instant::now();
-        let answer = timeout(Duration::from_millis(2 * BODY_DEADLINE_MS), send(&bodies, 1, stalled())).await;
+        let answer =
+            timeout(Duration::from_millis(2 * BODY_DEADLINE_MS), send(&bodies, 1, stalled(worth(2)))).await;
         assert_eq!(answer.expect("the request stays open"), 504);
         assert_eq!(begun.elapsed().as_millis() as u64, BODY_DEADLINE_MS);
         let room = bodies.room.lock().unwrap();
@@ -190,30 +226,40 @@ mod tests {
     /// One user could fill the room with bodies that never end, and nobody else could send anything.
     #[tokio::test(start_paused = true)]
     async fn bodies_share_one_room_and_one_user_does_not_fill_it() {
-        let bodies = BodyLimits::with_room(12);
+        let bodies = BodyLimits::with_room(12 * ONE);
         let begin = |user| {
             let bodies = bodies.clone();
-            tokio::spawn(async move { send(&bodies, user, stalled()).await })
+            tokio::spawn(async move { send(&bodies, user, stalled(worth(3))).await })
         };
         let mut waiting: Vec<_> = [1, 1, 1].map(begin).into();
-        while bodies.room.lock().unwrap().free > 6 {
+        while bodies.room.lock().unwrap().free > 6 * ONE {
             tokio::task::yield_now().await;
         }
         assert_eq!(send(&bodies, 1, Body::from("x")).await, 429);
-        assert_eq!(send(&bodies, 2, Body::from("xyz")).await, 200);
-        assert_eq!(send(&bodies, 2, Body::from("wxyz")).await, 429);
+        assert_eq!(send(&bodies, 2, Body::from(worth(3))).await, 200);
+        assert_eq!(send(&bodies, 2, Body::from(worth(4))).await, 429);
         waiting.push(begin(2));
-        while bodies.room.lock().unwrap().free > 3 {
+        while bodies.room.lock().unwrap().free > 3 * ONE {
             tokio::task::yield_now().await;
         }
-        let nothing = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::new())]);
-        assert_eq!(send(&bodies, 1, Body::from_stream(nothing)).await, 200, "an empty frame needs no room");
+        assert_eq!(send(&bodies, 3, Body::from("x")).await, 200);
         let mut answers = Vec::new();
         for waits in waiting {
             answers.push(waits.await.unwrap());
         }
         answers.sort_unstable();
         assert_eq!(answers, [429, 504, 504, 504], "two of the first three had room");
-        assert_eq!(send(&bodies, 1, Body::from("uvwxyz")).await, 200);
+        assert_eq!(send(&bodies, 1, Body::from(worth(6))).await, 200);
+    }
+
+    /// Only bytes of bodies counted. So one user could keep a quarter of a million requests open that had sent none, each with
+    /// a buffer and a long head.
+    #[tokio::test(start_paused = true)]
+    async fn a_request_counts_before_its_body_comes() {
+        let bodies = BodyLimits::with_room(4 * ONE);
+        let empty = [1, 1, 1, 2].map(|user| send(&bodies, user, stalled(Vec::new())));
+        assert_eq!(futures::future::join_all(empty).await, [504, 504, 429, 504]);
+        let long = Request::post("/length").header("x", "y".repeat(ONE)).body(Body::empty()).unwrap();
+        assert_eq!(router(&bodies, 1).oneshot(long).await.unwrap().status(), StatusCode::TOO_MANY_REQUESTS);
     }
 }

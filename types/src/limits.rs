@@ -208,10 +208,16 @@ pub const MAX_MESSAGE_FIELDS: usize = 2 * MAX_STATE_FILES;
 pub const DATA_MESSAGE_BYTES: usize = 256 * 1024;
 pub const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 pub const MAX_HTTP_BODY_BYTES: usize = 4 * 1024 * 1024;
-/// The bytes of all request bodies that a server receives at once, for calls that are read as a whole. Those of gateways
-/// have as much again.
+/// The bytes of all requests that a server receives at once, for calls that are read as a whole. Those of gateways have as
+/// much again.
 pub const MAX_BODY_BYTES_IN_FLIGHT: usize = 64 * MIB as usize;
-/// Such a body must have arrived after this time.
+/// What each of these requests counts beside its head, even if nothing of its body has come: its task and its buffer.
+pub const REQUEST_BYTES: usize = 16 * KIB as usize;
+/// The part of this that is the buffer. So the first bytes of a body need no more room.
+pub const REQUEST_BUFFER_BYTES: usize = 8 * KIB as usize;
+/// What a header takes in memory beside its name and value.
+pub const HEADER_ENTRY_BYTES: usize = 128;
+/// The body of such a request must have arrived after this time.
 pub const BODY_DEADLINE_MS: u64 = DEFAULT_DEADLINE_MS;
 /// The bytes of all answers of a metadata server that wait for their callers. If there are more, the user who has most of them
 /// loses a connection. A list has at most a few megabytes.
@@ -597,6 +603,12 @@ const _: () = assert!(TRASH_PERIOD_MS >= 2 * GRANT_LIFETIME_MS);
 const _: () = assert!(NODE_SUSPECT_MS < NODE_DOWN_MS);
 const _: () = assert!(RAFT_HEARTBEAT_MS * 3 < ELECTION_MIN_MS);
 const _: () = assert!(MAX_GRPC_MESSAGE_BYTES * 8 <= MAX_BODY_BYTES_IN_FLIGHT);
+// One user has room for all requests that the leader works on at once, each with a head of 2 KiB.
+const _: () = assert!(
+    MAX_USER_REQUESTS as usize
+        * (REQUEST_BYTES - REQUEST_BUFFER_BYTES + (BYTES_PER_USER_REQUEST + 2 * KIB) as usize)
+        <= MAX_BODY_BYTES_IN_FLIGHT / 2
+);
 const _: () = assert!(MAX_GRPC_MESSAGE_BYTES * 32 <= MAX_WAITING_ANSWER_BYTES);
 // A page's clear list, secrets and locations fit one command.
 const _: () = assert!(MAX_PAGE_CHUNKS * (32 + 4 + 32) + 64 * 1024 <= MAX_COMMAND_BYTES);
