@@ -9,6 +9,7 @@
 //! beginning.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -16,18 +17,20 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::extract::Request;
+use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
 use axum::response::Response;
 use dfs_types::limits::{
     BODY_DEADLINE_MS, HEADER_ENTRY_BYTES, MAX_BODY_BYTES_IN_FLIGHT, REQUEST_BUFFER_BYTES, REQUEST_BYTES,
+    STRANGER_ROOM_PARTS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::body::{NextFrame, Observed};
+use crate::connections::network_of;
 
-/// A cheap handle; one for all routes of a server.
+/// A cheap handle; clones share the room.
 #[derive(Clone)]
 pub struct BodyLimits {
     room: Arc<Mutex<Room>>,
@@ -36,7 +39,17 @@ pub struct BodyLimits {
 /// In bytes.
 struct Room {
     free: usize,
-    taken: BTreeMap<PrincipalId, usize>,
+    taken: BTreeMap<Sender, usize>,
+    /// No sender gets more, however much is free.
+    most: usize,
+}
+
+/// For whom a request counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Sender {
+    User(PrincipalId),
+    /// The request has shown no credential of a user. `None` if it did not come through this crate.
+    Network(Option<IpAddr>),
 }
 
 impl Default for BodyLimits {
@@ -48,16 +61,31 @@ impl Default for BodyLimits {
 impl BodyLimits {
     /// With room for so many bytes.
     pub fn with_room(bytes: usize) -> Self {
-        Self { room: Arc::new(Mutex::new(Room { free: bytes, taken: BTreeMap::new() })) }
+        Self::new(bytes, bytes)
     }
 
-    /// Runs a request of this user, in a middleware, and holds the room of its body until the head of the answer is
-    /// there. Those who have shown no credential all count as user zero.
+    /// The same for callers without a credential. Addresses are easier to get than keys, so each network gets only a small
+    /// part.
+    pub fn for_strangers(bytes: usize) -> Self {
+        Self::new(bytes, bytes / STRANGER_ROOM_PARTS)
+    }
+
+    fn new(free: usize, most: usize) -> Self {
+        Self { room: Arc::new(Mutex::new(Room { free, taken: BTreeMap::new(), most })) }
+    }
+
+    /// Runs a request of this user, in a middleware, and holds its room until the head of the answer is there. A request
+    /// without a user counts for the network of its address.
     ///
     /// # Errors
     /// `timeout` if the body takes too long, `overloaded` if there is no room for it. The handler's own answer to the
     /// incomplete body is dropped.
-    pub async fn run(&self, request: Request, next: Next, user: PrincipalId) -> Result<Response, DfsError> {
+    pub async fn run(
+        &self,
+        request: Request,
+        next: Next,
+        user: Option<PrincipalId>,
+    ) -> Result<Response, DfsError> {
         let held = Arc::new(self.hold(&request, user)?);
         let body = Arc::clone(&held);
         let request = request.map(|inner| Body::new(bounded(inner, body)));
@@ -72,9 +100,14 @@ impl BodyLimits {
     ///
     /// # Errors
     /// `overloaded` if there is none.
-    pub fn hold(&self, request: &Request, user: PrincipalId) -> Result<Held, DfsError> {
+    pub fn hold(&self, request: &Request, user: Option<PrincipalId>) -> Result<Held, DfsError> {
         let room = Arc::clone(&self.room);
-        let held = Held { room, user, bytes: AtomicUsize::new(0), end: OnceLock::new() };
+        let network = || {
+            let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
+            Sender::Network(peer.map(|peer| network_of(peer.0.ip())))
+        };
+        let sender = user.map_or_else(network, Sender::User);
+        let held = Held { room, sender, bytes: AtomicUsize::new(0), end: OnceLock::new() };
         held.take(REQUEST_BYTES + head_bytes(request))?;
         Ok(held)
     }
@@ -92,7 +125,7 @@ fn head_bytes(request: &Request) -> usize {
 /// What one request has of the room, given back on drop.
 pub struct Held {
     room: Arc<Mutex<Room>>,
-    user: PrincipalId,
+    sender: Sender,
     bytes: AtomicUsize,
     /// Why its body was cut off.
     end: OnceLock<DfsError>,
@@ -105,15 +138,15 @@ impl Held {
             return Ok(());
         }
         let mut room = self.room();
-        let taken = room.taken.get(&self.user).copied().unwrap_or(0) + bytes;
-        let Some(free) = room.free.checked_sub(bytes).filter(|free| taken <= *free) else {
+        let taken = room.taken.get(&self.sender).copied().unwrap_or(0) + bytes;
+        let Some(free) = room.free.checked_sub(bytes).filter(|free| taken <= room.most.min(*free)) else {
             return Err(DfsError::new(
                 ErrorCode::Overloaded,
                 "too many requests are being received: retry later",
             ));
         };
         room.free = free;
-        room.taken.insert(self.user, taken);
+        room.taken.insert(self.sender, taken);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -132,11 +165,11 @@ impl Drop for Held {
         let bytes = *self.bytes.get_mut();
         let mut room = self.room();
         room.free += bytes;
-        let left = room.taken.get(&self.user).map_or(0, |taken| taken - bytes);
+        let left = room.taken.get(&self.sender).map_or(0, |taken| taken - bytes);
         if left == 0 {
-            room.taken.remove(&self.user);
+            room.taken.remove(&self.sender);
         } else {
-            room.taken.insert(self.user, left);
+            room.taken.insert(self.sender, left);
         }
     }
 }
@@ -183,7 +216,7 @@ mod tests {
             next: Next,
         ) -> Result<Response, StatusCode> {
             let refused = |error: DfsError| StatusCode::from_u16(error.code.http_status()).unwrap();
-            bodies.run(request, next, PrincipalId([user; 16])).await.map_err(refused)
+            bodies.run(request, next, Some(PrincipalId([user; 16]))).await.map_err(refused)
         }
         Router::new()
             .route("/length", post(async |body: Bytes| body.len().to_string()))
@@ -261,5 +294,17 @@ mod tests {
         assert_eq!(futures::future::join_all(empty).await, [504, 504, 429, 504]);
         let long = Request::post("/length").header("x", "y".repeat(ONE)).body(Body::empty()).unwrap();
         assert_eq!(router(&bodies, 1).oneshot(long).await.unwrap().status(), StatusCode::TOO_MANY_REQUESTS);
+    }
+
+    /// All callers without a credential counted as one user. So one of them could keep all others from logging in.
+    #[test]
+    fn each_network_of_strangers_has_a_small_part_of_its_own() {
+        let bodies = BodyLimits::for_strangers(STRANGER_ROOM_PARTS * ONE);
+        let hold = |from: &str| {
+            let from = ConnectInfo(SocketAddr::new(from.parse().unwrap(), 7));
+            bodies.hold(&Request::post("/length").extension(from).body(Body::empty()).unwrap(), None)
+        };
+        let held = ["10.0.0.1", "2001:db8::1", "10.0.0.1", "2001:db8::2", "10.0.0.2"].map(hold);
+        assert_eq!(held.each_ref().map(Result::is_ok), [true, true, false, false, true]);
     }
 }

@@ -208,9 +208,12 @@ pub const MAX_MESSAGE_FIELDS: usize = 2 * MAX_STATE_FILES;
 pub const DATA_MESSAGE_BYTES: usize = 256 * 1024;
 pub const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 pub const MAX_HTTP_BODY_BYTES: usize = 4 * 1024 * 1024;
-/// The bytes of all requests that a server receives at once, for calls that are read as a whole. Those of gateways have as
-/// much again.
+/// The bytes of all requests that a server receives at once, for calls that are read as a whole. Gateways have as much
+/// again, and so have callers without a credential.
 pub const MAX_BODY_BYTES_IN_FLIGHT: usize = 64 * MIB as usize;
+/// Callers without a credential get one of so many parts of their room for each network. That is enough for about a hundred
+/// logins at once through one proxy.
+pub const STRANGER_ROOM_PARTS: usize = 32;
 /// What each of these requests counts beside its head, even if nothing of its body has come: its task and its buffer.
 pub const REQUEST_BYTES: usize = 16 * KIB as usize;
 /// The part of this that is the buffer. So the first bytes of a body need no more room.

@@ -9,10 +9,11 @@ use dfs_types::ErrorCode;
 use dfs_types::limits::{MAX_HEADER_LIST_BYTES, MAX_URI_BYTES};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use server_kit::Problem;
+use transport::BodyLimits;
 
 use super::Rest;
 use super::input::invalid;
-use crate::service::auth;
+use crate::service::{Operations, auth};
 
 /// Bounds the head of a request, and gives every answer what browsers and caches should know.
 pub async fn guard(request: Request, next: Next) -> Response {
@@ -56,9 +57,13 @@ pub async fn authenticate(
     Ok(rest.operations.run_bounded(&rest.bodies, request, next).await?)
 }
 
-/// For requests without a credential: their bodies have the same bounds.
-pub async fn bound_body(State(rest): State<Rest>, request: Request, next: Next) -> Result<Response, Problem> {
-    Ok(rest.operations.run_bounded(&rest.bodies, request, next).await?)
+/// For requests without a credential, which have a room of their own.
+pub async fn bound_body(
+    State((operations, strangers)): State<(Operations, BodyLimits)>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    Ok(operations.run_bounded(&strangers, request, next).await?)
 }
 
 fn is_grpc(request: &Request) -> bool {

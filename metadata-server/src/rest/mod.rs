@@ -64,11 +64,11 @@ pub struct Rest {
 }
 
 /// All routes. Only health, readiness, the documents and logins are open to callers without a credential. Unknown paths and
-/// methods are answered with problem documents. The caller merges the gRPC routes in.
-pub fn router(rest: Rest, health: &Health) -> Router {
+/// methods are answered with problem documents. The caller merges the gRPC routes in. `strangers`: the room for logins.
+pub fn router(rest: Rest, strangers: BodyLimits, health: &Health) -> Router {
     let api::Parts { with_credential, logins, open, .. } = api::parts();
     let logins = logins
-        .layer(middleware::from_fn_with_state(rest.clone(), guard::bound_body))
+        .layer(middleware::from_fn_with_state((rest.operations.clone(), strangers), guard::bound_body))
         .with_state(rest.clone());
     let with_credential = with_credential
         .method_not_allowed_fallback(method_not_allowed)

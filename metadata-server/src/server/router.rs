@@ -39,7 +39,7 @@ const SERVICES: &[ServiceHealth] = &[
 const FORWARD_OVERHEAD_BYTES: usize = 16 * 1024;
 
 /// REST and gRPC on one port. Every service is behind the check of who may call it; only health and logins are open to all. The
-/// request id is around everything. `body_bytes`: the room for requests that come in, and once more for those of gateways.
+/// request id is around everything. `body_bytes`: the size of each room for requests that come in.
 pub(super) fn router(
     operations: &Operations,
     health: &Health,
@@ -48,6 +48,7 @@ pub(super) fn router(
     body_bytes: usize,
 ) -> Result<Router, DfsError> {
     let bodies = BodyLimits::with_room(body_bytes);
+    let strangers = BodyLimits::for_strangers(body_bytes);
     let most = MAX_GRPC_MESSAGE_BYTES - FORWARD_OVERHEAD_BYTES;
     let metadata = metadata_routes(operations.clone(), most);
     let cluster = ClusterServer::new(ClusterService(operations.clone())).max_decoding_message_size(most);
@@ -65,7 +66,7 @@ pub(super) fn router(
     let for_nodes = grpc().add_service(cluster).into_axum_router();
     let gateway = GatewayServer::new(GatewayService(operations.clone()));
     let for_gateways = grpc().add_service(gateway.max_decoding_message_size(most)).into_axum_router();
-    // Room of their own: they show no credential of a user, and all who show none share one part of the room.
+    // They show no credential of a user, but must not share the small parts of strangers.
     let for_gateways = bounded(for_gateways, &BodyLimits::with_room(body_bytes), operations);
     let for_members = grpc().add_service(raft).into_axum_router();
     let login = LoginServer::new(LoginService(operations.clone())).max_decoding_message_size(MAX_LOGIN_BYTES);
@@ -74,10 +75,10 @@ pub(super) fn router(
         .merge(for_servers(for_nodes, Role::ChunkServer, operations))
         .merge(for_servers(for_gateways, Role::Gateway, operations))
         .merge(for_servers(for_members, Role::MetadataServer, operations))
-        .merge(bounded(for_all, &bodies, operations));
+        .merge(bounded(for_all, &strangers, operations));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     let audit = operations.parts.audit.clone();
-    Ok(rest::router(Rest { operations: operations.clone(), metrics, bodies }, health)
+    Ok(rest::router(Rest { operations: operations.clone(), metrics, bodies }, strangers, health)
         .merge(grpc)
         .layer(from_fn_with_state(audit, origin::middleware))
         .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))

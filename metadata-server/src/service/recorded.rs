@@ -227,7 +227,7 @@ impl Operations {
         next: Next,
     ) -> Result<Response, DfsError> {
         let call = request.extensions().get::<Call>().cloned();
-        let user = call.as_ref().map(Call::takes_places_of).unwrap_or_default();
+        let user = call.as_ref().map(Call::takes_places_of);
         let uri = request.uri().clone();
         match (bodies.run(request, next, user).await, call) {
             (Err(error), Some(call)) if !call.by_link => {

@@ -14,7 +14,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_proto::v1::gateway_client::GatewayClient;
 use dfs_proto::v1::metadata_client::MetadataClient;
 use dfs_types::ids::hex;
-use dfs_types::limits::MAX_LOGIN_BYTES;
+use dfs_types::limits::{MAX_LOGIN_BYTES, REQUEST_BYTES, STRANGER_ROOM_PARTS};
 use dfs_types::{Clock as _, ErrorCode, PrincipalId, SystemClock};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use metadata_server::rest::time::rfc3339;
@@ -122,11 +122,11 @@ fn endless_login() -> http::Request<tonic::body::Body> {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_logins_do_not_stop_gateways() {
     // With all the room of a real server, the first logins would be given up before the last begin.
-    let doors = Doors { body_bytes: 32 * MAX_LOGIN_BYTES, ..Doors::default() };
+    let doors = Doors { body_bytes: STRANGER_ROOM_PARTS * 8 * REQUEST_BYTES, ..Doors::default() };
     let server = TestServer::start_with_doors(|_| {}, doors).await;
     let channel = server.channel(server.anonymous());
-    // One user gets half of the room.
-    let mut logins: FuturesUnordered<_> = (0..17)
+    // One network gets a small part of the room, which is too little for eight of them.
+    let mut logins: FuturesUnordered<_> = (0..8)
         .map(|_| {
             let mut channel = channel.clone();
             async move { channel.ready().await.unwrap().call(endless_login()).await }
