@@ -58,11 +58,11 @@ pub(super) fn router(
 
     let grpc = || Routes::from(Router::new());
     let for_clients = bounded(metadata, &bodies, operations).merge(reflection);
-    // A backup that is restored takes as long as its bytes need.
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();
-    let for_clients =
-        for_clients.merge(recovery.layer(from_fn_with_state(operations.clone(), recorded::whole_call)));
+    // Only administrators get into this room, so users cannot keep them from a recovery.
+    let of_admins = (operations.clone(), BodyLimits::with_room(body_bytes));
+    let for_clients = for_clients.merge(recovery.layer(from_fn_with_state(of_admins, recorded::whole_call)));
     let for_nodes = grpc().add_service(cluster).into_axum_router();
     let gateway = GatewayServer::new(GatewayService(operations.clone()));
     let for_gateways = grpc().add_service(gateway.max_decoding_message_size(most)).into_axum_router();

@@ -13,22 +13,24 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
+use dfs_proto::status::to_status;
 use dfs_proto::v1::command::Kind;
 use dfs_proto::{About, v1};
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::access::EVERYONE;
 use metadata_core::audit::{Rule, Subject};
-use metadata_core::rights::Right;
+use metadata_core::rights::{Operation, Right};
 use tokio::time::{Instant, timeout_at};
+use tonic::Status;
 use transport::BodyLimits;
 
-use super::Operations;
 use super::api_keys::hide_request_text;
 use super::call::{Call, Who};
 use super::methods::Method;
 use super::operation::AnyOperation;
 use super::session::Session;
+use super::{Operations, auth};
 use crate::audit::refusals::{Refusal, SERVER, address_bytes};
 
 /// A call that has used up its time may take so much longer, so that its refusal is recorded.
@@ -284,24 +286,45 @@ impl Session {
     }
 }
 
-/// Middleware for a service whose calls are no operations of the table, such as `Recovery`: records each call when its answer
-/// begins.
-pub async fn whole_call(State(operations): State<Operations>, request: Request, next: Next) -> Response {
-    let call = Call::of(request.extensions());
-    let name = request.uri().path().rsplit('/').next().unwrap_or_default();
+/// Middleware for `Recovery`, whose calls are no operations of the table. It checks the right before the body is read, by the
+/// state of this server alone. It bounds the request, and records each call when its answer begins.
+pub async fn whole_call(
+    State((operations, bodies)): State<(Operations, BodyLimits)>,
+    request: Request,
+    next: Next,
+) -> Response {
     // Names of methods, and not what somebody types.
-    let operation = ["Survey", "Recover", "Backup", "Restore"].into_iter().find(|known| *known == name);
-    let response = next.run(request).await;
-    let (Ok(call), Some(operation)) = (call, operation) else { return response };
-    let status = response.headers().get("grpc-status").filter(|status| status.as_bytes() != b"0");
-    let error = status.map(|status| match status.as_bytes() {
-        b"7" => DfsError::new(ErrorCode::PermissionDenied, ""),
-        _ => DfsError::new(ErrorCode::FailedPrecondition, ""),
-    });
-    let noted = Noted::of(&call, operation, About::default());
+    let (name, operation) = match request.uri().path().rsplit('/').next() {
+        Some("Survey") => ("Survey", Operation::Recover),
+        Some("Recover") => ("Recover", Operation::Recover),
+        Some("Backup") => ("Backup", Operation::Backup),
+        Some("Restore") => ("Restore", Operation::Restore),
+        _ => return Status::unimplemented("").into_http(),
+    };
+    let call = match Call::of(request.extensions()) {
+        Ok(call) => call,
+        Err(error) => return to_status(&error).into_http(),
+    };
+    let answer = match auth::require_here(&operations, &call, operation) {
+        Err(error) => Err(error),
+        // A backup that is restored takes as long as its bytes need.
+        Ok(()) if operation == Operation::Restore => Ok(next.run(request).await),
+        Ok(()) => bodies.run(request, next, Some(call.principal())).await,
+    };
+    let error = answer.as_ref().map_or_else(|error| Some(error.clone()), refusal_in);
+    let noted = Noted::of(&call, name, About::default());
     // These calls help when a disk is full or a majority is lost, so they are not refused.
     operations.write_record(&call, &noted, error.as_ref()).await;
-    response
+    answer.unwrap_or_else(|error| to_status(&error).into_http())
+}
+
+/// What the audit log says of an answer of gRPC.
+fn refusal_in(response: &Response) -> Option<DfsError> {
+    match response.headers().get("grpc-status")?.as_bytes() {
+        b"0" => None,
+        b"7" => Some(DfsError::new(ErrorCode::PermissionDenied, "")),
+        _ => Some(DfsError::new(ErrorCode::FailedPrecondition, "")),
+    }
 }
 
 #[cfg(test)]

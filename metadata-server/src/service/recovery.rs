@@ -42,7 +42,8 @@ impl RecoveryService {
         RecoveryServer::new(Self { operations, again, backups: Arc::new(Semaphore::new(1)) })
     }
 
-    /// The caller must be an admin according to the state of this server.
+    /// The caller must be an admin according to the state of this server. `recorded::whole_call` has checked that before
+    /// the request was read, but the right may have been taken away since.
     fn admit(&self, extensions: &Extensions, operation: Operation) -> Result<(), DfsError> {
         auth::require_here(&self.operations, &Call::of(extensions)?, operation)
     }

@@ -8,6 +8,7 @@ use dfs_proto::v1::{backup_part, snapshot_part};
 use dfs_types::ErrorCode;
 use futures::StreamExt as _;
 use futures::stream;
+use metadata_server::server::Doors;
 use tokio::sync::oneshot;
 
 use crate::support::uploads::bucket;
@@ -75,6 +76,27 @@ async fn a_revoked_key_gets_no_backup_from_any_member() {
     for server in cluster.servers {
         server.stop().await;
     }
+}
+
+/// The right was checked when the message was there, and the message had no bound. So any user could make a server keep
+/// megabytes for each of many calls, for any length of time.
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_for_recovery_are_read_only_from_admins_and_within_bounds() {
+    let body_bytes = 256 * 1024;
+    let server = TestServer::start_with_doors(|_| {}, Doors { body_bytes, ..Doors::default() }).await;
+    let user = server.principal("ann", v1::Role::User).await;
+    for method in ["Survey", "Recover", "Backup", "Restore"] {
+        let endless = axum::body::Body::from_stream(stream::pending::<std::io::Result<Vec<u8>>>());
+        let request = http::Request::post(format!("/dfs.v1.Recovery/{method}"))
+            .header("content-type", "application/grpc")
+            .header("authorization", format!("Bearer {user}"))
+            .body(tonic::body::Body::new(endless));
+        let answer = tokio::time::timeout(Duration::from_secs(60), server.send(request.unwrap())).await;
+        assert_eq!(answer.expect("the server waits for the message").headers["grpc-status"], "7", "{method}");
+    }
+    let long = v1::BackupRequest { have: vec![vec![0u8; body_bytes / 2].into()], ..Default::default() };
+    assert_eq!(code(client(&server, &server.admin_key).backup(long).await), ErrorCode::Overloaded);
+    server.stop().await;
 }
 
 /// A backup takes minutes to arrive. What was written into the new cluster meanwhile was acknowledged, and then gone.
