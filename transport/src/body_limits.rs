@@ -21,8 +21,8 @@ use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
 use axum::response::Response;
 use dfs_types::limits::{
-    BODY_DEADLINE_MS, HEADER_ENTRY_BYTES, MAX_BODY_BYTES_IN_FLIGHT, REQUEST_BUFFER_BYTES, REQUEST_BYTES,
-    STRANGER_ROOM_PARTS,
+    BODY_DEADLINE_MS, HEADER_ENTRY_BYTES, HTTP2_STREAM_WINDOW_BYTES, MAX_BODY_BYTES_IN_FLIGHT,
+    REQUEST_BUFFER_BYTES, REQUEST_BYTES, STRANGER_ROOM_PARTS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -34,6 +34,8 @@ use crate::connections::network_of;
 #[derive(Clone)]
 pub struct BodyLimits {
     room: Arc<Mutex<Room>>,
+    /// What each request counts beside its head and its body.
+    request_bytes: usize,
 }
 
 /// In bytes.
@@ -70,12 +72,21 @@ impl BodyLimits {
         Self::new(bytes, bytes / STRANGER_ROOM_PARTS)
     }
 
-    fn new(free: usize, most: usize) -> Self {
-        Self { room: Arc::new(Mutex::new(Room { free, taken: BTreeMap::new(), most })) }
+    /// The same for calls that read their next message only when the caller has taken an answer. HTTP/2 keeps what comes
+    /// meanwhile, and nobody sees it. So each call counts with a whole window, until its handler drops the body.
+    pub fn for_streams(bytes: usize) -> Self {
+        Self { request_bytes: REQUEST_BYTES + HTTP2_STREAM_WINDOW_BYTES as usize, ..Self::with_room(bytes) }
     }
 
-    /// Runs a request of this user, in a middleware, and holds its room until the head of the answer is there. A request
-    /// without a user counts for the network of its address.
+    fn new(free: usize, most: usize) -> Self {
+        Self {
+            room: Arc::new(Mutex::new(Room { free, taken: BTreeMap::new(), most })),
+            request_bytes: REQUEST_BYTES,
+        }
+    }
+
+    /// Runs a request of this user, in a middleware, and holds its room until the head of the answer is there and the body is
+    /// dropped. A request without a user counts for the network of its address.
     ///
     /// # Errors
     /// `timeout` if the body takes too long, `overloaded` if there is no room for it. The handler's own answer to the
@@ -108,7 +119,7 @@ impl BodyLimits {
         };
         let sender = user.map_or_else(network, Sender::User);
         let held = Held { room, sender, bytes: AtomicUsize::new(0), end: OnceLock::new() };
-        held.take(REQUEST_BYTES + head_bytes(request))?;
+        held.take(self.request_bytes + head_bytes(request))?;
         Ok(held)
     }
 }

@@ -57,6 +57,8 @@ pub(super) fn router(
     let reflection = server_kit::grpc_reflection::routes(dfs_proto::DESCRIPTORS, SERVICES)?;
 
     let grpc = || Routes::from(Router::new());
+    // Callers who take no answers keep their part of this room, so no other calls depend on it.
+    let reflection = bounded(reflection, &BodyLimits::for_streams(body_bytes), operations);
     let for_clients = bounded(metadata, &bodies, operations).merge(reflection);
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();

@@ -28,7 +28,7 @@ pub fn for_servers(routes: Router, role: Role, operations: &Operations) -> Route
     routes.layer(from_fn_with_state((operations.clone(), role), check_certificate))
 }
 
-/// Routes whose calls are one message each. The message must arrive in time, and all messages together have a bound.
+/// Routes whose requests are short. Each must arrive in time, and all of them together have a bound.
 pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> Router {
     routes.layer(from_fn_with_state((operations.clone(), bodies.clone()), bound_body))
 }

@@ -1,7 +1,9 @@
 //! gRPC health, reflection and the names of methods, as a load balancer and as grpcurl see them.
 
 use crate::support::{Bearer, TestServer};
+use dfs_types::limits::{HTTP2_STREAM_WINDOW_BYTES, MAX_BODY_BYTES_IN_FLIGHT};
 use futures::StreamExt;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 use tonic::codegen::InterceptedService;
 use tonic::transport::Channel;
@@ -87,6 +89,19 @@ async fn reflection_describes_the_services_to_callers_with_a_key() {
     assert!(text.contains("dfs/v1/metadata.proto") && text.contains("StatRequest"));
     let unknown = MessageRequest::FileContainingSymbol("dfs.v1.Nothing".into());
     assert_eq!(ask(&mut client, unknown).await.err(), Some(Code::NotFound));
+
+    // A user could open any number of calls, take no answers, and fill the window of each with questions.
+    let (mut open, mut refusal) = (Vec::new(), None);
+    for _ in 0..MAX_BODY_BYTES_IN_FLIGHT / 2 / HTTP2_STREAM_WINDOW_BYTES as usize {
+        let (sender, questions) = tokio::sync::mpsc::channel::<ServerReflectionRequest>(1);
+        match client.server_reflection_info(ReceiverStream::new(questions)).await {
+            Ok(answers) => open.push((sender, answers)),
+            Err(status) => refusal = Some(status.code()),
+        }
+    }
+    assert_eq!(refusal, Some(Code::ResourceExhausted));
+    assert!(ask(&mut reflection(Some(&server.admin_key)), list()).await.is_ok(), "others still have room");
+    drop(open);
     server.stop().await;
 }
 
