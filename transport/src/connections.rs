@@ -79,6 +79,11 @@ impl Caller {
         Self(extensions.get::<Arc<Connection>>().map_or_else(Weak::new, Arc::downgrade))
     }
 
+    /// Whose credential the connection has shown first. `None` for strangers and for servers of the cluster.
+    pub fn user(&self) -> Option<PrincipalId> {
+        self.0.upgrade()?.user.get().copied()
+    }
+
     /// Ends the connection, with all requests on it. This is for callers that do not take their answers, because these stay in
     /// memory until then. Servers of the cluster keep their connections: those have the calls of many users, and a server
     /// gives up a call that does not go on.

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
 use dfs_proto::status::to_status;
-use transport::{Role, require_peer};
+use transport::{Caller, Role, require_peer};
 
 use super::first_message::FirstMessages;
 
@@ -30,7 +30,8 @@ pub(super) fn for_anybody(routes: Router) -> Router {
 
 async fn first_message(State(messages): State<FirstMessages>, request: Request, next: Next) -> Response {
     let more = request.uri().path() == PUT;
-    match messages.read(request, more).await {
+    let user = Caller::of(request.extensions()).user();
+    match messages.read(request, more, user).await {
         Ok(request) => next.run(request).await,
         Err(error) => to_status(&error).into_http(),
     }

@@ -4,6 +4,9 @@
 //! Callers send this message in one piece, and then it costs nothing to wait for it. Only messages that come in several
 //! pieces have to be kept, and those share a fixed number of places. If strangers take all of these places, a caller whose
 //! message comes whole does not notice.
+//!
+//! A call takes memory while it waits, even if nothing has come. Strangers have few connections, but a user can have
+//! thousands. So the calls on the connections of users share a room until their first message is there.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,9 +17,10 @@ use bytes::{Buf as _, BufMut as _, BytesMut};
 use dfs_types::limits::{
     BODY_DEADLINE_MS, MAX_CALL_HEADERS_BYTES, MAX_FIRST_MESSAGE_BYTES, MAX_PARTIAL_FIRST_MESSAGES,
 };
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
+use transport::BodyLimits;
 
 use super::message_cuts::cut;
 use crate::peers::within;
@@ -28,26 +32,34 @@ pub(super) const PREFIX_BYTES: usize = 5;
 #[derive(Clone)]
 pub(super) struct FirstMessages {
     places: Arc<Semaphore>,
+    waiting: BodyLimits,
 }
 
 impl Default for FirstMessages {
     fn default() -> Self {
-        Self { places: Arc::new(Semaphore::new(MAX_PARTIAL_FIRST_MESSAGES)) }
+        Self { places: Arc::new(Semaphore::new(MAX_PARTIAL_FIRST_MESSAGES)), waiting: BodyLimits::default() }
     }
 }
 
 impl FirstMessages {
     /// Waits for the first message, and gives the request with it and, if the call sends `more`, with all that follows.
+    /// `user`: to whom the connection belongs.
     ///
     /// # Errors
     /// `invalid_argument` if the message or the head is too long, `timeout` if it does not come, `overloaded` if it comes in
-    /// pieces and there is no place for them.
-    pub async fn read(&self, request: Request, more: bool) -> Result<Request, DfsError> {
+    /// pieces and there is no place for them, or if too many calls of this user wait.
+    pub async fn read(
+        &self,
+        request: Request,
+        more: bool,
+        user: Option<PrincipalId>,
+    ) -> Result<Request, DfsError> {
         let headers: usize =
             request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         if headers > MAX_CALL_HEADERS_BYTES {
             return Err(too_long("the headers", headers, MAX_CALL_HEADERS_BYTES));
         }
+        let _room = user.map(|user| self.waiting.hold(&request, Some(user))).transpose()?;
         let (head, body) = request.into_parts();
         let mut body = body.into_data_stream();
         let limit = Duration::from_millis(BODY_DEADLINE_MS);
@@ -122,12 +134,12 @@ mod tests {
     }
 
     async fn code(messages: &FirstMessages, request: Request) -> Option<ErrorCode> {
-        messages.read(request, false).await.err().map(|error| error.code)
+        messages.read(request, false, None).await.err().map(|error| error.code)
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_message_in_one_piece_needs_no_place() {
-        let messages = FirstMessages { places: Arc::new(Semaphore::new(1)) };
+        let messages = FirstMessages { places: Arc::new(Semaphore::new(1)), ..Default::default() };
         let stalled = tokio::spawn({
             let messages = messages.clone();
             async move { code(&messages, call(&[&GRANT[..7]])).await }
@@ -136,10 +148,25 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert_eq!(code(&messages, call(&[&GRANT[..9], &GRANT[9..]])).await, Some(ErrorCode::Overloaded));
-        let request = messages.read(call(&[GRANT]), false).await.unwrap();
+        let request = messages.read(call(&[GRANT]), false, None).await.unwrap();
         assert_eq!(axum::body::to_bytes(request.into_body(), 100).await.unwrap(), GRANT);
         assert_eq!(stalled.await.unwrap(), Some(ErrorCode::Timeout));
         assert_eq!(code(&messages, call(&[&GRANT[..2], &GRANT[2..9], &GRANT[9..]])).await, None);
+    }
+
+    /// A call that had sent nothing needed no place, so one user could keep a quarter of a million of them waiting.
+    #[tokio::test(start_paused = true)]
+    async fn calls_that_send_nothing_count_for_the_user_of_their_connection() {
+        let waiting = BodyLimits::with_room(5 * dfs_types::limits::REQUEST_BYTES);
+        let messages = FirstMessages { waiting, ..Default::default() };
+        let calls = [(1, call(&[])), (1, call(&[])), (1, call(&[])), (2, call(&[GRANT]))];
+        let reads = calls.map(|(user, request)| messages.read(request, false, Some(PrincipalId([user; 16]))));
+        let answers = futures::future::join_all(reads).await;
+        let codes: Vec<_> = answers.into_iter().map(|answer| answer.err().map(|error| error.code)).collect();
+        assert_eq!(
+            codes,
+            [Some(ErrorCode::Timeout), Some(ErrorCode::Timeout), Some(ErrorCode::Overloaded), None]
+        );
     }
 
     #[tokio::test]
@@ -150,7 +177,7 @@ mod tests {
                 let all = [GRANT, b"bytes"].concat();
                 let pieces = [&all[..at], &all[at..]].map(|piece| Ok::<_, std::io::Error>(piece.to_vec()));
                 let request = Request::new(Body::from_stream(iter(pieces)));
-                let body = messages.read(request, more).await.unwrap().into_body();
+                let body = messages.read(request, more, None).await.unwrap().into_body();
                 assert_eq!(axum::body::to_bytes(body, 100).await.unwrap(), expected);
             }
         }
