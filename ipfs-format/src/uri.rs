@@ -97,8 +97,8 @@ fn split(text: &str) -> Result<(Space, String, Vec<String>), FormatError> {
     if is_web {
         let mut labels = names.next().unwrap_or_default().split('.');
         let (first, second) = (labels.next(), labels.next());
-        // Otherwise the path has to begin with `ipfs` or `ipns`.
-        root = first.filter(|_| second == Some("ipfs"));
+        // A host such as gateway.ipfs.io has no CID. Then the path has to begin with `ipfs` or `ipns`.
+        root = first.filter(|label| second == Some("ipfs") && parse_cid(label) != Err(FormatError::NotACid));
         if root.is_none() && names.peek().and_then(|word| Space::of(word)).is_none() {
             return Err(FormatError::NotAnAddress);
         }
@@ -160,6 +160,8 @@ mod tests {
             "ipfs/CID/a b/1.json",
             "CID/a b/1.json",
             "https://ipfs.io/ipfs/CID/a%20b/1.json",
+            // This one was refused, because `gateway` was taken as the CID.
+            "https://gateway.ipfs.io/ipfs/CID/a%20b/1.json",
             "http://127.0.0.1:8080/ipfs/CID/a%20b/1.json?format=raw",
         ] {
             for cid in [V0, V1] {
