@@ -3,6 +3,8 @@
 mod bench;
 
 use bench::{Answer, Bench, data, wait};
+use dfs_client::Condition;
+use dfs_client::v1::UnpublishRequest;
 use ipfs_content::publish_file;
 use ipfs_format::{Cid, Profile, as_v1};
 use serde_json::{Value, json};
@@ -71,6 +73,47 @@ async fn a_pin_stores_content_until_it_is_removed() {
     assert_eq!((gone.status, &gone.json()["error"]["reason"]), (404, &json!("NOT_FOUND")));
     let is_gone = |path: &String| !path.starts_with("/ipfs-ann/");
     wait(bench.cluster.world.until(|world| world.metadata.files.keys().all(is_gone))).await;
+    bench.stop().await;
+}
+
+/// Asks for a pin, and returns its id when it has this state.
+async fn pin_until(bench: &Bench, request: &str, cid: &str, state: &str) -> String {
+    let pin = ask(bench, request, &json!({ "cid": cid })).await;
+    assert_eq!(pin.status, 202, "{pin:?}");
+    let id = pin.json()["requestid"].as_str().unwrap().to_owned();
+    until(bench, &id, state).await;
+    id
+}
+
+/// The content of a replaced pin was deleted at once, while the new pin was still to be copied from it. If nobody else had the
+/// content, it was lost.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_pin_keeps_its_content_until_the_new_one_is_pinned() {
+    // This CID holds its content itself, so a pin of it fails at once.
+    const FAILS: &str = "bafkqaaa";
+    let bench = Bench::start().await;
+    let content = data(600_000, 2);
+    let cid = published(&bench, &content).await.to_string();
+    let first = pin_until(&bench, "POST /pins", &cid, "pinned").await;
+    // From now on the pin has the only copy.
+    let source = UnpublishRequest { path: "/bucket/f".to_owned(), ..Default::default() };
+    bench.cluster.client.unpublish(source).await.unwrap();
+    bench.cluster.client.delete("/bucket/f", Condition::default(), true).await.unwrap();
+
+    let failed = pin_until(&bench, &format!("POST /pins/{first}"), FAILS, "failed").await;
+    assert_eq!(bench.ask(&format!("GET /pins/{first}"), "", b"").await.status, 404);
+    assert_eq!(bench.ask("GET /pins", "", b"").await.json()["count"], 0);
+    let second = pin_until(&bench, &format!("POST /pins/{failed}"), &cid, "pinned").await;
+    let folder = format!("/ipfs-ann/pins/{second}/");
+    let is_of_second = |path: &String| path.starts_with(&folder);
+    wait(bench.cluster.world.until(|world| world.metadata.files.keys().all(is_of_second))).await;
+    let copy = format!("{folder}{cid}");
+    assert!(bench.cluster.client.read(&copy).await.unwrap() == content);
+
+    // A pin that is removed takes along what it has replaced.
+    let last = pin_until(&bench, &format!("POST /pins/{second}"), FAILS, "failed").await;
+    assert_eq!(bench.ask(&format!("DELETE /pins/{last}"), "", b"").await.status, 202);
+    wait(bench.cluster.world.until(|world| world.metadata.files.is_empty())).await;
     bench.stop().await;
 }
 

@@ -189,6 +189,26 @@ async fn a_pin_on_which_somebody_works_can_be_removed() {
     assert!(world.metadata.files.is_empty() && world.metadata.published.iter().all(|found| found.ended));
 }
 
+/// A program that still works on a pin must not delete it when it finds it replaced, because the new pin may need its content.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pin_on_which_somebody_works_can_be_replaced() {
+    let cluster = Cluster::start(3).await;
+    let pins = Pins::open(&cluster.client).await.unwrap();
+    let pin = Pin { cid: Profile::default().folder_cid(&[7; 32]).to_string(), ..Pin::default() };
+    let mut old = pins.add(pin.clone(), State::Pinning, 1_766_566_800_000, None).await.unwrap();
+    put(&cluster, &old.path, b"kept").await;
+    let new = pins.replace(&old.id(), pin.clone(), 1_766_566_801_000).await.unwrap();
+    assert_eq!(pins.save(&mut old).await.unwrap_err().code, ErrorCode::VersionMismatch);
+    pins.clean_up(&old).await.unwrap();
+    // A second request for the same comes too late. The pin that it leaves has no right to the old one.
+    assert!(pins.replace(&old.id(), pin, 1_766_566_802_000).await.is_err());
+    let late = pins.all().await.unwrap().remove(0);
+    pins.remove(late).await.unwrap();
+    assert!(cluster.world.lock().metadata.files.contains_key(&old.path));
+    pins.remove(new).await.unwrap();
+    assert!(cluster.world.lock().metadata.files.is_empty());
+}
+
 /// The bytes of a file in a block of another kind than any of our profiles writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_would_get_another_cid_is_refused_and_leaves_nothing() {

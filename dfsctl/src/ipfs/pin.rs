@@ -75,6 +75,7 @@ async fn add(
     let was_pinned = record.state == State::Pinned;
     if was_pinned && pins.is_kept(&record).await? {
         context.output.note("it is pinned already");
+        pins.finish_replacement(record.clone()).await?;
         return show(&record, context);
     }
     let id = record.id();
@@ -87,7 +88,10 @@ async fn add(
     let keeper = Keeper { client: client.clone(), blocks: gateway, memory, progress: counted };
     let kept = fulfil(&pins, &keeper, &mut record).await;
     drop(bar);
-    let Err(error) = kept else { return show(&record, context) };
+    let Err(error) = kept else {
+        pins.finish_replacement(record.clone()).await?;
+        return show(&record, context);
+    };
     if error.code == ErrorCode::VersionMismatch {
         if let Err(error) = pins.clean_up(&record).await {
             context.output.note(format!("`dfsctl pin rm {id}` removes what is left: {error}"));
@@ -97,7 +101,9 @@ async fn add(
     }
     // Without any content there is nothing to go on with.
     let has_content = progress.snapshot().files > 0;
-    if was_pinned || error.is_retryable() || (has_content && may_go_on(&error)) {
+    // The content of a pin that this one has replaced would be deleted with it.
+    let must_stay = was_pinned || record.replaces.is_some();
+    if must_stay || error.is_retryable() || (has_content && may_go_on(&error)) {
         (record.state, record.details) = (State::Failed, error.message.clone());
         // If the cluster does not answer, the note stays as it was, and the next command goes on all the same.
         let _ = pins.save(&mut record).await;
@@ -138,7 +144,7 @@ async fn begin(pins: &Pins, cid: &Cid, to: Option<String>, name: Option<String>)
     let path = place.as_ref().map(Address::path);
     let mut same = pins.all().await?;
     same.retain(|record| {
-        record.state != State::Removing
+        !record.state.is_hidden()
             && record.pin.is_for(cid)
             && path.as_ref().is_none_or(|path| *path == record.path)
     });

@@ -9,6 +9,7 @@ mod fulfil;
 mod keeper;
 mod own_bucket;
 mod records;
+mod replace;
 mod stored;
 
 pub use fulfil::{ABANDONED, fulfil};

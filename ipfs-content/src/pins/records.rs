@@ -22,7 +22,7 @@ const FORMAT: u32 = 1;
 const FOLDER: &str = "pins/";
 const FILE: &str = "pin.json";
 /// Pins of one user. All are read to answer a question about them.
-const MOST_PINS: usize = 10_000;
+pub(super) const MOST_PINS: usize = 10_000;
 /// Pins that one user can make in the same moment.
 const MOST_AT_ONCE: u64 = 1000;
 /// Calls at once.
@@ -50,6 +50,8 @@ pub enum State {
     Pinning,
     Pinned,
     Failed,
+    /// Another pin has taken its place. Its content stays until that one is pinned or removed.
+    Replaced,
     /// Nobody shall see it any more. Its content is being deleted.
     Removing,
 }
@@ -62,8 +64,14 @@ impl State {
             State::Pinning => "pinning",
             State::Pinned => "pinned",
             State::Failed => "failed",
+            State::Replaced => "replaced",
             State::Removing => "removing",
         }
+    }
+
+    /// Whether the owner has given the pin up. The pinning service API does not show it any more.
+    pub fn is_hidden(self) -> bool {
+        matches!(self, State::Replaced | State::Removing)
     }
 }
 
@@ -82,6 +90,12 @@ pub struct Record {
     /// Of the content.
     #[serde(default)]
     pub size: u64,
+    /// The id of the pin whose place this one takes, until that one is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<String>,
+    /// The id of the pin that has taken the place of this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
     /// The version of the file that has this.
     #[serde(skip)]
     version: u64,
@@ -155,6 +169,18 @@ impl Pins {
         now_unix_ms: u64,
         path: Option<String>,
     ) -> Result<Record> {
+        self.create(pin, state, now_unix_ms, path, None).await
+    }
+
+    /// The same for a pin that can take the place of another one.
+    pub(super) async fn create(
+        &self,
+        pin: Pin,
+        state: State,
+        now_unix_ms: u64,
+        path: Option<String>,
+        replaces: Option<String>,
+    ) -> Result<Record> {
         // A CID can be written with slashes too.
         let cid = parse_cid(&pin.cid)
             .map_err(|error| DfsError::new(ErrorCode::InvalidArgument, format!("{:?}: {error}", pin.cid)))?;
@@ -172,6 +198,8 @@ impl Pins {
                 details: String::new(),
                 path: path.clone().unwrap_or_else(own),
                 size: 0,
+                replaces: replaces.clone(),
+                replaced_by: None,
                 version: 0,
             };
             match self.write(&mut record).await {
@@ -183,7 +211,7 @@ impl Pins {
         Err(DfsError::new(ErrorCode::Overloaded, "too many pins are made at once"))
     }
 
-    /// All pins, the newest first. Those that are being removed are among them.
+    /// All pins, the newest first. Those that are hidden are among them.
     pub async fn all(&self) -> Result<Vec<Record>> {
         let ids = self.ids().await?;
         let reads = ids.into_iter().rev().map(|id| async move { self.read(&id).await });
@@ -192,12 +220,17 @@ impl Pins {
     }
 
     /// # Errors
-    /// `not_found` if there is no such pin, or it is being removed.
+    /// `not_found` if there is no such pin, or it is hidden.
     pub async fn get(&self, id: &str) -> Result<Record> {
         let is_id = id.len() <= 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         let found = if is_id { self.read(id).await? } else { None };
-        let found = found.filter(|record| record.state != State::Removing);
+        let found = found.filter(|record| !record.state.is_hidden());
         found.ok_or_else(|| DfsError::new(ErrorCode::NotFound, "there is no such pin"))
+    }
+
+    /// The pin as it is now, also if it is hidden. None: it is gone.
+    pub async fn read_again(&self, record: &Record) -> Result<Option<Record>> {
+        self.read(&record.id()).await
     }
 
     /// Writes down what has changed.
@@ -229,9 +262,34 @@ impl Pins {
         }))
     }
 
-    /// Removes a pin. First nobody gets the content any more, and then it is deleted. If that is broken off, the next call
-    /// goes on. Content at a place that the user has named stays there, as any other file, but is not published any more.
-    pub async fn remove(&self, mut record: Record) -> Result<()> {
+    /// Notes that a pin is to be removed, or that another one has taken its place. Its content is deleted later.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub async fn hide(&self, id: &str, replaced_by: Option<String>) -> Result<Record> {
+        let mut tries = 0;
+        loop {
+            let mut record = self.get(id).await?;
+            record.state = if replaced_by.is_some() { State::Replaced } else { State::Removing };
+            record.replaced_by.clone_from(&replaced_by);
+            tries += 1;
+            match self.save(&mut record).await {
+                Err(error) if error.code == ErrorCode::VersionMismatch && tries < TRIES => {}
+                saved => return saved.map(|()| record),
+            }
+        }
+    }
+
+    /// Removes a pin, and those that it has replaced. First nobody gets the content any more, and then it is deleted. If that
+    /// is broken off, the next call goes on. Content at a place that the user has named stays there, as any other file, but is
+    /// not published any more.
+    pub async fn remove(&self, record: Record) -> Result<()> {
+        let record = self.begin_removal(record).await?;
+        self.finish_removal(&record).await
+    }
+
+    /// Writes down that a pin is being removed.
+    pub(super) async fn begin_removal(&self, mut record: Record) -> Result<Record> {
         let mut tries = 0;
         while record.state != State::Removing {
             record.state = State::Removing;
@@ -247,23 +305,27 @@ impl Pins {
                 saved => saved?,
             }
         }
+        Ok(record)
+    }
+
+    async fn finish_removal(&self, record: &Record) -> Result<()> {
         end(&self.client, &record.path).await?;
+        // Only the note of this pin leads to them, so they go before it.
+        self.remove_replaced(record).await?;
         self.clear(&record.id()).await
     }
 
     /// To be called if a pin cannot be saved while somebody works on it. If it was removed, this ends and deletes what has come
-    /// since then. Otherwise somebody else works on it too, and may go on.
+    /// since then. Otherwise it was replaced, or somebody else works on it too and may go on.
     pub async fn clean_up(&self, record: &Record) -> Result<()> {
-        match self.get(&record.id()).await {
-            Err(error) if error.code == ErrorCode::NotFound => {}
-            found => return found.map(drop),
+        match self.read_again(record).await? {
+            Some(now) if now.state != State::Removing => Ok(()),
+            _ => self.finish_removal(record).await,
         }
-        end(&self.client, &record.path).await?;
-        self.clear(&record.id()).await
     }
 
     /// Deletes everything that is stored of a pin, for good. The note comes last.
-    async fn clear(&self, id: &str) -> Result<()> {
+    pub(super) async fn clear(&self, id: &str) -> Result<()> {
         let note = self.file(id);
         let mut listing = Listing::under(&self.bucket, format!("{FOLDER}{id}/"));
         listing.include_deleted = true;
@@ -308,7 +370,7 @@ impl Pins {
     }
 
     /// None: it was removed, or nobody can read it.
-    async fn read(&self, id: &str) -> Result<Option<Record>> {
+    pub(super) async fn read(&self, id: &str) -> Result<Option<Record>> {
         let opened = self.client.open_read(self.file(id), ReadRange::default()).await;
         let content = match opened {
             Ok(content) => content,
@@ -391,7 +453,9 @@ mod tests {
 
     #[test]
     fn states_have_the_words_of_the_interface() {
-        for state in [State::Queued, State::Pinning, State::Pinned, State::Failed, State::Removing] {
+        for state in
+            [State::Queued, State::Pinning, State::Pinned, State::Failed, State::Replaced, State::Removing]
+        {
             assert_eq!(serde_json::to_value(state).unwrap(), state.word());
         }
     }

@@ -38,8 +38,6 @@ use crate::signed::Incoming;
 /// As the specification has it.
 const MOST_NAME_CHARACTERS: usize = 255;
 const MOST_ORIGINS: usize = 20;
-/// How often a pin is removed again if somebody notes its progress in the same moment.
-const TRIES: u32 = 5;
 
 struct Service {
     gateway: Gateway,
@@ -122,24 +120,25 @@ impl Service {
         let (client, user) = self.callers.caller(&self.gateway, &head).await?;
         let pin = self.read(user, Incoming::plain(&head.headers, body)?).await?;
         let pins = Pins::open(&client).await?;
-        self.queue(&pins, pin).await
+        let record = pins.add(pin, PinState::Queued, SystemClock::default().unix_millis(), None).await?;
+        Ok(self.begin(&pins, &record).await)
     }
 
-    /// Makes the new pin before it removes the old one, so that what both have in common is there all the time.
+    /// Nobody sees the old pin from now on. Its content stays until the new one is pinned, because that may need it.
     async fn replace(&self, request: Request) -> Result<Response, Problem> {
         let (head, body) = request.into_parts();
         let (client, user) = self.callers.caller(&self.gateway, &head).await?;
         let pins = Pins::find(&client).await?.ok_or_else(no_such_pin)?;
         pins.get(id(&head)).await?;
         let pin = self.read(user, Incoming::plain(&head.headers, body)?).await?;
-        let answer = self.queue(&pins, pin).await?;
-        self.hide(&pins, id(&head)).await?;
-        Ok(answer)
+        let record = pins.replace(id(&head), pin, SystemClock::default().unix_millis()).await?;
+        Ok(self.begin(&pins, &record).await)
     }
 
     async fn remove(&self, head: &Parts) -> Result<Response, Problem> {
         let pins = self.pins(head).await?;
-        self.hide(&pins, id(head)).await?;
+        let record = pins.hide(id(head), None).await?;
+        self.work.go_on(&pins, &record);
         Ok(StatusCode::ACCEPTED.into_response())
     }
 
@@ -149,29 +148,11 @@ impl Service {
         Pins::find(&client).await?.ok_or_else(no_such_pin)
     }
 
-    async fn queue(&self, pins: &Pins, pin: Pin) -> Result<Response, Problem> {
-        let record = pins.add(pin, PinState::Queued, SystemClock::default().unix_millis(), None).await?;
-        self.work.go_on(pins, &record);
-        let status = PinStatus::new(&record, &self.delegates().await).into_response();
-        Ok((StatusCode::ACCEPTED, status).into_response())
-    }
-
-    /// From now on nobody sees the pin. Its content is deleted afterwards.
-    async fn hide(&self, pins: &Pins, id: &str) -> Result<(), Problem> {
-        let mut tries = 0;
-        loop {
-            let mut record: Record = pins.get(id).await?;
-            record.state = PinState::Removing;
-            tries += 1;
-            match pins.save(&mut record).await {
-                Err(error) if error.code == ErrorCode::VersionMismatch && tries < TRIES => {}
-                saved => {
-                    saved?;
-                    self.work.go_on(pins, &record);
-                    return Ok(());
-                }
-            }
-        }
+    /// Begins the work for a new pin, and makes the answer.
+    async fn begin(&self, pins: &Pins, record: &Record) -> Response {
+        self.work.go_on(pins, record);
+        let status = PinStatus::new(record, &self.delegates().await).into_response();
+        (StatusCode::ACCEPTED, status).into_response()
     }
 
     /// The pin in a body.

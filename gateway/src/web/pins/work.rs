@@ -70,7 +70,8 @@ impl Work {
         {
             let mut known = self.inner.known.lock().unwrap_or_else(PoisonError::into_inner);
             let is_mine = match record.state {
-                State::Pinned | State::Failed => false,
+                State::Failed | State::Replaced => false,
+                State::Pinned => record.replaces.is_some(),
                 State::Queued | State::Removing => true,
                 State::Pinning => known.is_abandoned(&name, record.version()),
             };
@@ -79,11 +80,19 @@ impl Work {
             }
             known.others.remove(&name);
         }
-        let (inner, pins, record) = (Arc::clone(&self.inner), pins.clone(), record.clone());
-        let turn = Turn { inner: Arc::clone(&inner), bucket, id };
+        let (work, pins, record) = (self.clone(), pins.clone(), record.clone());
+        let turn = Turn { inner: Arc::clone(&self.inner), bucket, id };
         tokio::spawn(request_id::carry(async move {
-            let _turn = turn;
-            inner.run(&pins, record).await;
+            work.inner.run(&pins, record.clone()).await;
+            drop(turn);
+            // A pin that is pinned now may have replaced another one. And if it was removed during this turn, nobody here could
+            // begin with that.
+            if let Ok(Some(now)) = pins.read_again(&record).await
+                && now.state != record.state
+                && matches!(now.state, State::Pinned | State::Removing)
+            {
+                work.go_on(&pins, &now);
+            }
         }));
     }
 }
@@ -155,6 +164,12 @@ impl Inner {
             }
             return;
         }
+        if record.state == State::Pinned {
+            if let Err(error) = pins.finish_replacement(record).await {
+                tracing::warn!(%id, %error, "the content of a replaced pin stays for now");
+            }
+            return;
+        }
         let ends = Instant::now() + LONGEST_WAIT;
         let Ok(_place) = self.places.take(owner(pins), 1, ends).await else { return };
         // It may have waited for long.
@@ -172,7 +187,7 @@ impl Inner {
             };
             let Err(error) = fulfil(pins, &keeper, &mut record).await else { return };
             if error.code == ErrorCode::VersionMismatch {
-                // The pin was removed, or another gateway works on it.
+                // The pin was removed or replaced, or another gateway works on it.
                 if let Err(error) = pins.clean_up(&record).await {
                     tracing::warn!(%id, %error, "the content of a removed pin stays");
                 }
