@@ -11,6 +11,7 @@ pub(crate) mod pin;
 pub(crate) mod publications;
 pub(crate) mod publish;
 pub(crate) mod status;
+mod still_published;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use dfs_client::ErrorCode;

@@ -7,6 +7,7 @@ use ipfs_format::digest_of;
 use serde_json::json;
 
 use super::publications::{all, publication_json};
+use super::still_published::Roots;
 use super::{Gateway, cid_of, content_address, pin, profiles, published_cid};
 use crate::file::address::Address;
 use crate::file::not_found::{explained, is_directory};
@@ -95,26 +96,34 @@ pub(super) async fn is_file(client: &Client, address: &Address) -> Result<bool, 
 
 pub(crate) async fn unpublish(args: UnpublishArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let (name, ended, paths) = match content_address(&args.what) {
+    let (name, ended, paths, roots) = match content_address(&args.what) {
         Some(address) => {
             let cid = cid_of(&address?, || Gateway::new(&client)).await?;
             let (ended, paths) = unpublish_cid(&client, &cid, context).await?;
-            (cid.to_string(), ended, paths)
+            (cid.to_string(), ended, paths, Roots::of(&cid))
         }
         None => {
             let address = Address::parse(&args.what)?;
-            (address.to_string(), end(&client, &address.path()).await?, vec![address.path()])
+            let roots = Roots::at(&client, &address.path()).await;
+            (address.to_string(), end(&client, &address.path()).await?, vec![address.path()], roots)
         }
     };
     if ended == 0 {
         let error = DfsError::new(ErrorCode::NotFound, format!("nothing is published as {name}"));
         return Err(CliError::from(error).with_hint("`dfsctl publications` lists what is"));
     }
-    let value = json!({ "name": name, "ended": ended });
+    let still = roots.search(&client).await;
+    let value = json!({
+        "name": name,
+        "ended": ended,
+        "still_published": still.publications.iter().map(publication_json).collect::<Vec<_>>(),
+        "partial": still.is_partial,
+    });
     context.output.result(&value, || {
         let what = if ended == 1 { "1 publication".to_owned() } else { format!("{ended} publications") };
         format!("ended {what} of {}", format::printable(&name))
     })?;
+    still.print(context.output);
     pin::note_unpublished(&client, &paths, context).await;
     context.output.note("copies that others have fetched stay where they are");
     Ok(())

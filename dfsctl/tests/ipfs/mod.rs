@@ -202,6 +202,23 @@ async fn a_pin_says_that_it_was_unpublished_and_can_be_published_again() {
     assert_eq!(content(), before);
 }
 
+/// `unpublish` reported success and nothing else, while everybody still got the same CID from another path.
+#[tokio::test(flavor = "multi_thread")]
+async fn unpublish_names_other_paths_with_the_same_content() {
+    let shell = Shell::new().await;
+    shell.write("a", b"same");
+    shell.write("ab", b"same");
+    shell.write("site/c", b"same");
+    shell.ok(&["add", "a", "ab", "site", "--to", "dfs://bucket/"]).await;
+    let output = shell.run(&["unpublish", "dfs://bucket/a"]).await;
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("still published as dfs://bucket/site/c"), "{said}");
+    let folder = shell.json(&["unpublish", "dfs://bucket/site"]).await;
+    assert_eq!(folder["still_published"][0]["path"], "dfs://bucket/ab", "{folder}");
+    let last = shell.json(&["unpublish", "dfs://bucket/ab"]).await;
+    assert_eq!(last["still_published"], Value::Array(Vec::new()));
+}
+
 /// Who unpublished a folder by its CID also took the files out of a published folder around it.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_stay_published_as_long_as_a_folder_needs_them() {
