@@ -65,10 +65,16 @@ impl Failure {
 
 /// The result for many files.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Report {
+pub(crate) struct Report<F = Value> {
     /// For each file that was done, what the command reports about it.
-    pub files: Vec<Value>,
+    pub files: Vec<F>,
     pub failed: Vec<Failure>,
+    /// Files that were done and are only counted, because the list would take too much memory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub more_files: Option<usize>,
+    /// The same for failures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub more_failed: Option<usize>,
     pub bytes: u64,
     pub seconds: f64,
     /// The longest single call. Missing for commands that transfer nothing.
@@ -103,7 +109,7 @@ where
 {
     let start = Instant::now();
     let large = Semaphore::new(LARGE_TOGETHER);
-    let mut report = Report::default();
+    let mut report: Report = Report::default();
     let mut running = futures::stream::iter(jobs)
         .map(|job| {
             let (bytes, large, work) = (size(&job), &large, &work);
@@ -126,13 +132,17 @@ where
     report
 }
 
-impl Report {
+impl<F: Serialize> Report<F> {
+    fn done(&self) -> usize {
+        self.files.len() + self.more_files.unwrap_or(0)
+    }
+
     /// One line about what was done. Empty if nothing was, because then the failures are printed.
     fn summary(&self, verb: &str) -> String {
-        if self.files.is_empty() && !self.failed.is_empty() {
+        if self.done() == 0 && !self.failed.is_empty() {
             return String::new();
         }
-        let mut line = format!("{} {verb}", files(self.files.len() as u64));
+        let mut line = format!("{} {verb}", files(self.done() as u64));
         if self.longest_call_ms.is_some() {
             line += &format!(", {} in {:.1} s", format::size(self.bytes), self.seconds);
         }
@@ -157,16 +167,14 @@ impl Report {
                 eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
             }
         }
-        let count = self.failed.len();
+        let count = self.failed.len() + self.more_failed.unwrap_or(0);
         let more =
             if count > MAX_PRINTED { format!(" (the first {MAX_PRINTED} are named)") } else { String::new() };
         // Exit code 1 if a part was done. If nothing was, and always for the same reason, the code of that reason.
-        let alike = self.files.is_empty() && self.failed.iter().all(|failure| failure.exit == first.exit);
+        let alike = self.done() == 0 && self.failed.iter().all(|failure| failure.exit == first.exit);
         let exit = if alike { first.exit } else { Exit::Failed };
-        let mut error = CliError::failed(format!(
-            "{count} of {} not {verb}{more}",
-            files((count + self.files.len()) as u64)
-        ));
+        let mut error =
+            CliError::failed(format!("{count} of {} not {verb}{more}", files((count + self.done()) as u64)));
         error.exit = exit;
         error.code = if alike { first.code } else { "partial" };
         error.hint = first.hint.clone().filter(|_| alike);
@@ -184,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_last_line_says_what_was_done() {
-        let mut report = Report { seconds: 2.0, longest_call_ms: Some(1), ..Report::default() };
+        let mut report: Report = Report { seconds: 2.0, longest_call_ms: Some(1), ..Report::default() };
         report.files = vec![Value::Null];
         report.bytes = 5;
         assert_eq!(report.summary("put"), "1 file put, 5 B in 2.0 s");
@@ -193,7 +201,8 @@ mod tests {
         assert_eq!(report.summary("fetched"), "2 files fetched, 10.00 MiB in 2.0 s (5.2 MB/s)");
         let deleted = Report { files: report.files.clone(), ..Report::default() };
         assert_eq!(deleted.summary("deleted"), "2 files deleted");
-        let nothing = Report { failed: vec![Failure::new("x", CliError::failed("no"))], ..Report::default() };
+        let nothing: Report =
+            Report { failed: vec![Failure::new("x", CliError::failed("no"))], ..Report::default() };
         assert_eq!(nothing.summary("put"), "");
     }
 

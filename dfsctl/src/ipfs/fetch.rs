@@ -12,11 +12,12 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use ipfs_content::{Blocks, Cid, Item, entries, read_file, resolve};
 use ipfs_format::uri::{IpfsPath, canonical};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::fetched::{Fetched, Tally};
 use super::{Gateway, look};
 use crate::file::address::local_parts;
-use crate::file::batch::{Failure, Report, check_names};
+use crate::file::batch::{Failure, check_names};
 use crate::file::get::{copy_to_stdout, parent};
 use crate::file::interrupted;
 use crate::progress::Bar;
@@ -169,7 +170,7 @@ impl Job {
 }
 
 enum Done {
-    File(Value, u64),
+    File(Fetched),
     /// What is in it.
     Folder(Vec<Job>),
 }
@@ -198,7 +199,7 @@ async fn get_folder(
         format!("interrupted; {done} files were fetched and stay. Run {again} to get all of them")
     });
     let start = Instant::now();
-    let mut report = Report::default();
+    let mut tally = Tally::new(context.output);
     // The last one that was found is fetched first. So little waits, however large the folder is.
     let mut waiting = vec![Job { cid: *cid, path: String::new() }];
     let waiting_bytes = AtomicU64::new(waiting[0].bytes());
@@ -213,16 +214,13 @@ async fn get_folder(
         match running.next().await {
             None => break,
             Some(Ok(Done::Folder(found))) => waiting.extend(found),
-            Some(Ok(Done::File(file, bytes))) => {
-                report.files.push(file);
-                report.bytes += bytes;
-            }
-            Some(Err(failure)) => report.failed.push(failure),
+            Some(Ok(Done::File(file))) => tally.add_file(file),
+            Some(Err(failure)) => tally.add_failure(failure),
         }
     }
     drop(bar);
-    report.seconds = start.elapsed().as_secs_f64();
-    report.finish(context.output, "fetched")
+    tally.report.seconds = start.elapsed().as_secs_f64();
+    tally.report.finish(context.output, "fetched")
 }
 
 async fn fetch(
@@ -240,10 +238,9 @@ async fn fetch(
         };
         match look(gateway, &job.cid).await? {
             Item::File { .. } => {
-                let bytes = save(gateway, &job.cid, root, &parts, progress).await?;
+                let size = save(gateway, &job.cid, root, &parts, progress).await?;
                 progress.add_file();
-                let file = json!({ "path": job.path, "cid": job.cid.to_string(), "size": bytes });
-                Ok(Done::File(file, bytes))
+                Ok(Done::File(Fetched { path: job.path.clone(), cid: job.cid.to_string(), size }))
             }
             Item::Folder if parts.len() >= MOST_LEVELS => {
                 Err(CliError::failed(format!("it is below more than {MOST_LEVELS} folders")))

@@ -5,6 +5,7 @@
 
 pub(crate) mod add;
 pub(crate) mod fetch;
+mod fetched;
 mod gateway;
 pub(crate) mod peers;
 pub(crate) mod pin;
