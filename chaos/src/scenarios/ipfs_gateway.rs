@@ -14,6 +14,8 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::published::{add, digests, write_site};
 use crate::readers::Readers;
+use crate::shapes::Shapes;
+use crate::wait::until;
 use crate::{content, stranger};
 
 pub const IPFS_GATEWAY: Scenario = Scenario {
@@ -25,6 +27,8 @@ pub const IPFS_GATEWAY: Scenario = Scenario {
 
 /// How long a gateway may give out what is not published any more.
 const GONE: Duration = Duration::from_secs(5);
+/// For the last copy of a file, which can come after the file was stored.
+const SOON: Duration = Duration::from_secs(60);
 const KNOWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ipfs-format/tests/cid-vectors.json");
 
 fn run(context: &Context) -> Result<()> {
@@ -36,6 +40,7 @@ fn run(context: &Context) -> Result<()> {
     let bench = Bench { seed: context.seed, python, readers: Readers::of(&cluster)?, cluster: &cluster };
     bench.known_cids()?;
     bench.site()?;
+    bench.status()?;
     bench.counts()?;
     bench.publishing_bucket()
 }
@@ -107,6 +112,37 @@ impl Bench<'_> {
             self.cluster.dfsctl(["unpublish", &format!("{to}site/")])?;
             let last = self.readers.last_given(&paths, Instant::now())?;
             ensure!(last < GONE, "an unpublished folder was given out for {last:?}");
+        }
+        Ok(())
+    }
+
+    /// `dfsctl status` names the copies and their nodes. For a folder it once showed none.
+    fn status(&self) -> Result<()> {
+        self.cluster.dfsctl(["bucket", "create", "copies", "--copies", "3"])?;
+        let folder = self.cluster.scratch().join("copies");
+        let large = content::bytes(self.seed, "copies", 300_000);
+        std::fs::create_dir(&folder)?;
+        std::fs::write(folder.join("large"), &large)?;
+        std::fs::write(folder.join("small"), "small")?;
+        let mut cids = add(self.cluster, &["--to", "dfs://copies/", &folder.display().to_string()])?;
+        cids.push(digests(Profile::default(), &large).cid().to_string());
+        let (shapes, nodes) = (Shapes::documented()?, self.cluster.names("chunk-server")?);
+        for cid in &cids {
+            let status = until("three copies", SOON, || {
+                let status = self.cluster.json(["status", cid.as_str()])?;
+                ensure!(status["places"][0]["worst_chunk"]["present"] == 3, "{status}");
+                Ok(status)
+            })?;
+            shapes.check(shapes.of("status")?, &status, &[])?;
+            let chunk = &status["places"][0]["worst_chunk"];
+            let locations = chunk["locations"].as_array().context("locations")?;
+            ensure!(chunk["wanted"] == 3 && locations.len() == nodes.len(), "{status}");
+            let text = String::from_utf8(self.cluster.dfsctl(["status", cid.as_str()])?)?;
+            let (_, named) = text.split_once("3 of 3 copies: ").with_context(|| text.clone())?;
+            for node in &nodes {
+                ensure!(locations.iter().any(|place| place["node_id"] == node.as_str()), "{status}");
+                ensure!(named.contains(node.as_str()), "{text}");
+            }
         }
         Ok(())
     }

@@ -241,8 +241,17 @@ async fn all(client: &Client) -> Result<Vec<Record>, CliError> {
 }
 
 /// The pins of this user for some content. Those that are being removed are among them.
-pub(super) async fn records_of(client: &Client, cid: &Cid) -> Result<Vec<Record>, CliError> {
+async fn records_of(client: &Client, cid: &Cid) -> Result<Vec<Record>, CliError> {
     Ok(all(client).await?.into_iter().filter(|record| record.pin.is_for(cid)).collect())
+}
+
+/// Whether this user has pinned one of these CIDs, or a folder that has one of these paths in it.
+pub(super) async fn is_pinned(client: &Client, cids: &[Cid], paths: &[&str]) -> Result<bool, CliError> {
+    let keeps = |record: &Record| {
+        cids.iter().any(|cid| record.pin.is_for(cid))
+            || paths.iter().any(|path| is_within(path, &record.path))
+    };
+    Ok(all(client).await?.iter().any(|record| record.state == State::Pinned && keeps(record)))
 }
 
 /// Notes that the content at these paths was unpublished. Pins of which it is a part must not say any more that everybody

@@ -1,8 +1,8 @@
 //! `dfsctl status`: what the cluster knows of some content.
 
-use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo};
+use dfs_client::v1::{ChunkLocations, FileInfo, ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, ErrorCode, FileRef};
-use ipfs_content::pins::State;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipfs_content::{Cid, Item};
 use ipfs_format::digest_of;
 use serde_json::{Value, json};
@@ -11,6 +11,11 @@ use super::publications::{all, publication_json};
 use super::{Gateway, cid_of, look, must_be_content, pin};
 use crate::file::stat::locations_json;
 use crate::{CliError, Context, format, table};
+
+/// The copies of so many files of a folder are looked at. Each file takes a call.
+const MOST_FILES: usize = 10_000;
+/// Calls at once.
+const TOGETHER: usize = 16;
 
 /// Show content by its CID: its size, whether it is here, pinned or published, and where its copies are
 #[derive(clap::Args, Debug)]
@@ -26,7 +31,8 @@ pub(crate) struct StatusArgs {
 pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let gateway = || Gateway::new(&client);
-    let cid = cid_of(&must_be_content(&args.content)?, gateway).await?;
+    let address = must_be_content(&args.content)?;
+    let cid = cid_of(&address, gateway).await?;
     let mut published = match digest_of(&cid) {
         Some(digest) => {
             let root = digest.to_vec().into();
@@ -41,18 +47,18 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliEr
         Some(one) => Known { size: Some(one.size), is_here: true, kind: kind_of(one) },
         None => ask_gateway(&gateway()?, &cid).await?,
     };
-    let mut pinned = pin::records_of(&client, &cid).await?;
-    pinned.retain(|record| record.state == State::Pinned);
+    let paths: Vec<_> = published.iter().map(|publication| publication.path.as_str()).collect();
+    let is_pinned = pin::is_pinned(&client, &[cid, address.cid], &paths).await?;
     let mut places = Vec::new();
     for publication in &published {
-        places.push(Place { info: copies(&client, publication).await?, publication });
+        places.push(Place { copies: copies(&client, publication).await?, publication });
     }
     let value = json!({
         "cid": cid.to_string(),
         "kind": known.kind,
         "size": known.size,
         "local": known.is_here,
-        "pinned": !pinned.is_empty(),
+        "pinned": is_pinned,
         "published": !published.is_empty(),
         "places": places.iter().map(Place::json).collect::<Vec<_>>(),
     });
@@ -63,7 +69,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliEr
             ["kind".to_owned(), known.kind.to_owned()],
             ["size".to_owned(), known.size.map_or_else(|| "-".to_owned(), format::size)],
             ["local".to_owned(), yes(known.is_here)],
-            ["pinned".to_owned(), yes(!pinned.is_empty())],
+            ["pinned".to_owned(), yes(is_pinned)],
             ["published".to_owned(), yes(!published.is_empty())],
         ];
         rows.extend(places.iter().map(|place| ["stored as".to_owned(), place.text()]));
@@ -101,16 +107,59 @@ async fn ask_gateway(gateway: &Gateway, cid: &Cid) -> Result<Known, CliError> {
 /// Where some content is stored.
 struct Place<'a> {
     publication: &'a PublicationInfo,
-    /// Of a file.
-    info: Option<FileInfo>,
+    copies: Copies,
 }
 
-/// The file with the copies of its worst chunk. None for folders, whose files have places of their own, and for files that
-/// this user may not read.
-async fn copies(client: &Client, publication: &PublicationInfo) -> Result<Option<FileInfo>, CliError> {
-    if publication.folder {
-        return Ok(None);
+/// The copies of a file, or of the files in a folder.
+#[derive(Default)]
+struct Copies {
+    /// How many files were looked at.
+    files: usize,
+    /// Their chunk with the fewest copies. Small files have no chunks.
+    worst_chunk: Option<ChunkLocations>,
+    /// There are files that were not looked at.
+    is_partial: bool,
+}
+
+impl Copies {
+    fn add(&mut self, file: Option<FileInfo>) {
+        let Some(file) = file else {
+            self.is_partial = true;
+            return;
+        };
+        self.files += 1;
+        let chunks = self.worst_chunk.take().into_iter().chain(file.worst_chunk);
+        self.worst_chunk = chunks.min_by_key(|chunk| chunk.present);
     }
+}
+
+async fn copies(client: &Client, publication: &PublicationInfo) -> Result<Copies, CliError> {
+    let mut copies = Copies::default();
+    if !publication.folder {
+        copies.add(stat(client, publication.clone()).await?);
+        return Ok(copies);
+    }
+    let prefix = format!("{}/", publication.path.trim_end_matches('/'));
+    let (mut request, mut listed) = (ListPublicationsRequest { prefix, ..Default::default() }, 0);
+    while listed < MOST_FILES {
+        let mut page = client.list_publications(request.clone()).await?;
+        page.publications.retain(|found| !found.folder && !found.deleted);
+        listed += page.publications.len();
+        let mut files = stream::iter(page.publications).map(|file| stat(client, file)).buffered(TOGETHER);
+        while let Some(file) = files.try_next().await? {
+            copies.add(file);
+        }
+        if page.next_page.is_empty() {
+            return Ok(copies);
+        }
+        request.page = page.next_page;
+    }
+    copies.is_partial = true;
+    Ok(copies)
+}
+
+/// A published file with the copies of its worst chunk. None if this user may not read it.
+async fn stat(client: &Client, publication: PublicationInfo) -> Result<Option<FileInfo>, CliError> {
     let file = FileRef::from(&publication.path).at_version(publication.version);
     match client.stat_with_copies(file).await {
         Ok(info) => Ok(Some(info)),
@@ -122,20 +171,29 @@ async fn copies(client: &Client, publication: &PublicationInfo) -> Result<Option
 impl Place<'_> {
     fn json(&self) -> Value {
         let mut value = publication_json(self.publication);
-        let worst = self.info.as_ref().and_then(|info| info.worst_chunk.as_ref());
-        value["worst_chunk"] = worst.map_or(Value::Null, locations_json);
+        value["worst_chunk"] = self.copies.worst_chunk.as_ref().map_or(Value::Null, locations_json);
+        value["partial"] = self.copies.is_partial.into();
         value
     }
 
     fn text(&self) -> String {
         let path = format::printable(&format!("dfs:/{}", self.publication.path));
-        let Some(info) = &self.info else { return path };
-        match &info.worst_chunk {
+        let Copies { files, worst_chunk, is_partial } = &self.copies;
+        if *files == 0 {
+            return path;
+        }
+        let is_folder = self.publication.folder;
+        let copies = match worst_chunk {
             Some(chunk) => {
                 let nodes: Vec<_> = chunk.locations.iter().map(|place| place.node_id.as_str()).collect();
-                format!("{path}, {} of {} copies: {}", chunk.present, chunk.wanted, nodes.join(", "))
+                let which = if is_folder { "the file with the fewest has " } else { "" };
+                format!("{which}{} of {} copies: {}", chunk.present, chunk.wanted, nodes.join(", "))
             }
-            None => format!("{path}, on every metadata server, because it is small"),
-        }
+            None if is_folder => "on every metadata server, because its files are small".to_owned(),
+            None => "on every metadata server, because it is small".to_owned(),
+        };
+        let partial =
+            if *is_partial { format!(" (only {files} of its files were checked)") } else { String::new() };
+        format!("{path}, {copies}{partial}")
     }
 }

@@ -164,9 +164,13 @@ async fn content_is_pinned_once_and_leaves_nothing_when_it_is_removed() {
     shell.write("site/1.json", b"1");
     shell.write("site/2.json", b"2");
     let added = shell.json(&["add", "site", "--to", "dfs://bucket/"]).await;
+    let file = added["files"][0]["cid"].as_str().unwrap();
+    assert_eq!(shell.json(&["status", file]).await["pinned"], false);
     let before = versions(&shell);
     let pin = shell.json(&["pin", "add", cid(&added)]).await;
     assert_eq!((&pin["state"], &pin["size"]), (&"pinned".into(), &2.into()));
+    // `status` once said that a file in a pinned folder is not pinned.
+    assert_eq!(shell.json(&["status", file]).await["pinned"], true);
     let again = shell.json(&["pin", "add", cid(&added), "--name", "site"]).await;
     assert_eq!((&again["id"], &again["name"]), (&pin["id"], &"site".into()));
     let listed = shell.json(&["pin", "ls"]).await;
