@@ -122,7 +122,7 @@ impl Server {
 
         let strangers = Memory::new(LINK_CONTENT_BYTES);
         let ipfs = Arc::new(Ipfs::new(&gateway, &strangers, &tls, setup.ipfs)?);
-        reread_denylist(&ipfs, &shutdown)?;
+        ipfs.denylist().reload_at_hangup(&shutdown)?;
 
         let tls = (!setup.plain_http).then_some(tls);
         let for_s3 = bind(&setup.s3_listen, tls.as_ref()).await?;
@@ -232,24 +232,6 @@ fn by_host(ipfs: &Arc<Ipfs>, own_sites: Router, others: Router) -> Router {
             answer
         }
     })
-}
-
-/// At each SIGHUP. Reading a long list takes a moment.
-fn reread_denylist(ipfs: &Ipfs, shutdown: &Shutdown) -> Result<(), DfsError> {
-    let denylist = ipfs.denylist().clone();
-    if !denylist.is_kept_in_a_file() {
-        return Ok(());
-    }
-    let reread = move || {
-        let denylist = denylist.clone();
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = denylist.reload() {
-                tracing::error!(error = %error.message, "the old denylist stays");
-            }
-        });
-    };
-    let refused = |error: std::io::Error| DfsError::new(ErrorCode::Io, format!("signals: {error}"));
-    server_kit::shutdown::on_hangup(shutdown, reread).map_err(refused)
 }
 
 async fn stopping(shutdown: Shutdown, health: Health) {

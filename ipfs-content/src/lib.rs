@@ -7,12 +7,14 @@
 //!   [`walk`] gives all blocks in the order of CAR files.
 //! - [`publish_file`] and [`publish_folder`] publish what is in the cluster. [`send_digests`] and [`send_folder`] do so if the
 //!   caller has hashed the content already; [`FolderTree`] makes the blocks of folders.
+//! - [`Denylist`] has the content that the operator does not want to give out, by the [`Root`] and the path that lead to it.
 //! - [`pins`]: keeps content here that a user wants to stay, also if others have published it.
 
 mod ahead;
 mod blocks;
 mod checked;
 mod claims;
+mod denylist;
 mod distrusted;
 mod elsewhere;
 mod file;
@@ -26,9 +28,11 @@ mod publish;
 mod published;
 mod reading;
 mod remembered;
+mod root;
 mod walk;
 
 pub use blocks::{Anywhere, Blocks};
+pub use denylist::{Denied, Denylist};
 pub use dfs_client::{DfsError, ErrorCode, Result};
 pub use elsewhere::Elsewhere;
 pub use file::PublishedFile;
@@ -40,6 +44,7 @@ pub use publish::{
 };
 pub use published::{Found, Published, REMEMBERED_BYTES};
 pub use reading::Content;
+pub use root::Root;
 pub use walk::{Extent, walk};
 
 /// A compile-time check: programs spawn these, so their futures must be able to move between threads.

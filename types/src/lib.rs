@@ -7,6 +7,7 @@ pub mod error;
 pub mod ids;
 pub mod limits;
 pub mod path;
+pub mod percent;
 pub mod position;
 pub mod secret;
 pub mod tags;

@@ -3,9 +3,9 @@
 
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue};
+use ipfs_content::Root;
 use ipfs_format::{as_v1, parse_cid};
 
-use super::address::Root;
 use crate::fault::Fault;
 
 /// The longest part of a host name between two dots.

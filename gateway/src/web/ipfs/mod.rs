@@ -51,14 +51,14 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use ipfs_content::{Anywhere, Elsewhere, Published, resolve};
+use ipfs_content::{Anywhere, Elsewhere, Published, Root, resolve};
 use ipfs_format::uri::{self, IpfsPath};
 use ipfs_format::{Cid, FormatError};
 use server_kit::{Problem, problem};
 use tokio::time::timeout;
 use transport::Tls;
 
-use self::address::{Address, Root};
+use self::address::Address;
 use self::browsers::{disposition, for_all_pages, keep_from_others, open_to_pages};
 use self::denylist::Denylist;
 use self::errors::for_strangers;
