@@ -304,6 +304,11 @@ impl Cluster {
         signal(&self.process(id)?, Signal::CONT)
     }
 
+    /// Makes a process read again what can change while it runs.
+    pub fn hang_up(&self, id: &str) -> Result<()> {
+        signal(&self.process(id)?, Signal::HUP)
+    }
+
     /// Starts a process that was killed or stopped, with the address it had.
     pub fn start_process(&self, id: &str) -> Result<()> {
         self.start_process_of(&self.bin, id)

@@ -103,11 +103,14 @@ impl Kubo {
 
     /// Waits until the DHT names somebody who has it.
     pub fn finds(&self, cid: &str) -> Result<()> {
-        until("the DHT to know who has it", PATIENCE, || {
-            let found = self.run(&["routing", "findprovs", "--num-providers=1", "--timeout=5s", cid])?;
-            ensure!(!found.trim().is_empty(), "nobody has {cid}");
-            Ok(())
-        })
+        until("the DHT to know who has it", PATIENCE, || self.finds_now(cid))
+    }
+
+    /// Asks the DHT once, and fails if it names nobody.
+    pub fn finds_now(&self, cid: &str) -> Result<()> {
+        let found = self.run(&["routing", "findprovs", "--num-providers=1", "--timeout=5s", cid])?;
+        ensure!(!found.trim().is_empty(), "nobody has {cid}");
+        Ok(())
     }
 
     /// Gets a single block, which can be the first one of a file or folder.

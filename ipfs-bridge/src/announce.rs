@@ -1,6 +1,6 @@
 //! Tells the DHT which published files and folders can be had here: all at the start, new ones within seconds, and each
 //! again after 22 hours, because other peers forget it after 48. Only first blocks are announced, because a peer that has
-//! got one from here asks here for the others too.
+//! got one from here asks here for the others too. A root that is in the denylist counts as not published.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use dfs_client::Client;
 use dfs_client::v1::PublishedRoot;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use ipfs_content::Denylist;
 use ipfs_format::{Layout, Profile, RAW};
 use server_kit::Health;
 use tokio::sync::watch;
@@ -48,12 +49,13 @@ const SHA2_256: u64 = 0x12;
 /// says how many roots others know.
 pub async fn announce(
     client: Client,
+    denylist: Denylist,
     network: Network,
     health: Health,
     mut newcomers: watch::Receiver<u64>,
     announced: Arc<AtomicU64>,
 ) {
-    let (mut schedule, mut walk) = (Schedule::default(), Walk::default());
+    let (mut schedule, mut walk) = (Schedule::default(), Walk { denylist, ..Walk::default() });
     let mut underway = FuturesUnordered::new();
     let mut look = interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -97,6 +99,7 @@ struct Walk {
     newest: u64,
     /// How far the publications that are known were read again, to see which are gone.
     at: u64,
+    denylist: Denylist,
 }
 
 impl Walk {
@@ -106,7 +109,7 @@ impl Walk {
             let new = client.list_published(self.newest, PAGE).await?;
             let Some(last) = new.last() else { break };
             self.newest = last.publication;
-            for root in &new {
+            for root in new.iter().filter(|root| self.may_announce(root)) {
                 schedule.add(root, Instant::now());
             }
         }
@@ -114,10 +117,11 @@ impl Walk {
         for _ in 0..PAGES {
             let known = client.list_published(self.at, PAGE).await?;
             let upto = known.last().map_or(self.newest, |last| last.publication);
-            let there: BTreeSet<u64> = known.iter().map(|root| root.publication).collect();
+            let allowed: Vec<&PublishedRoot> = known.iter().filter(|root| self.may_announce(root)).collect();
+            let there: BTreeSet<u64> = allowed.iter().map(|root| root.publication).collect();
             withdrawn.extend(schedule.keep(self.at, upto, &there));
-            // One that nobody could read before may be open now.
-            for root in &known {
+            // One that nobody could read before may be open now, and the denylist may have changed.
+            for root in allowed {
                 schedule.add(root, Instant::now());
             }
             self.at = upto;
@@ -128,6 +132,15 @@ impl Walk {
         }
         Ok(withdrawn)
     }
+
+    fn may_announce(&self, root: &PublishedRoot) -> bool {
+        cid_of(root).is_some_and(|cid| self.denylist.check_block(&cid).is_ok())
+    }
+}
+
+/// The codec does not matter, because the DHT and the denylist know content by its hash.
+fn cid_of(root: &PublishedRoot) -> Option<Cid> {
+    Some(Cid::new_v1(RAW, Multihash::wrap(SHA2_256, &root.root).ok()?))
 }
 
 /// What is announced when.
@@ -154,7 +167,7 @@ struct Root {
 
 impl Schedule {
     fn add(&mut self, root: &PublishedRoot, now: Instant) {
-        let Ok(hash) = Multihash::wrap(SHA2_256, &root.root) else { return };
+        let Some(cid) = cid_of(root) else { return };
         if self.roots.len() >= MOST_ROOTS || self.roots.contains_key(&root.publication) {
             return;
         }
@@ -162,7 +175,6 @@ impl Schedule {
             Some(profile) if !root.folder => Layout::new(profile, root.size).blocks(),
             _ => 1,
         };
-        let cid = Cid::new_v1(RAW, hash);
         *self.copies.entry(cid).or_default() += 1;
         self.blocks += blocks;
         self.due.insert((now, root.publication));

@@ -1,7 +1,7 @@
 //! Starts all parts of a bridge, and stops them in order. It is ready while a metadata server answers it.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::bridge_server::BridgeServer;
 use dfs_types::limits::{GATEWAY_CACHE_BYTES, MIB};
 use dfs_types::{DfsError, ErrorCode, NodeId};
-use ipfs_content::Published;
+use ipfs_content::{Denylist, Published};
 use libp2p::{Multiaddr, PeerId};
 use server_kit::{GrpcHealth, GrpcMethods, Health, Problem, ServiceHealth, Shutdown};
 use tokio::net::TcpListener;
@@ -55,6 +55,8 @@ pub struct Setup {
     /// Empty: those of the system.
     pub dns_servers: Vec<SocketAddr>,
     pub membership: Membership,
+    /// The file with what other peers do not get, although it is published.
+    pub denylist: Option<PathBuf>,
 }
 
 /// A running bridge. It stops when its shutdown is triggered.
@@ -68,15 +70,24 @@ pub struct Server {
 }
 
 /// What the cluster publishes, for other peers.
-struct PublishedBlocks(Published);
+struct PublishedBlocks {
+    published: Published,
+    denylist: Denylist,
+}
 
 impl OwnBlocks for PublishedBlocks {
     async fn has(&self, cid: Cid, from: Bytes) -> Result<bool, DfsError> {
-        Ok(ipfs_format::inline_block(&cid).is_some() || self.0.find(&cid, from).await?.is_some())
+        if self.denylist.check_block(&cid).is_err() {
+            return Ok(false);
+        }
+        Ok(ipfs_format::inline_block(&cid).is_some() || self.published.find(&cid, from).await?.is_some())
     }
 
     async fn block(&self, cid: Cid, from: Bytes) -> Result<Option<Bytes>, DfsError> {
-        let block = self.0.block(&cid, from).await?;
+        if self.denylist.check_block(&cid).is_err() {
+            return Ok(None);
+        }
+        let block = self.published.block(&cid, from).await?;
         // What was read counts as memory of the reads until it is dropped, and a slow peer must not take that from others.
         Ok(block.map(|block| Bytes::copy_from_slice(&block)))
     }
@@ -86,7 +97,7 @@ impl Server {
     /// Starts serving. Does not wait for a metadata server, nor for peers.
     ///
     /// # Errors
-    /// If the certificate, the identity or a port cannot be used.
+    /// If the certificate, the identity, the denylist or a port cannot be used.
     pub async fn start(setup: Setup, tls: Tls, shutdown: Shutdown) -> Result<Self, DfsError> {
         tls.must_be(Role::Gateway, setup.id.as_str())?;
         server_kit::metrics::install(setup.id.as_str(), telemetry::METRICS)
@@ -98,17 +109,26 @@ impl Server {
         let cache = ChunkCache::new(GATEWAY_CACHE_BYTES, |_| {});
         let reader = client.with_shared_memory(&Memory::new(CONTENT_BYTES)).with_cache(&cache);
 
+        let denylist = load_denylist(setup.denylist.as_deref(), &shutdown)?;
         let keys = identity::load_or_make(&setup.identity)?;
         let dns = names::dns(&setup.dns_servers, setup.membership.reach);
         let (network, commands) = Network::new(keys.public().to_peer_id());
-        let exchange = Exchange::new(PublishedBlocks(Published::new(reader)), network.clone());
+        let blocks = PublishedBlocks { published: Published::new(reader), denylist: denylist.clone() };
+        let exchange = Exchange::new(blocks, network.clone());
         let swarm = swarm::make(&keys, &setup.membership, dns.clone())?;
         let (node, peers_at, newcomers) =
             Node::start(swarm, commands, exchange.clone(), setup.membership).await?;
         let announced = Arc::new(AtomicU64::new(0));
         let mut beside = JoinSet::new();
         beside.spawn(node.run());
-        beside.spawn(announce(client, network.clone(), health.clone(), newcomers, Arc::clone(&announced)));
+        beside.spawn(announce(
+            client,
+            denylist,
+            network.clone(),
+            health.clone(),
+            newcomers,
+            Arc::clone(&announced),
+        ));
         beside.spawn(keep_metrics_small());
 
         let own_id = network.own_id();
@@ -161,6 +181,16 @@ impl Server {
         tracing::info!("stopped");
         Ok(())
     }
+}
+
+/// Reads the file now, and again at each SIGHUP. Without a file the list is empty.
+fn load_denylist(file: Option<&Path>, shutdown: &Shutdown) -> Result<Denylist, DfsError> {
+    let Some(file) = file else { return Ok(Denylist::default()) };
+    let denylist = Denylist::load(file)?;
+    let reloaded = denylist.clone();
+    server_kit::shutdown::on_hangup(shutdown, move || reloaded.reload_in_background())
+        .map_err(|error| DfsError::new(ErrorCode::Io, format!("signals: {error}")))?;
+    Ok(denylist)
 }
 
 fn router<B: OwnBlocks>(service: Service<B>, health: &Health) -> Result<Router, DfsError> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dfs_types::{DfsError, ErrorCode, NodeId};
+use ipfs_content::Denylist;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde::{Deserialize, Serialize};
@@ -61,6 +62,9 @@ pub struct Settings {
     /// These peers may not connect: PEER, IP or IP/BITS.
     #[arg(long, value_delimiter = ',')]
     pub deny: Vec<String>,
+    /// Published content that is neither announced nor given to peers, in the compact denylist format of IPFS; reread at SIGHUP.
+    #[arg(long)]
+    pub ipfs_denylist: Option<PathBuf>,
     /// Connections to peers [default: 256]
     #[arg(long)]
     pub connections: Option<usize>,
@@ -90,6 +94,7 @@ impl Default for Settings {
             dns_servers: Vec::new(),
             allow: Vec::new(),
             deny: Vec::new(),
+            ipfs_denylist: None,
             connections: Some(CONNECTIONS),
             connections_per_address: Some(CONNECTIONS_PER_ADDRESS),
             identity: None,
@@ -116,6 +121,7 @@ impl Settings {
             metadata,
             dns_servers: self.dns_servers.iter().map(|text| dns_server(text)).collect::<Result<_, _>>()?,
             membership: self.membership()?,
+            denylist: self.ipfs_denylist.clone(),
         })
     }
 
@@ -185,6 +191,7 @@ impl ServerSettings for Settings {
 
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
+        setup.denylist.as_deref().map(Denylist::load).transpose()?;
         Ok(self.load_tls()?.must_be(Role::Gateway, setup.id.as_str())?)
     }
 

@@ -27,7 +27,7 @@ pub const IPFS_PEERS: Scenario = Scenario {
     name: "ipfs-peers",
     about: "Kubo and Helia get a large file and a folder from the cluster over Bitswap, and the cluster gets theirs and pins \
             them. They find each other through the DHT, also by a name of IPNS. A peer that floods the bridge and sends damaged \
-            blocks takes bounded memory, and others are served.",
+            blocks takes bounded memory, and others are served. What is in the denylist is neither announced nor given out.",
     run,
 };
 
@@ -38,6 +38,8 @@ const GONE: Duration = Duration::from_secs(5);
 const SOON: Duration = Duration::from_secs(60);
 /// The flood goes on for at least so many seconds.
 const FLOOD: u64 = 10;
+/// The content that is in the denylist at the start.
+const DENIED: &[u8] = b"The operator does not want to give this out.";
 
 fn run(context: &Context) -> Result<()> {
     if !binaries()?.join("ipfs-bridge").is_file() {
@@ -46,11 +48,15 @@ fn run(context: &Context) -> Result<()> {
     let programs = Programs::install()?;
     let known = Kubo::start(&programs, "known", None)?;
     let known_address = known.address()?;
+    let denylist = tempfile::NamedTempFile::new()?;
+    let denylist = denylist.path();
+    std::fs::write(denylist, format!("/ipfs/{}\n", digests(Profile::default(), DENIED).cid()))?;
     let options = ClusterOptions::default().metadata(1).gateways(1).bridge_to(&known_address);
-    let cluster = Cluster::start(&options)?;
+    let cluster = Cluster::start(&options.set("DFS_IPFS_DENYLIST", denylist.display()))?;
     cluster.dfsctl(["bucket", "create", "open"])?;
     let size = amount("CHAOS_IPFS_MIB", 20, 100) << 20;
-    let meeting = Meeting { seed: context.seed, size, programs: &programs, known_address, cluster: &cluster };
+    let meeting =
+        Meeting { seed: context.seed, size, programs: &programs, known_address, denylist, cluster: &cluster };
     meeting.scenario().with_context(|| cluster.log_tails(12))
 }
 
@@ -61,6 +67,8 @@ struct Meeting<'a> {
     programs: &'a Programs,
     /// Of the peer that everybody knows.
     known_address: String,
+    /// The file that the gateways and the bridge read.
+    denylist: &'a Path,
     cluster: &'a Cluster,
 }
 
@@ -103,6 +111,7 @@ impl Meeting<'_> {
 
         self.strangers()?;
         self.hidden(&kubo)?;
+        self.denied(&kubo)?;
         self.flood(&kubo)?;
         self.counts()?;
         self.pinned(kubo, &theirs)
@@ -235,6 +244,37 @@ impl Meeting<'_> {
         // It was refused because it was unpublished, and for no other reason.
         self.cluster.dfsctl(["publish", "dfs://open/hidden"])?;
         kubo.block_comes(&refused)
+    }
+
+    /// The gateway answered 410 for what was in the denylist, but the bridge announced it and gave it to everybody.
+    fn denied(&self, kubo: &Kubo) -> Result<()> {
+        let publish = |name: &str, content: &[u8]| -> Result<String> {
+            let source = self.cluster.scratch().join(name);
+            std::fs::write(&source, content)?;
+            let mut cids = add(self.cluster, &["--to", "dfs://open/", &source.display().to_string()])?;
+            cids.pop().context("a CID")
+        };
+        let denied = publish("denied", DENIED)?;
+        // The bridge announces in the order in which files were published. So it has seen the first one by then.
+        let later = publish("later", b"This was published later.")?;
+        kubo.finds(&later)?;
+        kubo.block_comes(&later)?;
+        ensure!(kubo.finds_now(&denied).is_err(), "what is in the denylist was announced");
+        ensure!(kubo.block(&denied).is_err(), "what is in the denylist was given out");
+        let url = self.url(&format!("/ipfs/{denied}"))?;
+        let status = stranger::status(self.cluster, &url, &[])?;
+        ensure!(status == 410, "{url}: {status}");
+
+        std::fs::write(self.denylist, "")?;
+        self.cluster.hang_up(&self.bridge()?.id)?;
+        for gateway in self.cluster.names("gateway")? {
+            self.cluster.hang_up(&gateway)?;
+        }
+        kubo.finds(&denied)?;
+        kubo.block_comes(&denied)?;
+        until("the gateway to read its denylist again", SOON, || {
+            stranger::get(self.cluster, &url, &[]).map(drop)
+        })
     }
 
     /// Somebody floods the bridge and sends damaged blocks. Everybody else is served.
