@@ -11,6 +11,7 @@ use ipfs_format::{
     symlink,
 };
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const MIB: usize = 1 << 20;
 const PROFILE: Profile = Profile::UnixfsV0_2015;
@@ -166,6 +167,53 @@ async fn a_folder_is_a_site_a_list_or_an_archive() {
         assert!(blocks.iter().all(|(cid, block)| check(cid, block)));
         // Two folders, and the files in them or the one that was asked for.
         assert_eq!((blocks.len(), blocks[0].0), (if is_whole { 5 } else { 3 }, cid), "{path}");
+    }
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_is_in_the_denylist_is_given_out_in_no_form() {
+    const GONE: &[u8] = b"the operator has listed this";
+    const ILLEGAL: &[u8] = b"a court has listed this";
+    let [gone, illegal] = [GONE, ILLEGAL].map(|content| {
+        let mut digester = FileDigester::new(PROFILE);
+        digester.push(content);
+        digester.finish().cid()
+    });
+    let list = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(list.path(), format!("/ipfs/{gone}\n/ipfs/{illegal} gateway_status:451\n")).unwrap();
+    let bench = Bench::with_denylist(list.path().to_owned()).await;
+    put(&bench, "site/gone", GONE).await;
+    put(&bench, "site/illegal", ILLEGAL).await;
+    put(&bench, "site/open", b"hello").await;
+    let done = publish_folder(&bench.cluster.client, "/bucket/site", PROFILE, |_, _| {}).await.unwrap();
+    let site = PROFILE.folder_cid(&done.root[..].try_into().unwrap());
+
+    for (path, want) in [
+        (gone.to_string(), 410),
+        (as_v1(&gone).to_string(), 410),
+        (format!("{site}/gone"), 410),
+        (illegal.to_string(), 451),
+        (format!("{site}/illegal"), 451),
+        (format!("{site}/open"), 200),
+    ] {
+        for query in ["", "?format=raw", "?format=car", "?format=tar"] {
+            assert_eq!(get(&bench, &format!("/ipfs/{path}{query}"), "").await.status, want, "{path}{query}");
+        }
+    }
+    let providers = get(&bench, &format!("/routing/v1/providers/{gone}"), "").await;
+    assert_eq!(providers.json(), json!({"Providers": []}));
+
+    // An archive of the folder breaks off. That can happen before its head is sent, and with an error of the connection.
+    for form in ["car", "tar"] {
+        let (mut connection, mut got) = (bench.connect().await, Vec::new());
+        let request =
+            format!("GET /ipfs/{site}?format={form} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+        connection.write_all(request.as_bytes()).await.unwrap();
+        let _ = bench::wait(connection.read_to_end(&mut got)).await;
+        let text = String::from_utf8_lossy(&got);
+        assert!(text.is_empty() || text.starts_with("HTTP/1.1 200"), "{form}: {text}");
+        assert!(!text.ends_with("\r\n0\r\n\r\n") && !text.contains("has listed this"), "{form}: {text}");
     }
     bench.stop().await;
 }

@@ -8,6 +8,7 @@
 pub mod fake;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use dfs_client::DfsError;
@@ -64,6 +65,15 @@ impl Bench {
 
     /// A gateway that believes these proxies.
     pub async fn behind(trusted_proxies: TrustedProxies) -> Self {
+        Self::start_with(trusted_proxies, None).await
+    }
+
+    /// A gateway that does not give out what is in this file.
+    pub async fn with_denylist(file: PathBuf) -> Self {
+        Self::start_with(TrustedProxies::default(), Some(file)).await
+    }
+
+    async fn start_with(trusted_proxies: TrustedProxies, denylist: Option<PathBuf>) -> Self {
         server_kit::hardening::raise_open_files();
         let cluster = Cluster::start(3).await;
         let setup = Setup {
@@ -78,7 +88,7 @@ impl Bench {
             domain: String::new(),
             cache_bytes: GATEWAY_CACHE_BYTES,
             behaviour: Behaviour { region: "us-east-1".to_owned(), hosts: Vec::new(), md5_bytes: 64 * MIB },
-            ipfs: ipfs::Options { hosts: vec!["localhost".to_owned()], ..Default::default() },
+            ipfs: ipfs::Options { hosts: vec!["localhost".to_owned()], denylist, ..Default::default() },
         };
         let (tls, shutdown) = (cluster.tls(Role::Gateway, "g1"), Shutdown::manual());
         let server = Server::start(setup, tls, shutdown.clone()).await.unwrap();
