@@ -36,6 +36,8 @@ struct Shelf {
     blocks: Arc<Mutex<HashMap<Cid, Bytes>>>,
     /// Somebody has asked whether a block is here that is not.
     missed: Arc<Notify>,
+    /// Others come through a relay, so their addresses are not known.
+    is_relayed: bool,
 }
 
 impl Shelf {
@@ -62,13 +64,27 @@ impl OwnBlocks for Shelf {
     }
 
     async fn block(&self, cid: Cid, from: Bytes) -> Result<Option<Bytes>, DfsError> {
-        assert_eq!(from, [127, 0, 0, 1][..]);
+        let address: &[u8] = if self.is_relayed { &[] } else { &[127, 0, 0, 1] };
+        assert_eq!(&from[..], address);
         Ok(self.find(&cid))
     }
 }
 
 fn limits(per_address: usize) -> Limits {
     Limits { connections: 128, per_address, allowed: PeerList::default(), denied: PeerList::default() }
+}
+
+/// Listens at this address or nowhere, and knows nobody.
+fn membership(listen: Option<&str>) -> Membership {
+    Membership {
+        listen: listen.into_iter().map(|address| address.parse().unwrap()).collect(),
+        advertise: Vec::new(),
+        bootstrap: Vec::new(),
+        relays: Vec::new(),
+        reach: Reach::Machine,
+        mdns: false,
+        limits: limits(64),
+    }
 }
 
 struct Peer {
@@ -92,22 +108,20 @@ impl Peer {
     }
 
     async fn with_limits(others: &[&Peer], limits: Limits) -> Self {
+        let bootstrap = others.iter().map(|other| other.address.clone()).collect();
+        let over_tcp = membership(Some("/ip4/127.0.0.1/tcp/0"));
+        Self::with_membership(Membership { bootstrap, limits, ..over_tcp }).await
+    }
+
+    async fn with_membership(membership: Membership) -> Self {
         let keys = Keypair::generate_ed25519();
-        let membership = Membership {
-            listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
-            advertise: Vec::new(),
-            bootstrap: others.iter().map(|other| other.address.clone()).collect(),
-            relays: Vec::new(),
-            reach: Reach::Machine,
-            mdns: false,
-            limits,
-        };
         let (network, commands) = Network::new(keys.public().to_peer_id());
-        let shelf = Shelf::default();
+        let shelf = Shelf { is_relayed: !membership.relays.is_empty(), ..Shelf::default() };
         let exchange = Exchange::new(shelf.clone(), network.clone());
         let swarm = swarm::make(&keys, &membership, Default::default()).unwrap();
         let (node, at, newcomers) = Node::start(swarm, commands, exchange.clone(), membership).await.unwrap();
-        let address = at[0].clone().with_p2p(network.own_id()).unwrap();
+        let address =
+            at.first().cloned().unwrap_or_else(Multiaddr::empty).with_p2p(network.own_id()).unwrap();
         let mut running = JoinSet::new();
         running.spawn(node.run());
         Self { shelf, exchange, network, address, newcomers, _running: running }
@@ -183,6 +197,47 @@ async fn the_dht_brings_those_together_who_have_something_and_who_want_it() {
         giver.shelf.take_away(&first);
         assert_eq!(taker.fetch(first).await, None, "what is not published any more is not given");
         assert_eq!(taker.fetch(raw(b"nobody has this")).await, None);
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_go_both_ways_over_quic() {
+    soon(async {
+        let only_quic = membership(Some("/ip4/127.0.0.1/udp/0/quic-v1"));
+        let first = Peer::with_membership(only_quic.clone()).await;
+        let second = Peer::with_membership(only_quic).await;
+        second.network.connect(first.network.own_id(), vec![first.address.clone()]).await.unwrap();
+        // Together they are more than a stream may have under way.
+        let contents: Vec<Vec<u8>> = (0..3u8).map(|number| vec![number; 1 << 20]).collect();
+        for content in &contents {
+            first.shelf.put(raw(content), content.clone());
+            assert_eq!(&second.fetch(raw(content)).await.unwrap(), content);
+        }
+        second.shelf.put(raw(b"back"), "back");
+        assert_eq!(first.fetch(raw(b"back")).await.unwrap(), "back");
+    })
+    .await;
+}
+
+/// Neither side has an open port, so there can be no direct connection.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bridge_without_an_open_port_gives_blocks_through_its_relay() {
+    soon(async {
+        let (relay, _running) = relay::start().await;
+        let giver = Peer::with_membership(Membership { relays: vec![relay], ..membership(None) }).await;
+        let content = vec![7; 300_000];
+        giver.shelf.put(raw(&content), content.clone());
+        // It has an address as soon as the relay has agreed.
+        let mut addresses = Vec::new();
+        while addresses.is_empty() {
+            yield_now().await;
+            addresses = giver.network.look().await.unwrap().addresses;
+        }
+        addresses.truncate(1);
+        let taker = Peer::with_membership(membership(None)).await;
+        taker.network.connect(giver.network.own_id(), addresses).await.unwrap();
+        assert_eq!(taker.fetch(raw(&content)).await.unwrap(), content);
     })
     .await;
 }
@@ -382,6 +437,43 @@ async fn who_takes_all_places_of_an_address_keeps_nobody_out() {
         assert_eq!(taker.fetch(raw(&content)).await.unwrap(), content);
     })
     .await;
+}
+
+/// A peer that passes on connections, and does nothing else.
+mod relay {
+    use std::time::Duration;
+
+    use futures::StreamExt as _;
+    use libp2p::relay::{Behaviour, Config};
+    use libp2p::swarm::SwarmEvent;
+    use libp2p::{Multiaddr, SwarmBuilder, noise, tcp, yamux};
+    use tokio::task::JoinSet;
+
+    /// Returns its address, and its task.
+    pub async fn start() -> (Multiaddr, JoinSet<()>) {
+        // The usual limit is too small for a block.
+        let limits = Config { max_circuit_bytes: 1 << 24, ..Config::default() };
+        let mut swarm = SwarmBuilder::with_new_identity()
+            .with_tokio()
+            .with_tcp(tcp::Config::default(), noise::Config::new, yamux::Config::default)
+            .unwrap()
+            .with_behaviour(|keys| Behaviour::new(keys.public().to_peer_id(), limits))
+            .unwrap()
+            .with_swarm_config(|config| config.with_idle_connection_timeout(Duration::from_secs(600)))
+            .build();
+        swarm.listen_on("/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+        let address = loop {
+            if let SwarmEvent::NewListenAddr { address, .. } = swarm.select_next_some().await {
+                break address;
+            }
+        };
+        // It offers its service only if it knows where others reach it.
+        swarm.add_external_address(address.clone());
+        let address = address.with_p2p(*swarm.local_peer_id()).unwrap();
+        let mut running = JoinSet::new();
+        running.spawn(async move { while swarm.next().await.is_some() {} });
+        (address, running)
+    }
 }
 
 /// Peers that speak Bitswap and do not listen, unless the test reads what comes.
