@@ -51,7 +51,7 @@ fn run(context: &Context) -> Result<()> {
     let denylist = tempfile::NamedTempFile::new()?;
     let denylist = denylist.path();
     std::fs::write(denylist, format!("/ipfs/{}\n", digests(Profile::default(), DENIED).cid()))?;
-    let options = ClusterOptions::default().metadata(1).gateways(1).bridge_to(&known_address);
+    let options = ClusterOptions::default().metadata(1).gateways(2).bridge_to(&known_address);
     let cluster = Cluster::start(&options.set("DFS_IPFS_DENYLIST", denylist.display()))?;
     cluster.dfsctl(["bucket", "create", "open"])?;
     let size = amount("CHAOS_IPFS_MIB", 20, 100) << 20;
@@ -112,6 +112,8 @@ impl Meeting<'_> {
         self.strangers()?;
         self.hidden(&kubo)?;
         self.denied(&kubo)?;
+        let cid = self.for_everybody(&kubo)?;
+        self.pinned_by_a_program(&cid)?;
         self.flood(&kubo)?;
         self.counts()?;
         self.pinned(kubo, &theirs)
@@ -128,7 +130,7 @@ impl Meeting<'_> {
         })
     }
 
-    /// Where the gateway has something for everybody.
+    /// Where the first gateway has something for everybody.
     fn url(&self, path: &str) -> Result<String> {
         let gateway = self.cluster.role("gateway")?.into_iter().next().context("a gateway")?;
         Ok(format!("https://{}{path}", gateway.addresses["web"]))
@@ -174,14 +176,19 @@ impl Meeting<'_> {
         Ok(printed)
     }
 
+    /// Waits until the bridge finds somebody who has it.
+    fn finds(&self, cid: &str) -> Result<()> {
+        until("the DHT to know who has it", SOON, || {
+            let found = self.json("findprovs", &["findprovs", cid])?;
+            ensure!(found["peers"].as_array().is_some_and(|peers| !peers.is_empty()), "{found}");
+            Ok(())
+        })
+    }
+
     /// The cluster gets what others have, as soon as the DHT knows who that is.
     fn fetch(&self, theirs: &[(PathBuf, String)]) -> Result<()> {
         for (source, cid) in theirs {
-            until("the DHT to know who has it", SOON, || {
-                let found = self.json("findprovs", &["findprovs", cid])?;
-                ensure!(found["peers"].as_array().is_some_and(|peers| !peers.is_empty()), "{found}");
-                Ok(())
-            })?;
+            self.finds(cid)?;
             let place = source.with_extension("fetched");
             let row = if source.is_dir() { "get ipfs://FOLDER" } else { "get ipfs://CID" };
             self.json(row, &["get", &format!("ipfs://{cid}"), &place.display().to_string()])?;
@@ -275,6 +282,50 @@ impl Meeting<'_> {
         until("the gateway to read its denylist again", SOON, || {
             stranger::get(self.cluster, &url, &[]).map(drop)
         })
+    }
+
+    /// A file of a few blocks that only Kubo has.
+    fn foreign(&self) -> Vec<u8> {
+        content::bytes(self.seed, "foreign", 600_000)
+    }
+
+    /// Strangers get what other peers have only from a gateway with `ipfs_fetch`. Returns the CID of such a file.
+    fn for_everybody(&self, kubo: &Kubo) -> Result<String> {
+        let source = self.cluster.scratch().join("foreign");
+        std::fs::write(&source, self.foreign())?;
+        let cid = kubo.add(&source)?;
+        let second = self.cluster.role("gateway")?.pop().context("a gateway")?;
+        self.cluster.kill_and_wait(&second.id)?;
+        let fetches = [("DFS_IPFS_FETCH".to_owned(), "true".to_owned())];
+        self.cluster.start_with(std::slice::from_ref(&second.id), &fetches)?;
+        self.finds(&cid)?;
+
+        let url = format!("https://{}/ipfs/{cid}", second.addresses["web"]);
+        ensure!(stranger::get(self.cluster, &url, &[])? == self.foreign(), "{url} is something else");
+        let url = self.url(&format!("/ipfs/{cid}"))?;
+        let status = stranger::status(self.cluster, &url, &[])?;
+        ensure!(status == 404, "{url}: {status}");
+        Ok(cid)
+    }
+
+    /// The pinning service API gets the same file from Kubo. Then it is published here, so strangers get it from every gateway.
+    fn pinned_by_a_program(&self, cid: &str) -> Result<()> {
+        let key = format!("authorization: Bearer {}", self.cluster.admin_key()?);
+        let wanted = json!({ "cid": cid }).to_string();
+        let args = ["-H", &key, "-H", "content-type: application/json", "-d", &wanted];
+        let (status, body) = stranger::ask(self.cluster, &self.url("/pins")?, &args)?;
+        ensure!(status == 202, "{status} {}", String::from_utf8_lossy(&body));
+        let pin: Value = serde_json::from_slice(&body)?;
+        let url = self.url(&format!("/pins/{}", pin["requestid"].as_str().context("an id")?))?;
+        until("the pin to be there", SOON, || {
+            let pin: Value = serde_json::from_slice(&stranger::get(self.cluster, &url, &["-H", &key])?)?;
+            ensure!(pin["status"] == "pinned", "{pin}");
+            Ok(())
+        })?;
+        let url = self.url(&format!("/ipfs/{cid}"))?;
+        let got = until("the pinned file to be given out", SOON, || stranger::get(self.cluster, &url, &[]))?;
+        ensure!(got == self.foreign(), "{url} is something else");
+        Ok(())
     }
 
     /// Somebody floods the bridge and sends damaged blocks. Everybody else is served.
