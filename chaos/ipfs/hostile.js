@@ -126,16 +126,17 @@ async function flood (attack) {
   }
 }
 
-/** Opens many streams at once, and leaves them open. */
+/** Opens many streams at once, and leaves them open. Each counts by itself, because the victim may refuse some of them. */
 async function openMany (connection, message) {
-  await Promise.all(Array.from({ length: 50 }, () => send(connection, message)))
-  done.streams += 50
+  await Promise.all(Array.from({ length: 50 }, () => send(connection, message).then(() => { done.streams++ })))
 }
 
 const attacks = [
   async (connection) => {
-    await (await send(connection, hugeWantlist())).close()
+    const stream = await send(connection, hugeWantlist())
+    // Closing can fail, because the victim ends the connection as soon as it has read the message.
     done.wantlists++
+    await stream.close()
   },
   // The same block in as many messages as it takes.
   (connection) => openMany(connection, framed(bytes(1, want(CID.parse(wanted).bytes, false)))),

@@ -38,6 +38,9 @@ const GONE: Duration = Duration::from_secs(5);
 const SOON: Duration = Duration::from_secs(60);
 /// The flood goes on for at least so many seconds.
 const FLOOD: u64 = 10;
+/// It also goes on until the hostile peer has done so much. These are more streams than one connection may have.
+const LEAST_FLOOD: [(&str, u64); 4] =
+    [("connections", 1), ("questions", 1), ("wantlists", 1), ("streams", 100)];
 /// The content that is in the denylist at the start.
 const DENIED: &[u8] = b"The operator does not want to give this out.";
 
@@ -357,9 +360,11 @@ impl Meeting<'_> {
         }
         let took = begun.elapsed();
         // It says once a second what it has done. On a slow machine the bridge asks for the damaged block later than that.
-        let counts = |done: &Value, what: &str| done[what].as_u64().is_some_and(|count| count > 0);
+        let is_enough = |done: &Value| {
+            LEAST_FLOOD.iter().all(|(what, least)| done[*what].as_u64().is_some_and(|count| count >= *least))
+        };
         let (mut second, mut done) = (0, Value::Null);
-        while second < FLOOD || !["connections", "questions"].iter().all(|what| counts(&done, what)) {
+        while second < FLOOD || !is_enough(&done) {
             ensure!(second < FLOOD + SOON.as_secs(), "there was no flood: {done}");
             let line = hostile.line()?;
             done = serde_json::from_str(&line).with_context(|| line.clone())?;
