@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 
 pub const GROWTH: Scenario = Scenario {
     name: "growth",
-    about: "Thousands of small files are put and read. The rows that a put writes, the look-ups of each \
+    about: "100,000 small files are put and read. The rows that a put writes, the look-ups of each \
             operation, and the memory stay within bounds.",
     run: growth,
 };
@@ -30,10 +30,10 @@ const MOST_RESIDENT_BYTES: f64 = 400.0 * 1024.0 * 1024.0;
 /// The filter of a large table was once read from the disk for each look-up. No test had noticed, because all had only
 /// a few files.
 fn growth(_: &Context) -> Result<()> {
-    let cluster = Cluster::start(&ClusterOptions::default())?;
-    // Programs without optimization are ten times slower.
-    let usual = if cfg!(debug_assertions) { 3_000 } else { 20_000 };
-    let count = rounds("CHAOS_GROWTH_FILES", usual).to_string();
+    // The figures are those of the leader, so the lead should not change while other scenarios keep the machine busy.
+    let cluster = Cluster::start(&ClusterOptions::default().patient_members())?;
+    // With fewer files no table is large enough to show that fault. At 300 puts a second they take six minutes.
+    let count = rounds("CHAOS_GROWTH_FILES", 100_000).to_string();
     let figures = cluster.json(["bench", "growth", "--reads", "1000", "--count", &count])?;
     for at in figures["sizes"].as_array().context("no sizes")? {
         println!("  {at}");

@@ -8,7 +8,7 @@ use dfs_client::{Client, PutOptions, QuotaOf, v1};
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use super::{Context, Scenario, amount};
+use super::{Context, Scenario, rounds};
 use crate::census;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
@@ -42,7 +42,7 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
     let edge = QuotaOf::Bucket("edge".to_owned());
     let set = |limits: v1::Quota| runtime.block_on(client.set_quota(&edge, limits, true)).map(drop);
     let mut has = (0, 0);
-    for round in 0..amount("CHAOS_QUOTA_ROUNDS", 10, 20) {
+    for round in 0..rounds("CHAOS_QUOTA_ROUNDS", 20) {
         let is_killed = round < KILLS;
         let length = LENGTHS[(round % 2) as usize];
         if is_killed {
