@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use dfs_client::{Condition, Config, Listing, PutOptions};
 use serde_json::Value;
 
-use super::{Context, Scenario, rounds};
+use super::{Context, Scenario, amount};
 use crate::audit_log::{Fault, damage, longest, search};
 use crate::calls::{Called, Caller, Ledger};
 use crate::cluster::{Cluster, ClusterOptions};
@@ -29,8 +29,6 @@ pub const AUDIT_JOINS: Scenario = Scenario {
 };
 
 const CLIENTS: u64 = 3;
-/// How long they work. `CHAOS_AUDIT_SECONDS` makes it longer.
-const SECONDS: u64 = 12;
 /// The time before a leader is killed, and after that.
 const CALM: Duration = Duration::from_secs(6);
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -97,7 +95,7 @@ impl Callers {
 
 /// Kills one leader after the other.
 fn kill_leaders(seed: u64, cluster: &Cluster, gate: &str) -> Result<()> {
-    let length = Duration::from_secs(rounds("CHAOS_AUDIT_SECONDS", SECONDS));
+    let length = Duration::from_secs(amount("CHAOS_AUDIT_SECONDS", 12, 300));
     let begun = Instant::now();
     while begun.elapsed() < length {
         std::thread::sleep(CALM);

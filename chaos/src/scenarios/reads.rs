@@ -1,5 +1,4 @@
-//! All nodes that have a copy share the reads. At full size:
-//! `CHAOS_LARGE_MIB=1024 CHAOS_HOT_MIB=64 CHAOS_READERS=100 chaos run reads-spread`.
+//! All nodes that have a copy share the reads.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,14 +8,14 @@ use dfs_client::{Client, ReadRange};
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
 
-use super::{Context, Scenario, rounds};
+use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::scrape::Scrape;
 use crate::{content, wait};
 
 pub const READS_SPREAD: Scenario = Scenario {
     name: "reads-spread",
-    about: "Three nodes share the reads of a large file, and of a small file that 60 clients read at once.",
+    about: "Three nodes share the reads of a large file, and of a file that many clients read at once.",
     run: reads_spread,
 };
 
@@ -29,8 +28,8 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// everything and the others nothing. And once clients that had to wait asked the other nodes as well: of 100 clients that
 /// read one file at the same time, 83 gave up.
 fn reads_spread(context: &Context) -> Result<()> {
-    let (large, hot) = (rounds("CHAOS_LARGE_MIB", 192) * MIB, rounds("CHAOS_HOT_MIB", 4) * MIB);
-    let readers = rounds("CHAOS_READERS", 60);
+    let (large, hot) = (amount("CHAOS_LARGE_MIB", 192, 1024) * MIB, amount("CHAOS_HOT_MIB", 4, 64) * MIB);
+    let readers = amount("CHAOS_READERS", 60, 100);
     let cluster = Cluster::start(&ClusterOptions::default())?;
     cluster.dfsctl(["bucket", "create", "reads"])?;
     for (name, length) in [("large", large), ("hot", hot)] {
