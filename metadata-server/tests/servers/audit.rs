@@ -1,15 +1,18 @@
 //! The audit log: what calls leave in it, and who may read it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use dfs_proto::v1;
+use dfs_proto::v1::metadata_client::MetadataClient;
 use dfs_proto::v1::raft_client::RaftClient;
 use dfs_types::{Clock, ErrorCode, MonotonicMillis, SystemClock};
 use metadata_server::server::Doors;
-use transport::Role;
+use tokio::net::{TcpListener, TcpSocket};
+use transport::{Dialer, Expect, Role};
 
 use crate::support::uploads::{bucket, by_path};
-use crate::support::{Client, TestCluster, TestServer, code, eventually, mutation};
+use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation};
 
 async fn read(client: &mut Client, member: &str, filter: v1::AuditFilter) -> Vec<v1::AuditEntry> {
     let request = v1::ReadAuditRequest { member: member.into(), filter: Some(filter), ..Default::default() };
@@ -93,6 +96,121 @@ async fn a_mass_delete_is_a_security_event() {
         let checked = admin.verify_audit(request).await.unwrap().into_inner();
         assert!(checked.faults.is_empty() && checked.records > 0, "{checked:?}");
     }
+    server.stop().await;
+}
+
+/// The security events so far.
+async fn events(admin: &Client) -> Vec<v1::AuditEntry> {
+    read(&mut admin.clone(), "m1", v1::AuditFilter { events: true, ..Default::default() }).await
+}
+
+/// Waits for a security event. It must be the only one, have this name, and be about ann.
+async fn the_event_of_ann(admin: &Client, name: &str) -> v1::AuditEntry {
+    let mut found =
+        eventually(name, || async { Some(events(admin).await).filter(|all| !all.is_empty()) }).await;
+    assert_eq!(found.len(), 1, "{found:?}");
+    let entry = found.remove(0);
+    assert_eq!((entry.user.as_str(), entry.record.as_ref().unwrap().event.as_str()), ("ann", name));
+    entry
+}
+
+async fn put_empty(client: &mut Client, path: &str) {
+    let put = v1::PutInlineRequest { mutation: mutation(), path: path.into(), ..Default::default() };
+    client.put_inline(put).await.unwrap();
+}
+
+/// Bob puts as many files as ann, but his names are new.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mass_overwrite_is_a_security_event() {
+    let server = TestServer::start_with(|settings| settings.alarms = vec!["mass_overwrite=5".into()]).await;
+    let mut bob = server.client_with(Some(&server.principal("bob", v1::Role::User).await));
+    let mut ann = server.client_with(Some(&server.principal("ann", v1::Role::User).await));
+    bucket(&mut bob, "notes").await;
+    bucket(&mut ann, "photos").await;
+    for number in 0..10 {
+        put_empty(&mut bob, &format!("/notes/{number}")).await;
+        put_empty(&mut ann, "/photos/a").await;
+    }
+    the_event_of_ann(&server.admin(), "mass_overwrite").await;
+    server.stop().await;
+}
+
+/// A clock that the test can put forward.
+struct Skipping {
+    machine: SystemClock,
+    skipped_ms: AtomicU64,
+}
+
+impl Clock for Skipping {
+    fn monotonic_millis(&self) -> MonotonicMillis {
+        self.machine.monotonic_millis() + self.skipped_ms.load(Ordering::SeqCst)
+    }
+
+    fn unix_millis(&self) -> u64 {
+        self.machine.unix_millis()
+    }
+}
+
+/// A server that has just started does not know yet what is usual for a user.
+#[tokio::test(flavor = "multi_thread")]
+async fn unusual_reads_are_a_security_event() {
+    let clock = Arc::new(Skipping { machine: SystemClock::new(), skipped_ms: AtomicU64::new(0) });
+    let doors = Doors { clock: clock.clone(), ..Doors::default() };
+    let server =
+        TestServer::start_with_doors(|settings| settings.alarms = vec!["unusual_reads=5".into()], doors)
+            .await;
+    let admin = server.admin();
+    let mut ann = server.client_with(Some(&server.principal("ann", v1::Role::User).await));
+    bucket(&mut ann, "photos").await;
+    put_empty(&mut ann, "/photos/a").await;
+    let open = || v1::OpenReadRequest { file: by_path("/photos/a"), ..Default::default() };
+    for _ in 0..5 {
+        ann.open_read(open()).await.unwrap();
+    }
+    assert!(events(&admin).await.is_empty());
+    clock.skipped_ms.store(20 * 60_000, Ordering::SeqCst);
+    for _ in 0..10 {
+        ann.open_read(open()).await.unwrap();
+    }
+    the_event_of_ann(&admin, "unusual_reads").await;
+    server.stop().await;
+}
+
+/// A client whose connection reaches the server from this address of the machine.
+async fn client_from(server: &TestServer, address: &str, key: &str) -> Client {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(format!("{address}:0").parse().unwrap()).unwrap();
+    let target: std::net::SocketAddr = server.address.parse().unwrap();
+    let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let relay_address = relay.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let (mut near, _) = relay.accept().await.unwrap();
+        let mut far = socket.connect(target).await.unwrap();
+        // Either side may break off when the test ends.
+        let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+    });
+    let channel = Dialer::new(server.anonymous()).channel(&relay_address, Expect::any(Role::MetadataServer));
+    MetadataClient::with_interceptor(channel.unwrap(), Bearer(Some(key.to_owned())))
+}
+
+/// The first use of a key is no event, and neither is one from another machine of the same network.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_from_a_new_network_is_a_security_event() {
+    let server = TestServer::start().await;
+    let admin = server.admin();
+    let key = server.principal("ann", v1::Role::User).await;
+    bucket(&mut server.client_with(Some(&key)), "first").await;
+    // The next tick notes the network in the state. Nearly all entries of an idle cluster are ticks.
+    let position = || async {
+        admin.clone().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner().position
+    };
+    let used = position().await;
+    eventually("some ticks", || async { (position().await >= used + 20).then_some(()) }).await;
+
+    bucket(&mut client_from(&server, "127.0.0.9", &key).await, "second").await;
+    bucket(&mut client_from(&server, "127.0.1.9", &key).await, "third").await;
+    let event = the_event_of_ann(&admin, "key_from_new_network").await;
+    assert_eq!(facts(&event).4, "127.0.1.9");
     server.stop().await;
 }
 
