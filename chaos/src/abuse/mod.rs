@@ -40,10 +40,22 @@ pub struct Case {
 
 /// Sends first all that must be refused, side by side, and looks whether anything has changed. Then come those who may.
 pub async fn hold(world: &World<'_>, cases: &[Case]) -> Result<()> {
-    let before = (world.everything().await?, disks::chunk_bytes(world.cluster)?);
     let refused =
         cases.iter().flat_map(|case| case.refused.iter().map(move |(who, codes)| (case, *who, *codes)));
-    side_by_side(refused.map(|(case, who, codes)| world.refused(who, &case.ask, codes))).await?;
+    let refused = refused.map(|(case, who, codes)| world.refused(who, &case.ask, codes));
+    nothing_changes(world, side_by_side(refused)).await?;
+
+    let done = cases.iter().flat_map(|case| &case.done);
+    let done = done.map(|(who, ask, codes)| async move { world.accepted(*who, ask, codes).await.map(drop) });
+    side_by_side(done).await?;
+    cases.iter().for_each(|case| world.tried(case.row));
+    Ok(())
+}
+
+/// Sends requests that must be refused, and looks whether anything has changed.
+async fn nothing_changes(world: &World<'_>, refused: impl Future<Output = Result<()>>) -> Result<()> {
+    let before = (world.everything().await?, disks::chunk_bytes(world.cluster)?);
+    refused.await?;
     let after = (world.everything().await?, disks::chunk_bytes(world.cluster)?);
     let changed: Vec<&String> = after.0.iter().filter(|line| !before.0.contains(line)).collect();
     ensure!(
@@ -52,11 +64,6 @@ pub async fn hold(world: &World<'_>, cases: &[Case]) -> Result<()> {
         before.1,
         after.1
     );
-
-    let done = cases.iter().flat_map(|case| &case.done);
-    let done = done.map(|(who, ask, codes)| async move { world.accepted(*who, ask, codes).await.map(drop) });
-    side_by_side(done).await?;
-    cases.iter().for_each(|case| world.tried(case.row));
     Ok(())
 }
 
