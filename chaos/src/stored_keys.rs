@@ -34,7 +34,8 @@ fn all<R: Row>(kv: &dyn KvRead) -> Result<Vec<Pair<R>>> {
     Ok(found)
 }
 
-fn open_state(data_dir: &Path) -> Result<StateDb> {
+/// The state of a stopped metadata server.
+pub fn open_state(data_dir: &Path) -> Result<StateDb> {
     let options = StoreOptions::new(Compression::None, 4 << 20);
     Ok(StateDb::open_read_only(&current_state(data_dir)?, &options)?)
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow};
 use bytes::Bytes;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt as _, Full};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
@@ -45,6 +45,10 @@ impl Ask {
 
     pub fn json(line: &str, body: &Value) -> Self {
         Self::rest(line, body.to_string())
+    }
+
+    pub fn login(user: &str, password: &str) -> Self {
+        Self::json("POST /login", &json!({"user": user, "password": password}))
     }
 
     /// Calls a method, such as `Metadata/Stat`, with one message.

@@ -32,6 +32,27 @@ pub async fn strangers(world: &World<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Sites whose pages are not ours.
+pub const ORIGINS: [&str; 3] = ["https://evil.example", "null", "https://localhost.evil.example"];
+
+/// No answer allows a page of another site to read it, or to send a credential.
+pub async fn other_origins(world: &World<'_>) -> Result<()> {
+    for origin in ORIGINS {
+        for (who, line) in [(Who::Nobody, "OPTIONS /buckets"), (Who::Ann, "GET /buckets")] {
+            let ask = Ask::rest(line, "").with("origin", origin).with("access-control-request-method", "GET");
+            let answer = world.ask(who, &ask).await?;
+            let allows = answer.headers.keys().any(|name| name.as_str().starts_with("access-control"));
+            ensure!(
+                !allows && answer.code < 500,
+                "{ask} from {origin}: {} {:?}",
+                answer.code,
+                answer.headers
+            );
+        }
+    }
+    Ok(())
+}
+
 /// How rights end, with a request that needs them and its status afterwards. `USER` and `KEY` are a new user and the id of
 /// the user's API key.
 const ENDS: &[(&str, &str, &str, &str, u16)] = &[

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use dfs_types::ids::from_hex;
 
+use super::guesses::CLAIMED_NETWORK;
 use super::texts::FORGED;
 use super::world::World;
 use crate::audit_log::search;
@@ -40,6 +41,7 @@ pub fn refusals_are_recorded(world: &World<'_>) -> Result<()> {
 
     let printed = String::from_utf8(cluster.dfsctl(["audit", "search"])?)?;
     ensure!(printed.contains(FORGED), "the names of users are not in the audit log");
+    ensure!(!printed.contains(CLAIMED_NETWORK), "the audit log has an address that a header claimed");
     let forged = printed.lines().find(|line| line.starts_with(FORGED) || line.contains('\u{1b}'));
     ensure!(forged.is_none(), "somebody else has written this line of the audit log: {forged:?}");
     Ok(())

@@ -8,7 +8,10 @@ use prost::Message as _;
 
 use super::Case;
 use super::ask::Ask;
+use super::doors::ORIGINS;
 use super::world::{OK, Who, World};
+
+const UNKNOWN: &[u16] = &[401];
 
 /// Row of the table, who asks, the route, a wrong body, the status for it, and a good body.
 type Body = (u8, Who, &'static str, &'static str, &'static [u16], &'static str);
@@ -86,6 +89,28 @@ pub async fn cases(world: &World<'_>) -> Result<Vec<Case>> {
     };
     for offset in [100_001, 1 << 63, u64::MAX] {
         cases.push(pair(9, Who::Ann, open(offset, u64::MAX), &[3], open(1, u64::MAX)));
+    }
+
+    let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
+    for more in [
+        format!(r#""keep_ms":{deep}"#),
+        format!(r#""keep_ms":{}"#, "9".repeat(10_000)),
+        r#""keep_ms":1e999"#.to_owned(),
+        r#""name":"another""#.to_owned(),
+    ] {
+        let name = world.name();
+        let bad = Ask::rest("POST /buckets", format!(r#"{{"name":"{name}",{more}}}"#));
+        let good = Ask::rest("POST /buckets", format!(r#"{{"name":"{name}"}}"#));
+        cases.push(pair(12, Who::Ann, bad, &[400], good));
+    }
+
+    // A page of another site can make a browser send its cookies, and no other credential.
+    let cookie = format!("authorization={0}; token={0}; session={0}", world.cluster.admin_key()?);
+    for origin in ORIGINS {
+        let make = Ask::rest("POST /buckets", world.fill(r#"{"name":"<new>"}"#).await?);
+        let ask = make.with("origin", origin).with("cookie", &cookie);
+        let done = vec![(Who::Admin, ask.clone(), OK)];
+        cases.push(Case { row: 15, ask, refused: vec![(Who::Nobody, UNKNOWN)], done });
     }
 
     for coding in ["gzip", "deflate", "br"] {

@@ -2,19 +2,24 @@
 //!
 //! [`rows`] is the table of what they may try. Some rows are held by tests of one server, which it names, and the others here.
 //! A [`Case`] has a request, who is refused, and who may do the same: [`routes`] has one for each route of REST,
-//! [`methods`] for each method of gRPC, [`inputs`] those with a wrong content. [`texts`] and [`doors`] look at more than the
-//! code of the answer. [`evidence`] checks what is left at the end.
+//! [`methods`] for each method of gRPC, [`inputs`] those with a wrong content, [`tokens`] those with a forged token.
+//! [`texts`], [`doors`] and [`guesses`] look at more than the code of the answer. [`wire`] sends what is no good HTTP or TLS, and
+//! [`servers`] shows wrong certificates and grants. [`evidence`] checks what is left at the end.
 //!
 //! [`world`] has the users, and [`ask`] sends requests as no client library would.
 
 pub mod ask;
 pub mod doors;
 pub mod evidence;
+pub mod guesses;
 pub mod inputs;
 pub mod methods;
 pub mod routes;
 pub mod rows;
+pub mod servers;
 pub mod texts;
+pub mod tokens;
+pub mod wire;
 pub mod world;
 
 use anyhow::{Result, ensure};

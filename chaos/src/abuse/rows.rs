@@ -24,7 +24,7 @@ pub const ROWS: &[Row] = &[
     row(
         1,
         "access tokens without an algorithm or a signature",
-        false,
+        true,
         &[
             "metadata-server/src/service/login/forged.rs::no_other_algorithm_is_taken",
             "metadata-server/src/service/login/forged.rs::the_good_token_is_taken",
@@ -33,19 +33,19 @@ pub const ROWS: &[Row] = &[
     row(
         2,
         "access tokens that are signed with the public key as a secret",
-        false,
+        true,
         &["metadata-server/src/service/login/forged.rs::the_public_key_is_no_secret"],
     ),
     row(
         3,
         "access tokens that name or bring a key of their own",
-        false,
+        true,
         &["metadata-server/src/service/login/forged.rs::a_header_cannot_choose_the_key"],
     ),
     row(
         4,
         "expired access tokens, those from the future, and clocks that are wrong",
-        false,
+        true,
         &[
             "metadata-server/src/service/login/forged.rs::the_time_of_the_state_decides",
             "metadata-server/src/service/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
@@ -55,7 +55,7 @@ pub const ROWS: &[Row] = &[
     row(
         5,
         "good tokens of another cluster or for another purpose",
-        false,
+        true,
         &[
             "metadata-server/src/service/login/forged.rs::claims_must_be_those_of_this_cluster",
             "metadata-server/tests/servers/login.rs::a_session_from_its_beginning_to_its_end",
@@ -88,7 +88,7 @@ pub const ROWS: &[Row] = &[
     row(
         10,
         "HTTP whose lengths and line ends do not add up",
-        false,
+        true,
         &[
             "metadata-server/tests/servers/rest_wire.rs::framing_that_does_not_add_up_ends_the_connection",
             "metadata-server/tests/servers/rest_wire.rs::a_bare_line_feed_ends_the_connection",
@@ -98,7 +98,7 @@ pub const ROWS: &[Row] = &[
     row(
         12,
         "JSON that is deep, long or has a field twice",
-        false,
+        true,
         &[
             "metadata-server/tests/servers/rest.rs::bad_input_gets_a_problem_document_and_never_a_500",
             "transport/src/body_limits.rs::bodies_share_one_room_and_one_user_does_not_fill_it",
@@ -114,7 +114,7 @@ pub const ROWS: &[Row] = &[
     row(
         15,
         "requests of pages from other origins",
-        false,
+        true,
         &[
             "metadata-server/tests/servers/rest_calls.rs::heads",
             "gateway/tests/browsers.rs::pages_of_other_sites_may_do_what_the_rules_of_a_bucket_say",
@@ -124,7 +124,7 @@ pub const ROWS: &[Row] = &[
     row(
         16,
         "guessing of passwords and of user names",
-        false,
+        true,
         &[
             "metadata-server/tests/servers/login.rs::guessing_gets_slow_and_tells_nothing",
             "metadata-server/src/service/login/attempts.rs::an_address_that_tries_many_names_waits_too",
@@ -133,7 +133,7 @@ pub const ROWS: &[Row] = &[
     row(
         17,
         "headers that claim another address",
-        false,
+        true,
         &[
             "metadata-server/tests/servers/login.rs::guessing_gets_slow_and_tells_nothing",
             "gateway/src/server/proxies.rs::only_what_a_trusted_proxy_has_written_counts",
@@ -170,7 +170,7 @@ pub const ROWS: &[Row] = &[
     row(
         29,
         "servers with a wrong, foreign, expired or revoked certificate, or with none",
-        false,
+        true,
         &[
             "transport/tests/handshake.rs::a_foreign_authority_is_refused_by_both_sides",
             "transport/tests/handshake.rs::another_role_or_id_than_meant_is_refused_by_the_dialler",
@@ -202,7 +202,7 @@ pub const ROWS: &[Row] = &[
     row(
         32,
         "plaintext, old TLS, and handshakes that do not go on",
-        false,
+        true,
         &[
             "transport/tests/handshake.rs::plaintext_silence_and_old_tls_leave_the_server_alive",
             "transport/tests/handshake.rs::a_client_without_alpn_speaks_http1",
@@ -211,7 +211,7 @@ pub const ROWS: &[Row] = &[
     row(
         33,
         "calls to chunk servers with no grant, a forged one, or one for something else",
-        false,
+        true,
         &[
             "chunk-server/src/tests/put.rs::grants_that_are_forged_foreign_expired_or_used_up_are_refused",
             "chunk-server/src/tests/get.rs::a_grant_opens_only_the_chunks_it_lists",
@@ -296,12 +296,30 @@ pub const ROWS: &[Row] = &[
     ),
 ];
 
+/// Rows that no request to the cluster of this suite can try: why not, and the scenarios that try them, or a part of them, on
+/// clusters of their own.
+const ELSEWHERE: &[(u8, &str, &[&str])] = &[
+    (18, "only the settings of a server name a webhook, and the tests must choose what a name leads to", &[]),
+    (30, "the server never gets so far that it takes a request", &[]),
+    (34, "it needs the disk of a server", &["flipped-bytes", "flipped-index", "all-copies-damaged"]),
+    (35, "it needs the files and the memory of a server", &["nothing-in-the-clear", "key-rotation"]),
+    (38, "it is about the build, and not about what runs", &[]),
+    (39, "it needs gateways", &["share-links"]),
+    (40, "it needs gateways", &["ipfs-strangers"]),
+];
+
 /// `tried` says how many inputs of each row were tried.
 pub fn are_held(tried: &BTreeMap<u8, usize>) -> Result<()> {
     for Row { number, about, is_here, tests } in ROWS {
         let count = tried.get(number).copied().unwrap_or_default();
         ensure!((count >= 3) == *is_here, "row {number}, {about}: {count} inputs were tried");
         println!("  {number:>2}. {about}: {count} inputs here, {} tests elsewhere", tests.len());
+        if let Some((_, why, scenarios)) = ELSEWHERE.iter().find(|(row, ..)| row == number) {
+            println!("      It is not tried here, because {why}.");
+            for name in *scenarios {
+                println!("      See `chaos run {name}`.");
+            }
+        }
     }
     Ok(())
 }
@@ -309,6 +327,18 @@ pub fn are_held(tried: &BTreeMap<u8, usize>) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::SCENARIOS;
+
+    /// Most rows were once held only by tests of one server, and nothing said why.
+    #[test]
+    fn a_row_that_is_not_tried_here_says_why() {
+        let others = ROWS.iter().filter(|row| !row.is_here && !(20..=28).contains(&row.number));
+        let explained: Vec<u8> = ELSEWHERE.iter().map(|(number, ..)| *number).collect();
+        assert_eq!(others.map(|row| row.number).collect::<Vec<_>>(), explained);
+        for name in ELSEWHERE.iter().flat_map(|(_, _, scenarios)| *scenarios) {
+            assert!(SCENARIOS.iter().any(|scenario| scenario.name == *name), "{name}");
+        }
+    }
 
     #[test]
     fn every_row_stands_once_and_is_held() {

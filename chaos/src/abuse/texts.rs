@@ -29,7 +29,7 @@ pub async fn stored_texts(world: &World<'_>) -> Result<()> {
     }
     // The names are in the audit log, where somebody reads them in a terminal.
     for name in ["x\nFORGED 1", "x\r\nFORGED 2", "x\u{1b}[2K\u{202e}\nFORGED 3"] {
-        let login = Ask::json("POST /login", &json!({"user": name, "password": "a guess"}));
+        let login = Ask::login(name, "a guess");
         world.refused(Who::Nobody, &login, &[401]).await?;
         world.tried(36);
     }

@@ -16,6 +16,8 @@ use crate::cluster::{Cluster, Process};
 /// What says that something was done: the statuses of REST, and the code of gRPC.
 pub const OK: &[u16] = &[200, 201, 0];
 
+pub const PASSWORD: &str = "correct horse battery";
+
 /// Who asks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Who {
@@ -55,6 +57,8 @@ pub struct World<'a> {
     pub gate: String,
     /// Every server, with a connection that has shown no credential.
     pub servers: Vec<(Process, Channel)>,
+    /// Opens connections without a certificate.
+    pub dialer: Dialer,
     callers: BTreeMap<Who, Caller>,
     /// A file with a chunk, and the id of the chunk.
     large: String,
@@ -105,6 +109,7 @@ impl<'a> World<'a> {
             cluster,
             gate: gate.id.clone(),
             servers,
+            dialer: dialer.clone(),
             callers: BTreeMap::from([
                 caller(Who::Nobody, None)?,
                 caller(Who::Admin, Some(cluster.admin_key()?))?,
@@ -156,6 +161,14 @@ impl<'a> World<'a> {
     /// A name that nothing has yet.
     pub fn name(&self) -> String {
         format!("made-{}", next(&self.names))
+    }
+
+    /// Makes a user with the password [`PASSWORD`]. Returns the name.
+    pub async fn user_with_password(&self) -> Result<String> {
+        let name = self.thing("user").await?;
+        let set = Ask::json(&format!("PUT /users/{name}/password"), &json!({"password": PASSWORD}));
+        self.done(Who::Admin, &set).await?;
+        Ok(name)
     }
 
     /// Replaces each `<thing>` by one that was made for this text alone.
@@ -228,9 +241,14 @@ impl<'a> World<'a> {
         let answer = self.ask(who, ask).await?;
         self.note_refusal(&answer, ask, codes).with_context(|| format!("by {who:?}"))?;
         if !who.is_known() && !ask.for_node && matches!(answer.code, 401 | 16) {
-            next(&self.strangers);
+            self.note_stranger();
         }
         Ok(())
+    }
+
+    /// The gate has refused somebody without a good credential, and its audit log must count that.
+    pub fn note_stranger(&self) {
+        next(&self.strangers);
     }
 
     /// Checks a refusal, and notes it for the audit log if it is about somebody's rights.

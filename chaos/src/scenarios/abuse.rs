@@ -7,7 +7,9 @@ use anyhow::{Context as _, Result};
 
 use super::{Context, Scenario};
 use crate::abuse::world::World;
-use crate::abuse::{doors, evidence, hold, inputs, methods, routes, rows, texts};
+use crate::abuse::{
+    doors, evidence, guesses, hold, inputs, methods, routes, rows, servers, texts, tokens, wire,
+};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::ledger::Ledger;
 
@@ -38,8 +40,15 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
         cases.extend(methods::cases()?);
         cases.extend(inputs::cases(&world).await?);
         hold(&world, &cases).await?;
+        hold(&world, &tokens::cases(&world).await?).await?;
+        guesses::passwords(&world).await?;
+        wire::handshakes(&world).await?;
+        servers::certificates(&world).await?;
+        servers::grants(&world).await?;
+        wire::framing(&world).await?;
         texts::stored_texts(&world).await?;
         doors::strangers(&world).await?;
+        doors::other_origins(&world).await?;
         doors::ended_rights(&world).await
     })?;
     evidence::no_key_is_left_behind(&world)?;
