@@ -4,6 +4,7 @@ mod bench;
 
 use bench::{Bench, KEY, data};
 use dfs_client::FileId;
+use dfs_types::limits::MAX_FORM_BYTES;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -133,6 +134,59 @@ async fn files_have_ids_and_can_be_posted_and_deleted() {
     bench.stop().await;
 }
 
+const FORM: &str = "content-type: multipart/form-data; boundary=xx\r\n";
+
+/// A form with these names and values. Its file is called cat.png.
+fn form(fields: &[(&str, &[u8])]) -> Vec<u8> {
+    let mut form = Vec::new();
+    for &(name, value) in fields {
+        let more = if name == "file" { "; filename=\"cat.png\"\r\nContent-Type: image/png" } else { "" };
+        let about = format!("--xx\r\nContent-Disposition: form-data; name=\"{name}\"{more}\r\n\r\n");
+        form.extend_from_slice(about.as_bytes());
+        form.extend_from_slice(value);
+        form.extend_from_slice(b"\r\n");
+    }
+    form.extend_from_slice(b"--xx--\r\n");
+    form
+}
+
+/// `curl -F` got the answer 415.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_form_brings_one_file() {
+    let bench = Bench::start().await;
+    let (post, to_f) = ("POST /files/upload", "POST /files/upload?path=/bucket/f");
+    let file = ("file", b"hello".as_slice());
+    let path = ("path", b"/bucket/${filename}".as_slice());
+    let (whole, long) = (form(&[file]), vec![b'a'; MAX_FORM_BYTES]);
+    for (why, request, body) in [
+        ("no path", post, whole.clone()),
+        ("two paths", to_f, form(&[path, file])),
+        ("no file", post, form(&[path])),
+        ("two files", to_f, form(&[file, file])),
+        ("an unknown field", to_f, form(&[("acl", b"private".as_slice()), file])),
+        ("no end", to_f, whole[..whole.len() - 8].to_vec()),
+    ] {
+        let answer = bench.ask(request, FORM, &body).await;
+        assert_eq!(answer.status, 400, "{why}: {answer:?}");
+    }
+    let too_long = bench.ask(post, FORM, &form(&[("path", long.as_slice()), file])).await;
+    assert_eq!(too_long.json()["code"], "limit_exceeded");
+    let wrong = format!("{FORM}x-amz-checksum-crc32: AAAAAA==\r\n");
+    assert_eq!(bench.ask(to_f, &wrong, &whole).await.status, 400);
+    assert_eq!(bench.ask_raw(to_f, FORM, b"").await.status, 401, "the caller is known before a form is read");
+    assert!(bench.cluster.world.lock().metadata.files.is_empty());
+
+    assert_eq!(bench.ask(to_f, FORM, &whole).await.status, 201);
+    assert_eq!(bench.ask("GET /b/bucket/f", "", b"").await.body, b"hello");
+    let content = data(MIB + 5, 4);
+    let put = bench.ask(post, FORM, &form(&[path, ("file", content.as_slice())])).await;
+    assert_eq!((put.status, &put.json()["path"]), (201, &json!("/bucket/cat.png")));
+    let got = bench.ask("GET /b/bucket/cat.png", "", b"").await;
+    assert!(got.body == content, "{} bytes came", got.body.len());
+    assert_eq!(got.header("content-type"), Some("image/png"));
+    bench.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_no_good_request_is_refused() {
     let bench = Bench::start().await;
@@ -146,7 +200,7 @@ async fn what_is_no_good_request_is_refused() {
         ("GET /b/bucket/%ff", "", 400),
         ("GET /files/1", "", 400),
         ("POST /files/upload", "", 400),
-        ("POST /files/upload?path=/bucket/f", "content-type: multipart/form-data; boundary=x\r\n", 415),
+        ("POST /files/upload?path=/bucket/f", "content-type: multipart/mixed; boundary=x\r\n", 415),
         ("PUT /b/bucket/f", "content-md5: 1B2M2Y8AsgTpgAmY7PhCfg==\r\n", 400),
         ("PUT /b/bucket/f", "x-amz-checksum-crc32: AAAAAA==\r\n", 400),
         ("PUT /b/bucket/f", "x-amz-checksum-md6: AAAA\r\n", 501),

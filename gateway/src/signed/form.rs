@@ -1,5 +1,6 @@
 //! A form of a web page that uploads a file (multipart/form-data, RFC 7578). The fields before the file are read as a whole,
-//! because they say who has signed the form. The file streams. What comes behind it is ignored, as in S3.
+//! because they say who has signed the form. The file streams. What comes behind it is ignored, as in S3, or
+//! refused ([`Form::with_file_last`]).
 
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ const FILE_NAME: &str = "${filename}";
 pub struct Form {
     /// Names in lower case, and values.
     pub fields: Vec<(String, String)>,
+    /// The content type of the file, if the form names one.
+    pub file_type: Option<String>,
     pub(super) stream: BodyDataStream,
     pub(super) file: File,
 }
@@ -34,6 +37,8 @@ pub(super) struct File {
     /// The bytes that end the content.
     end: Vec<u8>,
     ended: bool,
+    /// No field may come behind the file.
+    is_last: bool,
 }
 
 /// Whether the body of a request is a form.
@@ -76,14 +81,21 @@ impl Form {
             let name = name.to_ascii_lowercase();
             if name == "file" {
                 name_file(&mut fields, &disposition(&about, "filename").unwrap_or_default())?;
-                let file = File { rest: head.came.freeze(), end, ended: false };
-                return Ok(Self { fields, stream: head.stream, file });
+                let file = File { rest: head.came.freeze(), end, ended: false, is_last: false };
+                let file_type = header(&about, "content-type").map(str::to_owned);
+                return Ok(Self { fields, file_type, stream: head.stream, file });
             }
             if fields.iter().any(|(known, _)| *known == name) {
                 return Err(Fault::malformed(format!("the form has two fields with the name {name}")));
             }
             fields.push((name, text(&head.until(&end).await?)?));
         }
+    }
+
+    /// If a field comes behind the file, reading the file fails at its end.
+    pub fn with_file_last(mut self) -> Self {
+        self.file.is_last = true;
+        self
     }
 
     /// The value of a field, by its name in lower case.
@@ -153,11 +165,18 @@ impl File {
             }
         }
         let mut behind = self.rest.len();
+        // Two dashes behind the boundary mean that the form ends there.
+        let mut mark: Vec<u8> = self.rest.iter().skip(self.end.len()).take(2).copied().collect();
         while let Some(bytes) = more(stream).await? {
+            let missing = 2 - mark.len();
+            mark.extend(bytes.iter().take(missing));
             behind += bytes.len();
             if behind > MAX_FORM_BYTES {
                 return Err(too_large());
             }
+        }
+        if self.is_last && mark != b"--" {
+            return Err(Fault::malformed("the file must be the last field of the form"));
         }
         Ok(None)
     }
@@ -179,9 +198,13 @@ fn find(bytes: &[u8], end: &[u8]) -> (usize, bool) {
 
 /// A parameter of the header that says what a field is.
 fn disposition(about: &str, name: &str) -> Option<String> {
+    parameter(header(about, "content-disposition")?, name)
+}
+
+/// One of the headers that stand before the value of a field.
+fn header<'a>(about: &'a str, name: &str) -> Option<&'a str> {
     let mut headers = about.split("\r\n").filter_map(|line| line.split_once(':'));
-    let (_, value) = headers.find(|(header, _)| header.trim().eq_ignore_ascii_case("content-disposition"))?;
-    parameter(value, name)
+    headers.find(|(known, _)| known.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
 }
 
 /// A parameter of a header, as `key` in `form-data; name="key"`.

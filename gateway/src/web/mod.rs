@@ -2,7 +2,7 @@
 //! an API key or the access token of a session, as to the metadata service. Callers who show neither get files that everybody
 //! may read, by their names.
 //!
-//! - By name: `GET|HEAD|PUT|DELETE /b/BUCKET/KEY`, and `POST /files/upload?path=/BUCKET/KEY`.
+//! - By name: `GET|HEAD|PUT|DELETE /b/BUCKET/KEY`, and `POST /files/upload` ([`posted`]).
 //! - By id: `GET|HEAD /files/ID`, and `GET /files/metadata/ID`.
 //! - With a share link, without a credential: `GET /s/SECRET` ([`links`]).
 //! - Published files, also without one: `GET /ipfs/CID` ([`ipfs`]).
@@ -20,18 +20,18 @@ pub mod ipfs;
 pub mod links;
 mod peers;
 pub mod pins;
+mod posted;
 mod shapes;
 mod strangers;
 mod written;
 
-use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use dfs_client::{Client, Condition, ErrorCode, FileId, FileRef, PutOptions};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ETAG};
+use http::header::{AUTHORIZATION, ETAG};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use server_kit::{Problem, problem};
@@ -39,7 +39,7 @@ use server_kit::{Problem, problem};
 use self::caller::Callers;
 use self::shapes::{Metadata, Uploaded};
 use crate::bridge::Bridge;
-use crate::content::store::{self, Claims};
+use crate::content::store::{self, Claims, Stored};
 use crate::content::{conditions, headers, read};
 use crate::fault::Fault;
 use crate::signed::{self, Incoming};
@@ -145,41 +145,36 @@ async fn upload(State(web): State<Web>, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     query(&head, [])?;
     let path = path(&head)?;
-    receive(&web, path, &head, body).await
+    let client = web.client(&head).await?;
+    let incoming = Incoming::plain(&head.headers, body)?;
+    receive(&web, &client, path, &head, incoming).await
 }
 
-/// The same for programs that can only POST.
+/// The same for forms, and for programs that can only POST.
 async fn upload_to(State(web): State<Web>, request: Request) -> Answer {
     let (mut head, body) = request.into_parts();
     let [path] = query(&head, ["path"])?;
-    let path = path.ok_or_else(|| Fault::malformed("path=/BUCKET/KEY is needed"))?;
-    let kind = head.headers.get(CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
-    match kind.as_deref() {
-        Some(kind) if kind.starts_with(b"multipart/") => {
-            let detail = "forms are not supported: send the content as the body";
-            let problem = Problem::new(ErrorCode::Unimplemented, detail);
-            return Err(problem.with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
-        }
-        // curl says this of everything that it posts.
-        Some(b"application/x-www-form-urlencoded") => drop(head.headers.remove(CONTENT_TYPE)),
-        _ => {}
-    }
-    receive(&web, path, &head, body).await
+    let client = web.client(&head).await?;
+    let (path, incoming) = posted::read(path, &mut head.headers, body).await?;
+    receive(&web, &client, path, &head, incoming).await
 }
 
-async fn receive(web: &Web, path: String, head: &Parts, body: Body) -> Answer {
-    let client = web.client(head).await?;
+async fn receive(web: &Web, client: &Client, path: String, head: &Parts, incoming: Incoming) -> Answer {
     let claims = Claims::of(&head.headers)?;
-    let incoming = Incoming::plain(&head.headers, body)?;
-    let if_version = conditions::for_write(&client, &path, &head.headers).await?;
+    let if_version = conditions::for_write(client, &path, &head.headers).await?;
     let (content_type, user_metadata) = headers::keep(&head.headers);
     let options = PutOptions { if_version, content_type, user_metadata, ..Default::default() };
-    let stored = store::put(&web.gateway, &client, &path, incoming, &claims, options).await?;
-    let mut response = (StatusCode::CREATED, Json(Uploaded::new(path, &stored))).into_response();
+    let stored = store::put(&web.gateway, client, &path, incoming, &claims, options).await?;
+    Ok(created(path, &stored))
+}
+
+/// The answer to a request that has made a new version.
+fn created(path: String, stored: &Stored) -> Response {
+    let mut response = (StatusCode::CREATED, Json(Uploaded::new(path, stored))).into_response();
     if let Ok(tag) = HeaderValue::from_str(&etag::quoted(&stored.etag)) {
         response.headers_mut().insert(ETAG, tag);
     }
-    Ok(response)
+    response
 }
 
 async fn remove(State(web): State<Web>, request: Request) -> Answer {
