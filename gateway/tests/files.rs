@@ -134,6 +134,32 @@ async fn files_have_ids_and_can_be_posted_and_deleted() {
     bench.stop().await;
 }
 
+/// No route restored a version. The fake cluster has only the current one, so the scenario `s3` restores an older one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_version_is_a_new_one() {
+    let bench = Bench::start().await;
+    let put = bench.ask("PUT /b/bucket/f", "", b"hello").await.json();
+    let restore = format!("POST /b/bucket/f?restore={}", put["version"]);
+    for (request, headers, status) in [
+        ("POST /b/bucket/f", "", 400),
+        ("POST /b/bucket/f?restore=x", "", 400),
+        ("POST /b/bucket/none?restore=1", "", 404),
+        (restore.as_str(), "if-none-match: *\r\n", 412),
+    ] {
+        assert_eq!(bench.ask(request, headers, b"").await.status, status, "{request} {headers}");
+    }
+    assert_eq!(bench.ask_raw(&restore, "", b"").await.status, 401);
+    let version = || bench.cluster.world.lock().metadata.version_of("/bucket/f");
+    assert_eq!(version(), put["version"].as_u64());
+
+    let answer = bench.ask(&restore, "", b"").await;
+    let restored = answer.json();
+    assert_eq!((answer.status, &restored["size"], &restored["etag"]), (201, &put["size"], &put["etag"]));
+    assert_ne!(restored["version"], put["version"]);
+    assert_eq!(version(), restored["version"].as_u64());
+    bench.stop().await;
+}
+
 const FORM: &str = "content-type: multipart/form-data; boundary=xx\r\n";
 
 /// A form with these names and values. Its file is called cat.png.

@@ -36,6 +36,7 @@ fn run(context: &Context) -> Result<()> {
     strangers(&cluster)?;
     users.program("browser.py", &[])?;
     command_line(context, &cluster, &users)?;
+    restored(&cluster)?;
 
     let note = cluster.scratch().join("upload.json");
     let note = note.to_str().context("a path that is text")?;
@@ -147,6 +148,30 @@ fn command_line(context: &Context, cluster: &Cluster, users: &Users) -> Result<(
     let refused = users.aws(&["s3", "rb", "s3://folder"]).err().context("a bucket with files was removed")?;
     ensure!(refused.to_string().contains("BucketNotEmpty"), "{refused}");
     users.aws(&["s3", "rb", "--force", "s3://folder"])?;
+    Ok(())
+}
+
+/// On the port for HTTP, curl sends a file in a form, and gets it back after it was written over and after it was deleted.
+fn restored(cluster: &Cluster) -> Result<()> {
+    cluster.dfsctl(["bucket", "create", "letters"])?;
+    let gateways = cluster.role("gateway")?;
+    let address = &gateways.first().context("there is no gateway")?.addresses["web"];
+    let credential = format!("authorization: Bearer {}", cluster.admin_key()?);
+    let ask = |path: &str, args: &[&str]| -> Result<Vec<u8>> {
+        let mut curl = Command::new("curl");
+        curl.args(["-sS", "--fail-with-body", "--max-time", "20", "--cacert"]).arg(cluster.ca()?);
+        curl.arg("-H").arg(&credential).args(args).arg(format!("https://{address}{path}"));
+        checked(&format!("curl {path} {args:?}"), curl.current_dir(cluster.scratch()).output()?)
+    };
+    std::fs::write(cluster.scratch().join("letter"), "first")?;
+    let first = ask("/files/upload", &["-F", "path=/letters/${filename}", "-F", "file=@letter"])?;
+    let first: serde_json::Value = serde_json::from_slice(&first)?;
+    let file = "/b/letters/letter";
+    for change in [&["-X", "PUT", "-d", "second"][..], &["-X", "DELETE"][..]] {
+        ask(file, change)?;
+        ask(&format!("{file}?restore={}", first["version"]), &["-X", "POST"])?;
+        ensure!(ask(file, &[])? == b"first", "the first version is not back after {change:?}");
+    }
     Ok(())
 }
 

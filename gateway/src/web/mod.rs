@@ -3,6 +3,7 @@
 //! may read, by their names.
 //!
 //! - By name: `GET|HEAD|PUT|DELETE /b/BUCKET/KEY`, and `POST /files/upload` ([`posted`]).
+//! - An older version becomes the current one again: `POST /b/BUCKET/KEY?restore=VERSION`.
 //! - By id: `GET|HEAD /files/ID`, and `GET /files/metadata/ID`.
 //! - With a share link, without a credential: `GET /s/SECRET` ([`links`]).
 //! - Published files, also without one: `GET /ipfs/CID` ([`ipfs`]).
@@ -58,7 +59,7 @@ struct Web {
 pub fn router(gateway: Gateway, bridge: Option<Bridge>) -> Router {
     let for_pages = from_fn_with_state(gateway.clone(), cors::middleware);
     Router::new()
-        .route("/b/{*path}", get(download).put(upload).delete(remove))
+        .route("/b/{*path}", get(download).put(upload).post(restore).delete(remove))
         .route("/files/upload", post(upload_to))
         .route("/files/{id}", get(download_by_id))
         .route("/files/metadata/{id}", get(metadata_by_id))
@@ -166,6 +167,23 @@ async fn receive(web: &Web, client: &Client, path: String, head: &Parts, incomin
     let options = PutOptions { if_version, content_type, user_metadata, ..Default::default() };
     let stored = store::put(&web.gateway, client, &path, incoming, &claims, options).await?;
     Ok(created(path, &stored))
+}
+
+/// Copies a version that is kept onto its own file. No content moves.
+async fn restore(State(web): State<Web>, request: Request) -> Answer {
+    let (head, _) = request.into_parts();
+    let [version] = query(&head, ["restore"])?;
+    let version =
+        version.ok_or_else(|| Fault::malformed("restore=VERSION is needed; content comes with PUT"))?;
+    let path = path(&head)?;
+    let file = at_version(FileRef::from(&path), Some(version))?;
+    let client = web.client(&head).await?;
+    // If somebody writes over the copy at once, the cluster answers only its version. So the rest comes from here.
+    let old = client.stat(file.clone()).await?;
+    let if_to_version = conditions::for_write(&client, &path, &head.headers).await?;
+    let copy = client.copy(file, &path, Condition { if_to_version, ..Default::default() }).await?;
+    let etag = old.etag.unwrap_or_else(|| etag::of(&copy));
+    Ok(created(path, &Stored { size: old.size, etag, checksum: None, version: copy.version, own_id: false }))
 }
 
 /// The answer to a request that has made a new version.
