@@ -8,6 +8,7 @@ import ssl
 import urllib.error
 import urllib.request
 
+from failures import report, step
 from walk import client, refused
 
 SITE = "https://shop.example"
@@ -103,6 +104,7 @@ def unsigned(s3):
 if __name__ == "__main__":
     s3 = client()
     s3.create_bucket(Bucket="pages")
-    pages(s3)
-    forms(s3)
-    unsigned(s3)
+    step(pages, s3)
+    step(forms, s3)
+    step(unsigned, s3)
+    report()

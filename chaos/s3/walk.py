@@ -20,6 +20,7 @@ import lifecycle
 import locks
 import versions
 from access import access
+from failures import case, report, step
 
 MIB = 1024 * 1024
 KEYS = ["a b", "a+b", "a%2Fb", "ä/ö €", "folder/", "x//y", "./z", "<&>\"'", "\t", "?versionId"]
@@ -32,13 +33,14 @@ def client(endpoint=None, **settings):
 
 def refused(code, call, **arguments):
     """The call must fail with this code, or with this status if the answer has no body."""
-    try:
-        call(**arguments)
-    except ClientError as error:
-        found = error.response["Error"]["Code"], error.response["ResponseMetadata"]["HTTPStatusCode"]
-        assert code in found, f"{call.__name__}: {found} and not {code}"
-        return error.response
-    raise AssertionError(f"{call.__name__}({arguments}) was not refused with {code}")
+    with case(call.__name__):
+        try:
+            call(**arguments)
+        except ClientError as error:
+            found = error.response["Error"]["Code"], error.response["ResponseMetadata"]["HTTPStatusCode"]
+            assert code in found, f"{found} and not {code}"
+            return error.response
+        raise AssertionError(f"it was not refused with {code}")
 
 
 def keys(page):
@@ -220,17 +222,17 @@ def operations():
     somebody = client(
         aws_access_key_id=os.environ["OTHER_KEY"], aws_secret_access_key=os.environ["OTHER_SECRET"]
     )
-    buckets(s3, somebody)
-    objects(s3)
-    lists(s3, other)
-    copies(s3)
-    tags(s3, somebody)
-    parts(s3, other)
-    deletes(s3)
-    access(s3, somebody, client(config={"signature_version": UNSIGNED}), refused)
-    versions.walk(s3, other, refused)
-    locks.walk(s3, somebody, refused)
-    lifecycle.walk(s3, refused)
+    step(buckets, s3, somebody)
+    step(objects, s3)
+    step(lists, s3, other)
+    step(copies, s3)
+    step(tags, s3, somebody)
+    step(parts, s3, other)
+    step(deletes, s3)
+    step(access, s3, somebody, client(config={"signature_version": UNSIGNED}), refused)
+    step(versions.walk, s3, other, refused)
+    step(locks.walk, s3, somebody, refused)
+    step(lifecycle.walk, s3, refused)
 
 
 def begin(note):
@@ -273,3 +275,4 @@ if __name__ == "__main__":
             presign(seconds)
         case _:
             sys.exit("usage: walk.py operations | begin NOTE | end NOTE | presign SECONDS")
+    report()

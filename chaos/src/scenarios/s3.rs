@@ -32,11 +32,16 @@ fn run(context: &Context) -> Result<()> {
     let cluster = Cluster::start(&ClusterOptions::default().gateways(2))?;
     let users = Users::new(&cluster, &python)?;
 
-    users.walk(&["operations"])?;
-    strangers(&cluster)?;
-    users.program("browser.py", &[])?;
-    command_line(context, &cluster, &users)?;
-    restored(&cluster)?;
+    // These do not need each other, so one run shows all that fail.
+    let outcomes = [
+        users.walk(&["operations"]).and_then(|_| strangers(&cluster)),
+        users.program("browser.py", &[]).map(drop),
+        command_line(context, &cluster, &users),
+        restored(&cluster),
+    ];
+    let failed: Vec<_> =
+        outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
 
     let note = cluster.scratch().join("upload.json");
     let note = note.to_str().context("a path that is text")?;
