@@ -236,7 +236,7 @@ def operations():
 
 
 def begin(note):
-    """Puts the parts of an upload, and notes what is needed to complete it."""
+    """Puts the first parts of an upload, and notes what is needed to complete it."""
     s3, target = client(), {"Bucket": "kept", "Key": "film"}
     s3.create_bucket(Bucket="kept")
     target["UploadId"] = s3.create_multipart_upload(**target)["UploadId"]
@@ -249,11 +249,13 @@ def begin(note):
 
 
 def end(note):
-    """Completes the upload through the other gateway."""
+    """Puts the last part and completes the upload, through the other gateway."""
     s3, noted = client(os.environ["OTHER_ENDPOINT"]), json.loads(note.read_text())
-    s3.complete_multipart_upload(**noted["target"], MultipartUpload={"Parts": noted["parts"]})
+    last = random.Random(3).randbytes(MIB)
+    part = {"PartNumber": 3, "ETag": s3.upload_part(**noted["target"], PartNumber=3, Body=last)["ETag"]}
+    s3.complete_multipart_upload(**noted["target"], MultipartUpload={"Parts": [*noted["parts"], part]})
     got = s3.get_object(Bucket="kept", Key="film")["Body"].read()
-    assert got == random.Random(2).randbytes(12 * MIB)
+    assert got == random.Random(2).randbytes(12 * MIB) + last
 
 
 def presign(seconds):
