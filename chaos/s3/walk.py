@@ -4,6 +4,7 @@ The environment has the endpoint and the keys, as s3.env says. OTHER_ENDPOINT is
 and OTHER_KEY and OTHER_SECRET belong to another user.
 """
 
+import base64
 import hashlib
 import json
 import os
@@ -201,6 +202,33 @@ def parts(s3, other):
     refused("NoSuchUpload", s3.list_parts, **dropped)
 
 
+def checksums_of_parts(s3, other):
+    """The checksum of the whole follows from those of its parts. `gateway/tests/s3.rs` has all kinds for single objects."""
+
+    def sha256(content):
+        return base64.b64encode(hashlib.sha256(content).digest()).decode()
+
+    whole = {"Bucket": "walk", "Key": "with checksums"}
+    target = {**whole, "UploadId": s3.create_multipart_upload(**whole, ChecksumAlgorithm="SHA256")["UploadId"]}
+    refused("BadDigest", s3.upload_part, **target, PartNumber=1, Body=b"a", ChecksumSHA256=sha256(b"b"))
+    assert "Parts" not in s3.list_parts(**target)
+    bodies, chosen = [random.Random(4).randbytes(5 * MIB), b"the end"], []
+    for number, body in enumerate(bodies, start=1):
+        part = s3.upload_part(**target, PartNumber=number, Body=body, ChecksumAlgorithm="SHA256")
+        assert part["ChecksumSHA256"] == sha256(body), part
+        chosen.append({"PartNumber": number, "ETag": part["ETag"], "ChecksumSHA256": sha256(body)})
+    complete = other.complete_multipart_upload
+    wrong = [chosen[0], {**chosen[1], "ChecksumSHA256": sha256(b"b")}]
+    refused("InvalidPart", complete, **target, MultipartUpload={"Parts": wrong})
+    refused("BadDigest", complete, **target, MultipartUpload={"Parts": chosen}, ChecksumSHA256=sha256(b"b"))
+    refused(404, s3.head_object, **whole)
+    want = sha256(b"".join(hashlib.sha256(body).digest() for body in bodies)) + "-2"
+    assert complete(**target, MultipartUpload={"Parts": chosen})["ChecksumSHA256"] == want
+    got = s3.get_object(**whole, ChecksumMode="ENABLED")
+    assert got["Body"].read() == b"".join(bodies)
+    assert (got["ChecksumSHA256"], got["ChecksumType"]) == (want, "COMPOSITE"), got
+
+
 def deletes(s3):
     names = sum(map(keys, s3.get_paginator("list_objects_v2").paginate(Bucket="walk")), [])
     refused("BucketNotEmpty", s3.delete_bucket, Bucket="walk")
@@ -228,6 +256,7 @@ def operations():
     step(copies, s3)
     step(tags, s3, somebody)
     step(parts, s3, other)
+    step(checksums_of_parts, s3, other)
     step(deletes, s3)
     step(access, s3, somebody, client(config={"signature_version": UNSIGNED}), refused)
     step(versions.walk, s3, other, refused)

@@ -157,6 +157,37 @@ async fn a_setting_that_was_never_set_can_be_deleted() {
     bench.stop().await;
 }
 
+/// The values are the well-known ones for "123456789".
+#[tokio::test(flavor = "multi_thread")]
+async fn each_kind_of_checksum_is_compared_and_given_back() {
+    let bench = Bench::start().await;
+    for (kind, value) in [
+        ("crc32", "y/Q5Jg=="),
+        ("crc32c", "4waSgw=="),
+        ("crc64nvme", "rosUhgp5mIg="),
+        ("sha1", "98O8HYCOBHMq32eZZczDTKeuNEE="),
+        ("sha256", "FeKw08M4keuw8e9gnsQZQgwg4yDOlMZfvIwzEkSOsiU="),
+    ] {
+        let (put, get) = (format!("PUT /bucket/{kind}"), format!("GET /bucket/{kind}"));
+        let name = format!("x-amz-checksum-{kind}");
+        let claim = format!("{name}: {value}\r\n");
+        // Short content goes to the metadata service, and longer content to chunk servers.
+        for other in [b"123456780".to_vec(), bench::data(100_000, 1)] {
+            let refused = bench.ask_s3(&put, &claim, &other).await;
+            let document = String::from_utf8_lossy(&refused.body);
+            assert!(refused.status == 400 && document.contains("BadDigest"), "{kind}: {document}");
+            assert_eq!(bench.ask_s3(&get, "", b"").await.status, 404, "{kind}");
+        }
+        let stored = bench.ask_s3(&put, &claim, b"123456789").await;
+        assert_eq!((stored.status, stored.header(&name)), (200, Some(value)), "{kind}");
+        for (mode, shown) in [("x-amz-checksum-mode: ENABLED\r\n", Some(value)), ("", None)] {
+            let got = bench.ask_s3(&get, mode, b"").await;
+            assert_eq!((got.body.as_slice(), got.header(&name)), (&b"123456789"[..], shown), "{kind}");
+        }
+    }
+    bench.stop().await;
+}
+
 /// The checksum of a document was only compared if it came in a header, and not behind the content.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_list_of_objects_to_delete_must_be_the_one_that_was_sent() {
