@@ -1,7 +1,7 @@
 //! What a scenario needs from the machine: root, tools, or a kernel that can mount images.
 //!
 //! If something is missing, the scenario fails and says what. So a green run always means that every scenario ran. On a
-//! machine that cannot have it, set [`ALLOW_SKIP`].
+//! machine that cannot have it, set [`ALLOW_SKIP`]. Only `s3-tools` leaves out a part by itself: s3fs, if there is no FUSE.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

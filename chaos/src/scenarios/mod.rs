@@ -274,7 +274,8 @@ pub fn run(scenario: &Scenario, context: &Context) -> Result<()> {
     let mut result = (scenario.run)(context);
     crate::ended::give_way();
     let mut verdict = if result.is_ok() { "held" } else { "BROKEN" };
-    // Skipped only if that variable allows it, so that a green run means that every scenario ran.
+    // Skipped only if that variable allows it, so that a green run means that every scenario ran. There is one
+    // exception: on a machine without FUSE, `s3-tools` holds without s3fs, and prints that it was left out.
     if let Err(error) = &result
         && error.downcast_ref::<Missing>().is_some()
         && std::env::var(ALLOW_SKIP).is_ok_and(|text| text == "1")

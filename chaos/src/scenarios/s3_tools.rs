@@ -18,7 +18,7 @@ use crate::faults::needs::{self, Missing};
 pub const S3_TOOLS: Scenario = Scenario {
     name: "s3-tools",
     about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, minio-py and pyarrow work as docs/s3.md says: what they store, change, \
-            move and read back has the same bytes.",
+            move and read back has the same bytes. On a machine without FUSE, s3fs is left out.",
     run,
 };
 
@@ -77,11 +77,17 @@ fn run(context: &Context) -> Result<()> {
     let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
     let bench = Bench { seed: context.seed, cluster, path: std::env::join_paths(&folders)?, folders };
 
+    // Machines of CI may have no FUSE, and nobody can install it there. So this is no failure.
+    let mounting = may_mount();
     let bench = &bench;
     let outcomes: Vec<Result<()>> = thread::scope(|scope| {
-        let running: Vec<_> = TOOLS.iter().map(|tool| scope.spawn(move || bench.run(tool))).collect();
+        let tools = TOOLS.iter().filter(|tool| tool.name != S3FS || mounting.is_ok());
+        let running: Vec<_> = tools.map(|tool| scope.spawn(move || bench.run(tool))).collect();
         running.into_iter().map(|tool| tool.join().expect("the thread of a tool panicked")).collect()
     });
+    if let Err(error) = mounting {
+        println!("  LEFT OUT: {S3FS} was not tested, because this machine cannot mount with FUSE: {error:#}");
+    }
     let (missing, mut failed): (Vec<_>, Vec<_>) =
         outcomes.into_iter().filter_map(Result::err).partition(|error| error.is::<Missing>());
     // A tool that fails says more than one that is not there.
@@ -106,12 +112,6 @@ impl Bench {
         let name = tool.name;
         if !tool.library && !self.folders.iter().any(|folder| folder.join(name).is_file()) {
             return needs::missing(format!("{name} is not installed"));
-        }
-        if name == S3FS
-            && let Err(error) = may_mount()
-        {
-            println!("  {name}: SKIPPED, because this machine cannot mount with FUSE: {error:#}");
-            return Ok(());
         }
         let folder = self.cluster.scratch().join(name);
         self.write_files(tool, &folder.join("files"))?;
