@@ -33,6 +33,18 @@ fn tests_in_the_table_exist() {
     assert!(named.len() > 40, "only {} names were found", named.len());
 }
 
+/// Such a function runs only if it stands in the list at the end of its program.
+#[test]
+fn python_functions_in_the_table_are_run() {
+    let table = read("chaos/src/abuse/rows.rs");
+    for (file, name) in table.split('"').filter_map(|text| text.split_once(".py::")) {
+        let program = read(&format!("{file}.py"));
+        let is_run =
+            program.contains(&format!("\ndef {name}(")) && program.contains(&format!("\n    {name},\n"));
+        assert!(is_run, "{file}.py does not run {name}");
+    }
+}
+
 #[test]
 fn only_tests_count_as_tests() {
     let text = "#[test]\nfn one() {}\nfn two() {}\n  #[tokio::test(flavor = \"x\")]\n  async fn three() {}\n";

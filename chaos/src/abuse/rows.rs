@@ -1,5 +1,5 @@
 //! The table of what people may try who mean harm, and what holds each row. Each entry stands for a class: when you find another
-//! input of a class, add it where the others are. Of the numbers 20 to 28, those that are missing are kept for S3.
+//! input of a class, add it where the others are. The scenario `s3` runs those that are written in Python.
 //!
 //! `repository-checks/tests/abuse.rs` checks that the tests in this table exist.
 
@@ -157,6 +157,18 @@ pub const ROWS: &[Row] = &[
         &["chunk-server/src/tests/membership.rs::metrics_are_for_servers"],
     ),
     row(
+        20,
+        "signed requests that were changed, or are too old",
+        false,
+        &["chaos/s3/abuse.py::changed_requests"],
+    ),
+    row(
+        21,
+        "requests with two signatures, or with none",
+        false,
+        &["chaos/s3/abuse.py::two_signatures_or_none"],
+    ),
+    row(
         22,
         "forms that are not what their policy says, or that nobody has signed",
         false,
@@ -166,6 +178,22 @@ pub const ROWS: &[Row] = &[
             "gateway/tests/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
             "gateway/src/signed/form.rs::forms_that_are_cut_short_or_too_long_are_refused",
         ],
+    ),
+    row(
+        23,
+        "copies from sources that the caller may not read",
+        false,
+        &["chaos/s3/abuse.py::forbidden_sources"],
+    ),
+    row(24, "wrong parts, and multipart uploads of others", false, &["chaos/s3/abuse.py::wrong_parts"]),
+    row(25, "headers that only a server may set", false, &["chaos/s3/abuse.py::internal_headers"]),
+    row(26, "names that no bucket may have", false, &["chaos/s3/abuse.py::bucket_names"]),
+    row(27, "lists with odd numbers, markers and delimiters", false, &["chaos/s3/abuse.py::odd_lists"]),
+    row(
+        28,
+        "changes of locked versions, and locks that nobody can read",
+        false,
+        &["chaos/s3/abuse.py::locked_versions"],
     ),
     row(
         29,
@@ -343,7 +371,7 @@ mod tests {
     #[test]
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
-        assert_eq!(numbers, (1..=19).chain([22]).chain(29..=40).collect::<Vec<_>>());
+        assert_eq!(numbers, (1..=40).collect::<Vec<_>>());
         assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty()));
     }
 }

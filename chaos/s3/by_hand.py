@@ -1,0 +1,68 @@
+"""Requests to S3 that are signed and sent by hand, because boto3 would refuse or repair them."""
+
+import datetime
+import hashlib
+import hmac
+import http.client
+import os
+import ssl
+import typing
+import urllib.parse
+
+HOST = urllib.parse.urlsplit(os.environ["AWS_ENDPOINT_URL"]).netloc
+TRUSTED = ssl.create_default_context(cafile=os.environ["AWS_CA_BUNDLE"])
+
+
+class Request(typing.NamedTuple):
+    method: str
+    target: str
+    # Pairs of name and value, so that a name can stand twice.
+    headers: list
+    body: bytes
+
+    def header(self, name):
+        return dict(self.headers)[name]
+
+    def without(self, name):
+        return self._replace(headers=[header for header in self.headers if header[0] != name])
+
+    def adding(self, name, value):
+        return self._replace(headers=[*self.headers, (name, value)])
+
+    def changing(self, name, old, new):
+        assert old in self.header(name), (name, old)
+        return self.without(name).adding(name, self.header(name).replace(old, new))
+
+    def send(self):
+        """Status, headers and body of the answer."""
+        connection = http.client.HTTPSConnection(HOST, context=TRUSTED, timeout=30)
+        try:
+            connection.putrequest(self.method, self.target, skip_host=True)
+            for name, value in [*self.headers, ("content-length", str(len(self.body)))]:
+                connection.putheader(name, value)
+            connection.endheaders(self.body)
+            answer = connection.getresponse()
+            return answer.status, answer.headers, answer.read()
+        finally:
+            connection.close()
+
+
+def signed(method, target, headers=(), body=b"", hours=0):
+    """A request with the administrator's signature of version 4, from a clock that is wrong by so many hours.
+
+    The query of `target` must be as it is signed: sorted, encoded, and with `=` behind each name.
+    """
+    now = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=hours)
+    time, body_hash = now.strftime("%Y%m%dT%H%M%SZ"), hashlib.sha256(body).hexdigest()
+    headers = sorted([("host", HOST), ("x-amz-content-sha256", body_hash), ("x-amz-date", time), *headers])
+    names = ";".join(name for name, _ in headers)
+    path, _, query = target.partition("?")
+    lines = [method, path, query, *(f"{name}:{value}" for name, value in headers), "", names, body_hash]
+    scope = f"{time[:8]}/{os.environ['AWS_REGION']}/s3/aws4_request"
+    text = "\n".join(["AWS4-HMAC-SHA256", time, scope, hashlib.sha256("\n".join(lines).encode()).hexdigest()])
+    # Each step signs with the result of the one before it.
+    result = f"AWS4{os.environ['AWS_SECRET_ACCESS_KEY']}".encode()
+    for step in [*scope.split("/"), text]:
+        result = hmac.digest(result, step.encode(), "sha256")
+    fields = f"Credential={os.environ['AWS_ACCESS_KEY_ID']}/{scope}, SignedHeaders={names}, Signature={result.hex()}"
+    return Request(method, target, [*headers, ("authorization", f"AWS4-HMAC-SHA256 {fields}")], body)
