@@ -6,13 +6,14 @@
 //! - [`node`]: identity, membership, cluster time.
 //! - [`store`]: where chunks live on disk.
 //! - [`upkeep`]: compaction and scrub.
-//! - [`server`]: wiring; [`settings`]: what an operator can set.
+//! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set.
 
 pub mod blocking;
 pub mod control;
 pub mod data;
 pub mod node;
 pub mod peers;
+pub mod program;
 pub mod server;
 pub mod settings;
 pub mod store;

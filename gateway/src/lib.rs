@@ -7,7 +7,7 @@
 //! - [`cors`]: which web pages may use a bucket in a browser.
 //! - [`fault`]: why a request fails. [`etag`], [`dates`], [`percent`]: small things that both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
-//! - [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
+//! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 
 pub mod bridge;
 pub mod content;
@@ -16,6 +16,7 @@ pub mod dates;
 pub mod etag;
 pub mod fault;
 pub mod percent;
+pub mod program;
 pub mod publishing;
 pub mod s3;
 pub mod server;

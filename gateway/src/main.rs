@@ -1,29 +1,8 @@
-//! The gateway program: settings, certificates, and the server of the library.
+//! The program is in the library (`program.rs`), because the compiler would translate its async code a second time here.
 
 use std::process::ExitCode;
 
-use dfs_types::DfsError;
-use gateway::server::Server;
-use gateway::settings::Settings;
-use server_kit::ProgramSignals;
-
-/// Freed memory that is kept for the next chunks: so many MiB in each of so many pools. All of it fits into what a gateway has
-/// beside the content of its requests.
-const KEPT_MIB: u8 = 16;
-const KEPT_POOLS: u8 = 4;
-
 fn main() -> ExitCode {
-    dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::build::declare(option_env!("DFS_BUILD_COMMIT"));
-    server_kit::program::run(serve)
-}
-
-async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
-    let setup = settings.setup()?;
-    let tls = settings.load_tls()?;
-    let reloaded = tls.clone();
-    signals.on_reload::<Settings>(settings.basics.certificates()?, move |pem| {
-        Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
-    })?;
-    Server::start(setup, tls, signals.stop).await?.finished().await
+    gateway::program::run()
 }

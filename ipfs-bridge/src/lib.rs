@@ -3,7 +3,7 @@
 //!
 //! - [`network`]: connections, and the DHT. [`bitswap`]: blocks.
 //! - [`announce`]: tells others what is here. [`names`]: IPNS and DNSLink.
-//! - [`service`]: what gateways ask. [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
+//! - [`service`]: what gateways ask. [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 //! - [`identity`], [`addresses`]: small things.
 
 pub mod addresses;
@@ -12,6 +12,7 @@ pub mod bitswap;
 pub mod identity;
 pub mod names;
 pub mod network;
+pub mod program;
 pub mod server;
 pub mod service;
 pub mod settings;

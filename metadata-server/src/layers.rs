@@ -14,6 +14,7 @@ const ORDER: &[&[&str]] = &[
     &["leader", "rest"],
     &["config"],
     &["server"],
+    &["program"],
 ];
 
 /// The source files of a module, without their comments.

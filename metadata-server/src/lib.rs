@@ -6,7 +6,7 @@
 //! - [`service`]: the operations, which gRPC, REST and forwarded calls share
 //! - [`rest`]: the REST face; [`leader`]: background work of the leader
 //! - [`node_registry`]: what the leader knows about chunk servers, below both
-//! - [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
+//! - [`program`], [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
 //! - [`audit`]: this member's own audit log, and what tells about security events
 //! - [`keyring`]: master keys and wrapping; [`space`]: the disk's reserve; [`telemetry`], [`gauges`]: metrics
 
@@ -20,6 +20,7 @@ pub mod kv;
 mod layers;
 pub mod leader;
 pub mod node_registry;
+pub mod program;
 pub mod raft;
 pub mod rest;
 pub mod server;

@@ -1,11 +1,6 @@
-//! The metadata-server program: settings, keys, and the server of the library.
+//! The program is in the library (`program.rs`), because the compiler would translate its async code a second time here.
 
 use std::process::ExitCode;
-
-use dfs_types::DfsError;
-use metadata_server::config::Settings;
-use metadata_server::server::{Doors, Server};
-use server_kit::ProgramSignals;
 
 /// Also for RocksDB. With a million files a sixth of the leader's time went into the system's own allocator
 /// (docs/decisions.md).
@@ -14,27 +9,5 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     server_kit::build::declare(option_env!("DFS_BUILD_COMMIT"));
-    server_kit::program::run(serve)
-}
-
-async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
-    let setup = settings.setup()?;
-    let (tls, keyring) = settings.load_keys()?;
-    let reloaded = tls.clone();
-    signals.on_reload::<Settings>(settings.certificates()?, move |pem| {
-        Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
-    })?;
-    loop {
-        let (setup, tls, keyring) = (setup.clone(), tls.clone(), keyring.clone());
-        let server = Server::start(setup, tls, keyring, Doors::default(), signals.stop.clone()).await?;
-        let again = server.again();
-        let ended = server.finished().await;
-        if !again.is_wanted() || signals.stop.is_triggered() {
-            return ended;
-        }
-        if let Err(error) = ended {
-            tracing::error!(%error, "the server ended");
-        }
-        tracing::info!("starting again on replaced files");
-    }
+    metadata_server::program::run()
 }

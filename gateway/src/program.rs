@@ -1,0 +1,30 @@
+//! The gateway program: settings, certificates, and the server.
+
+use std::process::ExitCode;
+
+use dfs_types::DfsError;
+use server_kit::ProgramSignals;
+
+use crate::server::Server;
+use crate::settings::Settings;
+
+/// Freed memory that is kept for the next chunks: so many MiB in each of so many pools. All of it fits into what a gateway has
+/// beside the content of its requests.
+const KEPT_MIB: u8 = 16;
+const KEPT_POOLS: u8 = 4;
+
+/// Does what the command line says.
+pub fn run() -> ExitCode {
+    dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
+    server_kit::program::run(serve)
+}
+
+async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
+    let setup = settings.setup()?;
+    let tls = settings.load_tls()?;
+    let reloaded = tls.clone();
+    signals.on_reload::<Settings>(settings.basics.certificates()?, move |pem| {
+        Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
+    })?;
+    Server::start(setup, tls, signals.stop).await?.finished().await
+}

@@ -1,0 +1,36 @@
+//! The metadata-server program: settings, keys, and the server.
+
+use std::process::ExitCode;
+
+use dfs_types::DfsError;
+use server_kit::ProgramSignals;
+
+use crate::config::Settings;
+use crate::server::{Doors, Server};
+
+/// Does what the command line says.
+pub fn run() -> ExitCode {
+    server_kit::program::run(serve)
+}
+
+async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
+    let setup = settings.setup()?;
+    let (tls, keyring) = settings.load_keys()?;
+    let reloaded = tls.clone();
+    signals.on_reload::<Settings>(settings.certificates()?, move |pem| {
+        Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
+    })?;
+    loop {
+        let (setup, tls, keyring) = (setup.clone(), tls.clone(), keyring.clone());
+        let server = Server::start(setup, tls, keyring, Doors::default(), signals.stop.clone()).await?;
+        let again = server.again();
+        let ended = server.finished().await;
+        if !again.is_wanted() || signals.stop.is_triggered() {
+            return ended;
+        }
+        if let Err(error) = ended {
+            tracing::error!(%error, "the server ended");
+        }
+        tracing::info!("starting again on replaced files");
+    }
+}
