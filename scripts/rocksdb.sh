@@ -4,7 +4,7 @@
 #
 # Why: the stock build of librocksdb-sys compiles every source by itself, once per profile and per
 # target folder, and without SSE4.2, so that CRC32C runs in software. Here the crate's own list of
-# sources is spread over a dozen files of includes and compiled once with hardware CRC; the archive
+# sources is spread over a few files of includes and compiled once with hardware CRC; the archive
 # serves every profile and every clone. Plain cargo without this script works too, only slower.
 #
 # The cache key is the crate's version, the compiler, and this script. Progress goes to stderr.
@@ -45,7 +45,9 @@ flags="-g0 -fPIC -std=c++20 -w -include cstdint $simd -DLZ4=1 -DZSTD=1 -DNDEBUG=
 
 work=$(mktemp -d "$out.build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
-units=6
+jobs=$(nproc)
+# Each file of includes reads the same headers, so there are no more of them than keep the cores busy.
+units=$((jobs > 3 ? 6 : 3))
 # Our crates call only what is in this file, so it is linked first. The linker keeps the first of several equal inline functions.
 # So those come from the files that are optimized well.
 echo "#include \"$sys/rocksdb/db/c.cc\"" > "$work/often0.cc"
@@ -66,7 +68,6 @@ while IFS= read -r file; do
 done < "$sys/rocksdb_lib_sources.txt"
 echo "#include \"$sys/build_version.cc\"" >> "$work/rare0.cc"
 
-jobs=$(nproc)
 echo "RocksDB: compiling $i sources once for this machine ($jobs at a time; about $((400 / jobs / 60 + 1)) minutes)" >&2
 start=$(date +%s)
 export cxx flags work
