@@ -113,7 +113,7 @@ impl BackupFolder {
         let needed: BTreeSet<&str> = backup.files.iter().map(|file| file.blake3.as_str()).collect();
         for entry in fs::read_dir(&folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            if !entry.file_name().to_str().is_some_and(|name| needed.contains(name)) {
+            if entry.file_name().to_str().is_some_and(|name| is_fetched(name) && !needed.contains(name)) {
                 fs::remove_file(entry.path()).map_err(failed)?;
             }
         }
@@ -156,8 +156,20 @@ fn lock(path: &Path) -> Result<Option<File>, CliError> {
 
 /// Whether an interrupted first backup, or the file system, made this entry.
 fn is_ours(entry: &io::Result<fs::DirEntry>) -> bool {
-    let names = [FILES, LOCK, "lost+found"];
-    entry.as_ref().is_ok_and(|entry| names.iter().any(|name| entry.file_name() == *name))
+    let Ok(entry) = entry else { return false };
+    if entry.file_name() == FILES {
+        // People have folders with this name too.
+        let is_own = |file: io::Result<fs::DirEntry>| {
+            file.is_ok_and(|file| file.file_name().to_str().is_some_and(is_fetched))
+        };
+        return fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.all(is_own));
+    }
+    entry.file_name() == LOCK || entry.file_name() == "lost+found"
+}
+
+/// Whether a backup gives this name to a file that it has fetched, or has begun to fetch.
+fn is_fetched(name: &str) -> bool {
+    blake3::Hash::from_hex(name).is_ok() || (name.starts_with(".dfs-") && name.ends_with(".part"))
 }
 
 fn read(path: &Path) -> Result<Option<Backup>, CliError> {
@@ -233,6 +245,22 @@ mod tests {
         assert!(second.exit == Exit::Conflict && second.message.contains("under way"), "{second}");
         drop(first);
         BackupFolder::open_or_make(dir.path()).unwrap();
+    }
+
+    /// Somebody had copied files to `/mnt/backup/files`. A backup into `/mnt/backup` took them for its own, and removed them.
+    #[test]
+    fn files_of_other_programs_are_not_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = BackupFolder::open_or_make(dir.path()).unwrap();
+        let [letter, half] = ["letter", ".dfs-00.part"].map(|name| dir.path().join(FILES).join(name));
+        fs::write(&half, b"x").unwrap();
+        drop(folder);
+        // An interrupted first backup goes on.
+        let folder = BackupFolder::open_or_make(dir.path()).unwrap();
+        fs::write(&letter, b"x").unwrap();
+        assert_eq!(BackupFolder::open_or_make(dir.path()).err().unwrap().exit, Exit::Usage);
+        folder.finish(&backup(vec![put(&folder, b"one")])).unwrap();
+        assert!(letter.exists() && !half.exists());
     }
 
     #[test]
