@@ -167,6 +167,23 @@ async fn what_is_stored_is_published_again_and_not_fetched() {
     assert_eq!(versions(), stored, "it was stored again");
 }
 
+/// Somebody had changed a file of a pinned folder. Pinning the folder again put the old content over it without a word.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_with_other_content_is_not_replaced() {
+    let cluster = Cluster::start(3).await;
+    let profile = Profile::default();
+    put(&cluster, "/bucket/site/page", b"old").await;
+    let site = publish_folder(&cluster.client, "/bucket/site", profile, |_, _| {}).await.unwrap();
+    let site = profile.folder_cid(&site.root[..].try_into().unwrap());
+    let keeper = keeper(&cluster);
+    for (folder, own) in [("/bucket/one", "new"), ("/bucket/two", "longer")] {
+        let page = format!("{folder}/page");
+        put(&cluster, &page, own.as_bytes()).await;
+        assert_eq!(keeper.keep(&site, folder).await.unwrap_err().code, ErrorCode::AlreadyExists);
+        assert_eq!(cluster.client.read(&page).await.unwrap(), own);
+    }
+}
+
 /// `pin rm` failed if somebody worked on the pin in the same moment. What that one stored afterwards stayed for ever, and was
 /// given out.
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,7 @@ use ipfs_format::{
     Child, Cid, Digest, FileDigester, FileDigests, FilePart, Layout, Node, Profile, digest_of, inline_block,
 };
 
-use super::stored::publish_stored;
+use super::stored::{Place, look_at, publish_stored};
 use crate::blocks::{damaged, needed, read};
 use crate::publish::{FolderBlocks, OF_ONE_FILE, hash, list, must_be_open, send_digests, send_folder};
 use crate::{Blocks, DfsError, ErrorCode, Result, read_file};
@@ -59,8 +59,9 @@ impl<B: Blocks> Keeper<B> {
     ///
     /// # Errors
     /// `not_found` if nobody gives a block. Somebody may give it later, so what is stored stays. `unimplemented` if our blocks of a
-    /// file would have another CID; `permission_denied` if nothing can be published in the bucket. After this
-    /// and other errors that will not go away, nothing stays of what the call has stored.
+    /// file would have another CID; `permission_denied` if nothing can be published in the bucket; `already_exists` if a
+    /// file with other content is in the way. After these and other errors that will not go away, nothing stays of what the
+    /// call has stored.
     pub async fn keep(&self, cid: &Cid, path: &str) -> Result<PublicationInfo> {
         if inline_block(cid).is_some() {
             let message = format!("{cid} holds its content itself, so there is nothing to keep");
@@ -207,13 +208,36 @@ impl<B: Blocks> Keeper<B> {
             let message = format!("{cid} is too large to be pinned: {size} bytes");
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
-        let content = Content { cid, size, digester: FileDigester::new(profile), is_inline };
-        let (version, digests) = if size <= MAX_INLINE_BYTES as u64 {
-            self.small(content, path).await?
-        } else {
-            self.large(content, path).await?
+        let mut refused = None;
+        let (version, digests) = loop {
+            let if_version = match look_at(&self.client, &self.blocks, path, cid, profile, size).await? {
+                Place::Free { if_version } if refused == Some(if_version) => {
+                    let message = format!("there is a file at {path:?} that you cannot read");
+                    return Err(DfsError::new(ErrorCode::AlreadyExists, message));
+                }
+                Place::Free { if_version } => Some(if_version),
+                Place::Filled { version, digests } => {
+                    self.progress.add_done(size);
+                    break (version, *digests);
+                }
+            };
+            let options = PutOptions { if_version, ..PutOptions::default() };
+            let content = Content { cid, size, digester: FileDigester::new(profile), is_inline };
+            let done = if size <= MAX_INLINE_BYTES as u64 {
+                self.small(content, path, options).await
+            } else {
+                self.large(content, path, options).await
+            };
+            match done {
+                Ok((version, digests)) => {
+                    stored.lock().unwrap_or_else(PoisonError::into_inner).push((path.to_owned(), version));
+                    break (version, digests);
+                }
+                // Somebody has put a file there meanwhile, perhaps for the same pin.
+                Err(error) if error.code == ErrorCode::VersionMismatch => refused = if_version,
+                Err(error) => return Err(error),
+            }
         };
-        stored.lock().unwrap_or_else(PoisonError::into_inner).push((path.to_owned(), version));
         self.progress.add_file();
         if is_inline {
             return Ok(None);
@@ -222,7 +246,12 @@ impl<B: Blocks> Keeper<B> {
     }
 
     /// Puts all of it in one call.
-    async fn small(&self, content: Content<'_>, path: &str) -> Result<(u64, FileDigests)> {
+    async fn small(
+        &self,
+        content: Content<'_>,
+        path: &str,
+        options: PutOptions,
+    ) -> Result<(u64, FileDigests)> {
         let pieces: Vec<Bytes> =
             read_file(self.blocks.clone(), *content.cid, 0..content.size).try_collect().await?;
         let all = pieces.concat();
@@ -230,13 +259,18 @@ impl<B: Blocks> Keeper<B> {
         digester.push(&all);
         let digests = checked(content.cid, digester, content.is_inline).await?;
         let bytes = all.len() as u64;
-        let done = self.client.put(path, all, PutOptions::default()).await?;
+        let done = self.client.put(path, all, options).await?;
         self.progress.add_done(bytes);
         Ok((done.version, digests))
     }
 
     /// Sends chunks while others come. They become a file only if they are what the CID stands for.
-    async fn large(&self, content: Content<'_>, path: &str) -> Result<(u64, FileDigests)> {
+    async fn large(
+        &self,
+        content: Content<'_>,
+        path: &str,
+        options: PutOptions,
+    ) -> Result<(u64, FileDigests)> {
         let Content { cid, size, mut digester, is_inline } = content;
         let mut writer = self.client.write(path, size, None).await?;
         let mut coming = read_file(self.blocks.clone(), *cid, 0..size);
@@ -260,7 +294,7 @@ impl<B: Blocks> Keeper<B> {
             left -= length;
         }
         let digests = checked(cid, digester, is_inline).await?;
-        Ok((writer.commit(None, &PutOptions::default()).await?.version, digests))
+        Ok((writer.commit(None, &options).await?.version, digests))
     }
 
     /// Whether an earlier call has published something there.

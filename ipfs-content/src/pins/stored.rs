@@ -1,13 +1,66 @@
 //! Publishes again what a pin has stored already. Its owner can have unpublished it, and then perhaps nobody else has the
-//! content.
+//! content. The owner can also have changed a file, which a pin must not undo.
 
 use dfs_client::v1::{ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, Progress, ReadRange};
-use ipfs_format::{Cid, Digest, Layout, Profile, digest_of};
+use futures::TryStreamExt as _;
+use ipfs_format::{Cid, Digest, FileDigester, FileDigests, Layout, Profile, digest_of, inline_block};
 
 use super::records::end;
-use crate::Result;
-use crate::publish::{OF_ONE_FILE, list, publish_files, read_digests, send_digests, send_folder};
+use crate::publish::{
+    OF_ONE_FILE, finish, hash, list, publish_files, read_digests, send_digests, send_folder,
+};
+use crate::{Blocks, DfsError, ErrorCode, Result, read_file};
+
+/// The path at which a file of a pin is to be.
+pub(super) enum Place {
+    /// The file can be put there with this condition.
+    Free { if_version: u64 },
+    /// It is there already.
+    Filled { version: u64, digests: Box<FileDigests> },
+}
+
+/// Finds out whether a file has to be stored at a path.
+///
+/// # Errors
+/// `already_exists` if a file with other content is there. It can be the only copy of somebody's work.
+pub(super) async fn look_at<B: Blocks>(
+    client: &Client,
+    blocks: &B,
+    path: &str,
+    cid: &Cid,
+    profile: Profile,
+    size: u64,
+) -> Result<Place> {
+    let mut content = match client.open_read(path, ReadRange::default()).await {
+        Ok(content) if !content.info.deleted => content,
+        Err(error) if error.code != ErrorCode::NotFound => return Err(error),
+        _ => return Ok(Place::Free { if_version: 0 }),
+    };
+    let version = content.info.version;
+    if content.info.size == size {
+        let digests = match read_digests(&mut content, profile, |_| {}).await {
+            Ok(digests) => Box::new(digests),
+            Err(error) if error.is_retryable() => return Err(error),
+            // What is damaged here can perhaps be had from others.
+            Err(_) => return Ok(Place::Free { if_version: version }),
+        };
+        let mut wanted = digest_of(cid);
+        if inline_block(cid).is_some() {
+            let (mut pieces, mut digester) =
+                (read_file(blocks.clone(), *cid, 0..size), FileDigester::new(profile));
+            while let Some(bytes) = pieces.try_next().await? {
+                digester = hash(digester, bytes).await?;
+            }
+            wanted = Some(finish(digester).await?.root());
+        }
+        if wanted == Some(digests.root()) {
+            return Ok(Place::Filled { version, digests });
+        }
+    }
+    let message = format!("{path:?} has other content than the pin: move or delete this file first");
+    Err(DfsError::new(ErrorCode::AlreadyExists, message))
+}
 
 /// Publishes the file or folder at a path under this CID, if all of it was stored. None: there is none, or it is something else.
 pub(super) async fn publish_stored(
