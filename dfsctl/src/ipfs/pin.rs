@@ -71,9 +71,8 @@ async fn add(
     let gateway = Gateway::new(client)?;
     let cid = cid_of(&must_be_content(content)?, || Ok(gateway.clone())).await?;
     let pins = Pins::open(client).await.map_err(no_bucket)?;
-    let mut record = begin(&pins, &cid, to, name).await?;
-    let was_pinned = record.state == State::Pinned;
-    if was_pinned && pins.is_kept(&record).await? {
+    let (mut record, is_new) = begin(&pins, &cid, to, name).await?;
+    if record.state == State::Pinned && pins.is_kept(&record).await? {
         context.output.note("it is pinned already");
         pins.finish_replacement(record.clone()).await?;
         return show(&record, context);
@@ -101,9 +100,8 @@ async fn add(
     }
     // Without any content there is nothing to go on with.
     let has_content = progress.snapshot().files > 0;
-    // The content of a pin that this one has replaced would be deleted with it.
-    let must_stay = was_pinned || record.replaces.is_some();
-    if must_stay || error.is_retryable() || (has_content && may_go_on(&error)) {
+    // An earlier pin can have the only copy of its content, in whatever state it is. Only `pin rm` deletes that.
+    if !is_new || error.is_retryable() || (has_content && may_go_on(&error)) {
         (record.state, record.details) = (State::Failed, error.message.clone());
         // If the cluster does not answer, the note stays as it was, and the next command goes on all the same.
         let _ = pins.save(&mut record).await;
@@ -132,8 +130,13 @@ fn show(record: &Record, context: &Context) -> Result<(), CliError> {
     })
 }
 
-/// A new pin, or the one that there is for the same content. That may be finished or not.
-async fn begin(pins: &Pins, cid: &Cid, to: Option<String>, name: Option<String>) -> Result<Record, CliError> {
+/// A new pin, or the one that there is for the same content. That may be finished or not. True: it is new.
+async fn begin(
+    pins: &Pins,
+    cid: &Cid,
+    to: Option<String>,
+    name: Option<String>,
+) -> Result<(Record, bool), CliError> {
     let place = match to {
         Some(to) => {
             let to = Address::parse(&to)?;
@@ -153,7 +156,7 @@ async fn begin(pins: &Pins, cid: &Cid, to: Option<String>, name: Option<String>)
             record.pin.name = name;
             pins.save(&mut record).await?;
         }
-        return Ok(record);
+        return Ok((record, false));
     }
     // What is published there would end with the pin.
     if let Some(place) = &place
@@ -163,7 +166,7 @@ async fn begin(pins: &Pins, cid: &Cid, to: Option<String>, name: Option<String>)
         return Err(CliError::from(error).with_hint("name a free place"));
     }
     let pin = Pin { cid: cid.to_string(), name, ..Pin::default() };
-    Ok(pins.add(pin, State::Pinning, SystemClock::new().unix_millis(), path).await?)
+    Ok((pins.add(pin, State::Pinning, SystemClock::new().unix_millis(), path).await?, true))
 }
 
 /// Credentials that are for certain buckets cannot have pins.

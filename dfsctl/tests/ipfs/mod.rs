@@ -196,6 +196,11 @@ async fn a_pin_says_that_it_was_unpublished_and_can_be_published_again() {
     let before = content();
     shell.ok(&["unpublish", cid(&added)]).await;
     assert_eq!(shell.json(&["pin", "ls"]).await["pins"][0]["state"], "failed");
+    // A `pin add` that failed now removed the pin, and deleted the only copy of its content for good.
+    shell.cluster.world.lock().metadata.publishing_refused = "an administrator has forbidden it".to_owned();
+    shell.fails(5, &["pin", "add", cid(&added)]).await;
+    assert_eq!(content(), before);
+    shell.cluster.world.lock().metadata.publishing_refused.clear();
     let again = shell.json(&["pin", "add", cid(&added)]).await;
     assert_eq!((&again["id"], &again["state"]), (&pin["id"], &"pinned".into()));
     assert_eq!(content(), before);
