@@ -106,7 +106,10 @@ impl Session {
         });
         let result = self.propose(&request.mutation, kind).await?;
         let view = self.local()?;
+        // A request id that was used before gets its first answer, whatever the request is now. So the link can be another's.
+        let maker = &self.principal()?.principal_id;
         let row = query::link(&view, id)?
+            .filter(|row| row.principal_id == *maker)
             .ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the link was removed again"))?;
         info(&view, id, &row, result.position)
     }

@@ -123,6 +123,14 @@ async fn passwords_and_limits_hold() {
     let wanted = v1::CreateLinkRequest { password: "sesame".into(), max_uses: 1, ..of("/photos/a") };
     let (secret, link) = share(&mut ann, wanted).await;
     assert!(link.has_password && link.max_uses == 1);
+    // Bob has the link without its password. He asked for a link with its id, under the id of a request that had succeeded,
+    // and the answer said who had shared which file.
+    let key = server.principal("bob", v1::Role::User).await;
+    let (mut bob, used) = (server.client_with(Some(&key)), mutation());
+    let own = v1::CreateBucketRequest { mutation: used.clone(), name: "notes".into(), ..Default::default() };
+    bob.create_bucket(own).await.unwrap();
+    let same = v1::CreateLinkRequest { mutation: used, link_id: link.link_id, ..of("/notes/") };
+    assert_eq!(code(bob.create_link(same).await), ErrorCode::NotFound);
     for (password, refusal) in [
         ("", LinkRefusal::NeedsPassword),
         ("Sesame", LinkRefusal::WrongPassword),
