@@ -60,8 +60,8 @@ impl Noted {
     fn of_method(call: &Call, method: Method, about: About) -> Self {
         let noted = Self::of(call, method.as_str(), about);
         match method {
-            // No disk may have the id from which an API key is computed.
-            Method::CreatePrincipal | Method::CreateApiKey => {
+            // No disk may have the id from which an API key is computed, or with which one gets the secret of an S3 key.
+            Method::CreatePrincipal | Method::CreateApiKey | Method::CreateS3Key => {
                 Self { request_id: hide_request_text(&noted.request_id), ..noted }
             }
             _ => noted,

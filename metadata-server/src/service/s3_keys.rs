@@ -9,7 +9,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::query;
 use zeroize::Zeroizing;
 
-use super::api_keys::{NewKey, bucket_names};
+use super::api_keys::{NewKey, bucket_names, hide_request};
 use super::session::Session;
 
 /// The public half of an S3 key is this and the id of the credential, so nothing has to be looked up by another name.
@@ -48,12 +48,15 @@ fn info(
 }
 
 impl Session {
+    /// A repeated request gets the secret again, with any credential of its caller. So the id of the request is as good as
+    /// the secret, and is hidden like that of an API key.
     pub(super) async fn create_s3_key(
         &self,
         mut request: v1::CreateS3KeyRequest,
     ) -> Result<v1::S3KeyInfo, DfsError> {
         let current = Zeroizing::new(std::mem::take(&mut request.current));
-        let id = CredentialId(self.id_of_mutation(&request.mutation, "s3 key")?);
+        // Older releases used another text here and recorded the id. So the ids in older audit logs lead to no key.
+        let id = CredentialId(self.id_of_mutation(&request.mutation, "s3 key v2")?);
         let NewKey { owner, restriction, password_id } =
             self.new_key(&request.user, &request.buckets, request.actions, &current).await?;
         let keyring = &self.parts().keyring;
@@ -66,7 +69,7 @@ impl Session {
             lifetime_ms: request.lifetime_ms,
             password_id,
         });
-        let result = self.propose(&request.mutation, kind).await?;
+        let result = self.propose(&hide_request(&request.mutation)?, kind).await?;
         let view = self.local()?;
         let row = query::credential(&view, id)?
             .ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the S3 key was revoked again"))?;

@@ -61,6 +61,19 @@ async fn who_what_from_where_and_under_which_id() {
     let last = read(&mut admin, "m1", of_file).await.pop().unwrap();
     assert_eq!(facts(&last), record("ann", "OpenRead", "/photos/a", 0));
 
+    // The record had the id of the request that made an S3 key. Somebody with a copy of the log and a lent key of the user
+    // could repeat that request, and got the secret of a key that never expires.
+    let new_key = |mutation| v1::CreateS3KeyRequest { mutation, ..Default::default() };
+    let first = mutation();
+    let made = user.create_s3_key(new_key(first.clone())).await.unwrap().into_inner();
+    let repeated = user.create_s3_key(new_key(first)).await.unwrap().into_inner();
+    assert_eq!(repeated.secret_key, made.secret_key);
+    let changes = read(&mut admin, "", v1::AuditFilter::default()).await;
+    let logged = changes.into_iter().find(|entry| facts(entry).1 == "CreateS3Key").unwrap();
+    let copied = v1::Mutation { request_id: logged.record.unwrap().request_id, seen_position: 0 };
+    let other = user.create_s3_key(new_key(Some(copied))).await.unwrap().into_inner();
+    assert_ne!(other.secret_key, made.secret_key);
+
     let denied = user.read_audit(v1::ReadAuditRequest::default()).await;
     assert_eq!(code(denied), ErrorCode::PermissionDenied);
     server.stop().await;
