@@ -167,6 +167,30 @@ async fn what_is_stored_is_published_again_and_not_fetched() {
     assert_eq!(versions(), stored, "it was stored again");
 }
 
+/// All files in the place of a pin were published before anybody looked whether they belong to it. A private file could be had
+/// for a moment, and for good if the pinned folder was still published.
+#[tokio::test(flavor = "multi_thread")]
+async fn private_files_in_the_place_of_a_pin_are_never_published() {
+    let cluster = Cluster::start(3).await;
+    let profile = Profile::default();
+    put(&cluster, "/bucket/site/page", b"public").await;
+    let site = publish_folder(&cluster.client, "/bucket/site", profile, |_, _| {}).await.unwrap();
+    let site = profile.folder_cid(&site.root[..].try_into().unwrap());
+    put(&cluster, "/bucket/kept/private", b"secret").await;
+    // The second time only the block of the folder is published, so the page must come from what is stored.
+    for _ in 0..2 {
+        keeper(&cluster).keep(&site, "/bucket/kept").await.unwrap();
+        let mut world = cluster.world.lock();
+        let published = &mut world.metadata.published;
+        // Those that have ended are in this list too.
+        assert!(published.iter().all(|found| found.info.path != "/bucket/kept/private"));
+        assert!(published.iter().any(|found| found.info.path == "/bucket/kept/page" && !found.ended));
+        for file in published.iter_mut().filter(|found| !found.info.folder) {
+            file.ended = true;
+        }
+    }
+}
+
 /// Somebody had changed a file of a pinned folder. Pinning the folder again put the old content over it without a word.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_with_other_content_is_not_replaced() {

@@ -19,7 +19,7 @@ use ipfs_format::{
     Child, Cid, Digest, FileDigester, FileDigests, FilePart, Layout, Node, Profile, digest_of, inline_block,
 };
 
-use super::stored::{Place, look_at, publish_stored};
+use super::stored::{Place, look_at, publish_stored, publish_stored_file};
 use crate::blocks::{damaged, needed, read};
 use crate::publish::{FolderBlocks, OF_ONE_FILE, hash, list, must_be_open, send_digests, send_folder};
 use crate::{Blocks, DfsError, ErrorCode, Result, read_file};
@@ -145,6 +145,17 @@ impl<B: Blocks> Keeper<B> {
             let message = format!("{cid} has a longer path in its folder than a file can have here");
             return Err(DfsError::new(ErrorCode::InvalidName, message));
         }
+        if is_begun && !job.is_shard && !job.name.is_empty() {
+            // If a file was unpublished, perhaps nobody gives its first block.
+            let path = format!("{}{}", job.folder, job.name);
+            let kept = match self.find(cid, &path).await? {
+                None => publish_stored_file(&self.client, cid, &path, &self.progress).await?,
+                done => done,
+            };
+            if let Some(file) = kept {
+                return Ok(Done::File { size: file.size, dag_size: file.dag_size });
+            }
+        }
         let block = needed(&self.blocks, cid).await?;
         let entry = job.entries();
         let below = match read(cid, block.clone())? {
@@ -200,8 +211,6 @@ impl<B: Blocks> Keeper<B> {
             && !is_inline
             && let Some(done) = self.find(cid, path).await?
         {
-            self.progress.add_done(done.size);
-            self.progress.add_file();
             return Ok(Some(done));
         }
         if Layout::new(profile, size).data_bytes() > MOST_DIGEST_BYTES {
@@ -303,7 +312,7 @@ impl<B: Blocks> Keeper<B> {
         Ok(!list(&self.client, request).await?.publications.is_empty())
     }
 
-    /// The file at this path, if it is published with this CID.
+    /// The file at this path, if it is published with this CID. Then it counts as done.
     async fn find(&self, cid: &Cid, path: &str) -> Result<Option<PublicationInfo>> {
         let root = digest_of(cid).unwrap_or_default();
         let request =
@@ -316,7 +325,12 @@ impl<B: Blocks> Keeper<B> {
                 && found.current
                 && found.stored_bytes == found.data_bytes
         };
-        Ok(found.into_iter().find(is_same))
+        let done = found.into_iter().find(is_same);
+        if let Some(done) = &done {
+            self.progress.add_done(done.size);
+            self.progress.add_file();
+        }
+        Ok(done)
     }
 }
 

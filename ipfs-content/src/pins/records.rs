@@ -282,7 +282,7 @@ impl Pins {
 
     /// Removes a pin, and those that it has replaced. First nobody gets the content any more, and then it is deleted. If that
     /// is broken off, the next call goes on. Content at a place that the user has named stays there, as any other file, but is
-    /// not published any more.
+    /// not published any more. Neither is anything else at or below that place, because a publication does not name its pin.
     pub async fn remove(&self, record: Record) -> Result<()> {
         let record = self.begin_removal(record).await?;
         self.finish_removal(&record).await

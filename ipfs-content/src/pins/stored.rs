@@ -1,15 +1,13 @@
 //! Publishes again what a pin has stored already. Its owner can have unpublished it, and then perhaps nobody else has the
-//! content. The owner can also have changed a file, which a pin must not undo.
+//! content. The owner can also have changed a file, which a pin must not undo, or have put private files beside it. So nothing
+//! is published before it is known to be a part of the pinned CID.
 
 use dfs_client::v1::{ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, Progress, ReadRange};
 use futures::TryStreamExt as _;
 use ipfs_format::{Cid, Digest, FileDigester, FileDigests, Layout, Profile, digest_of, inline_block};
 
-use super::records::end;
-use crate::publish::{
-    OF_ONE_FILE, finish, hash, list, publish_files, read_digests, send_digests, send_folder,
-};
+use crate::publish::{OF_ONE_FILE, finish, hash, list, publish_folder_with_root, read_digests, send_digests};
 use crate::{Blocks, DfsError, ErrorCode, Result, read_file};
 
 /// The path at which a file of a pin is to be.
@@ -79,14 +77,8 @@ pub(super) async fn publish_stored(
         // Somebody is still storing it, or was when it was broken off.
         return Ok(None);
     }
-    for profile in likely(cid, &wanted) {
-        match file(client, cid, path, profile, progress).await {
-            Ok(None) => {}
-            Ok(done) => return Ok(done),
-            Err(error) if error.is_retryable() => return Err(error),
-            // What is damaged here can perhaps be had from others.
-            Err(_) => break,
-        }
+    if let Some(done) = publish_stored_file(client, cid, path, progress).await? {
+        return Ok(Some(done));
     }
     let folder = format!("{path}/");
     for profile in likely(cid, &wanted) {
@@ -94,15 +86,31 @@ pub(super) async fn publish_stored(
             progress.add_done(bytes);
             (0..files).for_each(|_| progress.add_file());
         };
-        match publish_files(client, &folder, profile, count).await {
-            Ok(blocks) if blocks.root == wanted => {
-                return send_folder(client, &folder, profile, blocks).await.map(Some);
-            }
-            // Other programs can have made other blocks of the names in it. These are still there, and they need the files.
-            Ok(_) if has_folder => {}
-            // A file is missing, or the folder had links, which nobody stores.
-            Ok(_) => end(client, path).await?,
+        match publish_folder_with_root(client, &folder, profile, &wanted, count).await {
+            // There are other files, or the folder had links, or another program has made other blocks of its names.
+            Ok(None) => {}
+            Ok(done) => return Ok(done),
             Err(error) if error.is_retryable() => return Err(error),
+            Err(_) => break,
+        }
+    }
+    Ok(None)
+}
+
+/// Publishes the file at a path if it has this CID. None: there is none, or it is something else.
+pub(super) async fn publish_stored_file(
+    client: &Client,
+    cid: &Cid,
+    path: &str,
+    progress: &Progress,
+) -> Result<Option<PublicationInfo>> {
+    let Some(wanted) = digest_of(cid) else { return Ok(None) };
+    for profile in likely(cid, &wanted) {
+        match file(client, cid, path, profile, progress).await {
+            Ok(None) => {}
+            Ok(done) => return Ok(done),
+            Err(error) if error.is_retryable() => return Err(error),
+            // What is damaged here can perhaps be had from others.
             Err(_) => break,
         }
     }

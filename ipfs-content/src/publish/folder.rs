@@ -8,12 +8,12 @@ use dfs_client::v1::{FileInfo, ListEntry, ListPublicationsRequest, PublicationIn
 use dfs_client::{Client, Listing, ReadRange};
 use dfs_types::limits::MIB;
 use dfs_types::path::split_path;
-use futures::StreamExt as _;
-use futures::stream::{BoxStream, FuturesOrdered};
+use futures::stream::{self, BoxStream, FuturesOrdered};
+use futures::{StreamExt as _, TryStreamExt as _};
 use ipfs_format::{Digest, Profile};
 
 use super::tree::FolderTree;
-use super::{FolderBlocks, is_of, list, publish_content, send_folder};
+use super::{FolderBlocks, is_of, list, publish_content, read_digests, send_digests, send_folder};
 use crate::{DfsError, ErrorCode, Result};
 
 /// Files that are published at once. Small ones take little but round trips.
@@ -40,15 +40,55 @@ pub async fn publish_folder(
     let (bucket, key) = split_path(path)?;
     let slash = if key.is_empty() || key.ends_with('/') { "" } else { "/" };
     let path = format!("/{bucket}/{key}{slash}");
-    let blocks = publish_files(client, &path, profile, progress).await?;
+    let blocks = folder_blocks(client, &path, profile, None, progress).await?;
     send_folder(client, &path, profile, blocks).await
 }
 
-/// The same without the folder itself, whose blocks it returns. `path` ends with a slash.
-pub(crate) async fn publish_files(
+/// The same, but only if the folder has this root. None: it has another one, and nothing was published. `path` ends with a slash.
+///
+/// Files that are not published yet are read twice, because their digests together have no bound. Meanwhile the path and the
+/// root of each are in memory.
+///
+/// # Errors
+/// As [`publish_folder`]; `already_exists` if a file gets other content meanwhile. That content is not published.
+pub(crate) async fn publish_folder_with_root(
     client: &Client,
     path: &str,
     profile: Profile,
+    root: &Digest,
+    progress: impl Fn(u64, u64) + Send + Sync,
+) -> Result<Option<PublicationInfo>> {
+    let mut unpublished = Vec::new();
+    let blocks = folder_blocks(client, path, profile, Some(&mut unpublished), progress).await?;
+    if blocks.root != *root {
+        return Ok(None);
+    }
+    let reader = client.with_memory_bytes(FILE_BYTES);
+    stream::iter(unpublished)
+        .map(Ok::<_, DfsError>)
+        .try_for_each_concurrent(AT_ONCE, |(path, root)| publish_unchanged(&reader, path, root, profile))
+        .await?;
+    send_folder(client, path, profile, blocks).await.map(Some)
+}
+
+/// Publishes a file if its content still has this root.
+async fn publish_unchanged(client: &Client, path: String, root: Digest, profile: Profile) -> Result<()> {
+    let mut content = client.open_read(&path, ReadRange::default()).await?;
+    let digests = read_digests(&mut content, profile, |_| {}).await?;
+    if digests.root() != root {
+        return Err(DfsError::new(ErrorCode::AlreadyExists, format!("{path:?} has other content now")));
+    }
+    send_digests(client, &path, content.info.version, digests).await?;
+    Ok(())
+}
+
+/// Makes the blocks of a folder, and publishes its files on the way. With `unpublished` it publishes nothing, and notes there
+/// the paths and roots of the files that are not published. `path` ends with a slash.
+async fn folder_blocks(
+    client: &Client,
+    path: &str,
+    profile: Profile,
+    mut unpublished: Option<&mut Vec<(String, Digest)>>,
     progress: impl Fn(u64, u64) + Send + Sync,
 ) -> Result<FolderBlocks> {
     let (bucket, key) = split_path(path)?;
@@ -59,28 +99,33 @@ pub(crate) async fn publish_files(
         published: VecDeque::new(),
         next_page: Some(ListPublicationsRequest { prefix: path.to_owned(), ..Default::default() }),
     };
+    let may_publish = unpublished.is_none();
     let (mut tree, mut count) = (FolderTree::new(profile), 0);
     let (mut publishing, mut is_listed) = (FuturesOrdered::new(), false);
     loop {
         while !is_listed && publishing.len() < AT_ONCE {
             match files.next(client, profile).await? {
                 Some((file, done)) => {
-                    publishing.push_back(publish(&reader, file, done, profile, &progress));
+                    publishing.push_back(entry(&reader, file, done, profile, may_publish, &progress));
                 }
                 None => is_listed = true,
             }
         }
         let Some(published) = publishing.next().await else { break };
-        let Some((name, done)) = published? else { continue };
-        let name = name.strip_prefix(path).unwrap_or(&name);
+        let Some((file, done)) = published? else { continue };
+        let name = file.strip_prefix(path).unwrap_or(&file);
         count += 1;
         if count > MOST_FILES {
             return Err(DfsError::new(ErrorCode::LimitExceeded, "the folder has more than a million files"));
         }
         match done {
             Some(done) => {
-                let root: Digest = done.root[..].try_into().map_err(|_| strange())?;
-                tree.add(name, profile.file_cid(&root, done.size), done.size, done.dag_size)?;
+                tree.add(name, profile.file_cid(&done.root, done.size), done.size, done.dag_size)?;
+                if !done.is_published
+                    && let Some(unpublished) = &mut unpublished
+                {
+                    unpublished.push((file, done.root));
+                }
             }
             None => tree.go_to(name.strip_suffix('/'))?,
         }
@@ -141,28 +186,48 @@ impl Files {
     }
 }
 
-/// Publishes a file if it is not published yet. It comes with its path, and without a publication if it only marks a folder, as
-/// some S3 tools do. None: it was deleted after it was listed.
-async fn publish(
+/// What a folder needs to know of a file.
+struct Hashed {
+    root: Digest,
+    size: u64,
+    dag_size: u64,
+    is_published: bool,
+}
+
+impl Hashed {
+    fn published(done: &PublicationInfo) -> Result<Self> {
+        let root: Digest = done.root[..].try_into().map_err(|_| strange())?;
+        Ok(Self { root, size: done.size, dag_size: done.dag_size, is_published: true })
+    }
+}
+
+/// Hashes a file if it is not published yet, and publishes it if it may. It comes with its path, and with nothing else if it
+/// only marks a folder, as some S3 tools do. None: it was deleted after it was listed.
+async fn entry(
     client: &Client,
     file: FileInfo,
     done: Option<PublicationInfo>,
     profile: Profile,
+    may_publish: bool,
     progress: &(impl Fn(u64, u64) + Sync),
-) -> Result<Option<(String, Option<PublicationInfo>)>> {
+) -> Result<Option<(String, Option<Hashed>)>> {
     if file.size == 0 && file.path.ends_with('/') {
         return Ok(Some((file.path, None)));
     }
-    let publishing = async {
-        match done {
-            Some(done) => Ok(done),
-            None => {
-                let content = client.open_read(&file.path, ReadRange::default()).await?;
-                publish_content(client, content, profile, |bytes| progress(0, bytes)).await
-            }
+    let hashing = async {
+        if let Some(done) = done {
+            return Hashed::published(&done);
         }
+        let mut content = client.open_read(&file.path, ReadRange::default()).await?;
+        if may_publish {
+            let done = publish_content(client, content, profile, |bytes| progress(0, bytes)).await?;
+            return Hashed::published(&done);
+        }
+        let digests = read_digests(&mut content, profile, |bytes| progress(0, bytes)).await?;
+        let (size, dag_size) = (digests.layout.size(), digests.layout.dag_size());
+        Ok(Hashed { root: digests.root(), size, dag_size, is_published: false })
     };
-    match publishing.await {
+    match hashing.await {
         Ok(done) => {
             progress(1, 0);
             Ok(Some((file.path, Some(done))))
