@@ -2,6 +2,7 @@
 //! and randomness. There is no I/O and no async here.
 
 pub mod actions;
+pub mod addresses;
 pub mod doors;
 pub mod error;
 pub mod ids;

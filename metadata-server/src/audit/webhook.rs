@@ -4,12 +4,13 @@
 //! address, to call something there. The addresses of the name are looked at, and then the connection is made to one of these
 //! and not to the name. Redirects are not followed.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
+use dfs_types::addresses::is_public_ip;
 use dfs_types::{DfsError, ErrorCode};
 use http::Uri;
 use metrics::counter;
@@ -55,7 +56,7 @@ impl Webhook {
         if uri.scheme_str() != Some("https") || host.is_empty() {
             return Err(wrong("webhook must begin with https:// and name a host"));
         }
-        if host.parse::<IpAddr>().is_ok_and(|address| !is_public(address)) {
+        if host.parse::<IpAddr>().is_ok_and(|address| !is_public_ip(address)) {
             return Err(refused(&host));
         }
         let file = |error: String| wrong(format!("webhook_ca: {}: {error}", authorities.display()));
@@ -109,7 +110,7 @@ impl Webhook {
 fn choose(host: &str, found: impl Iterator<Item = SocketAddr>) -> Result<SocketAddr, DfsError> {
     let found: Vec<SocketAddr> = found.collect();
     match found.first() {
-        Some(first) if found.iter().all(|address| is_public(address.ip())) => Ok(*first),
+        Some(first) if found.iter().all(|address| is_public_ip(address.ip())) => Ok(*first),
         Some(_) => Err(refused(host)),
         None => Err(DfsError::new(ErrorCode::Unavailable, format!("{host} has no address"))),
     }
@@ -117,36 +118,6 @@ fn choose(host: &str, found: impl Iterator<Item = SocketAddr>) -> Result<SocketA
 
 fn refused(host: &str) -> DfsError {
     wrong(format!("webhook: {host} leads to a private or local address, and only public ones are called"))
-}
-
-/// Whether an address is one of the public internet. What is not known to be public is not.
-fn is_public(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(address) => is_public_v4(address),
-        IpAddr::V6(address) => is_public_v6(address),
-    }
-}
-
-fn is_public_v4(address: Ipv4Addr) -> bool {
-    let [a, b, c, _] = address.octets();
-    let is_special = match (a, b, c) {
-        // This network, loopback, private networks, and everything from multicast on.
-        (0 | 10 | 127 | 224..=255, ..) | (172, 16..=31, _) | (192, 168, _) => true,
-        // Shared by the customers of a provider; link-local, where clouds answer with credentials.
-        (100, 64..=127, _) | (169, 254, _) => true,
-        // Protocol assignments, documentation, the old 6to4 relays, measurements.
-        (192, 0, 0 | 2) | (192, 88, 99) | (198, 18..=19, _) | (198, 51, 100) | (203, 0, 113) => true,
-        _ => false,
-    };
-    !is_special
-}
-
-fn is_public_v6(address: Ipv6Addr) -> bool {
-    let parts = address.segments();
-    // Only 2000::/3 is given out. In it are documentation, and tunnels with an IPv4 address inside that could be any.
-    let is_special =
-        matches!(parts, [0x2001, 0..=0x1ff, ..] | [0x2001, 0xdb8, ..] | [0x2002, ..] | [0x3fff, ..]);
-    parts[0] & 0xe000 == 0x2000 && !is_special
 }
 
 /// Sends one request over a connection of its own.
@@ -261,7 +232,7 @@ mod tests {
             ("ff02::1", false),
             ("2001:db8::1", false),
         ] {
-            assert_eq!(is_public(address.parse().unwrap()), expected, "{address}");
+            assert_eq!(is_public_ip(address.parse().unwrap()), expected, "{address}");
         }
     }
 
