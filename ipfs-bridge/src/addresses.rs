@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use dfs_types::addresses::is_public_ip;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
@@ -37,18 +38,12 @@ pub fn is_public(address: &Multiaddr) -> bool {
     }
 }
 
-fn is_public_ip(ip: IpAddr) -> bool {
-    if ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() {
-        return false;
-    }
+/// Whether a translator or a tunnel (NAT64, 6to4, Teredo) takes calls on to an IPv4 address inside of this one. That can be
+/// a public address or a private one, so it belongs to no network.
+fn carries_ipv4(ip: IpAddr) -> bool {
     match ip {
-        IpAddr::V4(ip) => {
-            let [a, b, ..] = ip.octets();
-            // 100.64.0.0/10 is between providers and their customers.
-            let shared = a == 100 && b & 0xc0 == 64;
-            !(ip.is_private() || ip.is_link_local() || ip.is_broadcast() || ip.is_documentation() || shared)
-        }
-        IpAddr::V6(ip) => !(ip.is_unique_local() || ip.is_unicast_link_local()),
+        IpAddr::V4(_) => false,
+        IpAddr::V6(ip) => matches!(ip.segments(), [0x64, 0xff9b, ..] | [0x2002, ..] | [0x2001, 0, ..]),
     }
 }
 
@@ -74,7 +69,7 @@ impl Reach {
         };
         match self {
             Reach::Machine => ip.is_loopback(),
-            Reach::Private => !is_public_ip(ip),
+            Reach::Private => !is_public_ip(ip) && !carries_ipv4(ip),
             Reach::Internet => is_public_ip(ip),
         }
     }
@@ -191,6 +186,15 @@ mod tests {
             ("/ip4/169.254.169.254/tcp/80", false, true, false),
             ("/ip4/8.8.8.8/tcp/1", false, false, true),
             ("/dns4/example.com/tcp/1", false, false, false),
+            // These once counted as public, so a stranger could make the bridge call into the network of the cluster.
+            ("/ip4/0.1.2.3/tcp/1", false, true, false),
+            ("/ip4/198.19.0.1/tcp/1", false, true, false),
+            ("/ip4/240.0.0.1/tcp/1", false, true, false),
+            ("/ip6/64:ff9b::a00:1/tcp/1", false, false, false),
+            ("/ip6/2002:a00:1::1/tcp/1", false, false, false),
+            ("/ip6/2001::1/tcp/1", false, false, false),
+            // A bridge in a private network must not reach the Internet in this way either.
+            ("/ip6/64:ff9b::808:808/tcp/1", false, false, false),
         ] {
             let address: Multiaddr = text.parse().unwrap();
             let has = [Reach::Machine, Reach::Private, Reach::Internet].map(|reach| reach.has(&address));
