@@ -15,11 +15,16 @@ pub(super) const OWNER_AND_GROUP: u32 = 0o640;
 /// Replaces `path` with a file of this mode: written beside it, fsynced, renamed, the folder fsynced.
 /// A crash leaves the old file or the new one. For one writer at a time.
 pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), CliError> {
+    replace_through(path, ".new", bytes, mode)
+}
+
+/// Does what [`replace`] does. The file beside `path` has this ending, and one that already has that name is removed.
+pub(super) fn replace_through(path: &Path, ending: &str, bytes: &[u8], mode: u32) -> Result<(), CliError> {
     let write = || -> std::io::Result<()> {
         // The parent of a bare file name is the empty path, which cannot be opened.
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let mut name = path.file_name().unwrap_or_default().to_owned();
-        name.push(".new");
+        name.push(ending);
         let new = folder.join(name);
         // A crash may have left one behind.
         match fs::remove_file(&new) {

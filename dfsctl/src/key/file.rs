@@ -10,6 +10,10 @@ use zeroize::Zeroizing;
 
 use crate::{CliError, Exit, private_file};
 
+/// The ending of the file while it is written. The folder is the operator's, who may keep a key in `FILE.new`. The name is
+/// always the same, so that the next change removes the keys that a crash has left there.
+const UNFINISHED: &str = ".dfsctl-unfinished";
+
 fn text(file: &Path) -> Result<Zeroizing<String>, CliError> {
     let read = fs::read_to_string(file).map(Zeroizing::new);
     read.map_err(|error| CliError::io(format!("reading {}", file.display()), error))
@@ -21,7 +25,10 @@ fn parse(file: &Path, text: &str) -> Result<Masters, CliError> {
 
 fn write(file: &Path, text: &str) -> Result<(), CliError> {
     let mode = fs::metadata(file).map_or(private_file::OWNER, |found| found.permissions().mode() & 0o777);
-    private_file::replace(file, text.as_bytes(), mode)
+    // Servers may read the file to which a link leads, so that one must change.
+    let target =
+        fs::canonicalize(file).map_err(|error| CliError::io(format!("writing {}", file.display()), error))?;
+    private_file::replace_through(&target, UNFINISHED, text.as_bytes(), mode)
 }
 
 pub(super) fn read(file: &Path) -> Result<Masters, CliError> {
@@ -89,5 +96,27 @@ mod tests {
         let left = fs::read_to_string(&file).unwrap();
         assert!(left.starts_with("# of prod\n3:") && left.lines().count() == 2);
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o640);
+    }
+
+    /// A link was once replaced by a file, so its target never got the new key and kept the old one. And a key that somebody
+    /// kept in `master.key.new` was deleted.
+    #[test]
+    fn the_target_of_a_link_changes_and_no_other_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, link) = (dir.path().join("master.key"), dir.path().join("link"));
+        fs::write(&file, format!("1:{}", "11".repeat(32))).unwrap();
+        std::os::unix::fs::symlink("master.key", &link).unwrap();
+        let others = ["master.key.new", "link.new"].map(|name| dir.path().join(name));
+        for other in &others {
+            fs::write(other, "another key").unwrap();
+        }
+        let second = add(&link).unwrap();
+        assert_eq!(read(&file).unwrap().newest().generation, 2);
+        assert_eq!(prune(&link, 2, &second.id()).unwrap(), [1]);
+        assert!(fs::read_to_string(&file).unwrap().starts_with("2:") && link.is_symlink());
+        for other in &others {
+            assert_eq!(fs::read_to_string(other).unwrap(), "another key");
+        }
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4);
     }
 }
