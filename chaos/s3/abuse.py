@@ -185,6 +185,14 @@ def wrong_parts(s3, bob):
         bad, good = partial(getattr(bob, call), **stolen), partial(getattr(s3, call), **target)
         row.refuses(f"{call} of another user's upload", bad, gone, good)
 
+    # With the URL of another key, an upload was once aborted, or completed without a look at the conditions.
+    target, one = begin()
+    other = {**target, "Key": "other"}
+    row.refuses("a completion under another key", complete(other, one), gone, part(s3, target, 2))
+    for call in ("list_parts", "abort_multipart_upload"):
+        bad, good = partial(getattr(s3, call), **other), partial(getattr(s3, call), **target)
+        row.refuses(f"{call} under another key", bad, gone, good)
+
     target, one = begin()
     backwards = complete(target, {**one, "PartNumber": 2}, one)
     row.refuses("parts out of order", backwards, (400, "InvalidPartOrder"), complete(target, one))

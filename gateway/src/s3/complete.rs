@@ -167,7 +167,8 @@ impl Completion {
                 other => other?,
             };
             if page.upload.is_none_or(|upload| upload.path != self.path) {
-                return Ok(None);
+                // This is no repetition: the upload is open, and `repeat` would complete it without any check.
+                return Err(no_upload());
             }
             let last = page.parts.last().map(|part| part.number);
             parts.extend(page.parts.into_iter().map(|part| (part.number, part)));

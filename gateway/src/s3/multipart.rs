@@ -163,14 +163,18 @@ pub fn write_owner(document: &mut Writer, upload: &MultipartInfo) {
 /// DELETE ?uploadId.
 pub async fn abort(request: &Request) -> Result<Response, S3Error> {
     let (id, _) = upload(request)?;
-    match request.client().abort_multipart(id).await {
-        Ok(_) => Ok(StatusCode::NO_CONTENT.into_response()),
-        // The cluster knows for a while what became of the upload. For S3 it is gone.
-        Err(error) if error.code == ErrorCode::FailedPrecondition => {
-            Err(S3Error::new("NoSuchUpload", "the upload was completed"))
-        }
-        Err(error) => Err(error.into()),
+    // The cluster also knows uploads without parts, and for a while those that were completed. For S3 they do not exist.
+    let refused = |error: dfs_types::DfsError| match error.code {
+        ErrorCode::FailedPrecondition => S3Error::new("NoSuchUpload", "no open upload has this id"),
+        _ => S3Error::from(error),
+    };
+    // The cluster aborts by the id alone. The path of an upload never changes, so it can be compared first.
+    let found = request.client().parts(id, 0, 1).await.map_err(refused)?;
+    if found.upload.is_none_or(|upload| upload.path != request.path()) {
+        return Err(S3Error::new("NoSuchUpload", "no upload of this key has this id"));
     }
+    request.client().abort_multipart(id).await.map_err(refused)?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 #[cfg(test)]
