@@ -2,13 +2,13 @@
 # scripts/bench-s3.sh [FILE PID,PID]: measures a gateway of a new cluster, and what it costs beside the SDK. With a FILE that has
 # lines like those of s3.env it also measures another S3 server on this machine, whose processes have these ids. That server
 # must speak plain HTTP. So the gateway is then measured once more without TLS. Both should keep as many copies, and sync them.
-# SIZE, COUNT and PARALLEL change the amounts.
+# Those who are compared take turns. SIZE, COUNT, PARALLEL and TURNS change the amounts. Each turn needs six times SIZE on disk.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 other=${1:-} pids=${2:-}
 if [ -n "$other" ] && [ -z "$pids" ]; then die "name the processes of that server too, whose CPU time counts"; fi
-amounts=(--large "${SIZE:-1G}" --count "${COUNT:-10000}" --parallel "${PARALLEL:-16}")
+amounts=(--large "${SIZE:-1G}" --count "${COUNT:-10000}" --parallel "${PARALLEL:-16}" --turns "${TURNS:-5}")
 
 data_dir=$(mktemp -d "${TMPDIR:-/tmp}/dfs-bench.XXXXXX")
 export DFSCTL_CONFIG=$data_dir/dfsctl.toml
@@ -20,6 +20,8 @@ finish() {
 }
 trap finish EXIT
 trap 'exit 130' INT TERM
+
+up() { "$bin/dfsctl" dev up --detach --gateways 1 --data-dir "$data_dir" >/dev/null; }
 
 # Starts a gateway without TLS, and writes plain.env for it.
 without_tls() {
@@ -38,11 +40,12 @@ without_tls() {
 }
 
 echo "machine: $(nproc) cores, $(awk '/MemTotal/ {printf "%.1f GiB", $2 / 1048576}' /proc/meminfo), $(uname -sr)"
-"$bin/dfsctl" dev up --detach --gateways 1 --data-dir "$data_dir" >/dev/null
+up
 "$bin/dfsctl" bench s3 "${amounts[@]}"
 [ -n "$other" ] || exit 0
+stage "A new cluster with a gateway without TLS (plain.env), and $other"
+finish
+up
 without_tls
-stage "The same gateway without TLS"
-"$bin/dfsctl" bench s3 "${amounts[@]}" --env "$data_dir/plain.env" --pids "$(running_pids | paste -sd, -),$gateway"
-stage "$other"
-"$bin/dfsctl" bench s3 "${amounts[@]}" --env "$other" --pids "$pids"
+"$bin/dfsctl" bench s3 "${amounts[@]}" --env "$data_dir/plain.env" --pids "$(running_pids | paste -sd, -),$gateway" \
+  --env "$other" --pids "$pids"

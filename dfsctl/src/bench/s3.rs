@@ -1,6 +1,12 @@
 //! `dfsctl bench s3`: how fast S3 clients are served by a gateway, and how much CPU time that takes. The same objects are put
-//! and read with the SDK too, and the difference is what the gateway itself costs. `--env` measures another S3 server.
+//! and read with the SDK too, and the difference is what the gateway itself costs. `--env` measures other S3 servers.
+//!
+//! The speed of a machine changes from one minute to the next, and the first large put often pays for memory that nobody has
+//! used yet. So those who are compared take turns, and the turn in the middle counts.
 
+use std::collections::BTreeMap;
+use std::iter::zip;
+use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,13 +27,16 @@ const GIB: f64 = (1u64 << 30) as f64;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct S3 {
-    /// File with the address of an S3 server and a key for it, in the same lines as s3.env [default: the s3.env beside
-    /// dfsctl.toml]
+    /// File with the address of an S3 server and a key for it, in the same lines as s3.env. Give it again to compare
+    /// servers [default: the s3.env beside dfsctl.toml]
     #[arg(long, value_name = "FILE")]
-    env: Option<PathBuf>,
-    /// Process ids of that server. Their CPU time is added up
-    #[arg(long, value_name = "PID", value_delimiter = ',', requires = "env")]
-    pids: Vec<u32>,
+    env: Vec<PathBuf>,
+    /// Process ids of that server, once for each --env. Their CPU time is added up
+    #[arg(long, value_name = "PID,PID", requires = "env", value_parser = parse_pids)]
+    pids: Vec<Pids>,
+    /// How often everything is measured. Each turn stores all objects again
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    turns: u32,
     /// Number of small objects
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
@@ -45,6 +54,14 @@ pub(super) struct S3 {
     bucket: String,
 }
 
+/// The processes of one server.
+#[derive(Clone, Debug, Default)]
+struct Pids(Vec<u32>);
+
+fn parse_pids(text: &str) -> Result<Pids, ParseIntError> {
+    text.split(',').map(str::parse).collect::<Result<_, _>>().map(Pids)
+}
+
 #[derive(Debug, Serialize)]
 struct Figures {
     test: &'static str,
@@ -54,8 +71,8 @@ struct Figures {
 /// Puts or gets of objects that all have the same length.
 #[derive(Debug, Serialize)]
 struct Run {
-    /// `s3` or `sdk`.
-    interface: &'static str,
+    /// `s3` or `sdk`. If several servers are compared, it is the file of one of them.
+    interface: String,
     /// `put` or `get`.
     operation: &'static str,
     objects: u64,
@@ -77,6 +94,13 @@ enum By {
     Sdk(Client),
 }
 
+/// One of those who are compared.
+struct Interface {
+    name: String,
+    by: By,
+    pids: Pids,
+}
+
 /// Objects of one length.
 struct Objects {
     paths: Arc<Vec<String>>,
@@ -85,69 +109,84 @@ struct Objects {
 }
 
 pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
+    let mut interfaces = interfaces(args, context).await?;
+    for interface in &interfaces {
+        interface.by.make_bucket(&args.bucket).await?;
+    }
     let mut runs = Vec::new();
-    if let Some(file) = &args.env {
-        measure(args, By::S3(Arc::new(Server::load(file)?)), &args.pids, &mut runs, context).await?;
-    } else {
-        let config = context.config_file()?;
-        let pids = machine::pids(&config.with_file_name("cluster.json"));
-        let gateway = Server::load(&config.with_file_name("s3.env"))?;
-        measure(args, By::S3(Arc::new(gateway)), &pids, &mut runs, context).await?;
-        measure(args, By::Sdk(context.client().await?), &pids, &mut runs, context).await?;
+    for (count, size) in [(args.count, args.size), (1, args.large)] {
+        for _ in 0..args.turns {
+            for interface in &interfaces {
+                let objects = Objects::new(args, count, size);
+                for operation in ["put", "get"] {
+                    context.output.note(format!("{}: {operation}, {}", interface.name, format::size(size)));
+                    runs.push(measure(interface, operation, &objects).await?);
+                }
+            }
+            // Nobody is always the first.
+            interfaces.rotate_left(1);
+        }
     }
     let figures = Figures { test: "s3", runs };
     context.output.result(&figures, || text(&figures))
 }
 
-/// Puts and gets small objects and a large one.
-async fn measure(
-    args: &S3,
-    by: By,
-    pids: &[u32],
-    runs: &mut Vec<Run>,
-    context: &Context,
-) -> Result<(), CliError> {
-    by.make_bucket(&args.bucket).await?;
-    // Each run uses new names, so nothing is written over.
-    let folder = format!("/{}/s3/{:08x}", args.bucket, u32::from_be_bytes(OsEntropy.array()));
-    let small = (0..args.count).map(|n| format!("{folder}/{:03}/{n}", n % 1000)).collect();
-    let small = Objects { paths: Arc::new(small), size: args.size, parallel: args.parallel.max(1) };
-    let large = Objects { paths: Arc::new(vec![format!("{folder}/large")]), size: args.large, parallel: 1 };
-    for objects in [small, large] {
-        for operation in ["put", "get"] {
-            context.output.note(format!("{}: {operation}, {}", by.name(), format::size(objects.size)));
-            let (meter, start) = (CpuMeter::start(pids), Instant::now());
-            let mut times =
-                if operation == "put" { by.put(&objects).await? } else { by.get(&objects).await? };
-            let (time, cpu) = (start.elapsed(), meter.stop());
-            times.sort_unstable();
-            let count = objects.paths.len() as u64;
-            runs.push(Run {
-                interface: by.name(),
-                operation,
-                objects: count,
-                bytes_per_object: objects.size,
-                seconds: time.as_secs_f64(),
-                ops_per_s: count as f64 / time.as_secs_f64().max(1e-9),
-                mb_per_s: format::megabytes_per_second(count * objects.size, time),
-                p50_ms: percentile(&times, 50),
-                p99_ms: percentile(&times, 99),
-                client_cpu_s: cpu.client,
-                total_cpu_s: cpu.total,
-            });
-        }
+/// The servers that `--env` names, or else the cluster's gateway and the SDK.
+async fn interfaces(args: &S3, context: &Context) -> Result<Vec<Interface>, CliError> {
+    if args.env.is_empty() {
+        let config = context.config_file()?;
+        let pids = Pids(machine::pids(&config.with_file_name("cluster.json")));
+        let gateway = Arc::new(Server::load(&config.with_file_name("s3.env"))?);
+        return Ok(vec![
+            Interface { name: "s3".to_owned(), by: By::S3(gateway), pids: pids.clone() },
+            Interface { name: "sdk".to_owned(), by: By::Sdk(context.client().await?), pids },
+        ]);
     }
-    Ok(())
+    if !args.pids.is_empty() && args.pids.len() != args.env.len() {
+        return Err(CliError::usage("give --pids once for each --env, or leave it out"));
+    }
+    let servers = args.env.iter().enumerate().map(|(place, file)| {
+        Ok(Interface {
+            name: if args.env.len() == 1 { "s3".to_owned() } else { file.display().to_string() },
+            by: By::S3(Arc::new(Server::load(file)?)),
+            pids: args.pids.get(place).cloned().unwrap_or_default(),
+        })
+    });
+    servers.collect()
+}
+
+impl Objects {
+    /// They have new names, so nothing is written over.
+    fn new(args: &S3, count: u32, size: u64) -> Self {
+        let folder = format!("/{}/s3/{:08x}", args.bucket, u32::from_be_bytes(OsEntropy.array()));
+        let paths = (0..count).map(|n| format!("{folder}/{:03}/{n}", n % 1000)).collect();
+        Self { paths: Arc::new(paths), size, parallel: args.parallel.clamp(1, count as usize) }
+    }
+}
+
+async fn measure(interface: &Interface, operation: &'static str, objects: &Objects) -> Result<Run, CliError> {
+    let Interface { name, by, pids } = interface;
+    let (meter, start) = (CpuMeter::start(&pids.0), Instant::now());
+    let mut times = if operation == "put" { by.put(objects).await? } else { by.get(objects).await? };
+    let (time, cpu) = (start.elapsed(), meter.stop());
+    times.sort_unstable();
+    let count = objects.paths.len() as u64;
+    Ok(Run {
+        interface: name.clone(),
+        operation,
+        objects: count,
+        bytes_per_object: objects.size,
+        seconds: time.as_secs_f64(),
+        ops_per_s: count as f64 / time.as_secs_f64().max(1e-9),
+        mb_per_s: format::megabytes_per_second(count * objects.size, time),
+        p50_ms: percentile(&times, 50),
+        p99_ms: percentile(&times, 99),
+        client_cpu_s: cpu.client,
+        total_cpu_s: cpu.total,
+    })
 }
 
 impl By {
-    fn name(&self) -> &'static str {
-        match self {
-            Self::S3(_) => "s3",
-            Self::Sdk(_) => "sdk",
-        }
-    }
-
     async fn make_bucket(&self, name: &str) -> Result<(), CliError> {
         match self {
             Self::S3(server) => server.connect().await?.make_bucket(name).await,
@@ -203,8 +242,23 @@ async fn by_s3(server: &Arc<Server>, objects: &Objects, puts: bool) -> Result<Ve
     Ok(times)
 }
 
+/// Of all turns of the same thing, the one in the middle: by CPU time if that is known, or else by the time that it took.
+fn middle_turns(runs: &[Run]) -> Vec<&Run> {
+    let mut kinds: BTreeMap<_, Vec<&Run>> = BTreeMap::new();
+    for run in runs {
+        let kind = (run.bytes_per_object, run.objects, run.operation, &run.interface);
+        kinds.entry(kind).or_default().push(run);
+    }
+    let cost = |run: &Run| run.total_cpu_s.unwrap_or(run.seconds);
+    let middles = kinds.into_values().map(|mut turns| {
+        turns.sort_unstable_by(|a, b| cost(a).total_cmp(&cost(b)));
+        turns[turns.len() / 2]
+    });
+    middles.collect()
+}
+
 fn text(figures: &Figures) -> String {
-    let rows = figures.runs.iter().map(|run| {
+    let rows = middle_turns(&figures.runs).into_iter().map(|run| {
         let objects = run.objects as f64;
         let many = run.objects > 1;
         // For many small objects the table shows the cost of one object, and for a large one the cost of a GiB.
@@ -213,7 +267,7 @@ fn text(figures: &Figures) -> String {
             false => format!("{:.2} s a GiB", seconds / (run.bytes_per_object as f64 / GIB).max(1e-12)),
         };
         [
-            run.interface.to_owned(),
+            run.interface.clone(),
             run.operation.to_owned(),
             format!("{} x {}", run.objects, format::size(run.bytes_per_object)),
             if many { format!("{:.0}/s", run.ops_per_s) } else { format!("{:.0} MB/s", run.mb_per_s) },
@@ -233,26 +287,27 @@ fn text(figures: &Figures) -> String {
     text
 }
 
-/// How many more CPU seconds a GiB of the large object costs through the gateway than with the SDK.
+/// How many more CPU seconds a GiB of the large object costs through the gateway than with the SDK. Each turn has such a
+/// difference, and this is the one in the middle.
 fn more(runs: &[Run], operation: &str) -> Option<f64> {
-    let cost = |interface: &str| {
-        let run = runs
-            .iter()
-            .rev()
-            .find(|run| run.objects == 1 && run.interface == interface && run.operation == operation)?;
-        Some(run.total_cpu_s? / (run.bytes_per_object as f64 / GIB))
+    let size = runs.last()?.bytes_per_object;
+    let costs = |interface: &str| -> Option<Vec<f64>> {
+        let large = runs.iter().filter(|run| run.objects == 1 && run.bytes_per_object == size);
+        let turns = large.filter(|run| run.interface == interface && run.operation == operation);
+        turns.map(|run| Some(run.total_cpu_s? / (size as f64 / GIB))).collect()
     };
-    Some(cost("s3")? - cost("sdk")?)
+    let mut differences: Vec<f64> = zip(costs("s3")?, costs("sdk")?).map(|(s3, sdk)| s3 - sdk).collect();
+    differences.sort_unstable_by(f64::total_cmp);
+    differences.get(differences.len() / 2).copied()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn what_the_gateway_adds_is_a_difference() {
-        let run = |interface, operation, total_cpu_s| Run {
-            interface,
+    fn run(interface: &str, operation: &'static str, total_cpu_s: Option<f64>) -> Run {
+        Run {
+            interface: interface.to_owned(),
             operation,
             objects: 1,
             bytes_per_object: 1 << 29,
@@ -263,7 +318,21 @@ mod tests {
             p99_ms: 1.0,
             client_cpu_s: 1.0,
             total_cpu_s,
-        };
+        }
+    }
+
+    /// The first put once paid for fresh memory of the machine, and the gateway seemed to cost several seconds.
+    #[test]
+    fn one_slow_turn_does_not_count() {
+        let turns = [("s3", 9.0), ("sdk", 2.5), ("sdk", 2.0), ("s3", 3.0), ("s3", 2.75), ("sdk", 2.75)];
+        let runs = turns.map(|(interface, seconds)| run(interface, "put", Some(seconds)));
+        assert_eq!(more(&runs, "put"), Some(2.0));
+        let middles: Vec<_> = middle_turns(&runs).iter().map(|run| run.total_cpu_s).collect();
+        assert_eq!(middles, [Some(3.0), Some(2.5)]);
+    }
+
+    #[test]
+    fn what_the_gateway_adds_is_a_difference() {
         let mut runs = vec![run("s3", "put", Some(3.0)), run("s3", "get", Some(2.0))];
         assert_eq!(more(&runs, "put"), None);
         runs.extend([run("sdk", "put", Some(2.5)), run("sdk", "get", None)]);
