@@ -43,18 +43,7 @@ compile() { # NAME...
 
 use_target
 cd "$here"
-if [[ " ${names[*]} " == *" dfsctl "* ]] && ! compgen -G "$cache/rocksdb/*/librocksdb.a" >/dev/null; then
-  # dfsctl needs no RocksDB. Compiling both at once keeps all cores busy, and saves time at the first build. RocksDB takes
-  # the time that is left over, because the last crates of dfsctl can use only one core.
-  stage "1/2 RocksDB, and dfsctl beside it"
-  nice scripts/rocksdb.sh >/dev/null &
-  failed=0
-  compile dfsctl || failed=1
-  wait $! || true # if this failed, use_rocksdb tries again and says why
-  if [ $failed -eq 1 ]; then exit 1; fi
-else
-  stage "1/2 RocksDB"
-fi
+stage "1/2 RocksDB"
 use_rocksdb
 stage "2/2 ${names[*]}"
 compile "${names[@]}"

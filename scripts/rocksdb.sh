@@ -37,7 +37,7 @@ case $arch in
   aarch64) simd="-march=armv8-a+crc+aes+crypto" ;;
   *) simd="" ;;
 esac
-flags="-g0 -fPIC -std=c++20 -w -include cstdint $simd -DLZ4=1 -DZSTD=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW
+flags="-g0 -fPIC -ffunction-sections -fdata-sections -std=c++20 -w -include cstdint $simd -DLZ4=1 -DZSTD=1 -DNDEBUG=1 -DHAVE_ALIGNED_NEW
   -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
   -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT
   -DROCKSDB_RANGESYNC_PRESENT -I$sys/rocksdb/include -I$sys/rocksdb -I$sys
@@ -53,11 +53,18 @@ units=$((jobs > 3 ? 6 : 3))
 echo "#include \"$sys/rocksdb/db/c.cc\"" > "$work/often0.cc"
 i=1
 while IFS= read -r file; do
-  # Nearly half of RocksDB runs only when a database is opened, or never here: transactions, other kinds of tables, tools. It is
-  # optimized less, because that takes a large part of the time.
   case $file in
     ''|db/c.cc|util/build_version.cc) continue ;;
-    utilities/*|tools/*|test_util/*|trace_replay/*|options/*|logging/*|db/wide/*|db/repair.cc|db/experimental.cc) use=rare ;;
+    # Nothing that we call leads to these parts. The linker drops the functions of db/c.cc that name them, because each function
+    # has its own section. If a crate begins to use such a part, the linker names the missing function: take the part out here.
+    utilities/transactions/[lopw]*|utilities/transactions/transaction_*|utilities/backup/*|utilities/blob_db/*) continue ;;
+    utilities/persistent_cache/*|utilities/simulator_cache/*|utilities/cache_dump*|utilities/fault_injection*) continue ;;
+    utilities/secondary_index/*|utilities/sorted_run_builder/*|utilities/agg_merge/*) continue ;;
+    utilities/option_change_migration/*|utilities/env_mirror.cc|utilities/debug.cc|tools/*|test_util/transaction_*) continue ;;
+    db/repair.cc|db/experimental.cc|db/db_impl/db_impl_follower.cc|env/fs_on_demand.cc|table/sst_file_dumper.cc) continue ;;
+    # These run only when a database is opened, or never here: options, other kinds of tables, traces. They are optimized less,
+    # because that takes a large part of the time.
+    utilities/*|test_util/*|trace_replay/*|options/*|logging/*|db/wide/*) use=rare ;;
     db/import_*|db/external_*|db/internal_stats.cc|db/forward_iterator.cc|db/transaction_log_impl.cc|db/version_edit*) use=rare ;;
     db/db_impl/compacted_*|db/db_impl/db_impl_[defors]*|db/compaction/compaction_[ps]*|memtable/hash_*|memtable/[vw]*) use=rare ;;
     table/plain/*|table/cuckoo/*|table/adaptive/*|table/external_*|table/sst_*|env/[cm]*|env/env*|env/f*_[tor]*) use=rare ;;
@@ -68,7 +75,7 @@ while IFS= read -r file; do
 done < "$sys/rocksdb_lib_sources.txt"
 echo "#include \"$sys/build_version.cc\"" >> "$work/rare0.cc"
 
-echo "RocksDB: compiling $i sources once for this machine ($jobs at a time; about $((400 / jobs / 60 + 1)) minutes)" >&2
+echo "RocksDB: compiling $i sources once for this machine ($jobs at a time; about $((330 / jobs / 60 + 1)) minutes)" >&2
 start=$(date +%s)
 export cxx flags work
 # shellcheck disable=SC2016
