@@ -61,9 +61,19 @@ impl std::fmt::Debug for Keyring {
 /// The sentence never quotes the file.
 fn read(path: &Path) -> Result<Masters, DfsError> {
     let text = server_kit::secret_file::read_text(path)?;
-    Masters::parse(&text).map_err(|error| {
-        DfsError::new(ErrorCode::FailedPrecondition, format!("master key file {}: {error}", path.display()))
-    })
+    let refused = |why: String| {
+        DfsError::new(ErrorCode::FailedPrecondition, format!("master key file {}: {why}", path.display()))
+    };
+    let masters = Masters::parse(&text).map_err(|error| refused(error.to_string()))?;
+    // An older generation may be zeros, so that a cluster which was made with such a key can get away from it.
+    if masters.newest().secret.expose().iter().all(|byte| *byte == 0) {
+        return Err(refused(format!(
+            "generation {} is only zeros, which anybody can guess: `dfsctl key add FILE` adds a random key, and in a \
+             cluster that exists already `dfsctl key rotate` must follow",
+            masters.newest().generation
+        )));
+    }
+    Ok(masters)
 }
 
 fn wrap_kind(of: KeyOf) -> (WrapKind, &'static str) {
@@ -86,7 +96,7 @@ impl Keyring {
     /// Reads a master key file: lines of `GENERATION:64 hex digits`.
     ///
     /// # Errors
-    /// If others than its owner may use it, it is empty or a line is not of that form.
+    /// If others than its owner may use it, it is empty, a line is not of that form, or the newest key is only zeros.
     pub fn load(path: &Path, entropy: Arc<dyn Entropy>) -> Result<Self, DfsError> {
         Ok(Self { file: Some(path.to_owned()), ..Self::new(read(path)?, entropy) })
     }
@@ -413,6 +423,19 @@ mod tests {
         }
         assert!(Keyring::load(&dir.path().join("absent"), entropy.clone()).is_err());
         assert!(Keyring::load(dir.path(), entropy).is_err());
+    }
+
+    /// A server took a placeholder of zeros for a master key, and a new cluster wrapped all its keys with it.
+    #[test]
+    fn the_newest_key_must_not_be_zeros() {
+        let dir = tempfile::tempdir().unwrap();
+        let load = |text: &str| Keyring::load(&write(dir.path(), text, 0o600), Arc::new(OsEntropy));
+        let zeros = format!("2:{}\n", "00".repeat(32));
+        for text in [zeros.clone(), line(1) + &zeros] {
+            let error = load(&text).unwrap_err();
+            assert!(error.message.contains("generation 2 is only zeros"), "{error}");
+        }
+        assert_eq!(load(&(line(3) + &zeros)).unwrap().master().0, 3);
     }
 
     #[test]
