@@ -84,8 +84,12 @@ case $kind in
     # Always the same seed, so that a failure comes from the change under test. `make test-chaos` draws others.
     "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" "${chosen[@]}"
     ;;
-  # A part of the above.
-  abuse) "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" abuse ;;
+  # A part of the above: the scenarios with this word in their names, and the checks of the crates that we build with.
+  abuse)
+    "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" abuse
+    # With --workspace the libraries have the same features as in the unit tests, so they are not compiled again.
+    cargo test --locked --workspace --test dependencies
+    ;;
   # scripts/upgrade.sh calls this, because it needs the programs of a former release.
   upgrade) "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" upgrade ;;
   # Each run draws and prints its seeds. CHAOS_SEED sets one, and CHAOS_SECONDS the length of the mixture. With CHAOS_FULL,

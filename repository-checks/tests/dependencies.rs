@@ -61,7 +61,10 @@ struct Package {
 }
 
 fn locked() -> Vec<Package> {
-    let text = std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is there");
+    packages_in(&std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is there"))
+}
+
+fn packages_in(text: &str) -> Vec<Package> {
     let lock: toml::Table = text.parse().expect("cargo writes TOML");
     let packages = lock["package"].as_array().expect("Cargo.lock lists packages").iter();
     let field = |package: &toml::Value, name: &str| Some(package.get(name)?.as_str()?.to_owned());
@@ -80,34 +83,47 @@ fn numbers(version: &str) -> Vec<u64> {
     plain.split('.').map(|part| part.parse().expect("a version is numbers")).collect()
 }
 
+/// Names each package that is older than it may be.
+fn weak(packages: &[Package]) -> Vec<String> {
+    let fault = |Package { name, version, .. }: &Package| {
+        let (_, least) = LEAST.iter().find(|(known, _)| *known == name.as_str())?;
+        (numbers(version) < least.to_vec()).then(|| format!("{name} {version} is older than {least:?}"))
+    };
+    packages.iter().filter_map(fault).collect()
+}
+
+/// Names each package that comes from elsewhere, or must not come in.
+fn unwanted(packages: &[Package]) -> Vec<String> {
+    let mut faults = Vec::new();
+    for Package { name, source, .. } in packages {
+        if let Some(source) = source.as_deref().filter(|source| *source != REGISTRY) {
+            faults.push(format!("{name} comes from elsewhere: {source}"));
+        }
+        if let Some((_, instead)) = KEPT_OUT.iter().find(|(kept_out, _)| *kept_out == name.as_str()) {
+            faults.push(format!(
+                "{name} came in: {instead} does its work here. `cargo tree --invert {name}` says who wants it"
+            ));
+        }
+    }
+    faults
+}
+
 #[test]
 fn no_version_has_a_known_weakness() {
     let locked = locked();
-    for (name, least) in LEAST {
-        let found: Vec<_> = locked.iter().filter(|package| package.name == *name).collect();
-        assert!(!found.is_empty(), "nothing uses {name} any more: remove its line here");
-        for package in found {
-            let version = &package.version;
-            assert!(numbers(version) >= least.to_vec(), "{name} {version} is older than {least:?}");
-        }
+    for (name, _) in LEAST {
+        let is_used = locked.iter().any(|package| package.name == *name);
+        assert!(is_used, "nothing uses {name} any more: remove its line here");
     }
+    assert_eq!(weak(&locked), Vec::<String>::new());
     assert!(numbers("0.9.9") < numbers("0.10.0-rc.1+x") && numbers("1.0.0") > numbers("0.99.99"));
 }
 
 #[test]
 fn sources_and_names_are_those_that_we_chose() {
-    let mut foreign = 0;
-    for Package { name, source, .. } in locked() {
-        if let Some(source) = source {
-            assert_eq!(source, REGISTRY, "{name} comes from elsewhere");
-            foreign += 1;
-        }
-        if let Some((_, instead)) = KEPT_OUT.iter().find(|(kept_out, _)| *kept_out == name) {
-            panic!(
-                "{name} came in: {instead} does its work here. `cargo tree --invert {name}` says who wants it"
-            );
-        }
-    }
+    let locked = locked();
+    assert_eq!(unwanted(&locked), Vec::<String>::new());
+    let foreign = locked.iter().filter(|package| package.source.is_some()).count();
     assert!(foreign > 100, "only {foreign} crates were found");
 }
 
@@ -149,6 +165,13 @@ fn is_allowed(expression: &str) -> bool {
     }
 }
 
+/// Names each package whose licence is not allowed. `tree` has lines `LICENCE|PACKAGE`.
+fn wrongly_licensed(tree: &str) -> Vec<String> {
+    let all = tree.lines().filter_map(|line| line.split_once('|'));
+    let wrong = all.filter(|(licence, _)| !is_allowed(licence));
+    wrong.map(|(licence, package)| format!("{package} has the licence {licence:?}")).collect()
+}
+
 #[test]
 fn licences_let_us_pass_the_programs_on() {
     let output = Command::new(env!("CARGO"))
@@ -159,12 +182,33 @@ fn licences_let_us_pass_the_programs_on() {
         .expect("cargo runs, because it runs this test");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8_lossy(&output.stdout);
-    let mut count = 0;
-    for (licence, package) in text.lines().filter_map(|line| line.split_once('|')) {
-        assert!(is_allowed(licence), "{package} has the licence {licence:?}");
-        count += 1;
-    }
+    assert_eq!(wrongly_licensed(&text), Vec::<String>::new());
+    let count = text.lines().filter(|line| line.contains('|')).count();
     assert!(count > 100, "only {count} crates were found");
+}
+
+/// The checks only ever saw our own crates, which are good. So nothing showed that they refuse a bad one.
+#[test]
+fn bad_dependencies_are_refused() {
+    let faults = |name: &str, version: &str, source: &str, licence: &str| {
+        let lock = format!("[[package]]\nname = {name:?}\nversion = {version:?}\nsource = {source:?}\n");
+        let packages = packages_in(&lock);
+        let tree = format!("{licence}|{name} v{version}\n");
+        [weak(&packages), unwanted(&packages), wrongly_licensed(&tree)].concat()
+    };
+    assert_eq!(faults("h2", "9.0.0", REGISTRY, "MIT"), Vec::<String>::new());
+    for (name, version, source, licence, why) in [
+        ("h2", "0.4.3", REGISTRY, "MIT", "is older than"),
+        ("jsonwebtoken", "9.3.1", REGISTRY, "MIT", "is older than"),
+        ("h2", "9.0.0", "git+https://evil.example/h2#0123abc", "MIT", "comes from elsewhere"),
+        ("h2", "9.0.0", "sparse+https://evil.example/index/", "MIT", "comes from elsewhere"),
+        ("openssl", "9.0.0", REGISTRY, "MIT", "came in"),
+        ("h2", "9.0.0", REGISTRY, "LicenseRef-Unknown", "has the licence"),
+        ("h2", "9.0.0", REGISTRY, "", "has the licence"),
+    ] {
+        let found = faults(name, version, source, licence);
+        assert!(found.len() == 1 && found[0].contains(why), "{name} {version} {source} {licence}: {found:?}");
+    }
 }
 
 #[test]

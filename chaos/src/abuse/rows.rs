@@ -293,6 +293,7 @@ pub const ROWS: &[Row] = &[
             "repository-checks/tests/dependencies.rs::no_version_has_a_known_weakness",
             "repository-checks/tests/dependencies.rs::sources_and_names_are_those_that_we_chose",
             "repository-checks/tests/dependencies.rs::licences_let_us_pass_the_programs_on",
+            "repository-checks/tests/dependencies.rs::bad_dependencies_are_refused",
         ],
     ),
     row(
