@@ -2,6 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::{Context as _, Result, ensure};
+
+use crate::cluster::Cluster;
+
 /// Byte strings to search for, all in one pass.
 pub struct Needles {
     all: Vec<(String, Vec<u8>)>,
@@ -39,6 +43,29 @@ impl Needles {
         }
         found
     }
+}
+
+/// What other users of the machine, or an administrator without keys, can see of the running servers. Fails if one of
+/// them may write a core dump.
+pub fn public_words(cluster: &Cluster) -> Result<Vec<(String, Vec<u8>)>> {
+    let mut words = Vec::new();
+    for process in cluster.processes()? {
+        for name in ["environ", "cmdline"] {
+            let path = format!("/proc/{}/{name}", process.pid);
+            // Only root can read the environment of a process that forbids inspection.
+            match std::fs::read(&path) {
+                Ok(bytes) => words.push((format!("{name} of {}", process.id), bytes)),
+                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
+                Err(error) => return Err(error).context(path),
+            }
+        }
+        let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.pid))?;
+        let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap_or("");
+        let words: Vec<&str> = core.split_whitespace().collect();
+        ensure!(words.get(4) == Some(&"0"), "{} may write a core: {core:?}", process.id);
+    }
+    ensure!(words.iter().any(|(place, _)| place.starts_with("cmdline")), "no command line was read");
+    Ok(words)
 }
 
 #[cfg(test)]

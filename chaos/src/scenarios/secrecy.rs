@@ -10,7 +10,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
 use crate::disks::{self, files_below};
-use crate::needles::Needles;
+use crate::needles::{Needles, public_words};
 use crate::stored_keys::{OWN_REALM, stored_keys};
 use crate::wait::until;
 
@@ -128,28 +128,6 @@ fn open_upload(cluster: &Cluster, text: &[u8]) -> Result<PathBuf> {
     put.kill()?;
     put.wait()?;
     Ok(source)
-}
-
-/// What other users of the machine, or an administrator without keys, can see of the running servers.
-fn public_words(cluster: &Cluster) -> Result<Vec<(String, Vec<u8>)>> {
-    let mut words = Vec::new();
-    for process in cluster.processes()? {
-        for name in ["environ", "cmdline"] {
-            let path = format!("/proc/{}/{name}", process.pid);
-            // Only root can read the environment of a process that forbids inspection.
-            match std::fs::read(&path) {
-                Ok(bytes) => words.push((format!("{name} of {}", process.id), bytes)),
-                Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {}
-                Err(error) => return Err(error).context(path),
-            }
-        }
-        let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.pid))?;
-        let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap_or("");
-        let words: Vec<&str> = core.split_whitespace().collect();
-        ensure!(words.get(4) == Some(&"0"), "{} may write a core: {core:?}", process.id);
-    }
-    ensure!(words.iter().any(|(place, _)| place.starts_with("cmdline")), "no command line was read");
-    Ok(words)
 }
 
 /// Ends all servers with a signal that writes a core dump if that is allowed. There must be none.
