@@ -44,7 +44,7 @@ test: doctor ## unit, property and in-process tests; no root, no fixed port
 test-integration: build build-chaos-ipfs ## scenarios on clusters of real processes
 	@scripts/test.sh integration
 
-test-abuse: build build-chaos ## only the scenario with requests of people who mean harm
+test-abuse: build build-chaos ## only the tests of what people try who mean harm
 	@scripts/test.sh abuse
 
 test-upgrade: build build-chaos ## a cluster of the former release gets these programs under load (FROM=COMMIT for an older one)

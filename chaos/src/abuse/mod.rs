@@ -7,6 +7,8 @@
 //! [`servers`] shows wrong certificates and grants. [`evidence`] checks what is left at the end.
 //!
 //! [`world`] has the users, and [`ask`] sends requests as no client library would.
+//!
+//! [`starts`] has the rows that no request can try: servers are started with bad keys, files and settings.
 
 pub mod ask;
 pub mod doors;
@@ -17,6 +19,7 @@ pub mod methods;
 pub mod routes;
 pub mod rows;
 pub mod servers;
+pub mod starts;
 pub mod texts;
 pub mod tokens;
 pub mod wire;

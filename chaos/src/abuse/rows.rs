@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 pub struct Row {
     pub number: u8,
     pub about: &'static str,
-    /// At least three different inputs are tried on the cluster of this suite.
+    /// At least three different inputs are tried on a cluster, by the [`Part`] of this suite that has the row.
     pub is_here: bool,
     /// Tests with three inputs or more, which `make test` runs.
     pub tests: &'static [&'static str],
@@ -142,7 +142,7 @@ pub const ROWS: &[Row] = &[
     row(
         18,
         "webhooks that lead into the cluster's own network",
-        false,
+        true,
         &[
             "metadata-server/src/audit/webhook.rs::only_public_addresses_are_called",
             "metadata-server/src/audit/webhook.rs::a_name_that_also_leads_inside_is_refused",
@@ -210,10 +210,11 @@ pub const ROWS: &[Row] = &[
     row(
         30,
         "servers that are started without good keys",
-        false,
+        true,
         &[
             "chunk-server/tests/program.rs::it_refuses_what_an_operator_got_wrong",
             "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
+            "metadata-server/src/keyring.rs::the_newest_key_must_not_be_zeros",
             "server-kit/src/secret_file.rs::what_is_not_a_key_file_is_refused",
         ],
     ),
@@ -249,7 +250,7 @@ pub const ROWS: &[Row] = &[
     row(
         34,
         "changed files of a chunk server, and links and pipes in their place",
-        false,
+        true,
         &[
             "chunk-server/src/store/segment/rot_tests.rs::one_flipped_byte_anywhere",
             "chunk-server/src/store/segment/rot_tests.rs::files_cut_short_or_grown",
@@ -262,7 +263,7 @@ pub const ROWS: &[Row] = &[
     row(
         35,
         "wrong and missing master keys, and keys where others can read them",
-        false,
+        true,
         &[
             "metadata-server/src/keyring.rs::a_wrapped_secret_opens_only_under_its_id_and_master",
             "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
@@ -325,21 +326,32 @@ pub const ROWS: &[Row] = &[
     ),
 ];
 
-/// Rows that no request to the cluster of this suite can try: why not, and the scenarios that try them, or a part of them, on
+/// The two scenarios of this suite.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Part {
+    /// The scenario `abuse` sends requests to running servers.
+    Requests,
+    /// The scenario `abuse-starts` starts servers with bad keys, files and settings.
+    Starts,
+}
+
+impl Part {
+    fn of(row: u8) -> Self {
+        if matches!(row, 18 | 30 | 34 | 35) { Self::Starts } else { Self::Requests }
+    }
+}
+
+/// Rows that the clusters of this suite cannot try: why not, and the scenarios that try them, or a part of them, on
 /// clusters of their own.
 const ELSEWHERE: &[(u8, &str, &[&str])] = &[
-    (18, "only the settings of a server name a webhook, and the tests must choose what a name leads to", &[]),
-    (30, "the server never gets so far that it takes a request", &[]),
-    (34, "it needs the disk of a server", &["flipped-bytes", "flipped-index", "all-copies-damaged"]),
-    (35, "it needs the files and the memory of a server", &["nothing-in-the-clear", "key-rotation"]),
-    (38, "it is about the build, and not about what runs", &[]),
+    (38, "it is about the build: `make test-abuse` runs its tests after the scenarios", &[]),
     (39, "it needs gateways", &["share-links"]),
     (40, "it needs gateways", &["ipfs-strangers"]),
 ];
 
-/// `tried` says how many inputs of each row were tried.
-pub fn are_held(tried: &BTreeMap<u8, usize>) -> Result<()> {
-    for Row { number, about, is_here, tests } in ROWS {
+/// `tried` says how many inputs of each row this part has tried.
+pub fn are_held(part: Part, tried: &BTreeMap<u8, usize>) -> Result<()> {
+    for Row { number, about, is_here, tests } in ROWS.iter().filter(|row| Part::of(row.number) == part) {
         let count = tried.get(number).copied().unwrap_or_default();
         ensure!((count >= 3) == *is_here, "row {number}, {about}: {count} inputs were tried");
         println!("  {number:>2}. {about}: {count} inputs here, {} tests elsewhere", tests.len());

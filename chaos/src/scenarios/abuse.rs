@@ -53,6 +53,6 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
     })?;
     evidence::no_key_is_left_behind(&world)?;
     evidence::refusals_are_recorded(&world)?;
-    rows::are_held(&world.tried.borrow())?;
+    rows::are_held(rows::Part::Requests, &world.tried.borrow())?;
     ledger.check()
 }

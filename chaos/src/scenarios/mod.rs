@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result};
 use crate::faults::needs::{ALLOW_SKIP, FORMER_PROGRAMS, Missing};
 
 mod abuse;
+mod abuse_starts;
 mod alerts;
 mod audit;
 mod clocks;
@@ -106,6 +107,7 @@ pub struct Scenario {
 /// All scenarios that `chaos run` and `chaos test` know.
 pub const SCENARIOS: &[Scenario] = &[
     abuse::ABUSE,
+    abuse_starts::ABUSE_STARTS,
     alerts::ALERTS_WALK,
     audit::AUDIT_JOINS,
     combined::COMBINED,
