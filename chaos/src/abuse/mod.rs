@@ -8,11 +8,13 @@
 //!
 //! [`world`] has the users, and [`ask`] sends requests as no client library would.
 //!
-//! [`starts`] has the rows that no request can try: servers are started with bad keys, files and settings.
+//! [`starts`] has the rows that no request can try: servers are started with bad keys, files and settings. [`expired`] makes
+//! certificates and grants that have ended.
 
 pub mod ask;
 pub mod doors;
 pub mod evidence;
+pub mod expired;
 pub mod guesses;
 pub mod inputs;
 pub mod methods;

@@ -15,6 +15,7 @@ use tonic::transport::Channel;
 use transport::{Authority, Dialer, Expect, Identity, Role, Tls};
 
 use super::ask::Ask;
+use super::expired::GrantKeys;
 use super::nothing_changes;
 use super::world::World;
 
@@ -76,10 +77,12 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
 
 /// Somebody who may read a file goes to a chunk server, and uses the grant for something else.
 pub async fn grants(world: &World<'_>) -> Result<()> {
+    let keys = GrantKeys::read(world)?;
     let read = open_large(world).await?;
     let chunk = read.chunks.first().context("the file has no chunk")?;
     let [here, elsewhere, ..] = chunk.nodes.as_slice() else { anyhow::bail!("the chunk has only one copy") };
-    let node = channel(world, &here.node.as_ref().context("a node")?.node_id)?;
+    let name = &here.node.as_ref().context("a node")?.node_id;
+    let node = channel(world, name)?;
     let get = |grant: &Bytes, chunk_id: &Bytes| {
         let (grant, realm_id, chunk_id) = (grant.clone(), read.realm_id.clone(), chunk_id.clone());
         let request = v1::GetRequest { grant, realm_id, chunk_id, ..Default::default() };
@@ -98,6 +101,7 @@ pub async fn grants(world: &World<'_>) -> Result<()> {
     let wrong = [
         get(&Bytes::new(), &chunk.chunk_id),
         get(&Bytes::from(changed), &chunk.chunk_id),
+        get(&keys.expired(&here.grant, name, &read.realm_id, &chunk.chunk_id)?, &chunk.chunk_id),
         get(&elsewhere.grant, &chunk.chunk_id),
         get(&here.grant, &Bytes::from(vec![1; 32])),
         Ask::grpc("ChunkData/Put", &put.encode_to_vec()),

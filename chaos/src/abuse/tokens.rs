@@ -15,7 +15,7 @@ use ipfs_format::sha256;
 use metadata_core::query;
 use metadata_server::keyring::Keyring;
 use metadata_server::service::login::signing_keys::{self, SigningKey};
-use metadata_server::service::login::tokens::{Shown, sign, verify};
+use metadata_server::service::login::tokens::{Shown, sign, sign_for, verify};
 use serde_json::{Value, json};
 
 use super::Case;
@@ -136,7 +136,9 @@ impl Forger {
             tokens.push((4, self.issued_at(issued)?));
         }
 
+        // One has a wrong `iss`, and the other a wrong `aud`.
         tokens.push((5, sign(&self.key, ClusterId([0xc2; 16]), self.shown, &self.clock)?));
+        tokens.push((5, sign_for("another-service", &self.key, self.cluster, self.shown, &self.clock)?));
         Ok(tokens)
     }
 }

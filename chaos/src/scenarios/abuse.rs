@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result};
 use super::{Context, Scenario};
 use crate::abuse::world::World;
 use crate::abuse::{
-    doors, evidence, guesses, hold, inputs, methods, routes, rows, servers, texts, tokens, wire,
+    doors, evidence, expired, guesses, hold, inputs, methods, routes, rows, servers, texts, tokens, wire,
 };
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::ledger::Ledger;
@@ -44,6 +44,7 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
         guesses::passwords(&world).await?;
         wire::handshakes(&world).await?;
         servers::certificates(&world).await?;
+        expired::certificates(&world).await?;
         servers::grants(&world).await?;
         wire::framing(&world).await?;
         texts::stored_texts(&world).await?;

@@ -59,9 +59,20 @@ pub fn sign(
     shown: Shown,
     clock: &v1::ClockRow,
 ) -> Result<String, DfsError> {
+    sign_for(AUDIENCE, key, cluster, shown, clock)
+}
+
+/// The same for any audience. The scenario `abuse` makes a token for another one, which must be refused.
+pub fn sign_for(
+    audience: &str,
+    key: &SigningKey,
+    cluster: ClusterId,
+    shown: Shown,
+    clock: &v1::ClockRow,
+) -> Result<String, DfsError> {
     let claims = Claims {
         iss: cluster.to_string(),
-        aud: AUDIENCE.to_owned(),
+        aud: audience.to_owned(),
         sub: shown.principal.to_string(),
         sid: shown.session.to_string(),
         iat: clock.unix_ms / 1000,
