@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dfs_types::limits;
@@ -89,6 +90,21 @@ pub struct TlsListener {
     ready: mpsc::Receiver<PeerStream>,
     accepting: AbortHandle,
     pub(crate) revoked: Revoked,
+    pub(crate) on_refusal: OnRefusal,
+}
+
+/// Who hears of refused connections, if anybody does.
+#[derive(Clone, Default)]
+pub(crate) struct OnRefusal(Arc<OnceLock<Callback>>);
+
+type Callback = Box<dyn Fn(IpAddr) + Send + Sync>;
+
+impl OnRefusal {
+    pub fn call(&self, remote: SocketAddr) {
+        if let Some(callback) = self.0.get() {
+            callback(remote.ip());
+        }
+    }
 }
 
 /// How connections of a port begin.
@@ -130,8 +146,17 @@ impl TlsListener {
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
         let (sender, ready) = mpsc::channel(READY_CONNECTIONS);
-        let accepting = tokio::spawn(accept_loop(listener, opening, limits, sender)).abort_handle();
-        Ok(Self { address: bound, ready, accepting, revoked })
+        let on_refusal = OnRefusal::default();
+        let accepting = accept_loop(listener, opening, limits, sender, on_refusal.clone());
+        let accepting = tokio::spawn(accepting).abort_handle();
+        Ok(Self { address: bound, ready, accepting, revoked, on_refusal })
+    }
+
+    /// From now on `callback` gets the address of each peer that is refused where no router sees it: its handshake fails,
+    /// there is no place for it, or the head of its request is no good HTTP. A peer that leaves without having sent a byte, as
+    /// health probes do, was not refused. The callback must not block. Only the first one that is given counts.
+    pub fn on_refusal(&self, callback: impl Fn(IpAddr) + Send + Sync + 'static) {
+        drop(self.on_refusal.0.set(Box::new(callback)));
     }
 
     /// The address in use, with the port the system picked.
@@ -156,6 +181,7 @@ async fn accept_loop(
     opening: Opening,
     limits: ListenLimits,
     ready: mpsc::Sender<PeerStream>,
+    on_refusal: OnRefusal,
 ) {
     let connections = Connections::new(limits);
     let mut handshakes = Handshakes { under_way: VecDeque::new(), most: limits.handshakes };
@@ -170,24 +196,40 @@ async fn accept_loop(
             }
         };
         let (opening, ready, connections) = (opening.clone(), ready.clone(), connections.clone());
+        let on_refusal = on_refusal.clone();
         handshakes.begin(remote.ip(), async move {
-            let socket = match timeout(limits.handshake, handshake(socket, &opening, limits.tls_batch)).await
-            {
-                Ok(Ok(socket)) => socket,
-                Ok(Err(error)) => return tracing::debug!(%remote, %error, "handshake refused"),
-                Err(_) => return tracing::debug!(%remote, "handshake took too long"),
-            };
-            if let Some(connection) = connections.enter(remote.ip(), socket.is_of_server()) {
-                // A closed receiver means the server is going down: the connection just ends.
-                let _ = ready.send(PeerStream::new(socket, remote, connection)).await;
+            let mut has_begun = false;
+            let made =
+                timeout(limits.handshake, handshake(socket, &opening, limits.tls_batch, &mut has_begun))
+                    .await;
+            match made {
+                Ok(Ok(socket)) => {
+                    if let Some(connection) = connections.enter(remote.ip(), socket.is_of_server()) {
+                        // A closed receiver means the server is going down: the connection just ends.
+                        let _ = ready.send(PeerStream::new(socket, remote, connection)).await;
+                        return;
+                    }
+                }
+                Ok(Err(error)) => tracing::debug!(%remote, %error, "handshake refused"),
+                Err(_) => tracing::debug!(%remote, "handshake took too long"),
+            }
+            if has_begun {
+                on_refusal.call(remote);
             }
         });
     }
 }
 
-async fn handshake(socket: TcpStream, opening: &Opening, tls_batch: usize) -> io::Result<Socket> {
+/// Says in `has_begun` whether the peer has sent a byte of a handshake.
+async fn handshake(
+    socket: TcpStream,
+    opening: &Opening,
+    tls_batch: usize,
+    has_begun: &mut bool,
+) -> io::Result<Socket> {
     socket.set_nodelay(true)?;
     let Opening::Tls { tls, http1_only } = opening else { return Ok(Socket::Plain(socket)) };
+    *has_begun = socket.peek(&mut [0]).await? > 0;
     let config = tls.current().server_config(*http1_only);
     let config = config.ok_or_else(|| io::Error::other("no server certificate"))?;
     let mut stream = TlsAcceptor::from(config).accept(socket).await?;

@@ -29,7 +29,7 @@ use crate::answers;
 use crate::body::{NextFrame, Observed};
 use crate::certificate::Revoked;
 use crate::connections::{Connection, OpenRequest};
-use crate::listen::TlsListener;
+use crate::listen::{OnRefusal, TlsListener};
 use crate::stream::PeerStream;
 use crate::unread::Shared;
 
@@ -99,6 +99,7 @@ pub async fn serve(
                         stopped.clone(),
                         options.clone(),
                         listener.revoked.clone(),
+                        listener.on_refusal.clone(),
                     ));
                 }
                 None => break,
@@ -143,6 +144,7 @@ async fn connection(
     mut stopped: watch::Receiver<bool>,
     options: ServeOptions,
     revoked: Revoked,
+    on_refusal: OnRefusal,
 ) {
     let info = stream.info().clone();
     let (remote, certificate) = (info.remote, info.certificate);
@@ -154,7 +156,7 @@ async fn connection(
         stream.listen_after_the_end(most);
     }
     let service = {
-        let connection = Arc::clone(&connection);
+        let (connection, on_refusal) = (Arc::clone(&connection), on_refusal.clone());
         service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(info.identity.clone());
             request.extensions_mut().insert(ConnectInfo::<SocketAddr>(info.remote));
@@ -162,7 +164,11 @@ async fn connection(
                 request.extensions_mut().insert(certificate);
             }
             request.extensions_mut().insert(Arc::clone(&connection));
-            answer(router.clone(), request, connection.begin_request())
+            let is_refused = !has_one_host(&request);
+            if is_refused {
+                on_refusal.call(remote);
+            }
+            answer(router.clone(), request, connection.begin_request(), is_refused)
         })
     };
     let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
@@ -174,6 +180,9 @@ async fn connection(
             ended = serving.as_mut() => {
                 if let Err(error) = ended {
                     tracing::debug!(%remote, error, "connection ended with an error");
+                    if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse) {
+                        on_refusal.call(remote);
+                    }
                 }
                 return;
             }
@@ -209,10 +218,17 @@ async fn connection(
     }
 }
 
+/// RFC 9112 wants exactly one host. With two, a proxy in front may go by the other one.
+fn has_one_host(request: &Request<Incoming>) -> bool {
+    let hosts = request.headers().get_all(HOST).iter().count();
+    hosts == 1 || (hosts == 0 && request.version() != Version::HTTP_11)
+}
+
 async fn answer(
     router: axum::Router,
     request: Request<Incoming>,
     open: OpenRequest,
+    is_refused: bool,
 ) -> Result<Response<impl HttpBody<Data = Bytes, Error = axum::Error>>, std::convert::Infallible> {
     let path = match request.uri().path() {
         // The rest is the secret of a share link, which no log may have.
@@ -221,9 +237,7 @@ async fn answer(
     };
     let http1 = request.version() < Version::HTTP_2;
     let mut last = false;
-    // RFC 9112 wants exactly one host. With two, a proxy in front may go by the other one.
-    let hosts = request.headers().get_all(HOST).iter().count();
-    let mut response = if hosts > 1 || (hosts == 0 && request.version() == Version::HTTP_11) {
+    let mut response = if is_refused {
         last = http1;
         only_status(StatusCode::BAD_REQUEST)
     } else {

@@ -176,3 +176,32 @@ async fn a_request_may_follow_a_chunked_one() {
     }
     serving.stop().await;
 }
+
+/// Failed handshakes and heads that are no good HTTP were in no record, because no router sees them.
+#[tokio::test]
+async fn a_server_hears_of_connections_that_it_refuses() {
+    let cluster = Cluster::new(1);
+    let tls = cluster.server(Role::ChunkServer, "n1");
+    let listener = TlsListener::bind("127.0.0.1:0", tls, ListenLimits::default()).await.unwrap();
+    let (sender, mut refused) = tokio::sync::mpsc::unbounded_channel();
+    listener.on_refusal(move |address| sender.send(address).unwrap());
+    let router = Router::new().route("/who", get(bench::who));
+    let serving = bench::start_on(listener, cluster.client(), router, ServeOptions::default());
+
+    // A health probe and a good client are not refused.
+    drop(TcpStream::connect(serving.address).await.unwrap());
+    bench::ask_http1(serving.address, &cluster.client()).await.unwrap();
+
+    let mut plaintext = TcpStream::connect(serving.address).await.unwrap();
+    plaintext.write_all(b"GET /who HTTP/1.1\r\n\r\n").await.unwrap();
+    assert_eq!(wait(refused.recv()).await, Some(serving.address.ip()));
+    let (address, dialer) = (serving.address.to_string(), Dialer::new(cluster.client()));
+    for head in ["GET /who HTTP/1.1\nhost: x\r\n\r\n", "GET /who HTTP/1.1\r\nhost: x\r\nhost: y\r\n\r\n"] {
+        let mut stream = dialer.open(&address, &node("n1"), &[]).await.unwrap();
+        stream.write_all(head.as_bytes()).await.unwrap();
+        stream.flush().await.unwrap();
+        assert_eq!(wait(refused.recv()).await, Some(serving.address.ip()), "{head}");
+    }
+    serving.stop().await;
+    assert_eq!(wait(refused.recv()).await, None);
+}
