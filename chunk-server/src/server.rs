@@ -30,6 +30,7 @@ use crate::node::Node;
 use crate::node::heartbeat::{Heartbeats, Membership, REGISTRATION};
 use crate::node::identity::DataDir;
 use crate::node::metadata_servers::MetadataServers;
+use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::peers::{MAX_DATA_MESSAGE, Peers};
 use crate::store::segment::OpenReport;
@@ -138,9 +139,11 @@ impl ChunkServer {
         };
         let listener = TlsListener::bind(&setup.listen, tls.clone(), limits).await?;
         let address = listener.local_addr();
+        let refusals = node.refusals.clone();
+        listener.on_refusal(move |from| refusals.of_connection(from));
         let serving = tokio::spawn(transport::serve(
             listener,
-            router(data, &health)?,
+            router(data, node.refusals.clone(), &health)?,
             stopping(shutdown.clone(), health.clone(), node.clone()),
             ServeOptions::default(),
         ));
@@ -246,7 +249,7 @@ fn start_workers(membership: Membership, pace: Pace) -> Workers {
     workers
 }
 
-fn router(data: DataPlane, health: &Health) -> Result<axum::Router, DfsError> {
+fn router(data: DataPlane, refusals: Arc<Refusals>, health: &Health) -> Result<axum::Router, DfsError> {
     let control = ChunkControlServer::new(ControlPlane::new(data.clone()))
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
@@ -262,6 +265,7 @@ fn router(data: DataPlane, health: &Health) -> Result<axum::Router, DfsError> {
         .merge(health.routes())
         .merge(http::metrics_for_servers())
         .merge(http::reflection_for_servers(SERVICES)?)
+        .layer(from_fn_with_state(refusals, admission::count_refusals))
         .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
         .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))
 }

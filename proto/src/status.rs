@@ -3,6 +3,7 @@
 
 use dfs_types::{DfsError, ErrorCode};
 use prost::Message;
+use tonic::codegen::http::Response;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
@@ -87,6 +88,29 @@ pub fn from_status(status: &Status) -> DfsError {
     DfsError::new(code, message)
 }
 
+/// Why the head of this answer, of gRPC or of REST, refuses its request. None: it was done, or the server has failed.
+pub fn refusal_in<B>(response: &Response<B>) -> Option<ErrorCode> {
+    let Some(status) = Status::from_header_map(response.headers()) else {
+        return match response.status().as_u16() {
+            401 => Some(ErrorCode::Unauthenticated),
+            403 => Some(ErrorCode::PermissionDenied),
+            404 => Some(ErrorCode::NotFound),
+            409 | 412 => Some(ErrorCode::FailedPrecondition),
+            413 | 414 | 431 => Some(ErrorCode::LimitExceeded),
+            429 => Some(ErrorCode::Overloaded),
+            other => (400..500).contains(&other).then_some(ErrorCode::InvalidArgument),
+        };
+    };
+    let is_ours = response.headers().contains_key(ERROR_TRAILER);
+    let code = match status.code() {
+        // That is how tonic refuses a message that is too long, and one that does not decode.
+        Code::OutOfRange => ErrorCode::LimitExceeded,
+        Code::Internal if !is_ours => ErrorCode::InvalidArgument,
+        _ => from_status(&status).code,
+    };
+    (code.http_status() < 500 || code == ErrorCode::Unimplemented).then_some(code)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -102,6 +126,20 @@ mod tests {
             };
             assert_eq!(from_status(&to_status(&error)), error);
         }
+    }
+
+    #[test]
+    fn refusals_differ_from_failures_of_the_server() {
+        let rest = |status: u16| refusal_in(&Response::builder().status(status).body(()).unwrap());
+        assert_eq!([200, 304, 500, 503].map(rest), [None; 4]);
+        assert_eq!([400, 405, 415].map(rest), [Some(ErrorCode::InvalidArgument); 3]);
+        let grpc = |status: Status| refusal_in(&status.into_http::<()>());
+        let ours = |code| grpc(to_status(&DfsError::new(code, "why")));
+        assert_eq!([ErrorCode::Internal, ErrorCode::Unavailable, ErrorCode::NoSpace].map(ours), [None; 3]);
+        assert_eq!(ours(ErrorCode::GrantRefused), Some(ErrorCode::GrantRefused));
+        assert_eq!(grpc(Status::ok("")), None);
+        assert_eq!(grpc(Status::internal("it does not decode")), Some(ErrorCode::InvalidArgument));
+        assert_eq!(grpc(Status::unimplemented("")), Some(ErrorCode::Unimplemented));
     }
 
     /// During an upgrade, people with a newer `dfsctl` got an error without a message.

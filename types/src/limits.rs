@@ -369,6 +369,8 @@ pub const MAX_WAITING_BLOCKING_CALLS: usize = 4_096;
 /// PUT grants whose use a chunk server counts at once.
 pub const MAX_COUNTED_GRANTS: usize = 65_536;
 pub const MAX_FAULTS_PER_HEARTBEAT: usize = 256;
+/// Counts of refusals in one heartbeat. When half of them are in use, further addresses are counted together.
+pub const MAX_REFUSALS_PER_HEARTBEAT: usize = 128;
 /// Ways of putting the groups of quarantined copies together that are tried when no list of group values is good.
 pub const MAX_MERGE_TRIES: usize = 4096;
 pub const MAX_FAULTS_WAITING: usize = 16_384;

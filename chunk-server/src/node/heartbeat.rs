@@ -240,7 +240,7 @@ impl Heartbeats {
 
     async fn heartbeat(&mut self, address: &str) -> Result<Duration, DfsError> {
         let Membership { node, peers, advertise, .. } = &self.membership;
-        let faults = node.faults.next();
+        let (faults, refusals) = (node.faults.next(), node.refusals.next());
         let rebuilding = node.opened_store().is_none();
         let request = HeartbeatRequest {
             node_id: node.id.to_string(),
@@ -253,6 +253,7 @@ impl Heartbeats {
             faults: faults.clone(),
             streams: node.user_streams(),
             revoked_position: self.revoked_position,
+            refusals: refusals.clone(),
             address: advertise.clone(),
         };
         let mut client = peers.cluster(address)?;
@@ -266,6 +267,7 @@ impl Heartbeats {
             return Ok(Duration::ZERO);
         }
         node.faults.reported(&faults);
+        node.refusals.reported(&refusals);
         self.learn_revoked(answer.revoked).await?;
         self.learn_members(answer.members).await;
         self.learn_founding(&answer.founding_id).await;

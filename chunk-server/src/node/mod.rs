@@ -6,6 +6,7 @@ pub mod faults;
 pub mod heartbeat;
 pub mod identity;
 pub mod metadata_servers;
+pub mod refusals;
 pub mod revoked;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -20,12 +21,15 @@ use dfs_types::{
 use crate::store::ChunkStore;
 use clock::ClusterClock;
 use faults::Faults;
+use refusals::Refusals;
 
 pub struct Node {
     pub id: NodeId,
     pub incarnation: Incarnation,
     pub cluster: ClusterId,
     pub faults: Faults,
+    /// The listener shares them. It must not hold the node, or a slow handshake would keep the store from closing.
+    pub refusals: Arc<Refusals>,
     clock: ClusterClock,
     /// The keys of grants and receipts. They come with the registration and are never written to disk.
     keys: RwLock<Option<Arc<NodeKeys>>>,
@@ -45,6 +49,7 @@ impl Node {
             incarnation,
             cluster,
             faults: Faults::default(),
+            refusals: Arc::default(),
             clock: ClusterClock::new(clock),
             keys: RwLock::new(None),
             epoch_floor: AtomicU64::new(0),

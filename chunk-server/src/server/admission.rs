@@ -1,14 +1,20 @@
 //! What a chunk server looks at before it spends memory on a request. Orders need the certificate of a metadata server.
-//! The grant of a put or get is in its first message, so `first_message` reads that alone.
+//! The grant of a put or get is in its first message, so `first_message` reads that alone. All that is refused, here or
+//! by a handler, is counted for the audit log.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
-use dfs_proto::status::to_status;
+use dfs_proto::status::{refusal_in, to_status};
+use dfs_types::ErrorCode;
 use transport::{Caller, Role, require_peer};
 
 use super::first_message::FirstMessages;
+use crate::node::refusals::Refusals;
 
 /// The one call that sends more than one message.
 const PUT: &str = "/dfs.v1.ChunkData/Put";
@@ -35,4 +41,19 @@ async fn first_message(State(messages): State<FirstMessages>, request: Request, 
         Ok(request) => next.run(request).await,
         Err(error) => to_status(&error).into_http(),
     }
+}
+
+/// Middleware around all routes.
+pub(super) async fn count_refusals(
+    State(refusals): State<Arc<Refusals>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let from = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
+    let response = next.run(request).await;
+    // A caller who hears that a chunk is missing was let in.
+    if let Some(error) = refusal_in(&response).filter(|error| *error != ErrorCode::ChunkNotFound) {
+        refusals.of_request(from, error);
+    }
+    response
 }

@@ -80,6 +80,8 @@ async fn a_grant_opens_only_the_chunks_it_lists() {
         let error = cluster.get(&n1, grant, &other, 0, 0).await.unwrap_err();
         assert_eq!(error.code, ErrorCode::GrantRefused, "{error}");
     }
+    // Somebody could try grants, and no record had it.
+    cluster.metadata.until(|told| (told.refusals >= 3).then_some(())).await;
 }
 
 /// This call does not go through tonic, which writes the head of all other refusals.

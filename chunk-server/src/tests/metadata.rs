@@ -35,6 +35,8 @@ pub struct Told {
     pub registrations: usize,
     pub heartbeats: BTreeMap<String, HeartbeatRequest>,
     pub faults: Vec<ChunkFault>,
+    /// The sum of all refusals that heartbeats have reported.
+    pub refusals: u64,
     /// Nodes that get the answer "register again" to their next heartbeat.
     pub forgotten: Vec<String>,
     /// How often nodes with an empty data directory asked whether they may format it.
@@ -180,6 +182,7 @@ impl Cluster for FakeMetadata {
             register_again = told.forgotten.contains(&request.node_id);
             told.forgotten.retain(|node| *node != request.node_id);
             told.faults.extend(request.faults.iter().cloned());
+            told.refusals += request.refusals.iter().map(|refusal| refusal.count).sum::<u64>();
             told.heartbeats.insert(request.node_id.clone(), request);
         });
         Ok(Response::new(HeartbeatResponse {

@@ -27,13 +27,14 @@ impl<K> Default for ByMinute<K> {
 
 impl<K: Ord> ByMinute<K> {
     /// `together` says how it is counted if there are too many different ones.
-    pub fn add(&mut self, what: K, unix_ms: u64, together: impl FnOnce(K) -> K) {
+    pub fn add(&mut self, what: K, times: u64, unix_ms: u64, together: impl FnOnce(K) -> K) {
         if self.counted.is_empty() {
             self.minute = unix_ms / MINUTE_MS;
         }
         let is_full = self.counted.len() >= MAX_COUNTED_REFUSALS;
         let what = if is_full && !self.counted.contains_key(&what) { together(what) } else { what };
-        self.counted.entry(what).or_insert(Count { count: 0, first_unix_ms: unix_ms }).count += 1;
+        let counted = self.counted.entry(what).or_insert(Count { count: 0, first_unix_ms: unix_ms });
+        counted.count = counted.count.saturating_add(times);
     }
 
     /// What was counted, if its minute is over or `all` is set.

@@ -26,7 +26,7 @@ pub struct LinkUses(ByMinute<LinkUse>);
 impl LinkUses {
     pub fn add(&mut self, used: LinkUse, unix_ms: u64) {
         let used = LinkUse { address: used.address.map(transport::network_of), ..used };
-        self.0.add(used, unix_ms, |_| LinkUse {
+        self.0.add(used, 1, unix_ms, |_| LinkUse {
             address: None,
             maker: PrincipalId::default(),
             link: CredentialId::default(),

@@ -2,7 +2,8 @@
 //! The changes are in the replicated state (`metadata-core/src/audit/changes.rs`).
 //!
 //! - [`file`]: the files. [`writer`]: the one thread that writes them.
-//! - [`refusals`]: refusals of strangers are only counted, and so are uses of share links ([`link_uses`]).
+//! - [`refusals`]: refusals of strangers and those at chunk servers are only counted, and so are uses of share links
+//!   ([`link_uses`]).
 //! - [`origin`]: from which address a request came; notices refusals that no operation saw.
 //! - [`webhook`]: tells somebody outside about security events.
 //!
@@ -26,8 +27,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_types::limits::{AUDIT_BYTES, MAX_AUDIT_DISK_SHARE, MAX_WAITING_RECORDS, MIN_AUDIT_BYTES};
-use dfs_types::{Clock, DfsError, ErrorCode};
+use dfs_types::limits::{
+    AUDIT_BYTES, MAX_AUDIT_DISK_SHARE, MAX_REFUSALS_PER_HEARTBEAT, MAX_WAITING_RECORDS, MIN_AUDIT_BYTES,
+};
+use dfs_types::{Clock, DfsError, ErrorCode, NodeId};
 use metadata_core::audit::{Alarms, End, Rule, Subject};
 use metrics::{counter, gauge};
 use tokio::sync::{mpsc, oneshot};
@@ -170,7 +173,14 @@ impl Audit {
     }
 
     pub fn refused(&self, refusal: Refusal) {
-        drop(self.items.try_send(Item::Refused(refusal)));
+        drop(self.items.try_send(Item::Refused(refusal, 1)));
+    }
+
+    /// Counts what a chunk server has refused, as its heartbeat reports it.
+    pub fn refused_at(&self, node: &NodeId, reported: &[v1::CountedRefusal]) {
+        for one in reported.iter().take(MAX_REFUSALS_PER_HEARTBEAT).filter(|one| one.count > 0) {
+            drop(self.items.try_send(Item::Refused(Refusal::at_node(node, one), one.count)));
+        }
     }
 
     /// Somebody has fetched content with a share link.

@@ -1,4 +1,4 @@
-//! From where a request came. It also notices refusals that no operation sees, because the caller is not known.
+//! From where a request came. It also counts all refusals that have no record with the name of the caller.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use http::StatusCode;
+use dfs_proto::status::refusal_in;
+use dfs_types::ErrorCode;
 use transport::{Role, require_peer};
 
 use super::Audit;
@@ -23,8 +24,8 @@ struct Origin {
     address: Option<IpAddr>,
     /// The name with which somebody tried to log in.
     name: OnceLock<String>,
-    /// An operation was called, and it records its own refusals.
-    is_known: AtomicBool,
+    /// The request was refused at a place that records it.
+    has_record: AtomicBool,
 }
 
 /// The address at the other end of the connection of the present request.
@@ -37,9 +38,14 @@ pub fn logs_in(name: &str) {
     let _ = ORIGIN.try_with(|origin| origin.name.set(name.to_owned()));
 }
 
-/// The caller has a good credential, and what follows is recorded with his name.
-pub fn is_known() {
-    let _ = ORIGIN.try_with(|origin| origin.is_known.store(true, Ordering::Relaxed));
+/// The present request was refused at a place that records it.
+pub fn refusal_is_recorded() {
+    let _ = ORIGIN.try_with(|origin| origin.has_record.store(true, Ordering::Relaxed));
+}
+
+/// Whether [`refusal_is_recorded`] was called for the present request.
+pub fn has_record() -> bool {
+    ORIGIN.try_with(|origin| origin.has_record.load(Ordering::Relaxed)).unwrap_or(false)
 }
 
 /// What metadata servers ask of each other. These calls are too many to look at.
@@ -55,82 +61,57 @@ pub async fn middleware(State(audit): State<Audit>, request: Request, next: Next
     let address = peer.map(|ConnectInfo(peer)| peer.ip().to_canonical());
     let origin = Arc::new(Origin { address, ..Default::default() });
     let response = ORIGIN.scope(Arc::clone(&origin), next.run(request)).await;
-    if let Some(refusal) = refusal(&origin, &response) {
+    if let Some(refusal) = refusal_in(&response).and_then(|error| refusal(&origin, error)) {
         audit.refused(refusal);
     }
     response
 }
 
-fn refusal(origin: &Origin, response: &Response) -> Option<Refusal> {
-    let answer = Verdict::of(response);
-    let name = origin.name.get();
-    let is_known = origin.is_known.load(Ordering::Relaxed);
-    let is_refused = match answer {
-        Verdict::Unauthenticated => true,
-        Verdict::Denied => !is_known,
-        // Who has failed too often has to wait. A user with the right password can have to wait too, like all others.
-        Verdict::Later => name.is_some() && !is_known,
-        Verdict::Other => false,
-    };
-    let operation = if name.is_some() { "Login" } else { "Call" };
-    is_refused.then(|| Refusal::new(origin.address, operation, name.map_or("", String::as_str)))
-}
-
-enum Verdict {
-    Unauthenticated,
-    Denied,
-    Later,
-    Other,
-}
-
-impl Verdict {
-    /// gRPC says it in a header if there is no other answer, and REST by the status.
-    fn of(response: &Response) -> Self {
-        let grpc = response.headers().get("grpc-status").map(|status| status.as_bytes());
-        match (grpc, response.status()) {
-            (Some(b"16"), _) | (None, StatusCode::UNAUTHORIZED) => Self::Unauthenticated,
-            (Some(b"7"), _) | (None, StatusCode::FORBIDDEN) => Self::Denied,
-            (Some(b"8"), _) | (None, StatusCode::TOO_MANY_REQUESTS) => Self::Later,
-            _ => Self::Other,
-        }
+/// How a request that was refused with this error is counted. None: it has a record.
+fn refusal(origin: &Origin, error: ErrorCode) -> Option<Refusal> {
+    // No operation records a caller without a good credential.
+    if error != ErrorCode::Unauthenticated && origin.has_record.load(Ordering::Relaxed) {
+        return None;
     }
+    Some(match (error, origin.name.get()) {
+        // Who has failed too often has to wait.
+        (ErrorCode::Unauthenticated | ErrorCode::PermissionDenied | ErrorCode::Overloaded, Some(name)) => {
+            Refusal::new(origin.address, "Login", name)
+        }
+        (ErrorCode::Unauthenticated | ErrorCode::PermissionDenied, None) => {
+            Refusal::new(origin.address, "Call", "")
+        }
+        _ => Refusal::of_request(origin.address, error),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use axum::body::Body;
 
     #[test]
     fn refusals_that_no_operation_records() {
-        let response = |status: u16, grpc: Option<&str>| {
-            let mut response = Response::builder().status(status);
-            if let Some(code) = grpc {
-                response = response.header("grpc-status", code);
-            }
-            response.body(Body::empty()).unwrap()
-        };
-        // Status, gRPC code, whether the caller was known, the name that was tried, and what is counted.
-        for (status, grpc, known, name, expected) in [
-            (401, None, false, None, Some("Call")),
+        let (call, login) = (Some(Refusal::new(None, "Call", "")), Some(Refusal::new(None, "Login", "ann")));
+        let request = |error| Some(Refusal::of_request(None, error));
+        // The error, whether it has a record, the name that was tried, and what is counted.
+        for (error, has_record, name, expected) in [
+            (ErrorCode::Unauthenticated, false, None, call.clone()),
             // A key that was revoked a moment ago: the leader refused it.
-            (401, None, true, None, Some("Call")),
-            (200, Some("16"), false, Some("ann"), Some("Login")),
-            (200, Some("7"), false, None, Some("Call")),
-            (403, None, true, None, None),
-            (429, None, false, Some("ann"), Some("Login")),
-            (429, None, true, Some("ann"), None),
-            (429, None, false, None, None),
-            (200, Some("0"), false, Some("ann"), None),
-            (200, None, false, None, None),
-            (404, None, false, None, None),
+            (ErrorCode::Unauthenticated, true, None, call.clone()),
+            (ErrorCode::Unauthenticated, false, Some("ann"), login.clone()),
+            (ErrorCode::PermissionDenied, false, None, call),
+            (ErrorCode::PermissionDenied, true, None, None),
+            (ErrorCode::Overloaded, false, Some("ann"), login),
+            (ErrorCode::Overloaded, true, Some("ann"), None),
+            (ErrorCode::Overloaded, false, None, request(ErrorCode::Overloaded)),
+            (ErrorCode::InvalidArgument, false, None, request(ErrorCode::InvalidArgument)),
+            (ErrorCode::InvalidArgument, true, None, None),
         ] {
-            let origin = Origin { is_known: AtomicBool::new(known), ..Default::default() };
+            let origin = Origin { has_record: AtomicBool::new(has_record), ..Default::default() };
             if let Some(name) = name {
                 origin.name.set(String::from(name)).unwrap();
             }
-            let found = refusal(&origin, &response(status, grpc)).map(|refusal| refusal.operation);
-            assert_eq!(found, expected, "{status} {grpc:?} {known} {name:?}");
+            assert_eq!(refusal(&origin, error), expected, "{error} {has_record} {name:?}");
         }
     }
 }

@@ -1,36 +1,54 @@
 //! Counts refusals of callers without a good credential, by address and minute (`by_minute.rs`). What callers without any
-//! credential do in public buckets is counted here too.
+//! credential do in public buckets is counted here too, and so is what chunk servers have refused.
 
 use std::net::IpAddr;
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
+use dfs_types::{ErrorCode, NodeId};
 use metadata_core::access::EVERYONE;
 
 use super::by_minute::{ByMinute, Count};
 
 /// What a server tries that has a good certificate and is not let in.
 pub const SERVER: &str = "Server";
+/// A request that no operation has seen, and that was not refused because of a credential of a user.
+const REQUEST: &str = "Request";
+/// A connection that was refused before a request was read.
+const CONNECT: &str = "Connect";
 
 /// A call or a login that was refused.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Refusal {
     /// None: it came without an address, or it is one of the many that are counted together.
-    pub address: Option<IpAddr>,
+    address: Option<IpAddr>,
     /// What was tried, such as "Login".
-    pub operation: &'static str,
+    operation: &'static str,
     /// The name of the user or server that somebody wanted to be. It can be anything.
-    pub name: String,
-    /// Somebody without a credential has called an operation, which ended with this error (0: it was done). Then `name` is
-    /// a bucket.
-    pub by_stranger: Option<u32>,
+    name: String,
+    /// The number of an [`ErrorCode`]; 0: it was done.
+    error: u32,
+    kind: Kind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Kind {
+    /// The credential was wrong, or there was none.
+    Credential,
+    /// Somebody without a credential has called an operation. `name` is a bucket.
+    Public,
+    /// The request or the connection was no good.
+    Form,
+    /// A chunk server has refused it. `name` is that server.
+    AtNode,
 }
 
 impl Refusal {
+    /// Of a caller without a good credential.
     pub fn new(address: Option<IpAddr>, operation: &'static str, name: &str) -> Self {
         let name = name[..name.floor_char_boundary(MAX_PRINCIPAL_NAME_BYTES)].to_owned();
-        Self { address: address.map(transport::network_of), operation, name, by_stranger: None }
+        let (address, error) = (address.map(transport::network_of), ErrorCode::Unauthenticated as u32);
+        Self { address, operation, name, error, kind: Kind::Credential }
     }
 
     /// A call without a credential, in a bucket whose owner may have allowed it.
@@ -41,33 +59,77 @@ impl Refusal {
         error: Option<ErrorCode>,
     ) -> Self {
         let bucket = path.trim_start_matches('/').split('/').next().unwrap_or_default();
-        let by_stranger = Some(error.map_or(0, |code| code as u32));
-        Self { by_stranger, ..Self::new(address, operation, bucket) }
+        let error = error.map_or(0, |code| code as u32);
+        Self { error, kind: Kind::Public, ..Self::new(address, operation, bucket) }
+    }
+
+    /// A request of an unknown caller, which was refused for another reason than its credential.
+    pub fn of_request(address: Option<IpAddr>, error: ErrorCode) -> Self {
+        Self { error: error as u32, kind: Kind::Form, ..Self::new(address, REQUEST, "") }
+    }
+
+    pub fn of_connection(address: IpAddr) -> Self {
+        Self { operation: CONNECT, ..Self::of_request(Some(address), ErrorCode::InvalidArgument) }
+    }
+
+    /// What a heartbeat reports. A newer node may name an error that this build does not know.
+    pub fn at_node(node: &NodeId, reported: &v1::CountedRefusal) -> Self {
+        let error = ErrorCode::from_number(reported.error).unwrap_or(ErrorCode::InvalidArgument);
+        Self {
+            operation: if reported.connection { CONNECT } else { REQUEST },
+            name: node.to_string(),
+            kind: Kind::AtNode,
+            ..Self::of_request(address_of(&reported.address), error)
+        }
+    }
+
+    /// The address and the name, if somebody may be guessing a key or a password. Only that counts towards an alarm. A server
+    /// asks each second until an operator lets it in, and honest clients meet grants that have expired.
+    pub fn guess(&self) -> Option<(Option<IpAddr>, &str)> {
+        let is_guess = self.kind == Kind::Credential && self.operation != SERVER;
+        is_guess.then_some((self.address, self.name.as_str()))
     }
 }
 
+/// Each table has its own bound. So a scan of ports cannot hide from where somebody guesses passwords.
 #[derive(Default)]
-pub struct Refusals(ByMinute<Refusal>);
+pub struct Refusals {
+    of_callers: ByMinute<Refusal>,
+    of_form: ByMinute<Refusal>,
+    at_nodes: ByMinute<Refusal>,
+}
 
 impl Refusals {
-    pub fn add(&mut self, refusal: Refusal, unix_ms: u64) {
-        self.0.add(refusal, unix_ms, |refusal| Refusal { address: None, name: String::new(), ..refusal });
+    pub fn add(&mut self, refusal: Refusal, times: u64, unix_ms: u64) {
+        let table = match refusal.kind {
+            Kind::Credential | Kind::Public => &mut self.of_callers,
+            Kind::Form => &mut self.of_form,
+            Kind::AtNode => &mut self.at_nodes,
+        };
+        table.add(refusal, times, unix_ms, |refusal| match refusal.kind {
+            // Only registered nodes are heard, so no stranger chooses this name.
+            Kind::AtNode => Refusal { address: None, ..refusal },
+            _ => Refusal { address: None, name: String::new(), ..refusal },
+        });
     }
 
     /// The records of a minute that is over; of the present one too, if `all`.
     pub fn take(&mut self, unix_ms: u64, all: bool) -> Vec<v1::AuditRecord> {
-        self.0.take(unix_ms, all).into_iter().map(|(refusal, count)| record(refusal, count)).collect()
+        let tables = [&mut self.of_callers, &mut self.of_form, &mut self.at_nodes];
+        let counted = tables.into_iter().flat_map(|table| table.take(unix_ms, all));
+        counted.map(|(refusal, count)| record(refusal, count)).collect()
     }
 }
 
 fn record(refusal: Refusal, Count { count, first_unix_ms }: Count) -> v1::AuditRecord {
     let (mut path, mut details) = (String::new(), String::new());
-    match (refusal.name.is_empty(), refusal.by_stranger) {
-        (true, _) => {}
-        (false, Some(_)) => path = format!("/{}", refusal.name),
-        (false, None) => details = format!("name={:?}", refusal.name),
+    match refusal.kind {
+        _ if refusal.name.is_empty() => {}
+        Kind::Public => path = format!("/{}", refusal.name),
+        Kind::AtNode => details = format!("at={:?}", refusal.name),
+        Kind::Credential | Kind::Form => details = format!("name={:?}", refusal.name),
     }
-    let principal_id = refusal.by_stranger.map_or_else(Default::default, |_| EVERYONE.to_vec().into());
+    let principal_id = if refusal.kind == Kind::Public { EVERYONE.to_vec() } else { Vec::new() };
     let asked = v1::Asked {
         operation: refusal.operation.to_owned(),
         path,
@@ -78,9 +140,9 @@ fn record(refusal: Refusal, Count { count, first_unix_ms }: Count) -> v1::AuditR
     v1::AuditRecord {
         unix_ms: first_unix_ms,
         asked: Some(asked),
-        error: refusal.by_stranger.unwrap_or(ErrorCode::Unauthenticated as u32),
+        error: refusal.error,
         count,
-        principal_id,
+        principal_id: principal_id.into(),
         ..Default::default()
     }
 }
@@ -114,7 +176,7 @@ mod tests {
     fn refusals_are_counted_by_address_and_minute() {
         let mut refusals = Refusals::default();
         for (last, name) in [(1, "ann"), (1, "ann"), (1, "bob"), (2, "ann")] {
-            refusals.add(refusal(last, name), 61_000);
+            refusals.add(refusal(last, name), 1, 61_000);
         }
         assert!(refusals.take(119_999, false).is_empty());
         let found: Vec<_> = refusals
@@ -137,8 +199,12 @@ mod tests {
         let mut refusals = Refusals::default();
         for key in 0..100 {
             let path = format!("/photos/{key}");
-            refusals.add(Refusal::of_stranger(None, "OpenRead", &path, None), 1);
-            refusals.add(Refusal::of_stranger(None, "OpenRead", &path, Some(ErrorCode::PermissionDenied)), 1);
+            refusals.add(Refusal::of_stranger(None, "OpenRead", &path, None), 1, 1);
+            refusals.add(
+                Refusal::of_stranger(None, "OpenRead", &path, Some(ErrorCode::PermissionDenied)),
+                1,
+                1,
+            );
         }
         let records = refusals.take(1, true);
         let shown: Vec<_> = records.iter().map(|one| (one.error, one.count)).collect();
@@ -150,10 +216,34 @@ mod tests {
     }
 
     #[test]
+    fn a_scan_of_ports_hides_no_login_and_is_no_guess() {
+        let mut refusals = Refusals::default();
+        let node = NodeId::new("n1").unwrap();
+        for number in 0..1000u32 {
+            let address = IpAddr::from(number.to_be_bytes());
+            let reported = v1::CountedRefusal {
+                address: address_bytes(address),
+                error: 1000 + number,
+                ..Default::default()
+            };
+            let (here, there) = (Refusal::of_connection(address), Refusal::at_node(&node, &reported));
+            assert_eq!((here.guess(), there.guess()), (None, None));
+            refusals.add(here, 1, 1);
+            refusals.add(there, u64::MAX, 1);
+        }
+        refusals.add(refusal(1, "ann"), 1, 1);
+        let details: Vec<String> =
+            refusals.take(1, true).into_iter().map(|one| one.asked.unwrap().details).collect();
+        let with = |text: &str| details.iter().filter(|one| one.as_str() == text).count();
+        let most = MAX_COUNTED_REFUSALS + 1;
+        assert_eq!(["name=\"ann\"", "", "at=\"n1\""].map(with), [1, most, most]);
+    }
+
+    #[test]
     fn a_stranger_cannot_make_many_records() {
         let mut refusals = Refusals::default();
         for number in 0..10_000 {
-            refusals.add(refusal((number % 250) as u8, &format!("user{number}\n{}", "x".repeat(5000))), 1);
+            refusals.add(refusal((number % 250) as u8, &format!("user{number}\n{}", "x".repeat(5000))), 1, 1);
         }
         let records = refusals.take(1, true);
         assert_eq!(records.iter().map(|record| record.count).sum::<u64>(), 10_000);

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::file::Log;
 use super::link_uses::{LinkUse, LinkUses};
-use super::refusals::{Refusal, Refusals, SERVER, address_bytes};
+use super::refusals::{Refusal, Refusals, address_bytes};
 use super::{Shared, event};
 use crate::space::Space;
 
@@ -29,7 +29,8 @@ pub(super) enum Item {
     Record(Box<v1::AuditRecord>, Option<oneshot::Sender<bool>>),
     /// Something that is recorded elsewhere, or not at all, and is counted for the alarms.
     Happened(Rule, Subject),
-    Refused(Refusal),
+    /// So many times.
+    Refused(Refusal, u64),
     LinkUsed(LinkUse),
     /// A security event that was noticed elsewhere.
     Event(Box<v1::AuditRecord>),
@@ -104,20 +105,15 @@ impl Writer {
                 reader.and_then(|reader| self.alarms.count(Rule::Reads, Subject::User(reader), 1, now))
             }
             Item::Happened(rule, subject) => self.alarms.count(rule, subject, 1, now),
-            // These count towards no alarm, because nobody guesses a key or a password here. A server asks each second until an
-            // operator lets it in, and the others show no credential at all.
-            Item::Refused(refusal) if refusal.operation == SERVER || refusal.by_stranger.is_some() => {
-                self.refusals.add(refusal, self.clock.unix_millis());
-                None
-            }
-            Item::Refused(refusal) => {
-                let address = refusal.address.map(|address| address_bytes(address).to_vec());
-                let subjects = [
-                    address.map(Subject::Address),
-                    Some(refusal.name.clone()).filter(|name| !name.is_empty()).map(Subject::Account),
-                    Some(Subject::Everywhere),
-                ];
-                self.refusals.add(refusal, self.clock.unix_millis());
+            Item::Refused(refusal, times) => {
+                let subjects = refusal.guess().map_or([None, None, None], |(address, name)| {
+                    [
+                        address.map(|address| Subject::Address(address_bytes(address).to_vec())),
+                        (!name.is_empty()).then(|| Subject::Account(name.to_owned())),
+                        Some(Subject::Everywhere),
+                    ]
+                });
+                self.refusals.add(refusal, times, self.clock.unix_millis());
                 // One event is enough, and the address says most.
                 let mut bursts = subjects
                     .into_iter()

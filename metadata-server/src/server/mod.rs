@@ -27,6 +27,7 @@ use transport::{ChannelPool, Dialer, ListenLimits, Role, ServeOptions, Tls, TlsL
 use self::router::{router, serve_metrics};
 use self::tasks::{leave, reread_master_keys, stopping, watch_consensus, watch_readiness};
 use crate::audit::Audit;
+use crate::audit::refusals::Refusal;
 use crate::audit::webhook::{self, Webhook};
 use crate::bootstrap;
 use crate::config::Setup;
@@ -117,6 +118,8 @@ impl Server {
             .await
             .map_err(|error| DfsError::new(ErrorCode::FailedPrecondition, error.to_string()))?;
         let (audit, events) = start_audit(&setup, &consensus, &doors.clock, &space).await?;
+        let counting = audit.clone();
+        listener.on_refusal(move |from| counting.refused(Refusal::of_connection(from)));
         let nodes = doors.nodes.unwrap_or_else(|| Arc::new(RemoteNodes::new(pool.clone())));
         let operations = Operations::new(Parts {
             cluster,

@@ -1,8 +1,9 @@
 //! Records each operation for the audit log: `Operations::execute` calls this around every one.
 //!
 //! A change has its record in the command, and apply writes it. What changed nothing, and what was refused, is recorded
-//! here, before the answer goes out. That includes calls that never become an operation, because their user takes too
-//! much of this server. Refusals of strangers are counted where they are answered (`crate::audit::origin`).
+//! here, before the answer goes out. That includes calls that never become an operation, because they cannot be read or
+//! their user takes too much of this server. Refusals of strangers are counted where they are answered
+//! (`crate::audit::origin`).
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use dfs_proto::status::to_status;
+use dfs_proto::status::{refusal_in, to_status};
 use dfs_proto::v1::command::Kind;
 use dfs_proto::{About, v1};
 use dfs_types::ids::{from_hex, hex};
@@ -31,6 +32,7 @@ use super::methods::Method;
 use super::operation::AnyOperation;
 use super::session::Session;
 use super::{Operations, auth};
+use crate::audit::origin;
 use crate::audit::refusals::{Refusal, SERVER, address_bytes};
 
 /// A call that has used up its time may take so much longer, so that its refusal is recorded.
@@ -206,6 +208,9 @@ impl Operations {
 
     /// False: it could not be written.
     async fn write_record(&self, call: &Call, noted: &Noted, error: Option<&DfsError>) -> bool {
+        if error.is_some() {
+            origin::refusal_is_recorded();
+        }
         if call.principal() == EVERYONE {
             let code = error.map(|error| error.code);
             self.parts.audit.refused(Refusal::of_stranger(call.from, noted.operation, noted.path(), code));
@@ -218,7 +223,7 @@ impl Operations {
     }
 
     /// Runs a request whose body may take only so much time and memory. No operation sees a call whose body takes more,
-    /// so its refusal is recorded here.
+    /// so its refusal is recorded here. So is that of a request which cannot be read, or asks for no operation.
     ///
     /// # Errors
     /// Those of [`BodyLimits::run`].
@@ -236,9 +241,34 @@ impl Operations {
                 self.write_record(&call, &Noted::unread(&call, uri.path()), Some(&error)).await;
                 Err(error)
             }
+            (Ok(response), Some(call)) if !call.by_link => {
+                let refusal = refusal_in(&response);
+                if let Some(code) = refusal
+                    && !origin::has_record()
+                    && !self.has_ended(&call)
+                {
+                    let noted = Noted::unread(&call, without_values(uri.path()));
+                    self.write_record(&call, &noted, Some(&DfsError::new(code, ""))).await;
+                }
+                Ok(response)
+            }
             (answer, _) => answer,
         }
     }
+
+    /// Whether the credential has expired or was revoked. Such a caller is a stranger, whose refusals are only counted.
+    fn has_ended(&self, call: &Call) -> bool {
+        // The credential is checked first, so it does not matter which operation this asks about.
+        auth::require_here(self, call, Operation::Metrics)
+            .is_err_and(|error| error.code == ErrorCode::Unauthenticated)
+    }
+}
+
+/// The method of gRPC, or the first part of a path of REST. The rest may be a secret: people put a whole key where its id
+/// belongs, or send a share link to the wrong port.
+fn without_values(path: &str) -> &str {
+    let second_slash = path.match_indices('/').nth(1).filter(|_| !path.starts_with("/dfs.v1."));
+    second_slash.map_or(path, |(at, _)| &path[..at])
 }
 
 /// What a command does to a file, for the alarms.
@@ -311,7 +341,7 @@ pub async fn whole_call(
         Ok(()) if operation == Operation::Restore => Ok(next.run(request).await),
         Ok(()) => bodies.run(request, next, Some(call.principal())).await,
     };
-    let error = answer.as_ref().map_or_else(|error| Some(error.clone()), refusal_in);
+    let error = answer.as_ref().map_or_else(|error| Some(error.clone()), error_in);
     let noted = Noted::of(&call, name, About::default());
     // These calls help when a disk is full or a majority is lost, so they are not refused.
     operations.write_record(&call, &noted, error.as_ref()).await;
@@ -319,7 +349,7 @@ pub async fn whole_call(
 }
 
 /// What the audit log says of an answer of gRPC.
-fn refusal_in(response: &Response) -> Option<DfsError> {
+fn error_in(response: &Response) -> Option<DfsError> {
     match response.headers().get("grpc-status")?.as_bytes() {
         b"0" => None,
         b"7" => Some(DfsError::new(ErrorCode::PermissionDenied, "")),

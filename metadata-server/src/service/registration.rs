@@ -308,6 +308,7 @@ impl Session {
         let view = self.local()?;
         let heard = is_at(&view, &request)? && self.parts().registry.heard(&node, &request, incarnation, now);
         if heard {
+            self.parts().audit.refused_at(&node, &request.refusals);
             for fault in request.faults.iter().take(MAX_FAULTS) {
                 let key = ChunkKey::from_slices(&fault.realm_id, &fault.chunk_id)?;
                 if !self.parts().registry.report_fault(&node, key) {

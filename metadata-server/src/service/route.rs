@@ -82,10 +82,12 @@ impl Operations {
     ) -> BoxFuture<'a, Result<Bytes, DfsError>> {
         Box::pin(async move {
             let (method, started) = (request.method(), Instant::now());
-            origin::is_known();
             let mut lost = false;
             let answer = self.call_inner(call, request, &mut lost).await;
             let answer = answer.map_err(|error| if lost { after_lost_answer(method, error) } else { error });
+            if answer.is_err() {
+                origin::refusal_is_recorded();
+            }
             crate::telemetry::operation(method.as_str(), answer.as_ref().err(), started);
             answer
         })

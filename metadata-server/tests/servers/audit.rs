@@ -8,11 +8,12 @@ use dfs_proto::v1::metadata_client::MetadataClient;
 use dfs_proto::v1::raft_client::RaftClient;
 use dfs_types::{Clock, ErrorCode, MonotonicMillis, SystemClock};
 use metadata_server::server::Doors;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use transport::{Dialer, Expect, Role};
 
 use crate::support::uploads::{bucket, by_path};
-use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation};
+use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation, registration};
 
 async fn read(client: &mut Client, member: &str, filter: v1::AuditFilter) -> Vec<v1::AuditEntry> {
     let request = v1::ReadAuditRequest { member: member.into(), filter: Some(filter), ..Default::default() };
@@ -341,4 +342,82 @@ async fn a_server_starts_without_a_file_of_its_log() {
     .await;
     assert_eq!((fault.kind(), fault.first), (v1::audit_fault::Kind::Missing, 1));
     server.stop().await;
+}
+
+/// Requests that cannot be read, failed handshakes and all that chunk servers refused were in no record. So somebody could
+/// probe a cluster unseen.
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_that_no_operation_sees_are_recorded_and_are_no_security_event() {
+    let clock = Arc::new(NextMinute { machine: SystemClock::new(), minutes: AtomicU64::new(0) });
+    let doors = Doors { clock: clock.clone(), ..Doors::default() };
+    let server =
+        TestServer::start_with_doors(|settings| settings.alarms = vec!["refused_logins=1".into()], doors)
+            .await;
+    let ann = server.principal("ann", v1::Role::User).await;
+    assert_eq!(server.rest("POST", "/buckets", Some(&ann), "{").await.status, 400);
+    assert_eq!(server.rest("GET", "/s/secret", Some(&ann), "").await.status, 404);
+    assert_eq!(server.rest("POST", "/login", None, "{").await.status, 400);
+    let mut plaintext = TcpStream::connect(server.address.as_str()).await.unwrap();
+    plaintext.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+
+    let (mut node, register) = (server.as_server(Role::ChunkServer, "n1"), registration("n1", "a"));
+    let error = ErrorCode::GrantRefused as u32;
+    let beat = v1::HeartbeatRequest {
+        node_id: "n1".into(),
+        incarnation: register.incarnation.clone(),
+        refusals: vec![v1::CountedRefusal {
+            address: vec![10, 0, 0, 7].into(),
+            error,
+            connection: false,
+            count: 5,
+        }],
+        ..Default::default()
+    };
+    node.register_node(register).await.unwrap();
+    assert!(!node.heartbeat(beat).await.unwrap().into_inner().register_again);
+
+    let entries = eventually("all five records", || {
+        clock.minutes.fetch_add(1, Ordering::SeqCst);
+        let mut admin = server.admin();
+        async move {
+            let refused = v1::AuditFilter { refused: true, ..Default::default() };
+            Some(read(&mut admin, "m1", refused).await).filter(|all| all.len() >= 5)
+        }
+    })
+    .await;
+    let shown = |entry: &v1::AuditEntry| {
+        let (user, operation, _, error, address) = facts(entry);
+        let record = entry.record.clone().unwrap();
+        let (id, count, error) =
+            (record.request_id_text(), record.count, ErrorCode::from_number(error).unwrap());
+        format!("{user}|{operation}|{}|{error}|{address}|{id}|{count}", record.asked.unwrap().details)
+    };
+    let mut found: Vec<String> = entries.iter().map(shown).collect();
+    found.sort();
+    let expected = [
+        r#"ann|Call|request="/buckets"|invalid_argument|127.0.0.1|test-1|0"#,
+        r#"ann|Call|request="/s"|not_found|127.0.0.1|test-1|0"#,
+        "|Connect||invalid_argument|127.0.0.1||1",
+        r#"|Request|at="n1"|grant_refused|10.0.0.7||5"#,
+        "|Request||invalid_argument|127.0.0.1||1",
+    ];
+    assert_eq!(found, expected);
+    assert!(events(&server.admin()).await.is_empty());
+    server.stop().await;
+}
+
+/// A wall clock that the test can put forward by minutes.
+struct NextMinute {
+    machine: SystemClock,
+    minutes: AtomicU64,
+}
+
+impl Clock for NextMinute {
+    fn monotonic_millis(&self) -> MonotonicMillis {
+        self.machine.monotonic_millis()
+    }
+
+    fn unix_millis(&self) -> u64 {
+        self.machine.unix_millis() + self.minutes.load(Ordering::SeqCst) * 60_000
+    }
 }

@@ -32,7 +32,7 @@ impl Operations {
         };
         let call = if answer.ticket.is_empty() {
             // This refusal was counted already, with the address of the client.
-            origin::is_known();
+            origin::refusal_is_recorded();
             Err(DfsError::new(ErrorCode::PermissionDenied, "this call needs a good signature"))
         } else {
             tickets::call(self, &answer.ticket, limit)
