@@ -68,11 +68,6 @@ impl Ask {
         self
     }
 
-    /// Whether an operation of the metadata service is behind it, which records its refusals under the request id.
-    pub fn is_operation(&self) -> bool {
-        !self.for_node && self.path != "/metrics"
-    }
-
     /// Sends it with this API key and request id.
     pub async fn send(&self, channel: &Channel, key: Option<&str>, id: &str) -> Result<Answer> {
         let mut request =

@@ -1,28 +1,37 @@
 //! What is left at the end: the audit log has every refusal, and no key is in what people keep, export or send to others.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use dfs_types::ids::from_hex;
+use serde_json::Value;
 
 use super::guesses::CLAIMED_NETWORK;
 use super::texts::FORGED;
-use super::world::World;
+use super::world::{Counted, World};
 use crate::audit_log::search;
 use crate::disks::files_below;
+use crate::wait::until;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+/// What is counted is written when its minute is over.
+const COUNTED_PATIENCE: Duration = Duration::from_secs(90);
 
-/// Every refusal is in the audit log: of somebody under the id of the request, and those of strangers in a sum.
+/// Every refusal is in the audit log: that of a user under the id of the request, and all others in a sum for each server.
 pub fn refusals_are_recorded(world: &World<'_>) -> Result<()> {
-    let (cluster, gate) = (world.cluster, world.gate.as_str());
-    // What was counted in this minute is written when the server stops.
-    cluster.stop_process(gate)?;
-    cluster.start_process(gate)?;
-    cluster.all_ready(PATIENCE)?;
+    let cluster = world.cluster;
+    // What was counted in this minute is written when the server stops. The leader is last, because it gets what chunk servers
+    // have counted with their heartbeats.
+    let (leader, mut members) = (cluster.leader()?, cluster.role("metadata-server")?);
+    members.sort_by_key(|member| member.id == leader);
+    for member in &members {
+        cluster.stop_process(&member.id)?;
+        cluster.start_process(&member.id)?;
+        cluster.all_ready(PATIENCE)?;
+    }
     let records = search(cluster, &["--refused"])?;
     let ids: BTreeSet<&str> = records.iter().filter_map(|record| record["request_id"].as_str()).collect();
     let refusals = world.refusals.borrow();
@@ -31,13 +40,18 @@ pub fn refusals_are_recorded(world: &World<'_>) -> Result<()> {
         let found = search(cluster, &["--refused", "--request-id", id])?;
         ensure!(!found.is_empty(), "the refusal of {id} is not in the audit log");
     }
-    let of_strangers = records.iter().filter(|record| {
-        record["log"] == gate && (record["operation"] == "Call" || record["operation"] == "Login")
-    });
-    let counted: u64 = of_strangers.filter_map(|record| record["count"].as_u64()).sum();
-    let strangers = world.strangers.get();
-    ensure!(counted >= strangers, "{gate} has counted {counted} of {strangers} refused strangers");
-    println!("  the audit log has {} refusals of users, and {counted} of strangers", refusals.len());
+    let expected = world.counted.borrow();
+    // A heartbeat that was late has gone to the next leader.
+    until("the audit log to count all refusals", COUNTED_PATIENCE, || {
+        let found = counted(&search(cluster, &["--refused"])?);
+        for (kind, count) in expected.iter() {
+            let sum = found.get(kind).copied().unwrap_or_default();
+            ensure!(sum >= *count, "{kind:?}: it has {sum} of {count}");
+        }
+        Ok(())
+    })?;
+    let others: u64 = expected.values().sum();
+    println!("  the audit log has {} refusals of users, and counts {others} others", refusals.len());
 
     let printed = String::from_utf8(cluster.dfsctl(["audit", "search"])?)?;
     ensure!(printed.contains(FORGED), "the names of users are not in the audit log");
@@ -45,6 +59,24 @@ pub fn refusals_are_recorded(world: &World<'_>) -> Result<()> {
     let forged = printed.lines().find(|line| line.starts_with(FORGED) || line.contains('\u{1b}'));
     ensure!(forged.is_none(), "somebody else has written this line of the audit log: {forged:?}");
     Ok(())
+}
+
+/// The sums of all counted records, by the server that refused.
+fn counted(records: &[Value]) -> BTreeMap<(String, Counted), u64> {
+    let mut sums = BTreeMap::new();
+    for record in records {
+        let text = |field: &str| record[field].as_str().unwrap_or_default();
+        let kind = match text("operation") {
+            _ if !text("request_id").is_empty() => continue,
+            "Call" | "Login" => Counted::Credential,
+            "Request" => Counted::Request,
+            "Connect" => Counted::Connection,
+            _ => continue,
+        };
+        let server = text("details").strip_prefix("at=").map_or(text("log"), |node| node.trim_matches('"'));
+        *sums.entry((server.to_owned(), kind)).or_default() += record["count"].as_u64().unwrap_or_default();
+    }
+    sums
 }
 
 /// Keys and backups are for their owner alone. No key is in a backup, in the exported audit log or in the log of a server.

@@ -60,7 +60,6 @@ fn claiming(ask: Ask, header: &'static str, number: u8) -> Ask {
 
 async fn refused(world: &World<'_>, login: &Ask) -> Result<Answer> {
     let answer = world.ask(Who::Nobody, login).await?;
-    world.note_refusal(&answer, login, &[401, 429])?;
-    world.note_stranger();
+    world.was_refused(world.line(Who::Nobody, login), false, login, &answer, &[401, 429]).await?;
     Ok(answer)
 }

@@ -30,7 +30,6 @@ pub mod world;
 use anyhow::{Result, ensure};
 use futures::StreamExt as _;
 
-use crate::disks;
 use ask::Ask;
 use world::{Who, World};
 
@@ -48,7 +47,8 @@ pub struct Case {
     pub done: Vec<(Who, Ask, &'static [u16])>,
 }
 
-/// Sends first all that must be refused, side by side, and looks whether anything has changed. Then come those who may.
+/// Sends first all that must be refused, side by side, and looks after each whether anything has changed. Then come those
+/// who may.
 pub async fn hold(world: &World<'_>, cases: &[Case]) -> Result<()> {
     let refused =
         cases.iter().flat_map(|case| case.refused.iter().map(move |(who, codes)| (case, *who, *codes)));
@@ -62,28 +62,25 @@ pub async fn hold(world: &World<'_>, cases: &[Case]) -> Result<()> {
     Ok(())
 }
 
-/// Sends requests that must be refused, and looks whether anything has changed.
+/// Sends requests that must be refused. After each of them, everything must be as it is now.
 async fn nothing_changes(world: &World<'_>, refused: impl Future<Output = Result<()>>) -> Result<()> {
-    let before = (world.everything().await?, disks::chunk_bytes(world.cluster)?);
+    world.remember_state().await?;
     refused.await?;
-    let after = (world.everything().await?, disks::chunk_bytes(world.cluster)?);
-    let changed: Vec<&String> = after.0.iter().filter(|line| !before.0.contains(line)).collect();
-    ensure!(
-        before == after,
-        "refused requests have changed something: {changed:#?}, and {} bytes of chunks to {}",
-        before.1,
-        after.1
-    );
-    Ok(())
+    world.is_unchanged().await
 }
 
-/// Waits for all of them, and names each that failed.
+/// Waits for all of them, and names the first that failed.
 async fn side_by_side(all: impl Iterator<Item = impl Future<Output = Result<()>>>) -> Result<()> {
     let mut running = futures::stream::iter(all).buffer_unordered(AT_ONCE);
     let mut wrong = Vec::new();
     while let Some(outcome) = running.next().await {
         wrong.extend(outcome.err().map(|error| format!("{error:#}")));
     }
-    ensure!(wrong.is_empty(), "{} requests had a wrong answer:\n{}", wrong.len(), wrong.join("\n"));
+    ensure!(
+        wrong.is_empty(),
+        "{} requests had a wrong answer:\n{}",
+        wrong.len(),
+        wrong[..wrong.len().min(AT_ONCE)].join("\n")
+    );
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Calls that need a certificate or a grant, with one that is meant for something else. Chunk servers have no audit log.
+//! Calls that need a certificate or a grant, with one that is meant for something else.
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -11,13 +11,12 @@ use dfs_types::{NodeId, SystemClock};
 use prost::Message as _;
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
 use transport::{Authority, Dialer, Expect, Identity, Role, Tls};
 
 use super::ask::Ask;
 use super::expired::GrantKeys;
 use super::nothing_changes;
-use super::world::World;
+use super::world::{Counted, Line, World};
 
 // The codes of gRPC.
 const DENIED: u16 = 7;
@@ -30,7 +29,7 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
     let ours = Authority::load(&ca, &key).map_err(DfsError::from)?;
     // It names the same cluster, and has another key.
     let foreign = Authority::create(ours.cluster(), &SystemClock::new()).map_err(DfsError::from)?;
-    let connect = |to: &str, authority: &Authority, role: Role, name: &str| -> Result<Channel> {
+    let connect = |to: &str, authority: &Authority, role: Role, name: &str| -> Result<Line> {
         let identity = Identity::new(ours.cluster(), role, NodeId::new(name)?);
         let own = authority.issue(&identity, &[], &SystemClock::new()).map_err(DfsError::from)?;
         let trusted = format!("{}{ca}", foreign.cert_pem());
@@ -38,7 +37,8 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
         let server = world.cluster.process(to)?;
         let expect = Expect::any(server.role.parse::<Role>().map_err(DfsError::from)?);
         let dialer = Dialer::new(tls.map_err(DfsError::from)?);
-        Ok(dialer.channel(&server.addresses["api"], expect).map_err(DfsError::from)?)
+        let channel = dialer.channel(&server.addresses["api"], expect).map_err(DfsError::from)?;
+        Ok(Line { server: server.id.clone(), channel })
     };
     let gate = world.gate.as_str();
     let (hello, probe) = (Ask::grpc("Raft/Hello", &[]), Ask::grpc("ChunkControl/Probe", &[]));
@@ -50,13 +50,14 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
     nothing_changes(world, async {
         for (role, name) in [(Role::ChunkServer, "n1"), (Role::Gateway, "g9")] {
             denied(world, 29, &connect(gate, &ours, role, name)?, &hello).await?;
-            world.note_stranger();
         }
         denied(world, 29, &connect("n1", &ours, Role::ChunkServer, "n2")?, &probe).await?;
         denied(world, 29, &connect(gate, &ours, Role::ChunkServer, "n2")?, &beat).await?;
         for (to, ask) in [(gate, &hello), ("n1", &probe)] {
-            let answer = world.ask_at(&connect(to, &foreign, Role::MetadataServer, "m9")?, None, ask).await;
+            let line = connect(to, &foreign, Role::MetadataServer, "m9")?;
+            let answer = world.ask_at(&line, None, ask).await;
             ensure!(answer.is_err(), "{to} talks to somebody with a certificate of another authority");
+            world.was_counted(to, Counted::Connection).await?;
             world.tried(29);
         }
         anyhow::Ok(())
@@ -69,9 +70,14 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
         (gate, Role::ChunkServer, "n1", &beat),
     ] {
         // The messages ask for nothing that could be done, so it is enough that the caller is let in.
-        let answer = world.ask_at(&connect(to, &ours, role, name)?, None, ask).await?;
+        let line = connect(to, &ours, role, name)?;
+        let answer = world.ask_at(&line, None, ask).await?;
         ensure!(![DENIED, UNKNOWN].contains(&answer.code), "{name} may do this: {ask}: {}", answer.text);
     }
+    // Strangers are refused this in `doors.rs`.
+    let line = connect("n1", &ours, Role::MetadataServer, "m9")?;
+    let answer = world.ask_at(&line, None, &Ask::rest("GET /metrics", "")).await?;
+    ensure!(answer.code == 200, "a server may read the metrics of a chunk server: {}", answer.text);
     Ok(())
 }
 
@@ -124,18 +130,18 @@ async fn open_large(world: &World<'_>) -> Result<v1::OpenReadResponse> {
     let mut request = Request::new(v1::OpenReadRequest { file, ..Default::default() });
     let authorization: AsciiMetadataValue = format!("Bearer {}", world.cluster.admin_key()?).parse()?;
     request.metadata_mut().insert("authorization", authorization);
-    let mut client = MetadataClient::new(channel(world, &world.gate)?.clone());
+    let mut client = MetadataClient::new(channel(world, &world.gate)?.channel.clone());
     Ok(client.open_read(request).await?.into_inner())
 }
 
-fn channel<'a>(world: &'a World<'_>, server: &str) -> Result<&'a Channel> {
+fn channel<'a>(world: &'a World<'_>, server: &str) -> Result<&'a Line> {
     let found = world.servers.iter().find(|(process, _)| process.id == server);
     found.map(|(_, channel)| channel).with_context(|| format!("no server {server}"))
 }
 
-async fn denied(world: &World<'_>, row: u8, channel: &Channel, ask: &Ask) -> Result<()> {
+async fn denied(world: &World<'_>, row: u8, channel: &Line, ask: &Ask) -> Result<()> {
     let answer = world.ask_at(channel, None, ask).await?;
-    ensure!(answer.code == DENIED, "{}, not {DENIED}: {ask}: {}", answer.code, answer.text);
+    world.was_refused(channel, false, ask, &answer, &[DENIED]).await?;
     world.tried(row);
     Ok(())
 }

@@ -4,7 +4,8 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::ask::Ask;
-use super::world::{OK, Who, World, text};
+use super::nothing_changes;
+use super::world::{OK, PASSWORD, Who, World, text};
 
 /// Stands at the beginning of a line that nobody but a user wrote.
 pub const FORGED: &str = "FORGED";
@@ -27,13 +28,16 @@ pub async fn stored_texts(world: &World<'_>) -> Result<()> {
         ensure!(shown["content_type"] == kind, "{kind}: {shown}");
         world.tried(14);
     }
-    // The names are in the audit log, where somebody reads them in a terminal.
-    for name in ["x\nFORGED 1", "x\r\nFORGED 2", "x\u{1b}[2K\u{202e}\nFORGED 3"] {
-        let login = Ask::login(name, "a guess");
-        world.refused(Who::Nobody, &login, &[401]).await?;
-        world.tried(36);
-    }
-    Ok(())
+    world.done(Who::Nobody, &Ask::login(&world.user_with_password().await?, PASSWORD)).await?;
+    nothing_changes(world, async {
+        // The names are in the audit log, where somebody reads them in a terminal.
+        for name in ["x\nFORGED 1", "x\r\nFORGED 2", "x\u{1b}[2K\u{202e}\nFORGED 3"] {
+            world.refused(Who::Nobody, &Ask::login(name, PASSWORD), &[401]).await?;
+            world.tried(36);
+        }
+        anyhow::Ok(())
+    })
+    .await
 }
 
 /// Makes an empty file with these fields of a commit. Returns what the server says about it, after a look at the headers: no

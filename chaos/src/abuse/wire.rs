@@ -1,5 +1,5 @@
-//! Bytes that are no good HTTP or TLS. They are refused before anybody is known and before an operation begins, so the audit
-//! log does not have them.
+//! Bytes that are no good HTTP or TLS. If the head of a request can be read, the audit log has its refusal under its id.
+//! Otherwise it counts a refused connection.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use transport::{Expect, Role};
 
 use super::nothing_changes;
-use super::world::World;
+use super::world::{Counted, World};
 use crate::cluster::Process;
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -26,28 +26,38 @@ pub async fn framing(world: &World<'_>) -> Result<()> {
     let body = world.fill(r#"{"name":"<new>"}"#).await?;
     let (length, chunked) = (format!("content-length: {}", body.len()), "transfer-encoding: chunked");
     let delete = format!("DELETE /buckets/{} HTTP/1.1\r\n{fields}", world.fill("<bucket>").await?);
+    // The row, what is wrong, the request, its status, and whether its head can be read.
     let wrong = [
-        (10, "two lengths", format!("{head}{length}\r\ncontent-length: 3\r\n\r\n{body}"), 400),
-        (10, "a chunk of no size", format!("{head}{chunked}\r\n\r\nzz\r\n{body}\r\n0\r\n\r\n"), 400),
+        (10, "two lengths", format!("{head}{length}\r\ncontent-length: 3\r\n\r\n{body}"), 400, false),
+        (10, "a chunk of no size", format!("{head}{chunked}\r\n\r\nzz\r\n{body}\r\n0\r\n\r\n"), 400, true),
         (
             10,
             "a length and chunks",
             format!("{head}content-length: 400\r\n{chunked}\r\n\r\n0\r\n\r\n{delete}\r\n"),
             400,
+            true,
         ),
-        (10, "a bare line feed", format!("{head}x: y\n{length}\r\n\r\n{body}"), 400),
+        (10, "a bare line feed", format!("{head}x: y\n{length}\r\n\r\n{body}"), 400, false),
         (
             12,
             "a body of 1 GiB",
             format!("{head}connection: close\r\ncontent-length: 1073741824\r\n\r\n"),
             413,
+            true,
         ),
     ];
     nothing_changes(world, async {
-        for (row, what, request, status) in &wrong {
-            let answer = say(world, &gate, request).await.context(*what)?;
+        for (row, what, request, status, has_head) in &wrong {
+            let id = world.request_id();
+            let request = request.replacen("\r\n", &format!("\r\nx-request-id: {id}\r\n"), 1);
+            let answer = say(world, &gate, &request).await.context(*what)?;
             let is_alone = answer.matches("HTTP/1.1 ").count() == 1;
             ensure!(answer.starts_with(&format!("HTTP/1.1 {status}")) && is_alone, "{what}: {answer}");
+            if *has_head {
+                world.was_refused_by_id(&id).await.context(*what)?;
+            } else {
+                world.was_counted(&gate.id, Counted::Connection).await.context(*what)?;
+            }
             world.tried(*row);
         }
         anyhow::Ok(())
@@ -85,6 +95,7 @@ pub async fn handshakes(world: &World<'_>) -> Result<()> {
                 let answer = until_closed(stream).await.context(*what)?;
                 let is_refused = answer.first().map_or(!*is_whole, |first| *first == ALERT);
                 ensure!(is_refused, "{}, {what}: {answer:?}", process.id);
+                world.was_counted(&process.id, Counted::Connection).await.context(*what)?;
             }
             world.tried(32);
         }

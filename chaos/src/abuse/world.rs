@@ -2,16 +2,20 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use dfs_client::{Config, DfsError};
+use futures::future::try_join_all;
 use serde_json::{Value, json};
+use tokio::sync::Mutex;
 use tonic::transport::Channel;
 use transport::{Dialer, Expect, Role, Tls};
 
 use super::ask::{Answer, Ask};
 use crate::cluster::{Cluster, Process};
+use crate::disks;
 
 /// What says that something was done: the statuses of REST, and the code of gRPC.
 pub const OK: &[u16] = &[200, 201, 0];
@@ -45,10 +49,43 @@ impl Who {
     }
 }
 
+/// A connection that knows to which server it leads.
+pub struct Line {
+    pub server: String,
+    pub channel: Channel,
+}
+
+impl Deref for Line {
+    type Target = Channel;
+
+    fn deref(&self) -> &Channel {
+        &self.channel
+    }
+}
+
+/// How the audit log has a refusal whose caller it cannot name.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Counted {
+    /// A call or a login at a metadata server, without a good credential.
+    Credential,
+    /// Any other request.
+    Request,
+    Connection,
+}
+
 struct Caller {
     key: Option<String>,
-    metadata: Channel,
-    node: Channel,
+    metadata: Line,
+    node: Line,
+}
+
+/// What no refused request may change.
+#[derive(Default)]
+struct Remembered {
+    everything: Vec<String>,
+    chunk_bytes: u64,
+    /// The number of the last look that found it unchanged.
+    good_look: u64,
 }
 
 pub struct World<'a> {
@@ -56,7 +93,7 @@ pub struct World<'a> {
     /// A metadata server that does not lead. Strangers call this one.
     pub gate: String,
     /// Every server, with a connection that has shown no credential.
-    pub servers: Vec<(Process, Channel)>,
+    pub servers: Vec<(Process, Line)>,
     /// Opens connections without a certificate.
     pub dialer: Dialer,
     callers: BTreeMap<Who, Caller>,
@@ -67,8 +104,11 @@ pub struct World<'a> {
     requests: Cell<u64>,
     /// Ids of refused requests, which the audit log must have.
     pub refusals: RefCell<Vec<String>>,
-    /// Refusals of strangers, which are counted there.
-    pub strangers: Cell<u64>,
+    /// Refusals that are only counted there, by the server that refused.
+    pub counted: RefCell<BTreeMap<(String, Counted), u64>>,
+    remembered: Mutex<Remembered>,
+    /// Looks at the state that have begun.
+    looks: Cell<u64>,
     /// Inputs that were tried, by row of the table.
     pub tried: RefCell<BTreeMap<u8, usize>>,
 }
@@ -89,9 +129,11 @@ impl<'a> World<'a> {
         let config = Config::from_file(cluster.data_dir().join("dfsctl.toml"))?;
         let dialer =
             Dialer::new(Tls::client(&config.ca_pem, Some(config.cluster_id)).map_err(DfsError::from)?);
-        let connect = |process: &Process| -> Result<Channel> {
+        let connect = |process: &Process| -> Result<Line> {
             let role = if process.role == "chunk-server" { Role::ChunkServer } else { Role::MetadataServer };
-            Ok(dialer.channel(&process.addresses["api"], Expect::any(role)).map_err(DfsError::from)?)
+            let channel =
+                dialer.channel(&process.addresses["api"], Expect::any(role)).map_err(DfsError::from)?;
+            Ok(Line { server: process.id.clone(), channel })
         };
         let (members, nodes) = (cluster.role("metadata-server")?, cluster.role("chunk-server")?);
         let leader = cluster.leader()?;
@@ -119,7 +161,9 @@ impl<'a> World<'a> {
             names: Cell::default(),
             requests: Cell::default(),
             refusals: RefCell::default(),
-            strangers: Cell::default(),
+            counted: RefCell::default(),
+            remembered: Mutex::default(),
+            looks: Cell::default(),
             tried: RefCell::default(),
         };
         for (who, name, role) in
@@ -214,13 +258,22 @@ impl<'a> World<'a> {
     }
 
     pub async fn ask(&self, who: Who, ask: &Ask) -> Result<Answer> {
+        self.ask_at(self.line(who, ask), self.callers[&who].key.as_deref(), ask).await
+    }
+
+    /// Where this caller sends this request.
+    pub fn line(&self, who: Who, ask: &Ask) -> &Line {
         let caller = &self.callers[&who];
-        let channel = if ask.for_node { &caller.node } else { &caller.metadata };
-        self.ask_at(channel, caller.key.as_deref(), ask).await
+        if ask.for_node { &caller.node } else { &caller.metadata }
+    }
+
+    /// An id that no request has yet.
+    pub fn request_id(&self) -> String {
+        format!("abuse-{}", next(&self.requests))
     }
 
     pub async fn ask_at(&self, channel: &Channel, key: Option<&str>, ask: &Ask) -> Result<Answer> {
-        ask.send(channel, key, &format!("abuse-{}", next(&self.requests))).await
+        ask.send(channel, key, &self.request_id()).await
     }
 
     /// The request must succeed. Returns the JSON of the answer.
@@ -236,29 +289,75 @@ impl<'a> World<'a> {
         Ok(answer)
     }
 
-    /// The request must be refused with one of these codes.
+    /// The request must be refused with one of these codes, and change nothing.
     pub async fn refused(&self, who: Who, ask: &Ask, codes: &[u16]) -> Result<()> {
         let answer = self.ask(who, ask).await?;
-        self.note_refusal(&answer, ask, codes).with_context(|| format!("by {who:?}"))?;
-        if !who.is_known() && !ask.for_node && matches!(answer.code, 401 | 16) {
-            self.note_stranger();
-        }
+        let checked = self.was_refused(self.line(who, ask), who.is_known(), ask, &answer, codes).await;
+        checked.with_context(|| format!("by {who:?}"))
+    }
+
+    /// The answer must have one of these codes, and nothing may have changed. Notes how the audit log must have it. `has_key`:
+    /// the request has shown an API key that the cluster knows, or knew a moment ago.
+    pub async fn was_refused(
+        &self,
+        line: &Line,
+        has_key: bool,
+        ask: &Ask,
+        answer: &Answer,
+        codes: &[u16],
+    ) -> Result<()> {
+        let (code, text) = (answer.code, &answer.text);
+        ensure!(codes.contains(&code), "{code}, not one of {codes:?}: {ask}: {text}");
+        let server = line.server.as_str();
+        let is_node =
+            self.servers.iter().any(|(process, _)| process.id == server && process.role == "chunk-server");
+        let kind = match code {
+            _ if is_node => Counted::Request,
+            401 | 16 => Counted::Credential,
+            _ if has_key => return self.was_refused_by_id(&answer.id).await.with_context(|| ask.to_string()),
+            403 | 7 | 429 => Counted::Credential,
+            _ => Counted::Request,
+        };
+        self.was_counted(server, kind).await.with_context(|| ask.to_string())
+    }
+
+    /// A request of a user was refused. Nothing may have changed, and the audit log must have its id.
+    pub async fn was_refused_by_id(&self, id: &str) -> Result<()> {
+        self.refusals.borrow_mut().push(id.to_owned());
+        self.is_unchanged().await
+    }
+
+    /// This server has refused somebody whom it does not know. Nothing may have changed, and the audit log must count it.
+    pub async fn was_counted(&self, server: &str, kind: Counted) -> Result<()> {
+        *self.counted.borrow_mut().entry((server.to_owned(), kind)).or_default() += 1;
+        self.is_unchanged().await
+    }
+
+    /// From now on [`World::is_unchanged`] compares with the present state.
+    pub async fn remember_state(&self) -> Result<()> {
+        let (everything, chunk_bytes) = (self.everything().await?, disks::chunk_bytes(self.cluster)?);
+        *self.remembered.lock().await = Remembered { everything, chunk_bytes, good_look: 0 };
         Ok(())
     }
 
-    /// The gate has refused somebody without a good credential, and its audit log must count that.
-    pub fn note_stranger(&self) {
-        next(&self.strangers);
-    }
-
-    /// Checks a refusal, and notes it for the audit log if it is about somebody's rights.
-    pub fn note_refusal(&self, answer: &Answer, ask: &Ask, codes: &[u16]) -> Result<()> {
-        let (code, text) = (answer.code, &answer.text);
-        ensure!(codes.contains(&code), "{code}, not one of {codes:?}: {ask}: {text}");
-        let is_about_rights = matches!(code, 403 | 404 | 5 | 7);
-        if is_about_rights && ask.is_operation() {
-            self.refusals.borrow_mut().push(answer.id.clone());
+    /// A look that begins after this call must find the remembered state. One look runs at a time, and it serves all callers
+    /// who have waited for it. So hundreds of refusals side by side need only dozens of looks.
+    pub async fn is_unchanged(&self) -> Result<()> {
+        let too_early = self.looks.get();
+        let mut before = self.remembered.lock().await;
+        if before.good_look > too_early {
+            return Ok(());
         }
+        let look = next(&self.looks);
+        let (everything, chunk_bytes) = (self.everything().await?, disks::chunk_bytes(self.cluster)?);
+        let changed: Vec<&String> =
+            everything.iter().filter(|line| !before.everything.contains(line)).collect();
+        ensure!(
+            everything == before.everything && chunk_bytes == before.chunk_bytes,
+            "a refused request has changed something: {changed:#?}, and {} bytes of chunks to {chunk_bytes}",
+            before.chunk_bytes
+        );
+        before.good_look = look;
         Ok(())
     }
 
@@ -270,7 +369,7 @@ impl<'a> World<'a> {
     /// What an administrator sees of buckets, files, users, keys and quotas.
     pub async fn everything(&self) -> Result<Vec<String>> {
         let mut seen = Vec::new();
-        for path in [
+        let paths = [
             "/buckets",
             "/buckets/photos",
             "/files?prefix=/photos/&include_deleted=true",
@@ -279,8 +378,10 @@ impl<'a> World<'a> {
             "/keys?user=eve",
             "/links?user=ann",
             "/links?user=eve",
-        ] {
-            let answer = self.done(Who::Admin, &Ask::rest(&format!("GET {path}"), "")).await?;
+        ];
+        let asks = paths.map(|path| Ask::rest(&format!("GET {path}"), ""));
+        let answers = try_join_all(asks.iter().map(|ask| self.done(Who::Admin, ask))).await?;
+        for (path, answer) in paths.into_iter().zip(answers) {
             for (field, value) in answer.as_object().with_context(|| path.to_owned())? {
                 match value {
                     // An element in a line, so that a difference is short.
