@@ -15,7 +15,7 @@ use metadata_server::keyring::Keyring;
 use transport::{Authority, Identity, Role};
 
 use super::nothing_changes;
-use super::world::World;
+use super::world::{Counted, World};
 use crate::cluster::checked;
 use crate::stored_keys::open_state;
 
@@ -56,6 +56,7 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
         for to in servers {
             let answered = call(to, &LongAgo)?.status.success();
             ensure!(!answered, "{to} talks to somebody whose certificate has expired");
+            world.was_counted(to, Counted::Connection).await?;
             world.tried(29);
         }
         anyhow::Ok(())
