@@ -59,7 +59,8 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliEr
         "size": known.size,
         "local": known.is_here,
         "pinned": is_pinned,
-        "published": !published.is_empty(),
+        // A gateway has only what is published. It may be a part of a folder, or belong to somebody else.
+        "published": known.is_here,
         "places": places.iter().map(Place::json).collect::<Vec<_>>(),
     });
     context.output.result(&value, || {
@@ -70,7 +71,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliEr
             ["size".to_owned(), known.size.map_or_else(|| "-".to_owned(), format::size)],
             ["local".to_owned(), yes(known.is_here)],
             ["pinned".to_owned(), yes(is_pinned)],
-            ["published".to_owned(), yes(!published.is_empty())],
+            ["published".to_owned(), yes(known.is_here)],
         ];
         rows.extend(places.iter().map(|place| ["stored as".to_owned(), place.text()]));
         table::fields(rows)

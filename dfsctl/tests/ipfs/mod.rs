@@ -88,6 +88,17 @@ async fn a_deleted_file_is_not_published() {
     shell.fails(3, &["status", cid(&added)]).await;
 }
 
+/// `dfsctl status` said "published no" of a folder inside a published one, although everybody could read it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_part_of_a_published_folder_is_published() {
+    let shell = Shell::new().await;
+    start_gateway(&shell, "").await;
+    shell.write("site/d/a", b"a");
+    let added = shell.json(&["add", "site", "--to", "dfs://bucket/"]).await;
+    let status = shell.json(&["status", &format!("ipfs://{}/d", cid(&added))]).await;
+    assert_eq!((&status["kind"], &status["published"]), (&"folder".into(), &true.into()));
+}
+
 /// If one file failed, nobody saw the CIDs of the others, and the JSON had another form.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_were_added_have_cids_although_others_failed() {
