@@ -4,7 +4,7 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -71,10 +71,28 @@ impl Default for ServeOptions {
 ///
 /// Every request carries two extensions: [`PeerIdentity`](crate::PeerIdentity) and `ConnectInfo<SocketAddr>`; those of
 /// servers also their [`Certificate`](crate::Certificate). gRPC: merge `tonic::service::Routes::into_axum_router()`.
-pub async fn serve(
+pub fn serve(
+    listener: TlsListener,
+    router: axum::Router,
+    shutdown: impl Future<Output = ()> + Send + 'static,
+    options: ServeOptions,
+) -> Boxed {
+    serve_boxed(listener, router, Box::pin(shutdown), options)
+}
+
+type Boxed = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// An async function is compiled in the crate that awaits it or boxes it. With this function, which is not generic, the server
+/// of HTTP is compiled once here, and not again for each program.
+#[inline(never)]
+fn serve_boxed(listener: TlsListener, router: axum::Router, shutdown: Boxed, options: ServeOptions) -> Boxed {
+    Box::pin(serve_until(listener, router, shutdown, options))
+}
+
+async fn serve_until(
     mut listener: TlsListener,
     router: axum::Router,
-    shutdown: impl Future<Output = ()>,
+    mut shutdown: Boxed,
     options: ServeOptions,
 ) {
     // Puts the layers around all handlers now. Otherwise axum does it again for each request.
@@ -85,7 +103,6 @@ pub async fn serve(
     let http2 = Arc::new(tuned_builder(&options).http2_only());
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
-    let mut shutdown = pin!(shutdown);
     loop {
         tokio::select! {
             () = &mut shutdown => break,
