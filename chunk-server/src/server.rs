@@ -129,7 +129,10 @@ impl ChunkServer {
         let data = DataPlane::new(node.clone(), pool.clone(), peers.clone());
 
         let metrics = match &setup.metrics_listen {
-            Some(address) => Some(http::serve_metrics(address, shutdown.clone()).await?),
+            Some(listen) => Some(tokio::spawn(
+                server_kit::metrics::open_port(listen, shutdown.clone(), server_kit::metrics::response)
+                    .await?,
+            )),
             None => None,
         };
         let limits = ListenLimits {

@@ -25,7 +25,6 @@ use futures::stream;
 use http::Method;
 use http::header::CONTENT_LENGTH;
 use server_kit::{GrpcMethods, Health, Places, Problem, Shutdown};
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
@@ -152,9 +151,10 @@ impl Server {
         let web_routes = by_host(&ipfs, observed(ipfs::own_sites(&ipfs), ipfs_requests), web_routes);
         let mut serving = JoinSet::new();
         if let Some(listen) = &setup.metrics_listen {
-            let failed = |error| DfsError::new(ErrorCode::Io, format!("metrics_listen {listen}: {error}"));
-            let listener = TcpListener::bind(listen).await.map_err(failed)?;
-            serving.spawn(serve_metrics(listener, shutdown.clone()));
+            serving.spawn(
+                server_kit::metrics::open_port(listen, shutdown.clone(), server_kit::metrics::response)
+                    .await?,
+            );
         }
         serving.spawn(publishing::run(client.clone(), shutdown.clone()));
         serving.spawn(look_for_cluster(client, health.clone(), shutdown.clone()));
@@ -253,15 +253,6 @@ async fn look_for_cluster(client: Client, health: Health, shutdown: Shutdown) {
             () = shutdown.wait() => return,
             () = tokio::time::sleep(LOOK) => {}
         }
-    }
-}
-
-/// Serves `/metrics` alone, in plain HTTP and without a credential, at an address that the operator chose.
-async fn serve_metrics(listener: TcpListener, shutdown: Shutdown) {
-    let routes = Router::new().route("/metrics", axum::routing::get(async || web::metrics()));
-    let stopped = async move { shutdown.wait().await };
-    if let Err(error) = axum::serve(listener, routes).with_graceful_shutdown(stopped).await {
-        tracing::error!(%error, "metrics are not served any more");
     }
 }
 

@@ -21,7 +21,6 @@ use dfs_types::{DfsError, ErrorCode, NodeId};
 use ipfs_content::{Denylist, Published};
 use libp2p::{Multiaddr, PeerId};
 use server_kit::{GrpcHealth, GrpcMethods, Health, Problem, ServiceHealth, Shutdown};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tonic::service::Routes;
 use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener, require_peer};
@@ -139,9 +138,10 @@ impl Server {
         let address = listener.local_addr();
         let mut serving = JoinSet::new();
         if let Some(listen) = &setup.metrics_listen {
-            let failed = |error| DfsError::new(ErrorCode::Io, format!("metrics_listen {listen}: {error}"));
-            let listener = TcpListener::bind(listen).await.map_err(failed)?;
-            serving.spawn(serve_metrics(listener, shutdown.clone()));
+            serving.spawn(
+                server_kit::metrics::open_port(listen, shutdown.clone(), server_kit::metrics::response)
+                    .await?,
+            );
         }
         let options = ServeOptions { drain: setup.drain, ..ServeOptions::default() };
         serving.spawn(transport::serve(listener, routes, stopping(shutdown, health), options));
@@ -216,25 +216,9 @@ async fn for_gateways(request: Request, next: Next) -> Response {
 
 async fn metrics_for_servers(request: Request) -> Response {
     match request.extensions().get::<transport::PeerIdentity>() {
-        Some(transport::PeerIdentity(Some(_))) => metrics(),
+        Some(transport::PeerIdentity(Some(_))) => server_kit::metrics::response(),
         _ => Problem::new(ErrorCode::Unauthenticated, "only servers of the cluster may read metrics here")
             .into_response(),
-    }
-}
-
-fn metrics() -> Response {
-    match server_kit::metrics::installed() {
-        Some(metrics) => metrics.response(),
-        None => Problem::new(ErrorCode::Internal, "there are no metrics in this process").into_response(),
-    }
-}
-
-/// Serves `/metrics` alone, in plain HTTP and without a credential, at an address that the operator chose.
-async fn serve_metrics(listener: TcpListener, shutdown: Shutdown) {
-    let routes = Router::new().route("/metrics", get(async || metrics()));
-    let stopped = async move { shutdown.wait().await };
-    if let Err(error) = axum::serve(listener, routes).with_graceful_shutdown(stopped).await {
-        tracing::error!(%error, "metrics are not served any more");
     }
 }
 

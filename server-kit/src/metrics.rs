@@ -11,9 +11,16 @@
 use std::fmt::Write;
 use std::sync::{Arc, OnceLock};
 
+use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use dfs_types::{DfsError, ErrorCode};
+use futures::future::BoxFuture;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use tokio::net::TcpListener;
+
+use crate::{Problem, Shutdown};
 
 /// Upper bounds of histograms whose name ends in `_seconds`.
 const SECONDS: &[f64] =
@@ -148,6 +155,46 @@ pub fn install(node: &str, table: &[Metric]) -> Result<Metrics, MetricsError> {
 /// The registry of this process, once there is one.
 pub fn installed() -> Option<Metrics> {
     INSTALLED.get().and_then(|installed| installed.clone().ok())
+}
+
+/// The answer to `GET /metrics`.
+pub fn response() -> Response {
+    match installed() {
+        Some(metrics) => metrics.response(),
+        None => Problem::new(ErrorCode::Internal, "there are no metrics in this process").into_response(),
+    }
+}
+
+/// Opens the port that the operator chose with `metrics_listen`. Returns what serves `/metrics` there until the shutdown, in
+/// plain HTTP and without a credential. `answer` makes each answer.
+///
+/// # Errors
+/// If the address cannot be used.
+pub async fn open_port(
+    listen: &str,
+    shutdown: Shutdown,
+    answer: impl Fn() -> Response + Send + Sync + 'static,
+) -> Result<BoxFuture<'static, ()>, DfsError> {
+    let failed = |error| DfsError::new(ErrorCode::Io, format!("metrics_listen {listen}: {error}"));
+    let listener = TcpListener::bind(listen).await.map_err(failed)?;
+    tracing::info!(address = %listener.local_addr().map_err(failed)?, "serving metrics");
+    Ok(serve(listener, shutdown, Arc::new(answer)))
+}
+
+/// It is not generic, so that its server of HTTP is compiled once, and not again for each program.
+#[inline(never)]
+fn serve(
+    listener: TcpListener,
+    shutdown: Shutdown,
+    answer: Arc<dyn Fn() -> Response + Send + Sync>,
+) -> BoxFuture<'static, ()> {
+    let routes = Router::new().route("/metrics", get(move || std::future::ready(answer())));
+    Box::pin(async move {
+        let stopped = async move { shutdown.wait().await };
+        if let Err(error) = axum::serve(listener, routes).with_graceful_shutdown(stopped).await {
+            tracing::error!(%error, "metrics are not served any more");
+        }
+    })
 }
 
 /// Registers the help text. A metric without labels also gets its first value, so that it is listed from the start.

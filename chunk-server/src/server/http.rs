@@ -6,20 +6,18 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware;
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use axum::routing::get;
 use dfs_proto::status::to_status;
 use dfs_types::{DfsError, ErrorCode};
-use server_kit::{Next, Problem, ServiceHealth, Shutdown, Work};
-use tokio::net::TcpListener;
-use tokio::task::JoinHandle;
+use server_kit::{Next, Problem, ServiceHealth, Work};
 use transport::PeerIdentity;
 
 pub(super) fn metrics_for_servers() -> Router {
     Router::new().route(
         "/metrics",
         get(async |request: Request| match request.extensions().get::<PeerIdentity>() {
-            Some(PeerIdentity(Some(_))) => metrics(),
+            Some(PeerIdentity(Some(_))) => server_kit::metrics::response(),
             _ => {
                 Problem::new(ErrorCode::Unauthenticated, "only servers of the cluster may read metrics here")
                     .into_response()
@@ -40,28 +38,6 @@ pub(super) fn reflection_for_servers(services: &'static [ServiceHealth]) -> Resu
             }
         },
     )))
-}
-
-/// Serves `/metrics` alone, in plain HTTP, until shutdown.
-pub(super) async fn serve_metrics(address: &str, shutdown: Shutdown) -> Result<JoinHandle<()>, DfsError> {
-    let failed = |error| DfsError::new(ErrorCode::Io, format!("metrics on {address}: {error}"));
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
-    tracing::info!(address = %listener.local_addr().map_err(failed)?, "serving metrics");
-    let router = Router::new().route("/metrics", get(async || metrics()));
-    Ok(tokio::spawn(async move {
-        let serving =
-            axum::serve(listener, router).with_graceful_shutdown(async move { shutdown.wait().await });
-        if let Err(error) = serving.await {
-            tracing::error!(%error, "metrics are not served any more");
-        }
-    }))
-}
-
-fn metrics() -> Response {
-    match server_kit::metrics::installed() {
-        Some(metrics) => metrics.response(),
-        None => Problem::new(ErrorCode::Internal, "there are no metrics in this process").into_response(),
-    }
 }
 
 /// Keeps the memory of histograms small on a server that nobody scrapes.

@@ -210,15 +210,7 @@ async fn remove(State(web): State<Web>, request: Request) -> Answer {
 async fn metrics_for_callers(State(web): State<Web>, request: Request) -> Answer {
     let (head, _) = request.into_parts();
     web.client(&head).await?.members().await?;
-    Ok(metrics())
-}
-
-/// The metrics of this process.
-pub fn metrics() -> Response {
-    match server_kit::metrics::installed() {
-        Some(metrics) => metrics.response(),
-        None => Problem::new(ErrorCode::Internal, "there are no metrics in this process").into_response(),
-    }
+    Ok(server_kit::metrics::response())
 }
 
 /// The file that a URL below `/b` names.

@@ -7,10 +7,9 @@ use axum::middleware::from_fn_with_state;
 use dfs_proto::v1::cluster_server::ClusterServer;
 use dfs_proto::v1::gateway_server::GatewayServer;
 use dfs_proto::v1::login_server::LoginServer;
+use dfs_types::DfsError;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, MAX_LOGIN_BYTES};
-use dfs_types::{DfsError, ErrorCode};
 use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown};
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
 use transport::{BodyLimits, Role};
@@ -94,21 +93,9 @@ pub(super) async fn serve_metrics(
     metrics: server_kit::metrics::Metrics,
     shutdown: Shutdown,
 ) -> Result<JoinHandle<()>, DfsError> {
-    let listener = TcpListener::bind(listen)
-        .await
-        .map_err(|error| DfsError::new(ErrorCode::Io, format!("metrics_listen {listen}: {error}")))?;
-    let get = axum::routing::get(move || {
-        let (operations, metrics) = (operations.clone(), metrics.clone());
-        async move {
-            crate::gauges::member(&operations);
-            metrics.response()
-        }
-    });
-    let router = Router::new().route("/metrics", get);
-    Ok(tokio::spawn(async move {
-        let stopped = async move { shutdown.wait().await };
-        if let Err(error) = axum::serve(listener, router).with_graceful_shutdown(stopped).await {
-            tracing::error!(%error, "serving metrics ended");
-        }
-    }))
+    let answer = move || {
+        crate::gauges::member(&operations);
+        metrics.response()
+    };
+    Ok(tokio::spawn(server_kit::metrics::open_port(listen, shutdown, answer).await?))
 }
