@@ -47,7 +47,7 @@ work=$(mktemp -d "$out.build.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 jobs=$(nproc)
 # Each file of includes reads the same headers, so there are no more of them than keep the cores busy.
-units=$((jobs > 3 ? 6 : 3))
+units=$((jobs < 2 ? 2 : jobs > 6 ? 6 : jobs))
 # Our crates call only what is in this file, so it is linked first. The linker keeps the first of several equal inline functions.
 # So those come from the files that are optimized well.
 echo "#include \"$sys/rocksdb/db/c.cc\"" > "$work/often0.cc"
