@@ -281,8 +281,9 @@ fn read_list(document: &Element) -> Result<AccessList, S3Error> {
     Ok(list)
 }
 
+/// An id as S3 shows it, or with the dashes that `dfsctl user show` prints.
 fn user(text: &str) -> Result<Bytes, S3Error> {
-    let id = from_hex::<16>(text.trim()).map(|id| Bytes::copy_from_slice(&id));
+    let id = from_hex::<16>(&text.trim().replace('-', "")).map(|id| Bytes::copy_from_slice(&id));
     id.ok_or_else(|| S3Error::new("InvalidArgument", format!("{text:?} is not the id of a user")))
 }
 
@@ -313,6 +314,9 @@ mod tests {
         let one = read(&format!("<ID>{bob}</ID><DisplayName>bob</DisplayName>"), "READ_ACP").unwrap();
         assert_eq!((&one.owner[..], one.grants[0].grantee.as_ref()), (&[0xa1; 16][..], &[0xb2; 16][..]));
         assert_eq!(one.grants[0].right(), ListedRight::ReadList);
+        // The id that dfsctl shows was once refused.
+        let copied = read("<ID>b2b2b2b2-b2b2-b2b2-b2b2-b2b2b2b2b2b2</ID>", "READ_ACP").unwrap();
+        assert_eq!(copied, one);
         let many = read(&everybody, "READ").unwrap();
         assert_eq!(many.grants[0].grantee.as_ref(), PrincipalId::EVERYONE.as_bytes());
         for (grantee, right, code) in [

@@ -255,7 +255,8 @@ fn user(kv: &dyn KvRead, denies: bool, text: &str) -> Result<Bytes, DfsError> {
         // it is refused, because the person may have an account here, to which the policy would not apply.
         return if denies { Err(missing()) } else { Ok(vec![0; 16].into()) };
     }
-    let id = PrincipalId(from_hex::<16>(text).ok_or_else(missing)?);
+    // dfsctl shows ids with dashes.
+    let id = PrincipalId(from_hex::<16>(&text.replace('-', "")).ok_or_else(missing)?);
     let row = query::principal(kv, id)?.filter(|row| !row.group);
     Ok(row.ok_or_else(missing)?.principal_id)
 }
