@@ -85,7 +85,8 @@ pub(super) async fn start(names: Vec<String>, layout: Layout, output: Output) ->
             }
         }
         plan.save(&layout)?;
-        let majority = has_majority(&plan, &running(&layout, &plan));
+        // A server that has ended at once counts too. The wait below then says why it ended.
+        let majority = has_majority(&plan, before.iter().chain(&started));
         (plan, started, majority)
     };
     if majority {
@@ -134,10 +135,10 @@ fn these(layout: &Layout, plan: &Plan, names: &[String], output: Output) -> Resu
     Ok(live)
 }
 
-fn has_majority(plan: &Plan, live: &[Live]) -> bool {
+fn has_majority<'a>(plan: &Plan, live: impl IntoIterator<Item = &'a Live>) -> bool {
     let members = plan.of(Role::MetadataServer).count();
-    let up =
-        plan.of(Role::MetadataServer).filter(|server| live.iter().any(|live| live.id == server.id)).count();
+    let is_member = |live: &&Live| plan.of(Role::MetadataServer).any(|server| server.id == live.id);
+    let up = live.into_iter().filter(is_member).count();
     up * 2 > members
 }
 
