@@ -2,8 +2,10 @@
 //! reserved, then the bytes are taken, then their hash is compared, then they are synced, and only then is a receipt
 //! signed.
 
+use std::net::SocketAddr;
 use std::pin::pin;
 
+use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use chunk_format::grant::Grant;
 use dfs_proto::status::{from_status, to_status};
@@ -82,6 +84,14 @@ impl DataPlane {
             order.sealed_length,
             result.as_ref().err().map(|e| e.code),
         );
+        // The router counts what the head of an answer refuses. But a caller who asks first has a good head by now, and the
+        // router takes bytes that do not fit their id for a failure of this server.
+        if let Err(error) = &result
+            && (error.code == ErrorCode::Integrity || (order.ask_first && error.code.http_status() < 500))
+        {
+            let from = extensions.get::<ConnectInfo<SocketAddr>>().map(|peer| peer.0.ip());
+            self.node.refusals.of_request(from, error.code);
+        }
         span.in_scope(|| match &result {
             Ok(answer) => tracing::debug!(
                 bytes = order.sealed_length,

@@ -13,6 +13,21 @@ use super::cluster::{TestCluster, UPLOAD, chunk, dead_address, messages, sign};
 use super::metadata::{CLUSTER_MS, node_keys};
 use crate::store::memory::MemoryStore;
 
+/// The head of the answer was good in these cases, so somebody could try grants and false bytes unseen.
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_behind_a_good_head_are_counted() {
+    let cluster = TestCluster::start().await;
+    let n1 = cluster.node("n1").await;
+    let (chunk, other) = (chunk(100, 1), chunk(100, 2));
+    let mut header = cluster.put_header(&[&n1], &chunk, 5);
+    let error = cluster.send(&n1, header.clone(), &other.bytes).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::Integrity, "{error}");
+    (header.grant, header.ask_first) = (Bytes::new(), true);
+    let error = cluster.send(&n1, header, &chunk.bytes).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::GrantRefused, "{error}");
+    cluster.metadata.until(|told| (told.refusals == 2).then_some(())).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_put_goes_along_the_row_and_every_node_gives_its_receipt() {
     let cluster = TestCluster::start().await;
