@@ -238,7 +238,8 @@ impl Operations {
         let uri = request.uri().clone();
         match (bodies.run(request, next, user).await, call) {
             (Err(error), Some(call)) if !call.by_link => {
-                self.write_record(&call, &Noted::unread(&call, uri.path()), Some(&error)).await;
+                self.write_record(&call, &Noted::unread(&call, without_values(uri.path())), Some(&error))
+                    .await;
                 Err(error)
             }
             (Ok(response), Some(call)) if !call.by_link => {
