@@ -19,7 +19,7 @@ use rocksdb::{DB, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
 use super::log_cache::Cache;
-use super::raw_log::{Bounds, LogError, PURGED, RawLog, VOTE, entries, read_entry, synced};
+use super::raw_log::{Bounds, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
 use super::witness::WitnessFile;
 use crate::kv::{Damage, rewrite_options};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
@@ -239,13 +239,11 @@ impl Log {
 
     fn purge(&self, upto: LogId) -> io::Result<()> {
         let mut bounds = *lock(&self.bounds);
-        let mut batch = WriteBatch::default();
-        let end = (upto.index + 1).to_be_bytes();
-        batch.put(PURGED, encode(&upto));
-        batch.delete_range_cf(entries(&self.db), 0u64.to_be_bytes(), end);
-        self.write(batch)?;
-        // Whole tables are deleted at once. Compaction removes what is left of the range.
-        if let Err(error) = self.db.delete_file_in_range_cf(entries(&self.db), 0u64.to_be_bytes(), end) {
+        self.write(purging(&self.db, upto))?;
+        // Whole tables are deleted at once. Compaction removes what is left of the range. Unlike all other ranges of
+        // RocksDB, this one includes its end.
+        let (first, last) = (0u64.to_be_bytes(), upto.index.to_be_bytes());
+        if let Err(error) = self.db.delete_file_in_range_cf(entries(&self.db), first, last) {
             tracing::warn!(%error, "purged log files stay until compaction");
         }
         lock(&self.cache).forget_upto(upto.index);

@@ -218,7 +218,8 @@ fn open_parts(
     let (applied, _) = state.applied_state()?;
     // The log must begin at or before the entry that is applied next. It may end before that entry, if a snapshot was
     // installed and a crash came before old entries were removed.
-    let begins = raw.first()?.map_or(bounds.purged.next_index(), |first| first.index);
+    let first = raw.first()?;
+    let begins = first.map_or(bounds.purged.next_index(), |first| first.index);
     if begins > applied.next_index() && (bounds.purged.is_some() || begins > 0) {
         return lost(format!("the log begins at {begins}, but the state ends at {applied:?}"));
     }
@@ -227,6 +228,15 @@ fn open_parts(
         && there != applied
     {
         return lost(format!("entry {there} of the log contradicts the applied entry {applied}"));
+    }
+    // Up to release 0.6.0 the removal of old entries could take one entry too many. The state has that entry, as was checked
+    // above, but openraft would look for it in the log.
+    if begins > bounds.purged.next_index()
+        && let Some(upto) = first.min(applied)
+    {
+        tracing::warn!(%upto, "the log lacks an entry that the state has, so it begins later from now on");
+        state.db().make_durable().map_err(StateError::from)?;
+        raw.purge(upto)?;
     }
     let log = LogStore::new(raw, witness_file, Arc::clone(&state) as _, Arc::clone(&settings.space))?;
     Ok((log, state))

@@ -9,7 +9,7 @@ use crate::raft::types::{Entry, LogId, Vote, decode, encode};
 
 const IDENTITY: &[u8] = b"identity";
 pub(super) const VOTE: &[u8] = b"vote";
-pub(super) const PURGED: &[u8] = b"purged";
+const PURGED: &[u8] = b"purged";
 
 /// What is durable in the log, kept in memory.
 #[derive(Clone, Copy, Default, Debug)]
@@ -86,18 +86,28 @@ impl RawLog {
         Ok(Bounds { vote: self.row(VOTE)?, purged, last })
     }
 
-    /// Reads every entry there is, so that a damaged one is found before the member takes part with it;
-    /// snapshots keep the log short.
+    /// Reads every entry, so that a damaged or missing one is found before the member takes part. Snapshots keep the log
+    /// short.
     pub fn verify(&self) -> Result<(), LogError> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let mut rows = self.db.raw_iterator_cf_opt(entries(&self.db), options);
         rows.seek_to_first();
+        let mut next = None;
         while let Some(value) = rows.value() {
-            read_entry(value).map_err(LogError::Damaged)?;
+            let index = read_entry(value).map_err(LogError::Damaged)?.log_id.index;
+            if let Some(missing) = next.filter(|next| *next != index) {
+                return Err(LogError::Damaged(format!("entry {missing} is missing")));
+            }
+            next = index.checked_add(1);
             rows.next();
         }
         Ok(rows.status()?)
+    }
+
+    /// Removes the entries up to `upto`. The state must have them on its disk.
+    pub fn purge(&self, upto: LogId) -> Result<(), LogError> {
+        Ok(self.db.write_opt(purging(&self.db, upto), &synced())?)
     }
 
     /// The first entry still there.
@@ -122,6 +132,14 @@ impl RawLog {
 
 pub(super) fn entries(db: &DB) -> &ColumnFamily {
     db.cf_handle("entries").expect("opened with all families")
+}
+
+/// The writes that remove all entries up to `upto`, and this one too.
+pub(super) fn purging(db: &DB, upto: LogId) -> WriteBatch {
+    let mut batch = WriteBatch::default();
+    batch.put(PURGED, encode(&upto));
+    batch.delete_range_cf(entries(db), 0u64.to_be_bytes(), (upto.index + 1).to_be_bytes());
+    batch
 }
 
 pub(super) fn synced() -> WriteOptions {

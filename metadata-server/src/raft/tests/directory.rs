@@ -12,6 +12,7 @@ use tempfile::TempDir;
 use transport::{Authority, ChannelPool, Dialer, Identity, Role, Tls};
 
 use super::toy::{Toy, damage_rows, tick, total};
+use crate::kv::log_options;
 use crate::raft::api::RaftSettings;
 use crate::raft::consensus::Consensus;
 use crate::raft::storage::log_store::LogStore;
@@ -364,6 +365,47 @@ async fn a_hole_in_the_log_is_refused() {
     log.blocking_append([entry(0), entry(1)]).await.unwrap();
     assert!(log.blocking_append([entry(3)]).await.is_err());
     assert_eq!(indexes(&log).await, [0, 1]);
+}
+
+/// A table was deleted as a whole although its last entry had to stay. The member could not start any more.
+#[tokio::test]
+async fn a_purge_keeps_the_next_entry_when_a_table_ends_with_it() {
+    let home = Home::new();
+    let raft_id = home.fill(4).await;
+    let opened = home.open();
+    let mut log = opened.log.clone();
+    log.rewrite().unwrap();
+    log.blocking_append([entry(6)]).await.unwrap();
+    log.purge(id(1, 4)).await.unwrap();
+    drop(log);
+    shut(opened).await;
+    let opened = home.open();
+    assert_eq!((opened.identity.raft_id, indexes(&opened.log).await), (raft_id, vec![5, 6]));
+}
+
+#[tokio::test]
+async fn a_missing_entry_is_a_loss_unless_it_was_the_first_and_is_applied() {
+    // What is applied, what is missing, and the entries that the member goes on with.
+    for (applied, missing, left) in
+        [(2, 2, Some(vec![3, 4, 5])), (5, 2, Some(vec![4, 5])), (1, 2, None), (5, 3, None)]
+    {
+        let home = Home::new();
+        let raft_id = home.fill(applied).await;
+        let opened = home.open();
+        opened.log.clone().purge(id(1, 1)).await.unwrap();
+        let options = opened.options.clone();
+        shut(opened).await;
+        let (settings, families) = log_options(&options, false);
+        let db = rocksdb::DB::open_cf_descriptors(&settings, home.path("log"), families).unwrap();
+        db.delete_cf(db.cf_handle("entries").unwrap(), u64::to_be_bytes(missing)).unwrap();
+        drop(db);
+
+        let opened = home.open();
+        assert_eq!(opened.identity.raft_id == raft_id, left.is_some(), "{applied} {missing}");
+        let Some(left) = left else { continue };
+        assert_eq!(opened.log.bounds().purged, Some(id(1, left[0] - 1)), "{applied} {missing}");
+        assert_eq!(indexes(&opened.log).await, left);
+    }
 }
 
 #[tokio::test]
