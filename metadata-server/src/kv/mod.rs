@@ -6,12 +6,14 @@ mod fronts;
 mod new_ids;
 mod options;
 mod rare_writes;
+mod rewrite;
 mod rocks;
 #[cfg(test)]
 mod suite;
 
 pub use damage::Damage;
 pub(crate) use damage::is_damage;
+pub(crate) use options::log_options;
 pub use options::{Compression, DatabaseCounters, StoreOptions, Trial};
-pub(crate) use options::{log_options, rewrite_options};
+pub(crate) use rewrite::rewrite_tables;
 pub use rocks::{StateDb, StateView};

@@ -4,8 +4,8 @@
 use metadata_core::kv::Space;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamilyDescriptor,
-    CompactOptions, DBCompressionType, DBRecoveryMode, Options,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
+    Options,
 };
 
 use super::damage::Damage;
@@ -225,15 +225,6 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
     ]
 }
 
-/// For writing tables again although nothing in them is due for it.
-pub(crate) fn rewrite_options() -> CompactOptions {
-    let mut options = CompactOptions::default();
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-    // Other compactions go on meanwhile.
-    options.set_exclusive_manual_compaction(false);
-    options
-}
-
 /// The log database. Every write is synced, so its WAL is the real log, and its tables have only the entries that
 /// were not removed yet. The family `default` has the vote and the bounds, and `entries` has the entries.
 pub(crate) fn log_options(options: &StoreOptions, create: bool) -> (Options, Vec<ColumnFamilyDescriptor>) {
@@ -350,7 +341,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let rows = Rows::open(dir.path(), state_families);
         rows.fill(0..ROWS);
-        rows.db.compact_range_cf_opt(rows.state(), None::<&[u8]>, None::<&[u8]>, &rewrite_options());
+        crate::kv::rewrite_tables(&rows.db, rows.state(), None, None).unwrap();
         // Each is in another block, and together these take up two thirds of the cache.
         let keys: Vec<u64> = (0..20).map(|block| ROWS + 160 * block).collect();
         rows.reads_of_look_ups(&keys, 5);

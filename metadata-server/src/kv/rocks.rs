@@ -25,8 +25,9 @@ use super::damage::{Damage, is_damage};
 use super::deleted_content::DeletedContent;
 use super::fronts::{Fronts, Moment};
 use super::new_ids::{Gap, NewIds};
-use super::options::{StoreOptions, rewrite_options, state_families, state_options};
+use super::options::{StoreOptions, state_families, state_options};
 use super::rare_writes::RareWrites;
+use super::rewrite::rewrite_tables;
 
 /// The crate has no name for this property.
 const OLDEST_SNAPSHOT_SEQUENCE: &CStr = c"rocksdb.oldest-snapshot-sequence";
@@ -241,8 +242,7 @@ impl StateDb {
         let all = ["default", family(Space::State), family(Space::Inline)].map(|name| self.cf(name));
         self.db.flush_cfs_opt(&all, &FlushOptions::default()).map_err(|error| self.failed(error))?;
         for (from, to) in ranges {
-            let options = rewrite_options();
-            self.db.compact_range_cf_opt(self.cf(family(Space::State)), Some(from), Some(to), &options);
+            rewrite_tables(&self.db, self.cf(family(Space::State)), Some(from), Some(to))?;
         }
         Ok(())
     }

@@ -457,3 +457,23 @@ fn a_database_that_is_written_again_has_nothing_old_in_its_files() {
     assert_eq!((found(&old), found(&gone)), (0, 0));
     assert!(found(&new) > 0);
 }
+
+/// Old keys counted as erased although the table that had them was still there.
+#[test]
+fn tables_that_could_not_be_written_again_are_an_error() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = StateDb::open(dir.path(), &options(), true).unwrap();
+    let (old, all) = ([0xa1; 40], [(b"k".to_vec(), b"l".to_vec())]);
+    db.commit(&set(&[(Space::State, b"ka", Some(&old))]), &[]).unwrap();
+    db.rewrite(&all).unwrap();
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        let path = file.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(old.len()).position(|part| part == old) {
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
+    }
+    db.commit(&set(&[(Space::State, b"ka", Some(b"new"))]), &[]).unwrap();
+    assert!(db.rewrite(&all).is_err());
+}

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::log_cache::Cache;
 use super::raw_log::{Bounds, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
 use super::witness::WitnessFile;
-use crate::kv::{Damage, rewrite_options};
+use crate::kv::{Damage, rewrite_tables};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
 use crate::space::Space;
 use crate::telemetry;
@@ -102,8 +102,7 @@ impl LogStore {
         for family in families {
             db.flush_cf(family).map_err(|error| self.log.failed(error))?;
         }
-        db.compact_range_cf_opt(entries(db), None::<&[u8]>, None::<&[u8]>, &rewrite_options());
-        Ok(())
+        rewrite_tables(db, entries(db), None, None).map_err(io::Error::other)
     }
 
     pub fn appended_bytes(&self) -> u64 {
