@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use dfs_types::limits::CHUNK_BYTES_FIRST;
 use dfs_types::{Entropy, OsEntropy};
 use tokio::io::{AsyncRead, ReadBuf};
@@ -15,7 +16,7 @@ use tokio::io::{AsyncRead, ReadBuf};
 const BLOCK: usize = CHUNK_BYTES_FIRST as usize;
 
 pub(super) struct Pattern {
-    block: Arc<Vec<u8>>,
+    block: Bytes,
     /// The number of the next block. It begins at random, so that two runs have different content.
     stamp: Arc<AtomicU64>,
 }
@@ -26,17 +27,28 @@ impl Pattern {
         let seed: [u8; 32] = OsEntropy.array();
         blake3::Hasher::new_keyed(&seed).finalize_xof().fill(&mut block);
         let stamp = u64::from_le_bytes(OsEntropy.array());
-        Self { block: Arc::new(block), stamp: Arc::new(AtomicU64::new(stamp)) }
+        Self { block: block.into(), stamp: Arc::new(AtomicU64::new(stamp)) }
     }
 
     /// `size` bytes of it.
     pub fn reader(&self, size: u64) -> PatternReader {
-        PatternReader { block: Arc::clone(&self.block), stamp: Arc::clone(&self.stamp), offset: 0, size }
+        PatternReader { block: self.block.clone(), stamp: Arc::clone(&self.stamp), offset: 0, size }
+    }
+
+    /// The same for those who only send it, and so need no copy of their own.
+    pub fn pieces(&self, size: u64) -> impl Iterator<Item = Bytes> + Send + use<> {
+        let (block, stamp) = (self.block.clone(), Arc::clone(&self.stamp));
+        (0..size).step_by(BLOCK).flat_map(move |offset| {
+            let length = (size - offset).min(BLOCK as u64) as usize;
+            let number = stamp.fetch_add(1, Ordering::Relaxed).to_le_bytes();
+            let head = length.min(number.len());
+            [Bytes::copy_from_slice(&number[..head]), block.slice(head..length)]
+        })
     }
 }
 
 pub(super) struct PatternReader {
-    block: Arc<Vec<u8>>,
+    block: Bytes,
     stamp: Arc<AtomicU64>,
     offset: u64,
     size: u64,
@@ -78,5 +90,16 @@ mod tests {
         let mut other = Vec::new();
         pattern.reader(100).read_to_end(&mut other).await.unwrap();
         assert_ne!(other, bytes[..100]);
+    }
+
+    #[test]
+    fn pieces_have_any_length_and_no_two_blocks_alike() {
+        let pattern = Pattern::new();
+        let joined = |size: usize| pattern.pieces(size as u64).collect::<Vec<_>>().concat();
+        for size in [0, 3, 8, 9, BLOCK, BLOCK + 1] {
+            assert_eq!(joined(size).len(), size);
+        }
+        let bytes = joined(2 * BLOCK);
+        assert!(bytes[..BLOCK] != bytes[BLOCK..]);
     }
 }

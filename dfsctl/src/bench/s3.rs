@@ -226,7 +226,7 @@ async fn by_s3(server: &Arc<Server>, objects: &Objects, puts: bool) -> Result<Ve
             for path in paths.iter().skip(lane).step_by(lanes) {
                 let start = Instant::now();
                 if puts {
-                    connection.put(path, size, pattern.reader(size)).await?;
+                    connection.put(path, size, pattern.pieces(size)).await?;
                 } else if connection.get(path).await? != size {
                     return Err(CliError::failed(format!("{path} has another length than what was put")));
                 }

@@ -1,8 +1,9 @@
 //! A client of S3 for benchmarks. It does as little as possible, so that the server is measured. Requests are signed with
 //! version 4 and without their bodies, as most programs do it over TLS.
 
+use std::convert::Infallible;
 use std::fmt::Display;
-use std::io;
+use std::iter::empty;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,7 +12,6 @@ use bytes::Bytes;
 use dfs_client::DfsError;
 use dfs_types::ids::hex;
 use dfs_types::{Clock as _, SystemClock};
-use futures::TryStreamExt as _;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -21,17 +21,14 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_util::io::ReaderStream;
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
 use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 use crate::{CliError, format};
 
-type Content = UnsyncBoxBody<Bytes, io::Error>;
+type Content = UnsyncBoxBody<Bytes, Infallible>;
 
-/// So much of a body is handed over at once.
-const PIECE: u64 = 256 << 10;
 /// So much of an error is shown.
 const MOST_TEXT: usize = 1000;
 const HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
@@ -135,21 +132,21 @@ pub(super) struct Connection {
 impl Connection {
     /// Makes a bucket. It is no error if the server has it, or if the key may not do that.
     pub async fn make_bucket(&mut self, name: &str) -> Result<(), CliError> {
-        self.send(Method::PUT, &format!("/{name}"), 0, tokio::io::empty()).await.map(drop)
+        self.send(Method::PUT, &format!("/{name}"), 0, empty()).await.map(drop)
     }
 
     pub async fn put(
         &mut self,
         path: &str,
         length: u64,
-        content: impl AsyncRead + Send + 'static,
+        content: impl Iterator<Item = Bytes> + Send + 'static,
     ) -> Result<(), CliError> {
         self.send(Method::PUT, path, length, content).await?.succeeded(path).map(drop)
     }
 
     /// Reads an object to its end, and returns its length.
     pub async fn get(&mut self, path: &str) -> Result<u64, CliError> {
-        self.send(Method::GET, path, 0, tokio::io::empty()).await?.succeeded(path)
+        self.send(Method::GET, path, 0, empty()).await?.succeeded(path)
     }
 
     async fn send(
@@ -157,12 +154,12 @@ impl Connection {
         method: Method,
         path: &str,
         length: u64,
-        content: impl AsyncRead + Send + 'static,
+        content: impl Iterator<Item = Bytes> + Send + 'static,
     ) -> Result<Answer, CliError> {
         let address = self.server.address.clone();
         let failed = |error: &dyn Display| CliError::failed(format!("{address} did not answer: {error}"));
         let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
-        let pieces = ReaderStream::with_capacity(content, length.clamp(1, PIECE) as usize);
+        let pieces = futures::stream::iter(content.map(|piece| Ok(Frame::data(piece))));
         let request = Request::builder()
             .uri(path)
             .header(HOST, &address)
@@ -171,7 +168,7 @@ impl Connection {
             .header("x-amz-date", time)
             .header(CONTENT_LENGTH, length)
             .method(method)
-            .body(StreamBody::new(pieces.map_ok(Frame::data)).boxed_unsync())
+            .body(StreamBody::new(pieces).boxed_unsync())
             .map_err(|error| failed(&error))?;
         self.sender.ready().await.map_err(|error| failed(&error))?;
         let answer = self.sender.send_request(request).await.map_err(|error| failed(&error))?;
