@@ -9,9 +9,9 @@ use crate::server::Server;
 use crate::settings::Settings;
 
 /// Freed memory that is kept for the next chunks: so many MiB in each of so many pools. All of it fits into what a gateway has
-/// beside the content of its requests.
-const KEPT_MIB: u8 = 16;
-const KEPT_POOLS: u8 = 4;
+/// beside the content of its requests. One pool has room for the eight chunks that a put has under way.
+const KEPT_MIB: u8 = 32;
+const KEPT_POOLS: u8 = 2;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
