@@ -19,10 +19,21 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &["dfs-types"]),
     ("server-kit", 2, &["dfs-types", "traces"]),
+    // Only tests use it.
+    ("test-requests", 2, &["dfs-types", "dfs-proto"]),
     (
         "metadata-server",
         3,
-        &["dfs-types", "dfs-proto", "metadata-core", "chunk-format", "transport", "server-kit", "traces"],
+        &[
+            "dfs-types",
+            "dfs-proto",
+            "metadata-core",
+            "chunk-format",
+            "transport",
+            "server-kit",
+            "traces",
+            "test-requests",
+        ],
     ),
     ("chunk-server", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"]),
     ("dfs-client", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
@@ -85,6 +96,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "transport",
             "dfs-client",
             "dfs-object-store",
+            "test-requests",
             // To publish what is not true, and to ask for single blocks.
             "ipfs-format",
             "ipfs-content",

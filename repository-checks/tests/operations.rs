@@ -19,7 +19,8 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
         let path = entry.expect("a folder of the checkout can be listed").path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if !name.starts_with('.') && !["target", "tests", "repository-checks"].contains(&name.as_str()) {
+            let left_out = ["target", "tests", "test-requests", "repository-checks"];
+            if !name.starts_with('.') && !left_out.contains(&name.as_str()) {
                 sources(&path, found);
             }
         } else if name.ends_with(".rs") || name.ends_with(".proto") {

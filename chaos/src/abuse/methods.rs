@@ -2,7 +2,8 @@
 //! without a line here fails the suite.
 //!
 //! The messages are empty, because a caller without the right must be refused whatever the message says. What is refused
-//! because of the message, such as a bucket of somebody else, is in `metadata-server/tests/servers/matrix.rs`.
+//! because of the message, such as a bucket of somebody else, is in `tenants.rs`. Servers that may call a method do that in
+//! `servers.rs`.
 
 use anyhow::{Context as _, Result, bail};
 use chunk_format::seal::sealed_length;
@@ -15,7 +16,7 @@ use prost_types::FileDescriptorSet;
 
 use super::Case;
 use super::ask::Ask;
-use super::world::{OK, Who};
+use super::world::{OK, PASSWORD, Who, World, text};
 
 // The codes of gRPC.
 const DENIED: &[u16] = &[7];
@@ -23,17 +24,26 @@ const UNKNOWN: &[u16] = &[16];
 /// The caller may do it, but an empty message asks for nothing, or for something that does not exist or cannot be done now.
 const ADMITTED: &[u16] = &[0, 3, 5, 9];
 
-pub fn cases() -> Result<Vec<Case>> {
+pub async fn cases(world: &World<'_>) -> Result<Vec<Case>> {
+    let mut cases = Vec::new();
+    for (service, method) in all()? {
+        cases.push(case(world, &service, &method).await?);
+    }
+    Ok(cases)
+}
+
+/// Each method with its service.
+pub fn all() -> Result<Vec<(String, String)>> {
     let descriptors = FileDescriptorSet::decode(dfs_proto::DESCRIPTORS)?;
     let services = descriptors.file.iter().flat_map(|file| &file.service);
     // The bridge to IPFS does not run here. The scenario `ipfs-peers` calls it.
     let services = services.filter(|service| service.name() != "Bridge");
     let methods =
         services.flat_map(|service| service.method.iter().map(move |method| (service.name(), method.name())));
-    methods.map(|(service, method)| case(service, method)).collect()
+    Ok(methods.map(|(service, method)| (service.to_owned(), method.to_owned())).collect())
 }
 
-fn case(service: &str, method: &str) -> Result<Case> {
+async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
     let mut ask = Ask::grpc(&format!("{service}/{method}"), &message(service, method));
     let mut done = Vec::new();
     let refused: Vec<(Who, &'static [u16])> = match service {
@@ -47,25 +57,25 @@ fn case(service: &str, method: &str) -> Result<Case> {
                 }
             };
             done.push((Who::Admin, ask.clone(), ADMITTED));
-            // What a restricted key may do depends on more than the right.
-            all_but(may).filter(|(who, _)| *who != Who::Restricted).collect()
+            // What else a restricted key may do depends on the message.
+            all_but(may).filter(|(who, _)| *who != Who::Restricted || may == [Who::Admin]).collect()
         }
         "Recovery" => {
-            // The others would change the cluster. The scenarios about recovery and backups call them.
-            if method == "Survey" {
-                done.push((Who::Admin, ask.clone(), OK));
-            }
+            done.push((Who::Admin, ask.clone(), ADMITTED));
             all_but(&[Who::Admin]).collect()
         }
         // These show a password or a token in the message.
-        "Login" => vec![(Who::Nobody, UNKNOWN)],
+        "Login" => {
+            done.push((Who::Nobody, good_login(world, method).await?, OK));
+            vec![(Who::Nobody, UNKNOWN)]
+        }
         // For servers, by their certificates.
         "Cluster" | "Gateway" | "Raft" => Who::ALL.map(|who| (who, UNKNOWN)).into(),
         "ChunkControl" => {
             ask.for_node = true;
             Who::ALL.map(|who| (who, UNKNOWN)).into()
         }
-        // These need a grant, and nothing else counts.
+        // These need a grant, and nothing else counts. `servers.rs` gets a chunk with one, which was put with one.
         "ChunkData" => {
             ask.for_node = true;
             Who::ALL.map(|who| (who, DENIED)).into()
@@ -73,6 +83,19 @@ fn case(service: &str, method: &str) -> Result<Case> {
         _ => bail!("say in abuse/methods.rs who may call {service}"),
     };
     Ok(Case { row: 7, ask, refused, done })
+}
+
+async fn good_login(world: &World<'_>, method: &str) -> Result<Ask> {
+    let user = world.user_with_password().await?;
+    let message = match method {
+        "Login" => v1::LoginRequest { user, password: PASSWORD.into(), ..Default::default() }.encode_to_vec(),
+        "Refresh" => {
+            let session = world.done(Who::Nobody, &Ask::login(&user, PASSWORD)).await?;
+            v1::RefreshRequest { refresh_token: text(&session, "refresh_token")? }.encode_to_vec()
+        }
+        _ => bail!("say in abuse/methods.rs who may call Login/{method}"),
+    };
+    Ok(Ask::grpc(&format!("Login/{method}"), &message))
 }
 
 fn all_but(may: &[Who]) -> impl Iterator<Item = (Who, &'static [u16])> {

@@ -2,7 +2,8 @@
 //!
 //! [`rows`] is the table of what they may try. Some rows are held by tests of one server, which it names, and the others here.
 //! A [`Case`] has a request, who is refused, and who may do the same: [`routes`] has one for each route of REST,
-//! [`methods`] for each method of gRPC, [`inputs`] those with a wrong content, [`tokens`] those with a forged token.
+//! [`methods`] for each method of gRPC, and [`tenants`] for each that can name things of somebody else. [`inputs`] has those
+//! with a wrong content, and [`tokens`] those with a forged token.
 //! [`texts`], [`doors`] and [`guesses`] look at more than the code of the answer. [`wire`] sends what is no good HTTP or TLS, and
 //! [`servers`] shows wrong certificates and grants. [`evidence`] checks what is left at the end.
 //!
@@ -22,6 +23,7 @@ pub mod routes;
 pub mod rows;
 pub mod servers;
 pub mod starts;
+pub mod tenants;
 pub mod texts;
 pub mod tokens;
 pub mod wire;

@@ -15,8 +15,8 @@ use transport::{Authority, Dialer, Expect, Identity, Role, Tls};
 
 use super::ask::Ask;
 use super::expired::GrantKeys;
-use super::nothing_changes;
 use super::world::{Counted, Line, World};
+use super::{methods, nothing_changes, side_by_side};
 
 // The codes of gRPC.
 const DENIED: u16 = 7;
@@ -64,21 +64,52 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
     })
     .await?;
 
-    for (to, role, name, ask) in [
-        (gate, Role::MetadataServer, "m9", &hello),
-        ("n1", Role::MetadataServer, "m9", &probe),
-        (gate, Role::ChunkServer, "n1", &beat),
-    ] {
-        // The messages ask for nothing that could be done, so it is enough that the caller is let in.
-        let line = connect(to, &ours, role, name)?;
-        let answer = world.ask_at(&line, None, ask).await?;
-        ensure!(![DENIED, UNKNOWN].contains(&answer.code), "{name} may do this: {ask}: {}", answer.text);
+    // Each method for servers is refused with the certificates of the two other roles, and not with the right one.
+    let members = world.cluster.role("metadata-server")?;
+    let member = &members.iter().find(|member| member.id != gate).context("a second member")?.id;
+    let servers = [(Role::MetadataServer, member.as_str()), (Role::ChunkServer, "n1"), (Role::Gateway, "g9")];
+    let (mut refused, mut admitted) = (Vec::new(), Vec::new());
+    for (service, method) in methods::all()? {
+        let (to, may) = match service.as_str() {
+            "Raft" => (gate, Role::MetadataServer),
+            "Cluster" => (gate, Role::ChunkServer),
+            "Gateway" => (gate, Role::Gateway),
+            "ChunkControl" => ("n1", Role::MetadataServer),
+            _ => continue,
+        };
+        let ask = match method.as_str() {
+            "Heartbeat" => beat.clone(),
+            _ => Ask::grpc(&format!("{service}/{method}"), &message(&method)),
+        };
+        for (role, name) in servers {
+            let calls = if role == may { &mut admitted } else { &mut refused };
+            calls.push((connect(to, &ours, role, name)?, ask.clone()));
+        }
     }
+    let refused = refused.iter().map(|(line, ask)| denied(world, 29, line, ask));
+    nothing_changes(world, side_by_side(refused)).await?;
+    // The messages ask for nothing that could be done, so it is enough that the caller is let in.
+    let admitted = admitted.iter().map(|(line, ask)| async move {
+        let answer = world.ask_at(line, None, ask).await?;
+        ensure!(![DENIED, UNKNOWN].contains(&answer.code), "this server may do that: {ask}: {}", answer.text);
+        Ok(())
+    });
+    side_by_side(admitted).await?;
     // Strangers are refused this in `doors.rs`.
     let line = connect("n1", &ours, Role::MetadataServer, "m9")?;
     let answer = world.ask_at(&line, None, &Ask::rest("GET /metrics", "")).await?;
     ensure!(answer.code == 200, "a server may read the metrics of a chunk server: {}", answer.text);
     Ok(())
+}
+
+/// Empty, except where a server has to name itself.
+fn message(method: &str) -> Vec<u8> {
+    match method {
+        "RegisterNode" => {
+            v1::RegisterNodeRequest { node_id: "n1".into(), ..Default::default() }.encode_to_vec()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Somebody who may read a file goes to a chunk server, and uses the grant for something else.

@@ -22,6 +22,9 @@ pub const OK: &[u16] = &[200, 201, 0];
 
 pub const PASSWORD: &str = "correct horse battery";
 
+/// A second bucket of ann, which `tenants.rs` makes before anything is refused.
+pub const THINGS: &str = "things";
+
 /// Who asks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Who {
@@ -267,6 +270,12 @@ impl<'a> World<'a> {
         if ask.for_node { &caller.node } else { &caller.metadata }
     }
 
+    /// The connection of this caller to a metadata server, and the key that it shows.
+    pub fn caller(&self, who: Who) -> (&Line, Option<&str>) {
+        let caller = &self.callers[&who];
+        (&caller.metadata, caller.key.as_deref())
+    }
+
     /// An id that no request has yet.
     pub fn request_id(&self) -> String {
         format!("abuse-{}", next(&self.requests))
@@ -373,6 +382,8 @@ impl<'a> World<'a> {
             "/buckets",
             "/buckets/photos",
             "/files?prefix=/photos/&include_deleted=true",
+            &format!("/buckets/{THINGS}"),
+            &format!("/files?prefix=/{THINGS}/&include_deleted=true"),
             "/users",
             "/keys?user=ann",
             "/keys?user=eve",

@@ -8,7 +8,8 @@ use anyhow::{Context as _, Result};
 use super::{Context, Scenario};
 use crate::abuse::world::World;
 use crate::abuse::{
-    doors, evidence, expired, guesses, hold, inputs, methods, routes, rows, servers, texts, tokens, wire,
+    doors, evidence, expired, guesses, hold, inputs, methods, routes, rows, servers, tenants, texts, tokens,
+    wire,
 };
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::ledger::Ledger;
@@ -36,8 +37,9 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
     // No copy is made from now on, so the disks of the chunk servers stay as they are.
     cluster.no_deficits(Duration::from_secs(60))?;
     runtime.block_on(async {
+        tenants::by_others(&world).await?;
         let mut cases = routes::cases(&world).await?;
-        cases.extend(methods::cases()?);
+        cases.extend(methods::cases(&world).await?);
         cases.extend(inputs::cases(&world).await?);
         hold(&world, &cases).await?;
         hold(&world, &tokens::cases(&world).await?).await?;
@@ -50,7 +52,8 @@ fn scenario(context: &Context, cluster: &Cluster) -> Result<()> {
         texts::stored_texts(&world).await?;
         doors::strangers(&world).await?;
         doors::other_origins(&world).await?;
-        doors::ended_rights(&world).await
+        doors::ended_rights(&world).await?;
+        tenants::by_owner(&world).await
     })?;
     evidence::no_key_is_left_behind(&world)?;
     evidence::refusals_are_recorded(&world)?;

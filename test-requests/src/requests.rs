@@ -1,0 +1,163 @@
+//! For each operation what it needs, and a request with a good form.
+
+use dfs_proto::v1;
+
+use crate::things::{FOLDER, folder_place, new_link_id};
+use crate::{Need, Things, mutation};
+
+fn a_chunk() -> v1::PageChunk {
+    v1::PageChunk { chunk_id: vec![1; 32].into(), size: 1, secret: vec![1; 32].into(), receipts: Vec::new() }
+}
+
+fn a_certificate() -> v1::ServerCertificate {
+    v1::ServerCertificate { fingerprint: vec![1; 32].into(), ..Default::default() }
+}
+
+macro_rules! cases {
+    ($($function:ident: $request:ident, $need:ident, |$t:ident| {$($field:ident: $value:expr),* $(,)?};)*) => {
+        $(pub fn $function($t: &Things) -> (Need, v1::$request) {
+            let _ = $t;
+            #[allow(clippy::needless_update)]
+            let request = v1::$request { $($field: $value,)* ..Default::default() };
+            (Need::$need, request)
+        })*
+    };
+}
+
+cases! {
+    create_bucket: CreateBucketRequest, User, |t| { mutation: mutation(), name: format!("{}-new", t.bucket) };
+    get_bucket: GetBucketRequest, See, |t| { name: t.bucket.clone() };
+    list_buckets: ListBucketsRequest, Anything, |t| {};
+    set_bucket: SetBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone(), keep_ms: Some(5) };
+    delete_bucket: DeleteBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone() };
+    init_upload: InitUploadRequest, Write, |t| { mutation: mutation(), path: format!("/{}/y", t.bucket) };
+    plan_chunks: PlanChunksRequest, OwnUpload, |t| { upload_id: t.upload.clone() };
+    append_page: AppendPageRequest, OwnUpload, |t| {
+        mutation: mutation(), upload_id: t.upload.clone(), chunks: vec![a_chunk()]
+    };
+    get_upload: GetUploadRequest, OwnUpload, |t| { upload_id: t.upload.clone() };
+    commit_upload: CommitUploadRequest, OwnUpload, |t| { mutation: mutation(), upload_id: t.upload.clone() };
+    abort_upload: AbortUploadRequest, OwnUpload, |t| { mutation: mutation(), upload_id: t.upload.clone() };
+    put_inline: PutInlineRequest, Write, |t| { mutation: mutation(), path: format!("/{}/y", t.bucket) };
+    put_part: PutPartRequest, OwnUpload, |t| { mutation: mutation(), upload_id: t.upload.clone(), number: 1 };
+    list_parts: ListPartsRequest, OwnUpload, |t| { upload_id: t.upload.clone() };
+    list_multiparts: ListMultipartsRequest, List, |t| { bucket: t.bucket.clone() };
+    complete_multipart: CompleteMultipartRequest, OwnUpload, |t| {
+        mutation: mutation(), upload_id: t.upload.clone()
+    };
+    stat: StatRequest, Read, |t| { file: t.x() };
+    open_read: OpenReadRequest, History, |t| { file: t.old() };
+    list: ListRequest, List, |t| { bucket: t.bucket.clone() };
+    list_versions: ListVersionsRequest, History, |t| { file: t.x() };
+    list_bucket_versions: ListBucketVersionsRequest, List, |t| { bucket: t.bucket.clone() };
+    check_copies: CheckCopiesRequest, History, |t| { buckets: vec![t.bucket.clone()] };
+    delete: DeleteRequest, Delete, |t| { mutation: mutation(), file: t.x() };
+    rename: RenameRequest, Write, |t| {
+        mutation: mutation(), from: format!("/{}/x", t.bucket), to: format!("/{}/z", t.bucket)
+    };
+    // Reading an old version and writing it somewhere: only who manages the bucket may do both.
+    copy: CopyRequest, Manage, |t| { mutation: mutation(), from: t.old(), to: format!("/{}/z", t.bucket) };
+    get_lifecycle: GetLifecycleRequest, Manage, |t| { bucket: t.bucket.clone() };
+    set_lifecycle: SetLifecycleRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
+    set_lock: SetLockRequest, Write, |t| { mutation: mutation(), file: t.x(), legal_hold: Some(true) };
+    set_tags: SetTagsRequest, Write, |t| { mutation: mutation(), file: t.x() };
+    get_bucket_tags: GetBucketTagsRequest, Manage, |t| { bucket: t.bucket.clone() };
+    set_bucket_tags: SetBucketTagsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
+    get_cors: GetCorsRequest, Manage, |t| { bucket: t.bucket.clone() };
+    set_cors: SetCorsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
+    report_replica: ReportReplicaRequest, Anything, |t| {
+        realm_id: vec![1; 16].into(), chunk_id: vec![1; 32].into(), node_id: "n1".into(), problem: 1
+    };
+    get_chunk_locations: GetChunkLocationsRequest, Read, |t| { chunk_id: vec![1; 32].into(), file: t.x() };
+    put_chunk_location: PutChunkLocationRequest, Admin, |t| {
+        mutation: mutation(), chunk_id: vec![1; 32].into(), file: t.x(), node_id: "n1".into()
+    };
+    list_nodes: ListNodesRequest, Whole, |t| {};
+    get_node: GetNodeRequest, Whole, |t| { node_id: "n1".into() };
+    drain_node: DrainNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    resume_node: ResumeNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    confirm_loss: ConfirmLossRequest, Admin, |t| { node_id: "n1".into() };
+    replace_node: ReplaceNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    remove_node: RemoveNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    allow_node: AllowNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    list_certificates: ListCertificatesRequest, Admin, |t| {};
+    revoke_certificate: RevokeCertificateRequest, Admin, |t| {
+        mutation: mutation(), certificate: Some(a_certificate())
+    };
+    accept_certificate: AcceptCertificateRequest, Admin, |t| {
+        mutation: mutation(), fingerprint: a_certificate().fingerprint
+    };
+    cluster_status: ClusterStatusRequest, Whole, |t| {};
+    list_members: ListMembersRequest, Whole, |t| {};
+    add_member: AddMemberRequest, Admin, |t| { mutation: mutation() };
+    remove_member: RemoveMemberRequest, Admin, |t| { mutation: mutation(), name: "m9".into() };
+    raise_feature_level: RaiseFeatureLevelRequest, Admin, |t| { mutation: mutation(), level: 99 };
+    end_recovery: EndRecoveryRequest, Admin, |t| { mutation: mutation(), position: 1 };
+    get_master_key: GetMasterKeyRequest, Whole, |t| {};
+    rotate_master_key: RotateMasterKeyRequest, Admin, |t| {
+        mutation: mutation(), generation: 9, key_id: vec![9; 16].into()
+    };
+    create_principal: CreatePrincipalRequest, Admin, |t| {
+        mutation: mutation(), name: format!("{}-more", t.user), role: v1::Role::Admin.into()
+    };
+    list_principals: ListPrincipalsRequest, Admin, |t| {};
+    who_am_i: WhoAmIRequest, Anything, |t| {};
+    get_principal: GetPrincipalRequest, Self_, |t| { name: "ann".into() };
+    set_principal: SetPrincipalRequest, Admin, |t| {
+        mutation: mutation(), name: t.user.clone(), role: v1::Role::Admin.into()
+    };
+    remove_principal: RemovePrincipalRequest, Admin, |t| { mutation: mutation(), name: t.user.clone() };
+    create_group: CreateGroupRequest, Admin, |t| { mutation: mutation(), name: format!("{}-more", t.group) };
+    set_membership: SetMembershipRequest, Admin, |t| {
+        mutation: mutation(), group: t.group.clone(), user: "bob".into(), member: true
+    };
+    create_api_key: CreateApiKeyRequest, Self_, |t| { mutation: mutation(), user: "ann".into() };
+    list_api_keys: ListApiKeysRequest, Self_, |t| { user: "ann".into() };
+    revoke_api_key: RevokeApiKeyRequest, Self_, |t| {
+        mutation: mutation(), credential_id: t.key_id.clone()
+    };
+    create_s3_key: CreateS3KeyRequest, Self_, |t| { mutation: mutation(), user: "ann".into() };
+    list_s3_keys: ListS3KeysRequest, Self_, |t| { user: "ann".into() };
+    set_password: SetPasswordRequest, Self_, |t| {
+        mutation: mutation(), user: "ann".into(), password: "correct horse battery".into()
+    };
+    logout: LogoutRequest, Whole, |t| { mutation: mutation(), everywhere: true };
+    set_quota: SetQuotaRequest, Admin, |t| {
+        mutation: mutation(), bucket: t.bucket.clone(), limits: Some(v1::Quota { bytes: None, files: Some(9) })
+    };
+    read_audit: ReadAuditRequest, Admin, |t| {};
+    verify_audit: VerifyAuditRequest, Admin, |t| { member: "m1".into() };
+    create_link: CreateLinkRequest, Share, |t| {
+        mutation: mutation(), link_id: new_link_id(), path: format!("/{}/x", t.bucket)
+    };
+    list_links: ListLinksRequest, Self_, |t| { user: "ann".into() };
+    remove_link: RemoveLinkRequest, Self_, |t| { mutation: mutation(), link_id: t.link_id.clone() };
+    use_link: UseLinkRequest, Link, |t| { mutation: mutation() };
+    publish: PublishRequest, Manage, |t| {
+        mutation: mutation(),
+        path: format!("/{}/x", t.bucket),
+        profile: v1::DagProfile::UnixfsV02015.into(),
+        root: vec![1; 32].into(),
+        size: 3,
+        data_bytes: 32,
+        data: vec![1; 32].into()
+    };
+    add_published: AddPublishedRequest, Manage, |t| {
+        mutation: mutation(), publication: t.publication, data: FOLDER.into(), blocks: vec![folder_place()]
+    };
+    unpublish: UnpublishRequest, Manage, |t| { mutation: mutation(), path: format!("/{}/x", t.bucket) };
+    list_publications: ListPublicationsRequest, List, |t| { prefix: format!("/{}/", t.bucket) };
+    share_bucket: ShareBucketRequest, Manage, |t| {
+        mutation: mutation(), bucket: t.bucket.clone(), with: "bob".into(), actions: 3
+    };
+    // A user who has any right in the bucket sees whose it is.
+    get_bucket_access: GetBucketAccessRequest, See, |t| {
+        name: t.bucket.clone(), setting: v1::AccessSetting::List.into()
+    };
+    set_bucket_access: SetBucketAccessRequest, Manage, |t| {
+        mutation: mutation(), name: t.bucket.clone(), setting: v1::AccessSetting::List.into()
+    };
+    get_file_access: GetFileAccessRequest, See, |t| { file: t.x() };
+    set_file_access: SetFileAccessRequest, Manage, |t| { mutation: mutation(), file: t.x() };
+    forbid_strangers: ForbidStrangersRequest, Admin, |t| { mutation: mutation(), forbidden: false };
+}
