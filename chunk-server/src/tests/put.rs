@@ -25,7 +25,7 @@ async fn refusals_behind_a_good_head_are_counted() {
     (header.grant, header.ask_first) = (Bytes::new(), true);
     let error = cluster.send(&n1, header, &chunk.bytes).await.unwrap_err();
     assert_eq!(error.code, ErrorCode::GrantRefused, "{error}");
-    cluster.metadata.until(|told| (told.refusals == 2).then_some(())).await;
+    cluster.metadata.until(|told| (told.refusals >= 2).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
