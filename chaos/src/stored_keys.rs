@@ -18,7 +18,7 @@ use metadata_server::keyring::Keyring;
 use metadata_server::kv::{Compression, StateDb, StoreOptions};
 
 /// The name here for the secret of an upload that shares no content with others.
-pub const OWN_REALM: &str = "the own realm's secret";
+pub const OWN_REALM: &str = "the secret of an upload's own realm";
 const MOST_ROWS: usize = 10_000;
 
 /// A key as it is stored, and its raw bytes, which no file may contain.

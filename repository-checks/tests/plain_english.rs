@@ -14,6 +14,7 @@ const WHO_TELLS: &str =
 const AVOIDED: &[(&[&str], &str)] = &[
     (&["whoever"], "name the subject (\"a user who\", \"anybody with\"), or write \"no matter who\""),
     (&["anew"], "write \"again\" or \"starts over\""),
+    (&["the", "own"], "say whose it is (\"its own\", \"this server's\")"),
     (&["is", "told"], WHO_TELLS),
     (&["are", "told"], WHO_TELLS),
     (&["was", "told"], WHO_TELLS),

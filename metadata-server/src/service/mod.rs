@@ -196,7 +196,7 @@ impl Operations {
     }
 
     /// The time of a change, for people to read. It is the median of the members' wall clocks, because the leader's own
-    /// may be wrong by a year. The own one counts only until a majority has said its time.
+    /// may be wrong by a year. The leader's clock counts only until a majority has said its time.
     pub(crate) fn unix_millis(&self) -> u64 {
         self.parts.consensus.median_unix_ms().unwrap_or_else(|| self.parts.clock.unix_millis())
     }

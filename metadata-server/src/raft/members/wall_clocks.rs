@@ -8,7 +8,7 @@ use dfs_types::{Clock, SystemClock};
 #[derive(Clone, Default)]
 pub struct WallClocks {
     own: Arc<SystemClock>,
-    /// By how many milliseconds the median is ahead of the own clock. None: a majority has not said its time yet.
+    /// By how many milliseconds the median is ahead of this member's clock. None: a majority has not said its time yet.
     ahead: Arc<Mutex<Option<i64>>>,
 }
 
@@ -18,7 +18,7 @@ impl WallClocks {
         self.own.unix_millis()
     }
 
-    /// By how much the clock of a member that has just answered is ahead of the own one. None: it did not say its time.
+    /// By how much the clock of a member that has just answered is ahead of ours. None: it did not say its time.
     pub fn ahead_of_own(&self, answered: u64) -> Option<i64> {
         (answered != 0).then(|| answered as i64 - self.own() as i64)
     }
@@ -35,7 +35,7 @@ impl WallClocks {
     }
 }
 
-/// The median of the own clock, which is 0 ahead, and the others. Of an even number the earlier one of the middle two
+/// The median of this member's clock, which is 0 ahead, and the others. Of an even number the earlier one of the middle two
 /// counts.
 fn median(mut ahead: Vec<i64>, voters: usize) -> Option<i64> {
     ahead.push(0);
@@ -59,7 +59,7 @@ mod tests {
             (vec![hour], 3, Some(0)),
             (vec![5, hour], 3, Some(5)),
             (vec![-5, -hour], 3, Some(-5)),
-            // The own clock is the wrong one.
+            // This member's clock is the wrong one.
             (vec![hour, hour + 1], 3, Some(hour)),
             (vec![1, 2, 3, hour], 5, Some(2)),
             (vec![1], 5, None),
