@@ -9,7 +9,7 @@ use crate::server::Server;
 use crate::settings::Settings;
 
 /// Freed memory that is kept for the next chunks: so many MiB in each of so many pools. All of it fits into what a gateway has
-/// beside the content of its requests. One pool has room for the eight chunks that a put has under way.
+/// beside the content of its requests. A pool keeps about as much as the eight chunks that a put has under way.
 const KEPT_MIB: u8 = 32;
 const KEPT_POOLS: u8 = 2;
 

@@ -239,8 +239,8 @@ impl Log {
     fn purge(&self, upto: LogId) -> io::Result<()> {
         let mut bounds = *lock(&self.bounds);
         self.write(purging(&self.db, upto))?;
-        // Whole tables are deleted at once. Compaction removes what is left of the range. Unlike all other ranges of
-        // RocksDB, this one includes its end.
+        // Whole tables are deleted at once. Compaction removes what is left of the range. Unlike the range in the
+        // batch above, this one includes its end.
         let (first, last) = (0u64.to_be_bytes(), upto.index.to_be_bytes());
         if let Err(error) = self.db.delete_file_in_range_cf(entries(&self.db), first, last) {
             tracing::warn!(%error, "purged log files stay until compaction");
