@@ -14,8 +14,8 @@
 //!
 //! Callers who do not take their answers can lose their connection too (`answers.rs`).
 //!
-//! A stranger may send more than the requests have taken so far. The rest stays in the socket (see
-//! [`Connection::poll_may_read`]), because the windows of HTTP/2 would make the server keep 16 MiB for each connection.
+//! A stranger may send more than the requests have taken so far. The rest stays in the socket or in a large buffer
+//! (see [`Connection::poll_may_read`]), because the windows of HTTP/2 would make the server keep 16 MiB for each connection.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};

@@ -17,6 +17,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
+use crate::buffers::ReadAhead;
 use crate::error::TransportError;
 use crate::identity::{Identity, Role};
 use crate::tls::{Tls, identity_of};
@@ -88,14 +89,14 @@ impl Dialer {
         address: &str,
         expect: &Expect,
         alpn: &[&[u8]],
-    ) -> Result<TlsStream<TcpStream>, TransportError> {
+    ) -> Result<TlsStream<ReadAhead>, TransportError> {
         let config = self.tls.current().client_config(expect, alpn)?;
         let attempt = async {
             let socket = connect_tcp(address).await?;
             socket.set_nodelay(true)?;
             // The API needs a name. It is neither sent nor looked at (see `verify.rs`).
             let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
-            TlsConnector::from(Arc::new(config)).connect(name, socket).await
+            TlsConnector::from(Arc::new(config)).connect(name, ReadAhead::new(socket)).await
         };
         match timeout(self.deadline, attempt).await {
             Ok(Ok(stream)) => Ok(stream),

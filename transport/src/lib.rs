@@ -11,6 +11,7 @@
 //!   body that no handler has read.
 //! - [`body_limits`]: what all request bodies together may take of memory, and each of time. `answers`: the same for answers
 //!   that nobody takes. [`body`]: a look at the frames of a body on its way.
+//! - [`buffers`]: a few large buffers for the connections that move much content.
 //! - [`dial`], [`pool`]: gRPC channels to a server of a known role and id.
 //! - [`probe`](mod@probe): is a server alive, is it ready? `proxy`: connections to gateways that may have a proxy before them.
 //! - [`silence`]: is a server that is slow still there?
@@ -20,6 +21,7 @@
 mod answers;
 pub mod body;
 pub mod body_limits;
+pub mod buffers;
 #[cfg(feature = "authority")]
 pub mod ca;
 pub mod certificate;

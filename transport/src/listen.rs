@@ -18,6 +18,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
+use crate::buffers::{Batch, ReadAhead};
 use crate::certificate::Revoked;
 use crate::connections::{Connections, network_of};
 use crate::error::TransportError;
@@ -44,7 +45,8 @@ pub struct ListenLimits {
     /// Handshakes under way; the oldest makes room for the next.
     pub handshakes: usize,
     pub handshake: Duration,
-    /// Bytes that TLS encrypts at once for a connection, and keeps if the peer does not take them.
+    /// Bytes that TLS encrypts at once for a connection, and keeps if the peer does not take them. A few connections at a time
+    /// have more (`buffers.rs`).
     pub tls_batch: usize,
     /// Bytes of answers that may wait for callers, all together (`answers.rs`). None: the server itself bounds them.
     pub answer_bytes: Option<usize>,
@@ -232,9 +234,8 @@ async fn handshake(
     *has_begun = socket.peek(&mut [0]).await? > 0;
     let config = tls.current().server_config(*http1_only);
     let config = config.ok_or_else(|| io::Error::other("no server certificate"))?;
-    let mut stream = TlsAcceptor::from(config).accept(socket).await?;
-    stream.get_mut().1.set_buffer_limit(Some(tls_batch));
-    Ok(Socket::Tls(Box::new(stream)))
+    let stream = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).await?;
+    Ok(Socket::Tls(Box::new(stream), Batch::new(tls_batch)))
 }
 
 /// Handshakes under way, oldest first. When there are too many, the oldest is given up. So many fit that an honest peer is

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
+use crate::buffers::ReadAhead;
 use crate::dial::{Dialer, Expect, connect_tcp};
 use crate::error::{TransportError, credentials};
 use crate::identity::Role;
@@ -32,7 +32,7 @@ impl Dialer {
     ///
     /// # Errors
     /// [`TransportError::Connect`] if nobody answers there, or neither our authority nor one of this machine knows who does.
-    pub async fn open_web(&self, address: &str) -> Result<TlsStream<TcpStream>, TransportError> {
+    pub async fn open_web(&self, address: &str) -> Result<TlsStream<ReadAhead>, TransportError> {
         match self.open(address, &Expect::any(Role::Gateway), &[HTTP1]).await {
             Err(TransportError::Connect { source, .. }) if is_about_tls(&source) => {
                 self.open_proxy(address).await
@@ -41,7 +41,7 @@ impl Dialer {
         }
     }
 
-    async fn open_proxy(&self, address: &str) -> Result<TlsStream<TcpStream>, TransportError> {
+    async fn open_proxy(&self, address: &str) -> Result<TlsStream<ReadAhead>, TransportError> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let name = ServerName::try_from(host).map_err(|_| TransportError::Address(address.to_owned()))?;
@@ -54,7 +54,7 @@ impl Dialer {
         let attempt = async {
             let socket = connect_tcp(address).await?;
             socket.set_nodelay(true)?;
-            TlsConnector::from(Arc::new(config)).connect(name, socket).await
+            TlsConnector::from(Arc::new(config)).connect(name, ReadAhead::new(socket)).await
         };
         match timeout(self.deadline, attempt).await {
             Ok(Ok(stream)) => Ok(stream),

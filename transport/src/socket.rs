@@ -3,19 +3,20 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
+use crate::buffers::{Batch, ReadAhead};
 use crate::certificate::Certificate;
 use crate::identity::PeerIdentity;
 use crate::tls::identity_of;
 
 pub(crate) enum Socket {
-    Tls(Box<TlsStream<TcpStream>>),
+    Tls(Box<TlsStream<ReadAhead>>, Batch),
     Plain(TcpStream),
 }
 
@@ -23,7 +24,7 @@ pub(crate) enum Socket {
 macro_rules! either {
     ($socket:expr, $stream:ident => $work:expr) => {
         match $socket {
-            Socket::Tls($stream) => $work,
+            Socket::Tls($stream, _) => $work,
             Socket::Plain($stream) => $work,
         }
     };
@@ -32,28 +33,35 @@ macro_rules! either {
 impl Socket {
     /// Whether the peer has a certificate, which only servers of the cluster have.
     pub fn is_of_server(&self) -> bool {
-        matches!(self, Self::Tls(stream) if stream.get_ref().1.peer_certificates().is_some())
+        matches!(self, Self::Tls(stream, _) if stream.get_ref().1.peer_certificates().is_some())
     }
 
     pub fn peer(&self) -> (PeerIdentity, Option<Certificate>) {
-        let Self::Tls(stream) = self else { return (PeerIdentity(None), None) };
+        let Self::Tls(stream, _) = self else { return (PeerIdentity(None), None) };
         let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         (PeerIdentity(shown.and_then(identity_of)), shown.and_then(Certificate::of))
     }
 
     pub fn is_http2(&self) -> bool {
-        matches!(self, Self::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
+        matches!(self, Self::Tls(stream, _) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
     }
 
     /// Ends the connection when the peer has taken nothing for so long of what we send. The system does that. We could
     /// not see it, because a slow peer empties the system's buffer only now and then.
     pub fn limit_stall(&self, most: Duration) -> io::Result<()> {
         let socket = match self {
-            Self::Tls(stream) => stream.get_ref().0,
+            Self::Tls(stream, _) => stream.get_ref().0.socket(),
             Self::Plain(socket) => socket,
         };
         let milliseconds = u32::try_from(most.as_millis()).unwrap_or(u32::MAX);
         Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, milliseconds)?)
+    }
+
+    /// Says how much TLS may encrypt of a write of so many bytes.
+    fn limit_batch(&mut self, offered: usize) {
+        if let Self::Tls(stream, batch) = self {
+            stream.get_mut().1.set_buffer_limit(Some(batch.limit_for(offered)));
+        }
     }
 }
 
@@ -70,6 +78,7 @@ impl AsyncRead for Socket {
 /// Vectored writes are passed on. Without them every frame would be copied once more.
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.limit_batch(bytes.len());
         either!(&mut *self, stream => Pin::new(stream).poll_write(cx, bytes))
     }
 
@@ -78,6 +87,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.limit_batch(slices.iter().map(|slice| slice.len()).sum());
         either!(&mut *self, stream => Pin::new(stream).poll_write_vectored(cx, slices))
     }
 
@@ -86,7 +96,11 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        either!(&mut *self, stream => Pin::new(stream).poll_flush(cx))
+        ready!(either!(&mut *self, stream => Pin::new(stream).poll_flush(cx)))?;
+        if let Self::Tls(_, batch) = &mut *self {
+            batch.flushed();
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

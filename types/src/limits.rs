@@ -239,6 +239,10 @@ pub const HTTP2_MAX_FRAME_BYTES: u32 = DATA_MESSAGE_BYTES as u32 + KIB as u32;
 /// What TLS encrypts at once where chunks are sent, and keeps if the peer does not take it. This is half a frame, so two calls
 /// to the system send one. With the 64 KiB that are usual elsewhere it would take five, the last one for a few bytes.
 pub const TLS_BATCH_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize / 2 + KIB as usize;
+/// A connection that moves much content reads or writes so many bytes with one call to the system, if it gets a large buffer.
+pub const LARGE_BUFFER_BYTES: usize = 256 * KIB as usize;
+/// The large buffers of all connections of one process.
+pub const MAX_LARGE_BUFFERS: usize = 32;
 pub const MAX_HEADER_LIST_BYTES: u32 = 32 * KIB as u32;
 /// Chunks under target that one cluster status counts by copies.
 pub const MAX_DEFICITS_LOOKED_AT: usize = 1000;
@@ -254,7 +258,7 @@ pub const MAX_STRANGERS: usize = 512;
 /// How many of these may come from one address. So one address cannot take all places. It is far more than one
 /// proxy or one machine needs between handshake and first request.
 pub const STRANGERS_PER_ADDRESS: usize = 256;
-/// Bytes that are read of a stranger's connection before a credential: one frame of data, which may begin with the grant
+/// Bytes that HTTP gets of a stranger's connection before a credential: one frame of data, which may begin with the grant
 /// for the rest, and the heads of some requests.
 pub const MAX_STRANGER_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize + 64 * KIB as usize;
 /// TLS handshakes under way at once.
