@@ -7,6 +7,8 @@
 //!
 //! The number of chunks is limited. A body that has sent too many short ones waits for the memory of a whole chunk, and
 //! holds none meanwhile.
+//!
+//! Content is hashed piece by piece as it comes in, while it is in the processor's cache.
 
 use std::time::Duration;
 
@@ -21,7 +23,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout};
 
 use super::claims::Claims;
-use super::digests::{Digests, Found, Wanted};
+use super::digests::{Digests, Found, PIECE_BYTES, Wanted};
 use crate::fault::Fault;
 use crate::signed::Incoming;
 use crate::telemetry;
@@ -37,8 +39,8 @@ const HOLD_WHOLE: Duration = Duration::from_secs(60);
 const STALL: Duration = Duration::from_millis(GATEWAY_STALL_MS);
 /// The longest body of one request. Longer files are put in parts.
 const MAX_BODY_BYTES: u64 = 3 * 1024 * GIB;
-/// Pieces up to this size are hashed where they come in. Longer ones would hold up other requests.
-const HASHED_AT_ONCE: usize = 16 * KIB as usize;
+/// A longer piece is hashed in steps of this size, and other requests run in between. Only copies of files bring such pieces.
+const HASHED_AT_ONCE: usize = 256 * KIB as usize;
 
 /// How many chunks of a file may be shorter than usual.
 pub const SHORT_CHUNKS: u32 = 128 * 1024;
@@ -70,6 +72,8 @@ pub struct Cutter {
     rest: Bytes,
     ended: bool,
     size: u64,
+    /// So many bytes of the chunk that is being filled are in the hashes.
+    hashed: usize,
     /// The last chunk was a whole one.
     is_fast: bool,
     digests: Digests,
@@ -109,6 +113,7 @@ impl Cutter {
             rest: Bytes::new(),
             ended: false,
             size: 0,
+            hashed: 0,
             is_fast: false,
             digests: Digests::new(wanted),
             md5_bytes,
@@ -151,6 +156,8 @@ impl Cutter {
             step = larger;
             until = until.or_else(|| Some(Instant::now() + hold));
         }
+        self.hash(&chunk.bytes);
+        self.hashed = 0;
         self.size += chunk.bytes.len() as u64;
         self.is_fast = chunk.bytes.len() as u64 == STEPS[LAST];
         if self.size > MAX_BODY_BYTES {
@@ -160,7 +167,6 @@ impl Cutter {
             self.short_chunks = self.short_chunks.checked_sub(1).ok_or_else(too_slow)?;
             telemetry::short_chunk();
         }
-        chunk.bytes = self.hash(chunk.bytes).await?;
         Ok(chunk)
     }
 
@@ -190,10 +196,16 @@ impl Cutter {
     /// passed.
     async fn fill(&mut self, bytes: &mut BytesMut, size: u64, until: Option<Instant>) -> Result<bool, Fault> {
         loop {
-            let taken = self.rest.len().min(size as usize - bytes.len());
+            let taken = self.rest.len().min(size as usize - bytes.len()).min(HASHED_AT_ONCE);
             bytes.extend_from_slice(&self.rest.split_to(taken));
+            // BLAKE3 is much faster with whole pieces than with the lengths that happen to come.
+            self.hash(&bytes[..bytes.len() - bytes.len() % PIECE_BYTES]);
             if bytes.len() as u64 == size {
                 return Ok(true);
+            }
+            if !self.rest.is_empty() {
+                tokio::task::yield_now().await;
+                continue;
             }
             let now = Instant::now();
             if self.ended || until.is_some_and(|until| until <= now) {
@@ -211,24 +223,13 @@ impl Cutter {
         }
     }
 
-    async fn hash(&mut self, bytes: BytesMut) -> Result<BytesMut, Fault> {
-        if self.size > self.md5_bytes {
+    /// `beginning` is the first part of the chunk. Hashes those of its bytes that were not hashed yet.
+    fn hash(&mut self, beginning: &[u8]) {
+        if self.size + beginning.len() as u64 > self.md5_bytes {
             self.digests.forget_md5();
         }
-        if bytes.len() <= HASHED_AT_ONCE {
-            self.digests.update(&bytes);
-            return Ok(bytes);
-        }
-        let mut digests = std::mem::replace(&mut self.digests, Digests::new(Wanted::default()));
-        let work = move || {
-            digests.update(&bytes);
-            (digests, bytes)
-        };
-        let done = tokio::task::spawn_blocking(work).await;
-        let (digests, bytes) =
-            done.map_err(|_| DfsError::new(ErrorCode::Internal, "hashing a body has failed"))?;
-        self.digests = digests;
-        Ok(bytes)
+        self.digests.update(&beginning[self.hashed..]);
+        self.hashed = beginning.len();
     }
 
     /// Compares all that came with what the caller says.
@@ -290,6 +291,29 @@ mod tests {
         let mut slow = cutter(&shared, body(9, 40 * K, Duration::from_secs(4)), 9);
         let (begun, chunk) = (Instant::now(), slow.next().await.unwrap());
         assert_eq!((chunk.bytes.len() / K, begun.elapsed().as_secs()), (160, 16));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn every_byte_is_hashed_once_however_the_body_is_cut() {
+        let content: Bytes = (0..9 * K * K + 5).map(|at| (at % 251) as u8).collect();
+        let mut whole = Digests::new(Wanted { md5: true, checksum: None });
+        whole.update(&content);
+        let whole = whole.finish();
+        let size = content.len() as u64;
+        for (memory, piece, md5_bytes) in
+            [(16 * MIB, 5 * K + 1, size), (MIB, 3 * K * K, size - 1), (KIB, 64 * K, size)]
+        {
+            let pieces = content.chunks(piece).map(|piece| Ok::<_, Infallible>(content.slice_ref(piece)));
+            let body = Body::from_stream(futures::stream::iter(pieces.collect::<Vec<_>>()));
+            let incoming = Incoming::plain(&HeaderMap::new(), body).unwrap();
+            let (shared, claims) = (Memory::new(memory), Claims::default());
+            let mut cutter = Cutter::new(&shared, incoming, &claims, SHORT_CHUNKS, md5_bytes).unwrap();
+            while !cutter.has_ended() {
+                cutter.next().await.unwrap();
+            }
+            let expected = Found { md5: whole.md5.filter(|_| size <= md5_bytes), ..whole.clone() };
+            assert_eq!(cutter.finish(&claims).unwrap(), expected, "{memory} {piece}");
+        }
     }
 
     /// Each body took the memory of a whole chunk before it read anything. So 32 clients that sent nothing stopped all

@@ -7,7 +7,7 @@ use dfs_client::v1::checksum::Kind;
 use md5::{Digest as _, Md5};
 
 /// So much goes into all hashes while it is in the processor's cache.
-const PIECE_BYTES: usize = 64 * 1024;
+pub const PIECE_BYTES: usize = 64 * 1024;
 
 /// What is to be computed.
 #[derive(Clone, Copy, Default, Debug)]
