@@ -130,6 +130,32 @@ def two_signatures_or_none(s3, _bob):
     return row
 
 
+def presigned(version, operation, method="PUT", body=b"", **parameters):
+    """A request with a URL that the administrator has signed. `version` is "s3" for version 2, or "s3v4"."""
+    signer = client(config={"signature_version": version, "s3": {"addressing_style": "path"}})
+    url = urllib.parse.urlsplit(signer.generate_presigned_url(operation, Params=parameters))
+    return Request(method, f"{url.path}?{url.query}", [("host", HOST)], body)
+
+
+def changed_urls(s3, _bob):
+    """Somebody who has got a presigned URL tries to do more with it than it was signed for."""
+    row = Row("20-urls", s3, ObjectLockEnabledForBucket=True)
+    source, target = {"Bucket": row.bucket, "Key": "source"}, {"Bucket": row.bucket, "Key": "target"}
+    old = s3.put_object(**source, Body=b"old")["VersionId"]
+    s3.put_object(**source, Body=b"current")
+
+    # Such a URL was once taken for a plain put. It wrote its body over the target, or nothing at all.
+    for body in (b"", b"forged"):
+        with row.input(f"a copy by a URL of version 2, with the body {body}"):
+            assert answer(presigned("s3", "copy_object", body=body, **target, CopySource=source)) == (200, None)
+            assert s3.get_object(**target)["Body"].read() == b"current"
+    with row.input("a part that is copied by such a URL"):
+        upload = {**target, "UploadId": s3.create_multipart_upload(**target)["UploadId"]}
+        assert answer(presigned("s3", "upload_part_copy", **upload, PartNumber=1, CopySource=source)) == (200, None)
+        assert s3.list_parts(**upload)["Parts"][0]["Size"] == len(b"current")
+    return row
+
+
 def forbidden_sources(s3, bob):
     """Bob may read the current versions in one bucket of the administrator, and nothing in another one."""
     row = Row(23, bob)
@@ -317,6 +343,7 @@ def locked_versions(s3, bob):
 ROWS = [
     changed_requests,
     two_signatures_or_none,
+    changed_urls,
     forbidden_sources,
     wrong_parts,
     internal_headers,

@@ -23,6 +23,9 @@ use crate::fault::Fault;
 use crate::signed::Incoming;
 use crate::{dates, etag, percent};
 
+/// The header that makes a PUT a copy.
+pub const SOURCE: &str = "x-amz-copy-source";
+
 /// The object that a request wants to copy, in the version that it names or that is the current one.
 struct Source {
     path: String,
@@ -32,7 +35,7 @@ struct Source {
 
 impl Source {
     async fn find(request: &Request) -> Result<Self, S3Error> {
-        let (path, version) = read(request.header("x-amz-copy-source").unwrap_or_default())?;
+        let (path, version) = read(request.header(SOURCE).unwrap_or_default())?;
         let bucket = path.split('/').nth(1).unwrap_or_default();
         request.check_owner("x-amz-source-expected-bucket-owner", bucket).await?;
         let names_version = version.is_some();

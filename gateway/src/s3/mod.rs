@@ -101,7 +101,9 @@ async fn serve(
     }
     let query = percent::query(head.uri.query().unwrap_or_default())
         .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
-    let copies = head.headers.contains_key("x-amz-copy-source");
+    // A presigned URL can have this header in its query.
+    let in_query = query.iter().any(|(name, _)| name.eq_ignore_ascii_case(copy::SOURCE));
+    let copies = in_query || head.headers.contains_key(copy::SOURCE);
     let operation = route::operation(&head.method, address.place(), &query, copies)?;
     *name = Some(operation.name());
     let (caller, body) = match operation.needs_one_call() {

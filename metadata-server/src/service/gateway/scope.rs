@@ -164,7 +164,7 @@ impl Signed {
 }
 
 /// A header that a URL has in its query, or a name of a program's own. The source of a copy cannot be one, because
-/// gateways do not look for it there.
+/// older gateways do not look for it there.
 fn is_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     name.starts_with("x-") && name != "x-amz-copy-source"
