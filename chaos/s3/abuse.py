@@ -4,7 +4,9 @@ Each input must get its answer and change nothing. Then a similar request that i
 comes from a mistake in the test. The environment is that of walk.py.
 """
 
+import base64
 import datetime
+import hashlib
 import itertools
 import json
 import os
@@ -153,6 +155,25 @@ def changed_urls(s3, _bob):
         upload = {**target, "UploadId": s3.create_multipart_upload(**target)["UploadId"]}
         assert answer(presigned("s3", "upload_part_copy", **upload, PartNumber=1, CopySource=source)) == (200, None)
         assert s3.list_parts(**upload)["Parts"][0]["Size"] == len(b"current")
+
+    # The hash is all that such a URL says about its body. It was once not compared for these documents.
+    def policy(action):
+        statement = {"Effect": "Allow", "Principal": "*", "Action": action, "Resource": f"arn:aws:s3:::{row.bucket}/*"}
+        return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+    def hold(status):
+        return f"<LegalHold><Status>{status}</Status></LegalHold>"
+
+    part = s3.upload_part(**upload, PartNumber=2, Body=b"two")["ETag"]
+    parts = f"<CompleteMultipartUpload><Part><PartNumber>2</PartNumber><ETag>{part}</ETag></Part></CompleteMultipartUpload>"
+    for name, method, path, meant, other in [
+        ("another policy", "PUT", "?policy=", policy("s3:GetObject"), policy("s3:DeleteObject")),
+        ("another legal hold", "PUT", "/source?legal-hold=", hold("OFF"), hold("ON")),
+        ("another list of parts", "POST", f"/target?uploadId={upload['UploadId']}", parts, parts + " "),
+    ]:
+        md5 = [("content-md5", base64.b64encode(hashlib.md5(meant.encode()).digest()).decode())]
+        bad, good = (signed(method, f"/{row.bucket}{path}", md5, body.encode()) for body in (other, meant))
+        row.refuses(name, bad, (400, "BadDigest"), good)
     return row
 
 

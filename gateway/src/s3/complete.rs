@@ -59,7 +59,7 @@ struct Object {
 
 /// POST ?uploadId.
 pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error> {
-    let named = read(&request.document(body).await?)?;
+    let named = read(&request.list_of_parts(body).await?)?;
     let (upload, full) = upload(request)?;
     let (host, path) = (request.header("host").unwrap_or_default(), request.head.uri.path());
     let completion = Completion {

@@ -66,7 +66,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
 
 /// PUT ?cors.
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
-    let rules = read(&request.checked_document(body).await?)?;
+    let rules = read(&request.document(body).await?)?;
     set(request, rules).await?;
     Ok(StatusCode::OK.into_response())
 }

@@ -30,7 +30,7 @@ struct Named {
 pub async fn delete(request: &Request, body: Body) -> Result<Response, S3Error> {
     // Who has no right here need not send the list.
     request.client().bucket(&request.address.bucket).await?;
-    let document = request.checked_document(body).await?;
+    let document = request.document(body).await?;
     let named = read(&document)?;
     let quiet = document.text_of("Quiet").is_some_and(|text| text.trim() == "true");
     // The tree takes much more memory than the text did.

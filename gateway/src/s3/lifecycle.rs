@@ -34,7 +34,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
 
 /// PUT ?lifecycle.
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
-    let rules = read(&request.checked_document(body).await?)?;
+    let rules = read(&request.document(body).await?)?;
     request.client().set_lifecycle(&request.address.bucket, &rules).await?;
     Ok(StatusCode::OK.into_response())
 }

@@ -110,17 +110,17 @@ impl Request {
     /// A body that is a document.
     ///
     /// # Errors
-    /// `MalformedXML`, or what keeps it from being read.
+    /// `MalformedXML`, `BadDigest`, or what keeps it from being read.
     pub async fn document(&self, body: Body) -> Result<Element, S3Error> {
-        parse(&self.whole(body).await?)
+        parse(&self.whole(body, self.headers()).await?)
     }
 
     /// A body that is JSON.
     ///
     /// # Errors
-    /// `MalformedPolicy`, or what keeps it from being read.
+    /// `MalformedPolicy`, `BadDigest`, or what keeps it from being read.
     pub async fn json(&self, body: Body) -> Result<String, S3Error> {
-        let text = String::from_utf8(self.whole(body).await?.into());
+        let text = String::from_utf8(self.whole(body, self.headers()).await?.into());
         text.map_err(|_| S3Error::new("MalformedPolicy", "the body is not UTF-8"))
     }
 
@@ -134,37 +134,36 @@ impl Request {
     /// # Errors
     /// As [`document`](Self::document).
     pub async fn optional_document(&self, body: Body) -> Result<Option<Element>, S3Error> {
-        let bytes = self.whole(body).await?;
+        let bytes = self.whole(body, self.headers()).await?;
         if bytes.is_empty() { Ok(None) } else { parse(&bytes).map(Some) }
     }
 
-    async fn whole(&self, body: Body) -> Result<Bytes, Fault> {
-        self.read(&mut Incoming::signed(&self.caller, self.headers(), body)?).await
+    /// The body that completes a multipart upload. Checksums in the headers are those of the object, and not of this body.
+    ///
+    /// # Errors
+    /// As [`document`](Self::document).
+    pub async fn list_of_parts(&self, body: Body) -> Result<Element, S3Error> {
+        let md5 = self.headers().iter().filter(|(name, _)| *name == "content-md5");
+        let md5 = md5.map(|(name, value)| (name.clone(), value.clone())).collect();
+        parse(&self.whole(body, &md5).await?)
     }
 
-    async fn read(&self, incoming: &mut Incoming) -> Result<Bytes, Fault> {
+    /// A whole body, which must have the hash and the checksum that `described` names. With presigned URLs and with signatures
+    /// of version 2, nothing else keeps somebody from sending another body.
+    async fn whole(&self, body: Body, described: &HeaderMap) -> Result<Bytes, S3Error> {
+        let claims = claims(described)?;
+        let mut incoming = Incoming::signed(&self.caller, self.headers(), body)?;
         // It is known, because a request with a document needs more than one short call.
         let user = self.caller.user.unwrap_or_default();
-        let document = document(user, incoming).await?;
+        let document = document(user, &mut incoming).await?;
         if let Some(place) = document.place {
             let _ = self.memory.set(place);
         }
-        Ok(document.bytes)
-    }
-
-    /// A body that is a document, and must be the one that the hash and the checksum describe.
-    ///
-    /// # Errors
-    /// `BadDigest`, and as [`document`](Self::document).
-    pub async fn checked_document(&self, body: Body) -> Result<Element, S3Error> {
-        let claims = claims(self.headers())?;
-        let mut incoming = Incoming::signed(&self.caller, self.headers(), body)?;
-        let bytes = self.read(&mut incoming).await?;
         let checksum = claims.checksum.as_ref().map(Checksum::kind);
         let mut digests = Digests::new(Wanted { md5: claims.md5.is_some(), checksum });
-        digests.update(&bytes);
+        digests.update(&document.bytes);
         claims.check(&digests.finish(), &incoming)?;
-        parse(&bytes)
+        Ok(document.bytes)
     }
 
     /// Compares the owner of a bucket with the one that a header names, if it is there.

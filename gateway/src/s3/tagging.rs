@@ -84,7 +84,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
 
 /// PUT ?tagging of an object.
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
-    let tags = of_document(&request.checked_document(body).await?, MAX_TAGS)?;
+    let tags = of_document(&request.document(body).await?, MAX_TAGS)?;
     set(request, &tags).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -111,7 +111,7 @@ pub async fn get_of_bucket(request: &Request) -> Result<Response, S3Error> {
 
 /// PUT ?tagging of a bucket.
 pub async fn put_of_bucket(request: &Request, body: Body) -> Result<Response, S3Error> {
-    let tags = of_document(&request.checked_document(body).await?, MAX_BUCKET_TAGS)?;
+    let tags = of_document(&request.document(body).await?, MAX_BUCKET_TAGS)?;
     request.client().set_bucket_tags(&request.address.bucket, &tags).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
