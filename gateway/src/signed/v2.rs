@@ -115,6 +115,16 @@ fn is_wrong_header(name: &str) -> bool {
     is_meant && HeaderName::from_lowercase(name.as_bytes()).is_err()
 }
 
+fn is_signed(name: &str) -> bool {
+    SIGNED.contains(&name) || name.starts_with("response-")
+}
+
+/// Values are signed without their encoding. So `a=1%26versionId%3D5` has the same signature as `a=1&versionId=5`, but it names
+/// no version.
+fn hides_name(value: &str) -> bool {
+    value.split('&').skip(1).any(|pair| is_signed(pair.split_once('=').map_or(pair, |(name, _)| name)))
+}
+
 fn signed_text(
     date: &str,
     head: &Parts,
@@ -146,9 +156,10 @@ fn signed_text(
     let path = if host_bucket.is_empty() { path.to_owned() } else { format!("/{host_bucket}{path}") };
     // Clients sign a slash behind a bucket, also if they do not send it.
     let slash = if path.len() > 1 && path.matches('/').count() == 1 { "/" } else { "" };
-    let is_signed =
-        |pair: &&(String, String)| SIGNED.contains(&pair.0.as_str()) || pair.0.starts_with("response-");
-    let mut operations: Vec<_> = query.iter().filter(is_signed).collect();
+    let mut operations: Vec<_> = query.iter().filter(|(name, _)| is_signed(name)).collect();
+    if let Some((name, _)) = operations.iter().find(|(_, value)| hides_name(value)) {
+        return Err(denied(format!("{name} has a value that needs a signature of version 4")));
+    }
     operations.sort();
     let operations = operations.iter().map(|(name, value)| match value.is_empty() {
         true => name.clone(),
@@ -248,6 +259,7 @@ mod tests {
     #[test]
     fn a_url_has_the_headers_that_were_signed() {
         assert!(url("Expires=1175139620&x-amz-acl=private&content-type=a/b").is_ok());
+        assert!(url("Expires=1175139620&response-content-disposition=R%26D.pdf&versionId=5").is_ok());
         for bad in [
             "Expires=1175139620&X-Amz-Meta-Colour=red",
             "Expires=1175139620&Content-Type=text/html",
@@ -256,6 +268,7 @@ mod tests {
             "Expires=1175139620&content-type=a%0A",
             "Expires=1175139620&uploadId=a%0Ab",
             "Expires=1175139620&x-amz-meta-a:b=c",
+            "Expires=1175139620&response-content-disposition=attachment%26versionId%3D5",
         ] {
             assert!(url(bad).is_err(), "{bad}");
         }
