@@ -156,6 +156,10 @@ def changed_urls(s3, _bob):
         assert answer(presigned("s3", "upload_part_copy", **upload, PartNumber=1, CopySource=source)) == (200, None)
         assert s3.list_parts(**upload)["Parts"][0]["Size"] == len(b"current")
 
+    with row.input("metadata that is called checksum"):
+        assert answer(presigned("s3", "put_object", **target, Metadata={"checksum": "1"})) == (200, None)
+        assert s3.head_object(**target)["Metadata"] == {"checksum": "1"}
+
     good = presigned("s3", "get_object", "GET", **source, VersionId=old, ResponseContentDisposition="attachment")
     merged = re.sub(r"versionId=\d+&", "", good.target).replace("attachment", f"attachment%26versionId%3D{old}")
     row.refuses("the current version with a URL for an older one", good._replace(target=merged), DENIED, good)

@@ -41,8 +41,7 @@ impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
     pub fn new(gateway: Gateway, caller: Caller, mut head: Parts, address: Address, query: Query) -> Self {
         for (name, value) in &query {
-            // Some libraries write the checksum of an empty body into each URL. S3 does not look at it.
-            let header = route::header(name).filter(|name| !name.as_str().contains("checksum"));
+            let header = route::header(name).filter(|name| !is_about_checksum(name.as_str()));
             if let (Some(name), Ok(value)) = (header, HeaderValue::from_bytes(value.as_bytes())) {
                 head.headers.entry(name).or_insert(value);
             }
@@ -177,6 +176,11 @@ impl Request {
         }
         Err(S3Error::new("AccessDenied", "the bucket does not belong to whom the request expects"))
     }
+}
+
+/// Some libraries write the checksum of an empty body into each URL. S3 does not look at it.
+fn is_about_checksum(header: &str) -> bool {
+    header.starts_with("x-amz-checksum-") || header == "x-amz-sdk-checksum-algorithm"
 }
 
 /// What is known of an object. The cluster also shows deleted files to those who may see them, but to S3 clients they do not
