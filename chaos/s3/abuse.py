@@ -256,6 +256,17 @@ def wrong_parts(s3, bob):
     row.refuses("a wrong ETag", wrong, (400, "InvalidPart"), complete(target, one))
     # A completion may be repeated, and nothing else may follow it.
     row.refuses("a part after the completion", part(s3, target, 1), gone, complete(target, one))
+    s3.put_object(Bucket=row.bucket, Key="taken", Body=b"")
+    for key in ("other", "taken"):
+        bad = complete({**target, "Key": key}, one)
+        row.refuses(f"a repeated completion under the key {key}", bad, gone, complete(target, one))
+    with row.input("a repeated completion by somebody who may only write"):
+        allow_bob(s3, row.bucket, ["s3:PutObject"])
+        his = {"Bucket": row.bucket, "Key": "taken"}
+        his["UploadId"] = bob.create_multipart_upload(**his)["UploadId"]
+        only = {"PartNumber": 1, "ETag": bob.upload_part(**his, PartNumber=1, Body=b"one")["ETag"]}
+        for _ in range(2):
+            bob.complete_multipart_upload(**his, MultipartUpload={"Parts": [only]})
     abort = partial(s3.abort_multipart_upload, **target)
     row.refuses("an abort after the completion", abort, gone, complete(target, one))
     return row

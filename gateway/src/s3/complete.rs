@@ -18,7 +18,7 @@ use server_kit::Place;
 use super::error::S3Error;
 use super::multipart::upload;
 use super::objects::{condition, encrypted};
-use super::request::{Request, info};
+use super::request::Request;
 use super::xml::{Element, Writer};
 use super::{kept_parts, slow, versions};
 use crate::content::checksums::{self, OfObject};
@@ -214,8 +214,13 @@ impl Completion {
         let (tag, chosen) = self.chosen()?;
         let options = PutOptions { etag: Some(tag.clone()), ..Default::default() };
         let done = self.client.complete_multipart(self.upload, &chosen, &options).await?;
-        let now = info(&self.client, &self.path, false).await.ok();
-        let now = now.filter(|info| info.version == done.version);
+        // An upload that has ended has no key any more. So the file shows whether the request has named the right one.
+        let now = match self.client.stat(&self.path).await {
+            Ok(info) if info.file_id != done.file_id => return Err(no_upload()),
+            Err(error) if error.code == ErrorCode::NotFound => return Err(no_upload()),
+            // The caller may have no right to read.
+            found => found.ok().filter(|info| info.version == done.version),
+        };
         Ok(Object { version_id: name(&done), tag, checksum: now.as_ref().and_then(OfObject::of_file) })
     }
 }
