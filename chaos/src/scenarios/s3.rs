@@ -40,6 +40,7 @@ fn run(context: &Context) -> Result<()> {
         users.program("abuse.py", &[]).map(drop),
         command_line(context, &cluster, &users),
         restored(&cluster),
+        hot_file(context, &cluster),
     ];
     let failed: Vec<_> =
         outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
@@ -161,15 +162,7 @@ fn command_line(context: &Context, cluster: &Cluster, users: &Users) -> Result<(
 /// On the port for HTTP, curl sends a file in a form, and gets it back after it was written over and after it was deleted.
 fn restored(cluster: &Cluster) -> Result<()> {
     cluster.dfsctl(["bucket", "create", "letters"])?;
-    let gateways = cluster.role("gateway")?;
-    let address = &gateways.first().context("there is no gateway")?.addresses["web"];
-    let credential = format!("authorization: Bearer {}", cluster.admin_key()?);
-    let ask = |path: &str, args: &[&str]| -> Result<Vec<u8>> {
-        let mut curl = Command::new("curl");
-        curl.args(["-sS", "--fail-with-body", "--max-time", "20", "--cacert"]).arg(cluster.ca()?);
-        curl.arg("-H").arg(&credential).args(args).arg(format!("https://{address}{path}"));
-        checked(&format!("curl {path} {args:?}"), curl.current_dir(cluster.scratch()).output()?)
-    };
+    let ask = |path: &str, args: &[&str]| as_admin(cluster, path, args);
     std::fs::write(cluster.scratch().join("letter"), "first")?;
     let first = ask("/files/upload", &["-F", "path=/letters/${filename}", "-F", "file=@letter"])?;
     let first: serde_json::Value = serde_json::from_slice(&first)?;
@@ -180,6 +173,41 @@ fn restored(cluster: &Cluster) -> Result<()> {
         ensure!(ask(file, &[])? == b"first", "the first version is not back after {change:?}");
     }
     Ok(())
+}
+
+/// The second read of a file comes from the gateway's memory, but not if the file was written over meanwhile.
+fn hot_file(context: &Context, cluster: &Cluster) -> Result<()> {
+    const LENGTH: u64 = 100_000;
+    cluster.dfsctl(["bucket", "create", "hot"])?;
+    let counts = || -> Result<[u64; 2]> {
+        let metrics = String::from_utf8(as_admin(cluster, "/metrics", &[])?)?;
+        Ok(["fs_cache_hits_total{", "fs_cache_misses_total{"].map(|name| {
+            let line = metrics.lines().find(|line| line.starts_with(name) && line.contains("\"chunks\""));
+            line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).unwrap_or(0)
+        }))
+    };
+    let [mut hits, mut misses] = counts()?;
+    for name in ["before", "after"] {
+        content::write_file(&cluster.scratch().join(name), context.seed, name, LENGTH)?;
+        as_admin(cluster, "/b/hot/file", &["-T", name])?;
+        for is_hit in [false, true] {
+            content::check_reader(&as_admin(cluster, "/b/hot/file", &[])?[..], context.seed, name, LENGTH)?;
+            *(if is_hit { &mut hits } else { &mut misses }) += 1;
+            ensure!(counts()? == [hits, misses], "{:?} and not {hits} hits and {misses} misses", counts()?);
+        }
+    }
+    Ok(())
+}
+
+/// What curl gets from the first gateway with the administrator's key.
+fn as_admin(cluster: &Cluster, path: &str, args: &[&str]) -> Result<Vec<u8>> {
+    let gateways = cluster.role("gateway")?;
+    let address = &gateways.first().context("there is no gateway")?.addresses["web"];
+    let credential = format!("authorization: Bearer {}", cluster.admin_key()?);
+    let mut curl = Command::new("curl");
+    curl.args(["-sS", "--fail-with-body", "--max-time", "20", "--cacert"]).arg(cluster.ca()?);
+    curl.arg("-H").arg(&credential).args(args).arg(format!("https://{address}{path}"));
+    checked(&format!("curl {path} {args:?}"), curl.current_dir(cluster.scratch()).output()?)
 }
 
 /// What curl gets without any credential, and the status.
