@@ -1,6 +1,6 @@
 //! S3, as its users have it: boto3 and the AWS command line on a cluster with two gateways. What boto3 does is in
-//! `chaos/s3/walk.py`, in `chaos/s3/access.py` what it may do, in `chaos/s3/browser.py` what browsers do, and in
-//! `chaos/s3/abuse.py` what people try who mean harm.
+//! `chaos/s3/walk.py`, in `chaos/s3/access.py` what it may do, in `chaos/s3/browser.py` what browsers do, in
+//! `chaos/s3/not_ignored.py` what few clients send, and in `chaos/s3/abuse.py` what people try who mean harm.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -38,6 +38,7 @@ fn run(context: &Context) -> Result<()> {
         users.walk(&["operations"]).and_then(|_| strangers(&cluster)),
         users.program("browser.py", &[]).map(drop),
         users.program("abuse.py", &[]).map(drop),
+        users.program("not_ignored.py", &[]).map(drop),
         command_line(context, &cluster, &users),
         restored(&cluster),
         hot_file(context, &cluster),

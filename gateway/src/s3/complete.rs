@@ -44,6 +44,8 @@ struct Completion {
     /// The URL of the object.
     location: String,
     upload: UploadId,
+    /// The condition with which the upload was begun.
+    if_version: Option<u64>,
     full_checksum: bool,
     named: Vec<Named>,
     /// For the list of parts. This can go on after the request.
@@ -60,7 +62,7 @@ struct Object {
 /// POST ?uploadId.
 pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error> {
     let named = read(&request.list_of_parts(body).await?)?;
-    let (upload, full) = upload(request)?;
+    let upload = upload(request)?;
     let (host, path) = (request.header("host").unwrap_or_default(), request.head.uri.path());
     let completion = Completion {
         client: request.client().clone(),
@@ -68,8 +70,9 @@ pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error
         path: request.path(),
         // Ports without TLS are for proxies that have it.
         location: format!("https://{host}{path}"),
-        upload,
-        full_checksum: full || request.header("x-amz-checksum-type") == Some("FULL_OBJECT"),
+        upload: upload.id,
+        if_version: upload.if_version,
+        full_checksum: upload.full_checksum || request.header("x-amz-checksum-type") == Some("FULL_OBJECT"),
         named,
         _memory: Arc::clone(&request.memory),
     };
@@ -132,7 +135,10 @@ impl Completion {
                 "the parts have another length than the request says",
             ));
         }
-        let if_version = condition(&self.client, &self.path, &self.headers).await?;
+        let if_version = condition(&self.client, &self.path, &self.headers).await?.or(self.if_version);
+        if self.if_version.is_some() && if_version != self.if_version {
+            return Err(S3Error::new("PreconditionFailed", "the object has changed since the upload began"));
+        }
         let (tag, chosen) = self.chosen()?;
         let full = self.full_checksum;
         // Many CRCs take some time to combine.

@@ -7,7 +7,7 @@ use dfs_types::limits::MAX_LIST_ENTRIES;
 
 use super::error::S3Error;
 use super::list::{behind, fold, is_encoded, key_of, write_key};
-use super::multipart::{FULL, write_owner};
+use super::multipart::write_owner;
 use super::request::Request;
 use super::xml::Writer;
 use crate::dates;
@@ -103,7 +103,7 @@ pub async fn list(request: &Request) -> Result<Response, S3Error> {
 }
 
 async fn find(request: &Request, asked: &Asked<'_>, marker: &str, id_marker: &str) -> Result<Page, S3Error> {
-    let id = id_marker.strip_suffix(FULL).unwrap_or(id_marker);
+    let id = id_marker.split_once('-').map_or(id_marker, |(id, _)| id);
     let (after_key, after_upload) = match from_hex::<16>(id) {
         Some(id) => (marker.to_owned(), id.to_vec()),
         None if id.is_empty() => (behind(marker, asked.prefix, asked.delimiter), Vec::new()),

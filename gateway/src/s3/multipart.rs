@@ -10,7 +10,7 @@ use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_PARTS};
 use http::{HeaderValue, StatusCode};
 
 use super::error::S3Error;
-use super::objects::{encrypted, has_length, stored};
+use super::objects::{condition, encrypted, has_length, stored};
 use super::request::{Request, claims};
 use super::xml::Writer;
 use super::{locks, own_headers, tagging};
@@ -19,19 +19,44 @@ use crate::content::store::{self, PartOf};
 use crate::signed::Incoming;
 use crate::{dates, etag};
 
-/// Behind the id of an upload whose CRC is to be that of the whole content, although there is a composite one of its kind too.
-/// Only who completes the upload has to know that, and it comes with the id.
-pub const FULL: &str = "-full";
+/// The id of an upload, as S3 clients get it. Behind the cluster's id stands what was said at the beginning and is needed only at
+/// the completion. The client brings it back, so nobody has to keep it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Upload {
+    pub id: UploadId,
+    /// The CRC is to be that of the whole content, although there is a composite one of its kind too.
+    pub full_checksum: bool,
+    /// The only version that the object may replace; 0 if there must be none.
+    pub if_version: Option<u64>,
+}
 
-/// The upload that a request names, and whether it wants a full checksum.
+const FULL: &str = "-full";
+const IF_VERSION: &str = "-if-";
+
+impl Upload {
+    fn read(text: &str) -> Option<Self> {
+        let (text, if_version) = match text.split_once(IF_VERSION) {
+            Some((before, version)) => (before, Some(version.parse().ok()?)),
+            None => (text, None),
+        };
+        let (id, full_checksum) = text.strip_suffix(FULL).map_or((text, false), |id| (id, true));
+        Some(Self { id: UploadId(from_hex(id)?), full_checksum, if_version })
+    }
+
+    fn text(&self) -> String {
+        let full = if self.full_checksum { FULL } else { "" };
+        let condition = self.if_version.map(|version| format!("{IF_VERSION}{version}"));
+        format!("{}{full}{}", hex(self.id.as_bytes()), condition.unwrap_or_default())
+    }
+}
+
+/// The upload that a request names.
 ///
 /// # Errors
 /// `NoSuchUpload`.
-pub fn upload(request: &Request) -> Result<(UploadId, bool), S3Error> {
-    let text = request.asked("uploadId").unwrap_or_default();
-    let (id, full) = text.strip_suffix(FULL).map_or((text, false), |id| (id, true));
-    let id = from_hex::<16>(id).map(UploadId);
-    id.map(|id| (id, full)).ok_or_else(|| S3Error::new("NoSuchUpload", "no upload has this id"))
+pub fn upload(request: &Request) -> Result<Upload, S3Error> {
+    let found = request.asked("uploadId").and_then(Upload::read);
+    found.ok_or_else(|| S3Error::new("NoSuchUpload", "no upload has this id"))
 }
 
 /// The number and the upload of a part that a request brings.
@@ -43,7 +68,7 @@ pub fn part(request: &Request) -> Result<PartOf, S3Error> {
     if !(1..=MAX_PARTS).contains(&number) {
         return Err(S3Error::new("InvalidArgument", format!("parts have numbers from 1 to {MAX_PARTS}")));
     }
-    Ok(PartOf { upload: upload(request)?.0, number })
+    Ok(PartOf { upload: upload(request)?.id, number })
 }
 
 /// POST ?uploads.
@@ -52,17 +77,16 @@ pub async fn create(request: &Request) -> Result<Response, S3Error> {
     let chosen = checksum(request.header("x-amz-checksum-algorithm"), request.header("x-amz-checksum-type"))?;
     let (tags, lock) = (tagging::of_headers(request.headers())?, locks::of_headers(request.headers())?);
     let options = PutOptions { content_type, user_metadata, tags, lock, ..Default::default() };
+    // Some libraries send the condition only now, and not when they complete the upload.
+    let if_version = condition(request.client(), &request.path(), request.headers()).await?;
     let begun = request.client().begin_multipart(&request.path(), &options).await;
     let id = begun.map_err(|error| locks::error_of_cluster(error, "InvalidRequest"))?;
-    let mut id = hex(id.as_bytes());
-    if chosen.is_some_and(|(kind, full)| full && kind != Kind::Crc64nvme) {
-        id.push_str(FULL);
-    }
+    let full_checksum = chosen.is_some_and(|(kind, full)| full && kind != Kind::Crc64nvme);
     let mut document = Writer::new();
     document.open_answer("InitiateMultipartUploadResult");
     document.text("Bucket", &request.address.bucket);
     document.text("Key", &request.address.key);
-    document.text("UploadId", &id);
+    document.text("UploadId", &Upload { id, full_checksum, if_version }.text());
     document.close("InitiateMultipartUploadResult");
     let mut answer = document.into_response();
     encrypted(answer.headers_mut());
@@ -114,7 +138,7 @@ pub async fn put_part(request: &Request, body: Body) -> Result<Response, S3Error
 
 /// GET ?uploadId: the parts that are there.
 pub async fn parts(request: &Request) -> Result<Response, S3Error> {
-    let (id, _) = upload(request)?;
+    let id = upload(request)?.id;
     let after = request.number("part-number-marker", 0, u32::MAX)?;
     let most = request.number("max-parts", MAX_LIST_ENTRIES, MAX_LIST_ENTRIES)?;
     let mut found = request.client().parts(id, after, most.max(1)).await?;
@@ -162,7 +186,7 @@ pub fn write_owner(document: &mut Writer, upload: &MultipartInfo) {
 
 /// DELETE ?uploadId.
 pub async fn abort(request: &Request) -> Result<Response, S3Error> {
-    let (id, _) = upload(request)?;
+    let id = upload(request)?.id;
     // The cluster also knows uploads without parts, and for a while those that were completed. For S3 they do not exist.
     let refused = |error: dfs_types::DfsError| match error.code {
         ErrorCode::FailedPrecondition => S3Error::new("NoSuchUpload", "no open upload has this id"),
@@ -180,6 +204,22 @@ pub async fn abort(request: &Request) -> Result<Response, S3Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_has_what_the_completion_needs() {
+        let id = UploadId([7; 16]);
+        let digits = "07".repeat(16);
+        for (behind, full_checksum, if_version) in
+            [("", false, None), ("-full", true, None), ("-if-0", false, Some(0)), ("-full-if-12", true, Some(12))]
+        {
+            let upload = Upload { id, full_checksum, if_version };
+            assert_eq!(upload.text(), format!("{digits}{behind}"));
+            assert_eq!(Upload::read(&upload.text()), Some(upload));
+        }
+        for bad in ["0", "-", "-if-", "-if-x", "-if-1-full"] {
+            assert_eq!(Upload::read(&format!("{digits}{bad}")), None, "{bad}");
+        }
+    }
 
     #[test]
     fn an_upload_has_a_type_of_checksum_that_its_kind_can_have() {

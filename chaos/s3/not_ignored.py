@@ -1,0 +1,54 @@
+"""Parts of requests that the gateway once ignored, while it answered that all was well. Each is now done or refused.
+
+The environment is that of walk.py.
+"""
+
+import re
+
+from abuse import answer
+from by_hand import signed
+from failures import report, step
+from walk import client
+
+BUCKET = "not-ignored"
+FAILED = (412, "PreconditionFailed")
+
+
+def content(s3, key):
+    return s3.get_object(Bucket=BUCKET, Key=key)["Body"].read()
+
+
+def condition_at_the_beginning(s3):
+    """MinIO's library for Go sends the condition when it begins an upload in parts, and not when it completes it."""
+
+    def beginning(condition):
+        return signed("POST", f"/{BUCKET}/parts?uploads=", [condition])
+
+    def begin(condition):
+        status, _, body = beginning(condition).send()
+        assert status == 200, body
+        return {"Bucket": BUCKET, "Key": "parts", "UploadId": re.search("<UploadId>(.*)</UploadId>", body.decode())[1]}
+
+    def complete(upload, body):
+        part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body)["ETag"]}
+        return answer(lambda: s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]}))
+
+    absent = ("if-none-match", "*")
+    first, second = begin(absent), begin(absent)
+    assert (complete(first, b"first"), complete(second, b"second")) == ((200, None), FAILED)
+    assert answer(beginning(absent)) == FAILED
+    same = ("if-match", s3.head_object(Bucket=BUCKET, Key="parts")["ETag"])
+    third, fourth = begin(same), begin(same)
+    assert (complete(third, b"third"), complete(fourth, b"fourth")) == ((200, None), FAILED)
+    assert content(s3, "parts") == b"third"
+
+
+def main():
+    s3 = client()
+    s3.create_bucket(Bucket=BUCKET)
+    step(condition_at_the_beginning, s3)
+    report()
+
+
+if __name__ == "__main__":
+    main()
