@@ -43,10 +43,20 @@ def condition_at_the_beginning(s3):
     assert content(s3, "parts") == b"third"
 
 
+def a_part_of_a_file(s3):
+    def put(body, bytes_of_file):
+        return answer(signed("PUT", f"/{BUCKET}/continued", [("content-range", f"bytes {bytes_of_file}")], body))
+
+    assert put(b"whole", "0-4/5") == (200, None)
+    assert [put(b"le", "3-4/5")[0], put(b"who", "0-2/5")[0], put(b"who", "0-2/*")[0]] == [400] * 3
+    assert content(s3, "continued") == b"whole"
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
     step(condition_at_the_beginning, s3)
+    step(a_part_of_a_file, s3)
     report()
 
 

@@ -10,6 +10,19 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const MIB: usize = 1 << 20;
 
+/// The end of an upload that curl continued replaced the whole file.
+#[tokio::test]
+async fn a_part_of_a_file_does_not_replace_it() {
+    let bench = Bench::start().await;
+    for (range, body, status) in [("0-4/5", "whole", 201), ("3-4/5", "le", 400), ("0-2/5", "who", 400)] {
+        let put =
+            bench.ask("PUT /b/bucket/f", &format!("content-range: bytes {range}\r\n"), body.as_bytes()).await;
+        assert_eq!(put.status, status, "{range}: {put:?}");
+    }
+    assert_eq!(bench.ask("GET /b/bucket/f", "", b"").await.body, b"whole");
+    bench.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn what_goes_in_comes_out() {
     let bench = Bench::start().await;

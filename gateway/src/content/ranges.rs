@@ -1,7 +1,9 @@
 //! Which bytes of a file a request wants (RFC 9110, section 14).
 
 use http::HeaderMap;
-use http::header::RANGE;
+use http::header::{CONTENT_RANGE, RANGE};
+
+use crate::fault::Fault;
 
 /// One range of bytes, from the header `range`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +53,19 @@ impl ByteRange {
         };
         (length > 0).then_some((first, length))
     }
+}
+
+/// Refuses a body that says that it is only a part of its file, as when curl continues an upload. That part would replace the
+/// whole file. `length` is that of the body.
+///
+/// # Errors
+/// [`Fault::Malformed`].
+pub fn check_whole(headers: &HeaderMap, length: Option<u64>) -> Result<(), Fault> {
+    let whole = length.and_then(|length| Some(format!("bytes 0-{}/{length}", length.checked_sub(1)?)));
+    if headers.get_all(CONTENT_RANGE).iter().all(|range| whole.as_ref().is_some_and(|whole| range == whole)) {
+        return Ok(());
+    }
+    Err(Fault::malformed("an upload cannot be continued with content-range: send the whole file"))
 }
 
 fn text(headers: &HeaderMap) -> Option<&str> {

@@ -209,9 +209,12 @@ mod tests {
     fn an_id_has_what_the_completion_needs() {
         let id = UploadId([7; 16]);
         let digits = "07".repeat(16);
-        for (behind, full_checksum, if_version) in
-            [("", false, None), ("-full", true, None), ("-if-0", false, Some(0)), ("-full-if-12", true, Some(12))]
-        {
+        for (behind, full_checksum, if_version) in [
+            ("", false, None),
+            ("-full", true, None),
+            ("-if-0", false, Some(0)),
+            ("-full-if-12", true, Some(12)),
+        ] {
             let upload = Upload { id, full_checksum, if_version };
             assert_eq!(upload.text(), format!("{digits}{behind}"));
             assert_eq!(Upload::read(&upload.text()), Some(upload));

@@ -14,7 +14,7 @@ use super::request::{Request, claims, info};
 use super::{kept_parts, locks, own_headers, tagging, versions};
 use crate::content::checksums::OfObject;
 use crate::content::store::{self, Stored};
-use crate::content::{conditions, read};
+use crate::content::{conditions, ranges, read};
 use crate::fault::Fault;
 use crate::signed::{self, Incoming};
 use crate::{dates, etag};
@@ -76,6 +76,7 @@ pub fn has_length(given: &HeaderMap) -> Result<(), S3Error> {
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
     has_length(request.headers())?;
     let incoming = Incoming::signed(&request.caller, request.headers(), body)?;
+    ranges::check_whole(request.headers(), incoming.length())?;
     if request.is_strangers() && incoming.length().is_none_or(|length| length > MAX_INLINE_BYTES as u64) {
         // The metadata service would refuse it too, but only after much of the body has come.
         let kib = MAX_INLINE_BYTES / 1024;

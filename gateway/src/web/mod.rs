@@ -41,7 +41,7 @@ use self::caller::Callers;
 use self::shapes::{Metadata, Uploaded};
 use crate::bridge::Bridge;
 use crate::content::store::{self, Claims, Stored};
-use crate::content::{conditions, headers, read};
+use crate::content::{conditions, headers, ranges, read};
 use crate::fault::Fault;
 use crate::signed::{self, Incoming};
 use crate::{Gateway, etag, percent};
@@ -161,6 +161,7 @@ async fn upload_to(State(web): State<Web>, request: Request) -> Answer {
 }
 
 async fn receive(web: &Web, client: &Client, path: String, head: &Parts, incoming: Incoming) -> Answer {
+    ranges::check_whole(&head.headers, incoming.length())?;
     let claims = Claims::of(&head.headers)?;
     let if_version = conditions::for_write(client, &path, &head.headers).await?;
     let (content_type, user_metadata) = headers::keep(&head.headers);
