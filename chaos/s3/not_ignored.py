@@ -52,11 +52,23 @@ def a_part_of_a_file(s3):
     assert content(s3, "continued") == b"whole"
 
 
+def dates_of_writes(s3):
+    def since(year, method="PUT", body=b""):
+        date = ("if-unmodified-since", f"Thu, 01 Jan {year} 00:00:00 GMT")
+        return answer(signed(method, f"/{BUCKET}/dated", [date], body))
+
+    s3.put_object(Bucket=BUCKET, Key="dated", Body=b"new")
+    assert (since(2015), since(2015, "DELETE")) == (FAILED, (501, "NotImplemented"))
+    assert content(s3, "dated") == b"new"
+    assert since(2105, body=b"newer") == (200, None) and content(s3, "dated") == b"newer"
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
     step(condition_at_the_beginning, s3)
     step(a_part_of_a_file, s3)
+    step(dates_of_writes, s3)
     report()
 
 

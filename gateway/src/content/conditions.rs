@@ -7,6 +7,9 @@ use http::HeaderMap;
 use crate::fault::Fault;
 use crate::{dates, etag, signed};
 
+/// The header with the date after which the file must not have changed.
+pub const UNCHANGED: &str = "if-unmodified-since";
+
 /// What a read is to answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
@@ -36,23 +39,29 @@ pub fn names(list: &str, info: &FileInfo) -> bool {
     list.trim() == "*" || list.split(',').any(is_own)
 }
 
+/// Whether this version is newer than the date in a header. None: there is no such date.
+fn changed_after(headers: &HeaderMap, name: &str, info: &FileInfo) -> Option<bool> {
+    let date = text(headers, name).and_then(dates::read_http)?;
+    // Dates in headers have whole seconds.
+    Some(info.updated_unix_ms / 1000 > date / 1000)
+}
+
+/// Whether this is the version that the caller expects, by its ETag or else by a date.
+fn is_expected(headers: &HeaderMap, info: &FileInfo) -> bool {
+    match tags(headers, "if-match") {
+        Some(list) => names(&list, info),
+        None => changed_after(headers, UNCHANGED, info) != Some(true),
+    }
+}
+
 /// For a read of this version. ETags count before dates.
 pub fn for_read(headers: &HeaderMap, info: &FileInfo) -> Verdict {
-    // Dates in headers have whole seconds.
-    let changed_after = |name: &str| {
-        let date = text(headers, name).and_then(dates::read_http)?;
-        Some(info.updated_unix_ms / 1000 > date / 1000)
-    };
-    let failed = match tags(headers, "if-match") {
-        Some(list) => !names(&list, info),
-        None => changed_after("if-unmodified-since") == Some(true),
-    };
-    if failed {
+    if !is_expected(headers, info) {
         return Verdict::Failed;
     }
     let known = match tags(headers, "if-none-match") {
         Some(list) => names(&list, info),
-        None => changed_after("if-modified-since") == Some(false),
+        None => changed_after(headers, "if-modified-since", info) == Some(false),
     };
     if known { Verdict::NotModified } else { Verdict::Content }
 }
@@ -69,8 +78,7 @@ pub fn allow_part(headers: &HeaderMap, info: &FileInfo) -> bool {
 
 /// Whether [`for_read`] or [`allow_part`] have anything to look at.
 pub fn has_any(headers: &HeaderMap) -> bool {
-    const ALL: [&str; 5] =
-        ["if-match", "if-none-match", "if-modified-since", "if-unmodified-since", "if-range"];
+    const ALL: [&str; 5] = ["if-match", "if-none-match", "if-modified-since", UNCHANGED, "if-range"];
     ALL.iter().any(|name| headers.contains_key(*name))
 }
 
@@ -81,7 +89,7 @@ pub fn has_any(headers: &HeaderMap) -> bool {
 /// `version_mismatch` if the condition does not hold already.
 pub async fn for_write(client: &Client, path: &str, headers: &HeaderMap) -> Result<Option<u64>, Fault> {
     let (wanted, unwanted) = (tags(headers, "if-match"), tags(headers, "if-none-match"));
-    if wanted.is_none() && unwanted.is_none() {
+    if wanted.is_none() && unwanted.is_none() && !headers.contains_key(UNCHANGED) {
         return Ok(None);
     }
     let current = match client.stat(path).await {
@@ -91,9 +99,7 @@ pub async fn for_write(client: &Client, path: &str, headers: &HeaderMap) -> Resu
         Err(error) => return Err(error.into()),
     };
     let holds = match &current {
-        Some(info) => {
-            wanted.is_none_or(|list| names(&list, info)) && !unwanted.is_some_and(|list| names(&list, info))
-        }
+        Some(info) => is_expected(headers, info) && !unwanted.is_some_and(|list| names(&list, info)),
         None => wanted.is_none(),
     };
     if holds {
