@@ -63,12 +63,20 @@ def dates_of_writes(s3):
     assert since(2105, body=b"newer") == (200, None) and content(s3, "dated") == b"newer"
 
 
+def names_of_downloads(s3):
+    name = 'attachment; filename="résumé.pdf"'
+    s3.put_object(Bucket=BUCKET, Key="named", ContentDisposition=name)
+    # Python takes the bytes of a header for ISO 8859-1.
+    assert signed("HEAD", f"/{BUCKET}/named").send()[1]["content-disposition"].encode("latin-1").decode() == name
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
     step(condition_at_the_beginning, s3)
     step(a_part_of_a_file, s3)
     step(dates_of_writes, s3)
+    step(names_of_downloads, s3)
     report()
 
 

@@ -7,15 +7,18 @@ use std::collections::BTreeMap;
 use dfs_client::v1::FileInfo;
 use http::{HeaderMap, HeaderValue};
 
+use crate::signed;
+
 const CONTENT_TYPE: &str = "content-type";
 const KEPT: &[&str] =
     &["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
 
 /// The content type and the headers to keep.
 pub fn keep(headers: &HeaderMap) -> (String, BTreeMap<String, String>) {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let kept = KEPT.iter().filter_map(|name| Some((format!(":{name}"), text(name)?)));
-    (text(CONTENT_TYPE).unwrap_or_default(), kept.collect())
+    let all = |name: &str| headers.get_all(name).iter().map(signed::text).collect::<Vec<_>>().join(", ");
+    let given = KEPT.iter().filter(|name| headers.contains_key(**name));
+    let kept = given.map(|name| (format!(":{name}"), all(name)));
+    (headers.get(CONTENT_TYPE).map(signed::text).unwrap_or_default(), kept.collect())
 }
 
 /// Puts the content type and the headers that were kept into an answer.
