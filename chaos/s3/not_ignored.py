@@ -70,6 +70,13 @@ def names_of_downloads(s3):
     assert signed("HEAD", f"/{BUCKET}/named").send()[1]["content-disposition"].encode("latin-1").decode() == name
 
 
+def tags_of_a_new_bucket(s3):
+    tags = b"<Tags><Tag><Key>a</Key><Value>1</Value></Tag></Tags>"
+    body = b"<CreateBucketConfiguration>%s</CreateBucketConfiguration>" % tags
+    assert answer(signed("PUT", "/with-tags", body=body)) == (501, "NotImplemented")
+    assert answer(lambda: s3.head_bucket(Bucket="with-tags"))[0] == 404
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
@@ -77,6 +84,7 @@ def main():
     step(a_part_of_a_file, s3)
     step(dates_of_writes, s3)
     step(names_of_downloads, s3)
+    step(tags_of_a_new_bucket, s3)
     report()
 
 

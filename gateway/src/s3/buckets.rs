@@ -80,6 +80,13 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
         let message = format!("all buckets of this cluster are in the region {region}");
         return Err(S3Error::new("IllegalLocationConstraintException", message));
     }
+    let tags = document.as_ref().and_then(|document| document.child("Tags"));
+    if tags.is_some_and(|tags| !tags.children.is_empty()) {
+        return Err(S3Error::new(
+            "NotImplemented",
+            "a new bucket has no tags: set them with PutBucketTagging",
+        ));
+    }
     // The tree takes much more memory than the text did.
     drop(document);
     let wants_lock = request.header("x-amz-bucket-object-lock-enabled").unwrap_or("false");
