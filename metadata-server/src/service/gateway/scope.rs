@@ -18,6 +18,9 @@ const HISTORY: u32 = Action::History as u32;
 const MANAGE: u32 = Action::Manage as u32;
 /// The header with which a request lifts a lock, as far as its caller may.
 const BYPASS: &str = "x-amz-bypass-governance-retention";
+/// The headers of a copy that policies can look at.
+const SOURCE: &str = "x-amz-copy-source";
+const DIRECTIVE: &str = "x-amz-metadata-directive";
 /// A part of the names of all headers that lock a new object, or the new objects of a bucket.
 const LOCK: &str = "object-lock";
 /// Changes of a bucket that have no name in the query.
@@ -141,6 +144,14 @@ impl Signed {
         self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
+    /// The file that this request copies, as it was written but without its version. None: it copies nothing, whatever its
+    /// headers say.
+    fn source(&self) -> Option<&str> {
+        let writes =
+            self.method == "PUT" && !self.key.is_empty() && ["", "uploadId"].contains(&self.operation()?);
+        self.header(SOURCE).filter(|_| writes)?.split('?').next()
+    }
+
     /// The name in the query that says which operation this is; empty if there is none. None: S3 does not have it, or there
     /// are two.
     fn operation(&self) -> Option<&str> {
@@ -167,7 +178,7 @@ impl Signed {
 /// older gateways do not look for it there.
 fn is_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    name.starts_with("x-") && name != "x-amz-copy-source"
+    name.starts_with("x-") && name != SOURCE
 }
 
 /// What the request may do. None: S3 has no such operation.
@@ -213,10 +224,9 @@ pub fn scope(request: &Signed) -> Option<v1::Scope> {
     };
     let first = place(&request.bucket, key, actions);
     let mut places = vec![v1::ScopePlace { lifts_locks, begins_locks, setting, ..first }];
-    let writes = method == "PUT" && !request.key.is_empty() && ["", "uploadId"].contains(&operation);
-    if let Some(source) = request.header("x-amz-copy-source").filter(|_| writes) {
+    if let Some(source) = request.source() {
         // Here a plus sign stands for a space, as in the gateway.
-        let path = decode(&source.split('?').next().unwrap_or_default().replace('+', " "))?;
+        let path = decode(&source.replace('+', " "))?;
         let (bucket, key) = path.strip_prefix('/').unwrap_or(&path).split_once('/')?;
         if bucket.is_empty() || key.is_empty() {
             return None;
@@ -230,7 +240,7 @@ pub fn scope(request: &Signed) -> Option<v1::Scope> {
 pub fn is_for_strangers(request: &Signed) -> bool {
     match (request.method.as_str(), request.operation().unwrap_or_default()) {
         ("GET" | "HEAD", _) | ("POST", "delete") => true,
-        ("PUT" | "DELETE", "") => !request.key.is_empty() && request.header("x-amz-copy-source").is_none(),
+        ("PUT" | "DELETE", "") => !request.key.is_empty() && request.header(SOURCE).is_none(),
         _ => false,
     }
 }
@@ -274,8 +284,16 @@ pub fn facts(request: &Signed) -> Option<v1::RequestFacts> {
     let in_query = request.query.iter().filter(|(name, _)| is_header(name));
     let all = request.headers.iter().chain(in_query);
     let headers: Vec<_> = all
-        .map(|(name, value)| v1::RequestHeader { name: name.to_ascii_lowercase(), value: value.clone() })
-        .filter(|header| is_looked_at(&header.name))
+        .filter_map(|(name, value)| {
+            let name = name.to_ascii_lowercase();
+            // Otherwise any write could pass for a copy from a source that a policy allows.
+            let value = match name.as_str() {
+                SOURCE => request.source()?,
+                DIRECTIVE => request.source().and(Some(value))?,
+                _ => value,
+            };
+            is_looked_at(&name).then(|| v1::RequestHeader { name, value: value.to_owned() })
+        })
         .collect();
     let bytes: usize = headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     // The caller's address stands in the ticket.
@@ -469,6 +487,10 @@ mod tests {
         assert_eq!(shown("PUT /photos/a", Some(("x-amz-acl", "private"))).unwrap(), ["x-amz-acl=private"]);
         assert_eq!(shown("PUT /photos/a?x-amz-acl=private", None).unwrap(), ["x-amz-acl=private"]);
         assert!(shown("PUT /photos/a?X-Amz-Date=7", Some(("x-amz-meta-a", "b"))).unwrap().is_empty());
+        let source = Some((SOURCE, "open/b?x=.jpg"));
+        assert_eq!(shown("PUT /photos/a", source).unwrap(), ["x-amz-copy-source=open/b"]);
+        assert!(shown("POST /photos/a?uploads", source).unwrap().is_empty());
+        assert!(shown("PUT /photos/a", Some((DIRECTIVE, "COPY"))).unwrap().is_empty());
         let long = "id=7,".repeat(MAX_FACTS_BYTES / 5);
         assert_eq!(shown("PUT /photos/a", Some(("x-amz-grant-read", &long))), None);
     }
