@@ -57,7 +57,11 @@ pub(super) struct Case {
 impl Case {
     /// Ann has the bucket photos with the file a; bob has nothing.
     pub fn new() -> Self {
-        let mut world = World::at_level(RELEASE_0_5);
+        Self::at_level(RELEASE_0_5)
+    }
+
+    pub fn at_level(level: u32) -> Self {
+        let mut world = World::at_level(level);
         let (ann, bob) = (world.user("ann"), world.user("bob"));
         let photos = world.ok(ann, bucket("photos", 3, 1000)).created_id;
         world.ok(ann, put_inline(&photos, "a", b"one"));

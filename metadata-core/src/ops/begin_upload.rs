@@ -58,7 +58,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginUpload) -> OpResult {
         buckets::for_key(ctx, &c.bucket_id, &c.key, S3Action::PutObject)?
     };
     // A caller who asks for an access list that the file cannot have learns it before the content is sent.
-    let access_list = if is_part { None } else { access_lists::asked(ctx, &bucket)? };
+    let access_list = if is_part { None } else { access_lists::asked(ctx, &bucket, &c.key)? };
     if is_part {
         check_whole(ctx, c)?
     } else {

@@ -34,7 +34,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
     check_totals(c, &upload)?;
     let access_list = match upload.multipart {
         true => access_lists::asked_before(ctx, &bucket, &upload)?,
-        false => access_lists::asked(ctx, &bucket)?,
+        false => access_lists::asked(ctx, &bucket, &upload.key)?,
     };
     access_lists::note(ctx, bucket_id, access_list.as_ref())?;
     let empty = upload.chunks == 0;

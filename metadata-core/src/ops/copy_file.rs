@@ -46,7 +46,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
         return refuse(ErrorCode::NotFound, "there is no such file or version");
     };
 
-    let access_list = access_lists::asked(ctx, &bucket)?;
+    let access_list = access_lists::asked(ctx, &bucket, &c.key)?;
     access_lists::note(ctx, bucket_id, access_list.as_ref())?;
     let policy = policy_for(ctx, &bucket, false, source.policy)?;
     let wanted = policy.unwrap_or_default().target;

@@ -12,6 +12,7 @@ use crate::access::{
     Actions, Answer, EVERYONE, OpenTags, S3Action, Target, Viewer, Wish, access, name_of_tags,
 };
 use crate::query;
+use crate::rules::features::{RELEASE_0_6, RELEASE_0_7};
 use crate::testing::*;
 
 fn statement(denies: bool, who: PrincipalId, action: &str, resource: &str) -> v1::PolicyStatement {
@@ -242,6 +243,27 @@ fn a_policy_can_forbid_to_give_files_tags() {
     case.world.ok(ann, put("c", "red"));
     case.world.fails(ann, rename(&photos, "c", "open/c"), ErrorCode::PermissionDenied);
     case.world.ok(ann, rename(&photos, "c", "d"));
+}
+
+#[test]
+fn from_level_7_on_a_policy_can_forbid_access_lists_that_come_with_a_write() {
+    for (level, expected) in [(RELEASE_0_6, None), (RELEASE_0_7, Some(ErrorCode::PermissionDenied))] {
+        let mut case = Case::at_level(level);
+        let (ann, photos) = (case.ann, case.photos.clone());
+        let file = case.world.head(&photos, "a").unwrap();
+        case.world.ok(ann, policy(vec![statement(true, EVERYONE, "s3:putobjectacl", "photos/closed/*")]));
+        assert_eq!(case.s3(ann, "public-read", put_inline(&photos, "closed/b", b"x")), expected);
+        assert_eq!(
+            case.s3(ann, "public-read", copy(&file.file_id, file.version, &photos, "closed/c")),
+            expected
+        );
+        // Many programs send this with each write.
+        assert_eq!(case.s3(ann, "private", put_inline(&photos, "closed/d", b"x")), None);
+        // A file takes its list along.
+        assert_eq!(case.s3(ann, "public-read", put_inline(&photos, "e", b"x")), None);
+        assert_eq!(case.s3(ann, "", rename(&photos, "e", "closed/e")), expected);
+        assert_eq!(case.reads(EVERYONE, "closed/e").is_ok(), expected.is_none());
+    }
 }
 
 /// Later requests of an upload do not repeat the headers of the first one.

@@ -53,7 +53,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
     if ctx.get::<Manifests>(&id)?.is_some() || ctx.get::<Uploads>(&id)?.is_some() {
         return refuse(ErrorCode::AlreadyExists, "the upload id is taken");
     }
-    let access_list = access_lists::asked(ctx, &bucket)?;
+    let access_list = access_lists::asked(ctx, &bucket, &c.key)?;
     access_lists::note(ctx, bucket_id, access_list.as_ref())?;
     let empty = c.size == 0;
     let file = Wanted::file(&bucket, &c.key);

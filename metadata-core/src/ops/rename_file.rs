@@ -25,7 +25,7 @@ use crate::rules::forms::{self, Check};
 use crate::rules::versions::{
     self, Target, check_version, detach, drop_version, file_of, install, mark, policy_for, unused_id,
 };
-use crate::rules::{buckets, manifests, published, tags, versioning};
+use crate::rules::{access_lists, buckets, manifests, published, tags, versioning};
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -49,6 +49,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
         }
         // Its tags go along, and a policy can open files with certain ones.
         tags::given(ctx, Wanted::file(&bucket, &c.to), &row.sealed_tags)?;
+        if let Some(list) = &row.access_list {
+            access_lists::given(ctx, Wanted::file(&bucket, &c.to), list, &row.owner)?;
+        }
     }
     check_version(Some(&head), c.if_version)?;
     let target = versions::head(ctx, bucket_id, &c.to)?;

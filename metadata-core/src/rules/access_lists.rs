@@ -10,9 +10,9 @@ use dfs_proto::v1::{ListedRight, ObjectOwnership};
 use dfs_types::limits::MAX_FILES_OF_STRANGERS;
 use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
-use super::features::RELEASE_0_5;
+use super::features::{RELEASE_0_5, RELEASE_0_7};
 use crate::access::lists::{self, ListTarget};
-use crate::access::{Action, EVERYONE, Rules, stands_for_many};
+use crate::access::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::buckets::Buckets;
@@ -83,7 +83,11 @@ pub(crate) fn for_new_bucket(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::Bucke
 }
 
 /// The access list that the caller asks for, for a file that is written now. None: only the bucket's own rules count.
-pub(crate) fn asked(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<Option<v1::AccessList>, Fault> {
+pub(crate) fn asked(
+    ctx: &Ctx<'_>,
+    bucket: &v1::BucketRow,
+    key: &str,
+) -> Result<Option<v1::AccessList>, Fault> {
     let facts = ctx.facts();
     // Only requests to S3 can ask for one.
     if !facts.by_s3 || ctx.feature_level()? < RELEASE_0_5 {
@@ -101,16 +105,34 @@ pub(crate) fn asked(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<Option<v1::
         // All strangers have one id, so the writer gets no rights. Otherwise every other stranger would have them too.
         list.grants.retain(|grant| grant.right() != ListedRight::All);
     }
-    let own = [&caller.as_bytes()[..], &bucket.owner[..]];
-    let names_others = list.grants.iter().any(|grant| !own.contains(&grant.grantee.as_ref()));
-    if !names_others && (!bucket.has_access_row || list.grants.is_empty()) {
+    if !names_others(&list, caller.as_bytes(), bucket) && (!bucket.has_access_row || list.grants.is_empty()) {
         return Ok(None);
     }
     if !bucket.has_access_row && !ctx.access(bucket, Action::Manage)?.is_yes() {
         return refuse(ErrorCode::PermissionDenied, ONLY_MANAGERS);
     }
     check_grantees(ctx, bucket, &rules, &list)?;
+    given(ctx, Target::file(bucket, key), &list, caller.as_bytes())?;
     Ok(Some(list))
+}
+
+/// Whether the list of a file lets in anybody but its writer and the owner of the bucket.
+fn names_others(list: &v1::AccessList, writer: &[u8], bucket: &v1::BucketRow) -> bool {
+    list.grants.iter().any(|grant| grant.grantee != writer && grant.grantee != bucket.owner)
+}
+
+/// A version comes to a name with this list. A user who may write a file may let others in at once, unless a policy forbids
+/// that.
+pub(crate) fn given(
+    ctx: &Ctx<'_>,
+    file: Target<'_>,
+    list: &v1::AccessList,
+    writer: &[u8],
+) -> Result<(), Fault> {
+    if names_others(list, writer, file.bucket) && ctx.feature_level()? >= RELEASE_0_7 {
+        ctx.must_not_be_forbidden(file, S3Action::PutObjectAcl)?;
+    }
+    Ok(())
 }
 
 /// The access list of a file that was a multipart upload. The request that began the upload has named the list. It is checked
@@ -122,6 +144,7 @@ pub(crate) fn asked_before(
 ) -> Result<Option<v1::AccessList>, Fault> {
     if let Some(list) = &upload.access_list {
         check_grantees(ctx, bucket, &rules(ctx, bucket)?, list)?;
+        given(ctx, Target { goes_on: true, ..Target::file(bucket, &upload.key) }, list, &upload.owner)?;
     }
     Ok(upload.access_list.clone())
 }
