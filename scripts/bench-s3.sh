@@ -4,6 +4,7 @@
 # must speak plain HTTP. So the gateway is then measured once more without TLS. If haproxy is installed, both are also measured
 # with TLS, which haproxy then does for the other server on PROXY_PORT. Both should keep as many copies, and sync them.
 # Those who are compared take turns. SIZE, COUNT, PARALLEL and TURNS change the amounts. Each turn needs nine times SIZE on disk.
+# With COPIES=1 it needs a third of that, and the chunk servers hide less of what the gateway adds.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -24,7 +25,10 @@ finish() {
 trap finish EXIT
 trap 'exit 130' INT TERM
 
-up() { "$bin/dfsctl" dev up --detach --gateways 1 --data-dir "$data_dir" >/dev/null; }
+up() {
+  "$bin/dfsctl" dev up --detach --gateways 1 --data-dir "$data_dir" >/dev/null
+  if [ -n "${COPIES:-}" ]; then "$bin/dfsctl" bucket create bench --copies "$COPIES" >/dev/null; fi
+}
 
 # Starts a gateway without TLS, and writes plain.env for it.
 without_tls() {

@@ -279,17 +279,18 @@ fn text(figures: &Figures) -> String {
     });
     let header = ["INTERFACE", "CALL", "OBJECTS", "RATE", "P50 MS", "P99 MS", "CPU", "CLIENT CPU"];
     let mut text = table::table(header, &[], rows);
-    if let (Some(put), Some(get)) = (more(&figures.runs, "put"), more(&figures.runs, "get")) {
+    for (operation, done) in [("put", "put"), ("get", "read")] {
+        let Some([least, middle, most]) = more(&figures.runs, operation) else { continue };
         text += &format!(
-            "\n\nthe gateway adds {put:.2} CPU seconds to each GiB that is put, and {get:.2} to each that is got"
+            "\nthe gateway adds {middle:.2} CPU seconds to each GiB that is {done} (single turns: {least:.2} to {most:.2})"
         );
     }
     text
 }
 
 /// How many more CPU seconds a GiB of the large object costs through the gateway than with the SDK. Each turn has such a
-/// difference, and this is the one in the middle.
-fn more(runs: &[Run], operation: &str) -> Option<f64> {
+/// difference. These are the smallest, the one in the middle, and the largest.
+fn more(runs: &[Run], operation: &str) -> Option<[f64; 3]> {
     let size = runs.last()?.bytes_per_object;
     let costs = |interface: &str| -> Option<Vec<f64>> {
         let large = runs.iter().filter(|run| run.objects == 1 && run.bytes_per_object == size);
@@ -298,7 +299,7 @@ fn more(runs: &[Run], operation: &str) -> Option<f64> {
     };
     let mut differences: Vec<f64> = zip(costs("s3")?, costs("sdk")?).map(|(s3, sdk)| s3 - sdk).collect();
     differences.sort_unstable_by(f64::total_cmp);
-    differences.get(differences.len() / 2).copied()
+    Some([*differences.first()?, differences[differences.len() / 2], *differences.last()?])
 }
 
 #[cfg(test)]
@@ -326,7 +327,7 @@ mod tests {
     fn one_slow_turn_does_not_count() {
         let turns = [("s3", 9.0), ("sdk", 2.5), ("sdk", 2.0), ("s3", 3.0), ("s3", 2.75), ("sdk", 2.75)];
         let runs = turns.map(|(interface, seconds)| run(interface, "put", Some(seconds)));
-        assert_eq!(more(&runs, "put"), Some(2.0));
+        assert_eq!(more(&runs, "put"), Some([0.0, 2.0, 13.0]));
         let middles: Vec<_> = middle_turns(&runs).iter().map(|run| run.total_cpu_s).collect();
         assert_eq!(middles, [Some(3.0), Some(2.5)]);
     }
@@ -336,8 +337,11 @@ mod tests {
         let mut runs = vec![run("s3", "put", Some(3.0)), run("s3", "get", Some(2.0))];
         assert_eq!(more(&runs, "put"), None);
         runs.extend([run("sdk", "put", Some(2.5)), run("sdk", "get", None)]);
-        assert_eq!((more(&runs, "put"), more(&runs, "get")), (Some(1.0), None));
+        assert_eq!((more(&runs, "put"), more(&runs, "get")), (Some([1.0; 3]), None));
         let text = text(&Figures { test: "s3", runs });
-        assert!(text.contains("6.00 s a GiB") && !text.contains("adds"), "{text}");
+        assert!(
+            text.contains("6.00 s a GiB") && text.contains("is put") && !text.contains("is read"),
+            "{text}"
+        );
     }
 }
