@@ -128,6 +128,56 @@ fn older_versions_that_may_not_be_read_stay_under_their_name() {
     assert!(case.reads(bob, "c").is_ok());
 }
 
+/// Whether a version can be read under this name.
+fn has_version(case: &Case, who: PrincipalId, key: &str, version: u64) -> bool {
+    let (path, viewer) =
+        (format!("/photos/{key}").parse().unwrap(), case.viewer(who).with_tags(Arc::new(Clear)));
+    query::find_by_path(&case.world.kv, &viewer, &path, Some(version), S3Action::GetObject).is_ok()
+}
+
+/// Bob wrote over a file whose tag closed it to him, renamed it, and read the older version under the new name.
+#[test]
+fn from_level_7_on_older_versions_stay_where_their_tags_can_protect_them() {
+    for level in [RELEASE_0_6, RELEASE_0_7] {
+        let mut case = Case::at_level(level);
+        let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+        let v1::HeadRow { file_id, version, .. } = case.world.head(&photos, "a").unwrap();
+        case.world.ok(ann, Kind::SetTags(v1::SetTags { file_id, version, sealed_tags: "red".into() }));
+        case.world.ok(ann, share("photos", bob, Actions::ALL));
+        let deny = statement(true, bob, "s3:getobject*", "photos/a");
+        case.world
+            .ok(ann, policy(vec![only_if(deny, "s3:ExistingObjectTag/team", PolicyTest::Equals, "red")]));
+        case.world.ok(bob, put_inline(&photos, "a", b"two"));
+        case.world.ok(bob, rename(&photos, "a", "b"));
+        assert!(case.reads(bob, "b").is_ok() && !has_version(&case, bob, "a", version));
+        assert_eq!(has_version(&case, bob, "b", version), level < RELEASE_0_7);
+        assert_eq!(has_version(&case, ann, "a", version), level >= RELEASE_0_7);
+    }
+}
+
+#[test]
+fn from_level_7_on_what_may_not_be_deleted_for_good_is_kept_under_its_name() {
+    for level in [RELEASE_0_6, RELEASE_0_7] {
+        let mut case = Case::at_level(level);
+        let (ann, photos) = (case.ann, case.photos.clone());
+        let old = case.world.head(&photos, "a").unwrap().version;
+        let current = case.world.ok(ann, put_inline(&photos, "a", b"two")).version;
+        case.world.ok(ann, policy(vec![statement(true, EVERYONE, "s3:deleteobjectversion", "photos/a")]));
+        let moved = case.world.ok(ann, rename(&photos, "a", "b"));
+        // Names that the policy is not about are renamed as in other buckets.
+        assert_eq!(case.world.ok(ann, rename(&photos, "b", "c")).file_id, moved.file_id);
+        case.world.ok(ann, purge(&photos, "c"));
+        assert!(case.reads(ann, "a").is_err());
+        for version in [old, current] {
+            assert_eq!(
+                has_version(&case, ann, "a", version),
+                level >= RELEASE_0_7,
+                "{version} at level {level}"
+            );
+        }
+    }
+}
+
 #[test]
 fn conditions_about_the_request() {
     let mut case = Case::new();

@@ -7,20 +7,24 @@
 //! In a bucket with versioning, versions stay under the name with which S3 shows them. So the content always becomes a new
 //! version under the new name, and the old name gets a delete marker.
 //!
+//! From feature level 7 on the same happens where a bucket policy protects the versions of the old name. They stay there for the
+//! bucket's keep time.
+//!
 //! Lifecycle rules are about names, so the days of a rule begin when a file gets its name. Publications are about content, so
 //! they go along.
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
-use super::ctx::{Ctx, OpResult, refuse};
+use super::ctx::{Ctx, Fault, OpResult, refuse};
+use crate::access::policies::TAG_FACT;
 use crate::access::{S3Action, Target as Wanted, Wish};
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
 use crate::rows::versions::{Newest, Versions};
-use crate::rules::features::{RELEASE_0_3, RELEASE_0_5};
+use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7};
 use crate::rules::forms::{self, Check};
 use crate::rules::versions::{
     self, Target, check_version, detach, drop_version, file_of, install, mark, policy_for, unused_id,
@@ -59,10 +63,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     // Older versions would go along, and a policy can allow more under the new name. Who may not see them leaves them behind.
     let history = Wish::Target(Wanted::file(&bucket, &c.from), S3Action::GetObjectVersion);
     let leaves_history = bucket.has_access_row && !ctx.answer(history)?.is_yes();
-    let stays = leaves_history || published::has_many(ctx, file_of(&head)?)?;
+    let is_guarded = is_guarded(ctx, &bucket, &c.from)?;
+    let stays = leaves_history || is_guarded || published::has_many(ctx, file_of(&head)?)?;
     let writes_over = versioning::has_versions(&bucket) || target.is_some() || stays;
     if c.from != c.to && writes_over && ctx.feature_level()? >= RELEASE_0_3 {
-        return write_over(ctx, c, bucket_id, &bucket, &head);
+        return write_over(ctx, c, bucket_id, &bucket, &head, is_guarded);
     }
     let file_id = file_of(&head)?;
     let (version, id) = (head.version, head.file_id.clone());
@@ -86,13 +91,27 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     Ok(v1::CommandResult { file_id: id, version, ..Default::default() })
 }
 
-/// The current version of a file becomes that of the file with the new name.
+/// Whether the bucket's policy may protect versions of this name in a way that would be lost under another one: by their tags,
+/// which nobody can look at here, or against being deleted for good.
+fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, Fault> {
+    let Some(policy) = access_lists::rules(ctx, bucket)?.policy else { return Ok(false) };
+    if ctx.feature_level()? < RELEASE_0_7 {
+        return Ok(false);
+    }
+    let mut conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
+    let for_good = Wish::Target(Wanted::file(bucket, key), S3Action::DeleteObjectVersion);
+    Ok(conditions.any(|condition| condition.fact.starts_with(TAG_FACT)) || !ctx.answer(for_good)?.is_yes())
+}
+
+/// The current version of a file becomes that of the file with the new name. `is_kept`: it is also kept under the old name, as
+/// after a delete.
 fn write_over(
     ctx: &mut Ctx<'_>,
     c: &v1::RenameFile,
     bucket_id: BucketId,
     bucket: &v1::BucketRow,
     head: &v1::HeadRow,
+    is_kept: bool,
 ) -> OpResult {
     let from = file_of(head)?;
     let mut row = ctx.must_get::<Versions>(&(from, Newest(head.version)))?;
@@ -107,7 +126,7 @@ fn write_over(
     let file_id = install(ctx, &target, &row)?;
     let position = ctx.position;
     published::move_version(ctx, (from, head.version), (file_id, position), &c.to)?;
-    if versioning::has_versions(bucket) {
+    if is_kept || versioning::has_versions(bucket) {
         versioning::delete(ctx, bucket_id, bucket, &c.from, Some(head))?;
     } else {
         mark(ctx, bucket_id, &c.from, head);
