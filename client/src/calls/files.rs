@@ -147,7 +147,7 @@ impl Client {
 
     /// Gives a file another key in the same bucket. It keeps its history. If there is a file at `to`, that one gets the
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
-    /// stay under their key.
+    /// stay under their key, and where a bucket policy protects them.
     pub async fn rename(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
         let (from, to): (DfsPath, DfsPath) = (from.parse()?, to.parse()?);
         let build = |mutation| v1::RenameRequest {

@@ -72,7 +72,7 @@ fn check_actions_on_tagged(patterns: &[String]) -> Check {
 
 /// Whether one of these patterns names the action. S3 does not distinguish large and small letters there, and statements are
 /// stored with small ones.
-fn names(patterns: &[String], action: S3Action) -> bool {
+pub(crate) fn names(patterns: &[String], action: S3Action) -> bool {
     let name = action.as_str().to_ascii_lowercase();
     patterns.iter().any(|pattern| fits(pattern, &name))
 }

@@ -178,6 +178,18 @@ fn from_level_7_on_what_may_not_be_deleted_for_good_is_kept_under_its_name() {
     }
 }
 
+/// Programs write to a second name and then rename it. If each time a version were kept, that would use up the quota.
+#[test]
+fn a_policy_about_other_things_does_not_keep_what_is_renamed() {
+    let mut case = Case::at_level(RELEASE_0_7);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    let version = case.world.head(&photos, "a").unwrap().version;
+    let allowed = ["s3:getobject", "s3:putobject", "s3:deleteobject"];
+    case.world.ok(ann, policy(allowed.map(|action| statement(false, bob, action, "photos/*")).into()));
+    case.world.ok(bob, rename(&photos, "a", "b"));
+    assert!(case.reads(bob, "b").is_ok() && !has_version(&case, ann, "a", version));
+}
+
 #[test]
 fn conditions_about_the_request() {
     let mut case = Case::new();

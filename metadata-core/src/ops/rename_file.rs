@@ -17,7 +17,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::policies::TAG_FACT;
+use crate::access::policies::{TAG_FACT, names};
 use crate::access::{S3Action, Target as Wanted, Wish};
 use crate::rights::Operation;
 use crate::rows::Tail;
@@ -91,16 +91,20 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     Ok(v1::CommandResult { file_id: id, version, ..Default::default() })
 }
 
-/// Whether the bucket's policy may protect versions of this name in a way that would be lost under another one: by their tags,
-/// which nobody can look at here, or against being deleted for good.
+/// Whether the versions must stay under this name. They must if the policy has a condition about tags, because the tags of
+/// older versions are not compared. They also must if the policy says who may delete versions for good, and the caller may not.
 fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, Fault> {
     let Some(policy) = access_lists::rules(ctx, bucket)?.policy else { return Ok(false) };
     if ctx.feature_level()? < RELEASE_0_7 {
         return Ok(false);
     }
     let mut conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
-    let for_good = Wish::Target(Wanted::file(bucket, key), S3Action::DeleteObjectVersion);
-    Ok(conditions.any(|condition| condition.fact.starts_with(TAG_FACT)) || !ctx.answer(for_good)?.is_yes())
+    if conditions.any(|condition| condition.fact.starts_with(TAG_FACT)) {
+        return Ok(true);
+    }
+    let for_good = S3Action::DeleteObjectVersion;
+    let is_named = policy.statements.iter().any(|statement| names(&statement.actions, for_good));
+    Ok(is_named && !ctx.answer(Wish::Target(Wanted::file(bucket, key), for_good))?.is_yes())
 }
 
 /// The current version of a file becomes that of the file with the new name. `is_kept`: it is also kept under the old name, as

@@ -121,8 +121,7 @@ fn names_others(list: &v1::AccessList, writer: &[u8], bucket: &v1::BucketRow) ->
     list.grants.iter().any(|grant| grant.grantee != writer && grant.grantee != bucket.owner)
 }
 
-/// A version comes to a name with this list. A user who may write a file may let others in at once, unless a policy forbids
-/// that.
+/// Refuses the list of a new or renamed file if it lets others in, and the policy forbids `s3:PutObjectAcl` for that name.
 pub(crate) fn given(
     ctx: &Ctx<'_>,
     file: Target<'_>,

@@ -174,7 +174,7 @@ pub(crate) fn end_deleted(ctx: &mut Ctx<'_>, file: FileId) -> Result<(), RowErro
     Ok(())
 }
 
-/// The content of a version has become one of another file in the same bucket, and the version is about to go.
+/// The content of a version has become one of another file in the same bucket, and its publications go along.
 pub(crate) fn move_version(
     ctx: &mut Ctx<'_>,
     from: (FileId, u64),
