@@ -19,8 +19,8 @@ use crate::content::store::{self, PartOf};
 use crate::signed::Incoming;
 use crate::{dates, etag};
 
-/// The id of an upload, as S3 clients get it. Behind the cluster's id stands what was said at the beginning and is needed only at
-/// the completion. The client brings it back, so nobody has to keep it.
+/// The id of an upload, as S3 clients get it. It is the cluster's id, followed by the options that only the completion needs.
+/// The client brings them back, so nobody has to keep them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Upload {
     pub id: UploadId,
