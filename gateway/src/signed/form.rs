@@ -107,10 +107,11 @@ impl Form {
 /// Puts the name of the file where fields ask for it. Some browsers send its whole path.
 fn name_file(fields: &mut [(String, String)], path: &str) -> Result<(), Fault> {
     let name = path.rsplit(['/', '\\']).next().unwrap_or_default();
+    let lengths = fields.iter().map(|(_, value)| value.len() + value.matches(FILE_NAME).count() * name.len());
+    if lengths.sum::<usize>() > MAX_FORM_BYTES {
+        return Err(too_large());
+    }
     for (_, value) in fields {
-        if value.len() + value.matches(FILE_NAME).count() * name.len() > MAX_FORM_BYTES {
-            return Err(too_large());
-        }
         *value = value.replace(FILE_NAME, name);
     }
     Ok(())
@@ -327,6 +328,9 @@ mod tests {
         assert!(matches!(check(&long).await, Fault::TooLarge(_)));
         assert!(matches!(check(&(file.clone() + "--xx--" + &long)).await, Fault::TooLarge(_)));
         assert!(matches!(check(&(names + &named)).await, Fault::TooLarge(_)));
+        // Each of these fields is short enough, and together they once became megabytes.
+        let many: String = (0..40).map(|number| field(&format!("name=a{number}"), FILE_NAME)).collect();
+        assert!(matches!(check(&(many + &named)).await, Fault::TooLarge(_)));
         for bad in [
             field("name=\"key\"", "a") + "--xx--\r\n",
             field("name=\"key\"", "a") + &field("name=\"KEY\"", "b") + &file,
