@@ -73,7 +73,7 @@ class Row:
             allowed = answer(good)
             assert got == want, f"{got} and not {want}"
             assert after == before, f"something has changed: {before} became {after}"
-            assert allowed in [(200, None), (204, None)], f"the allowed request got {allowed}"
+            assert allowed in [(200, None), (204, None), (206, None)], f"the allowed request got {allowed}"
 
     def put(self, headers=(), hours=0):
         """A good request for a new file."""
@@ -163,6 +163,13 @@ def changed_urls(s3, _bob):
     good = presigned("s3", "get_object", "GET", **source, VersionId=old, ResponseContentDisposition="attachment")
     merged = re.sub(r"versionId=\d+&", "", good.target).replace("attachment", f"attachment%26versionId%3D{old}")
     row.refuses("the current version with a URL for an older one", good._replace(target=merged), DENIED, good)
+
+    good = signed("GET", f"/{row.bucket}/source", [("range", "bytes=0-1")])
+    for name, bad, want in [
+        ("a range that nobody can read", good.changing("range", "0-1", "0-1\xa0"), WRONG_SIGNATURE),
+        ("a range with a condition that was not signed", good.adding("if-range", "x"), DENIED),
+    ]:
+        row.refuses(name, bad, want, good)
 
     # The hash is all that such a URL says about its body. It was once not compared for these documents.
     def policy(action):

@@ -136,7 +136,7 @@ fn signed_text(
     }
     // A URL has headers of S3 in its query.
     let in_query = |name: &str| query.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
-    let trim = |value: &str| value.trim().to_owned();
+    let trim = |value: &str| value.trim_ascii().to_owned();
     let header = |name: &str| match head.headers.contains_key(name) {
         true => values(&head.headers, name, trim),
         false => in_query(name).unwrap_or_default(),

@@ -132,10 +132,15 @@ fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), Fault> {
     if !signed.bytes().all(is_name) || !signed.split(';').is_sorted_by(|name, next| name < next) {
         return Err(malformed());
     }
-    let mut names = headers.keys().map(http::HeaderName::as_str).filter(|name| name.starts_with("x-amz-"));
-    let added = names.find(|name| {
-        ![BODY_HASH, "x-amz-date"].contains(name) && !signed.split(';').any(|signed| signed == *name)
-    });
+    let is_signed = |name: &str| signed.split(';').any(|signed| signed == name);
+    let must_be_signed = |name: &str| match name {
+        BODY_HASH | "x-amz-date" => false,
+        // Each of these takes the effect of the other one away.
+        "if-range" => is_signed("range"),
+        "if-match" => is_signed("if-unmodified-since"),
+        _ => name.starts_with("x-amz-"),
+    };
+    let added = headers.keys().map(HeaderName::as_str).find(|name| must_be_signed(name) && !is_signed(name));
     added.map_or(Ok(()), |name| Err(denied(format!("the header {name} is not signed"))))
 }
 
@@ -146,7 +151,8 @@ fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]
         query.map(|(name, value)| (percent::encode(name, true), percent::encode(value, true))).collect();
     query.sort();
     let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let fold = |value: &str| value.split_whitespace().collect::<Vec<_>>().join(" ");
+    // Other kinds of space must change the text. They make a header unreadable, and so take its effect away.
+    let fold = |value: &str| value.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
     let header = |name: &str| format!("{name}:{}\n", values(&head.headers, name, fold));
     let headers: String = given.headers.split(';').map(header).collect();
     let (method, path, query) = (&head.method, head.uri.path(), query.join("&"));
