@@ -171,6 +171,12 @@ def changed_urls(s3, _bob):
     ]:
         row.refuses(name, bad, want, good)
 
+    digest = hashlib.sha256(b"good").digest()
+    good = presigned("s3", "put_object", body=b"good", **target, ChecksumSHA256=base64.b64encode(digest).decode())
+    row.refuses("another body than the checksum in the URL", good._replace(body=b"food"), (400, "BadDigest"), good)
+    with row.input("the checksum of an empty body in the URL"):
+        assert answer(presigned("s3", "put_object", body=b"good", **target, ChecksumCRC32="AAAAAA==")) == (200, None)
+
     # The hash is all that such a URL says about its body. It was once not compared for these documents.
     def policy(action):
         statement = {"Effect": "Allow", "Principal": "*", "Action": action, "Resource": f"arn:aws:s3:::{row.bucket}/*"}

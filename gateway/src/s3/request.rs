@@ -41,7 +41,7 @@ impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
     pub fn new(gateway: Gateway, caller: Caller, mut head: Parts, address: Address, query: Query) -> Self {
         for (name, value) in &query {
-            let header = route::header(name).filter(|name| !is_about_checksum(name.as_str()));
+            let header = route::header(name).filter(|name| counts_in_query(name.as_str(), value));
             if let (Some(name), Ok(value)) = (header, HeaderValue::from_bytes(value.as_bytes())) {
                 head.headers.entry(name).or_insert(value);
             }
@@ -178,9 +178,14 @@ impl Request {
     }
 }
 
-/// Some libraries write the checksum of an empty body into each URL. S3 does not look at it.
-fn is_about_checksum(header: &str) -> bool {
-    header.starts_with("x-amz-checksum-") || header == "x-amz-sdk-checksum-algorithm"
+/// Some libraries write the checksum of an empty body into each URL, with its kind, whatever will be sent. Any other checksum
+/// counts.
+fn counts_in_query(header: &str, value: &str) -> bool {
+    let Some((kind, _)) = checksums::in_header(header) else {
+        return !header.starts_with("x-amz-checksum-") && header != "x-amz-sdk-checksum-algorithm";
+    };
+    let of_nothing = Digests::new(Wanted { md5: false, checksum: Some(kind) }).finish().checksum;
+    of_nothing.is_none_or(|checksum| STANDARD.encode(checksum.value) != value)
 }
 
 /// What is known of an object. The cluster also shows deleted files to those who may see them, but to S3 clients they do not

@@ -9,6 +9,7 @@ use dfs_client::v1::admit_request::Shown;
 use http::HeaderName;
 use http::request::Parts;
 
+use super::v4::BODY_HASH;
 use super::{BodySignature, denied, malformed, values};
 use crate::fault::Fault;
 
@@ -92,8 +93,11 @@ fn read(
         text: signed_text(date, head, query, host_bucket)?.into(),
         signature: signature.into(),
     };
-    let body = match head.headers.get("x-amz-content-sha256") {
-        Some(value) => BodySignature::read(value.to_str().unwrap_or_default(), None)?,
+    // The signed text is the same if somebody moves this header into the query.
+    let in_query = query.iter().find(|(name, _)| name == BODY_HASH).map(|(_, value)| value.as_str());
+    let in_header = head.headers.get(BODY_HASH).map(|value| value.to_str().unwrap_or_default());
+    let body = match in_header.or(in_query) {
+        Some(value) => BodySignature::read(value, None)?,
         None => BodySignature::Nothing,
     };
     Ok((Shown::V2(shown), body))
@@ -272,6 +276,12 @@ mod tests {
         ] {
             assert!(url(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn the_hash_of_the_body_counts_in_the_query_too() {
+        let found = url(&format!("Expires=1175139620&{BODY_HASH}={}", "07".repeat(32)));
+        assert!(matches!(found, Ok((_, BodySignature::Hash(hash))) if hash == [7; 32]));
     }
 
     #[test]

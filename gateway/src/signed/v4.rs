@@ -12,7 +12,7 @@ use super::{BodySignature, Chain, denied, malformed, values};
 use crate::fault::Fault;
 use crate::{dates, percent};
 
-const BODY_HASH: &str = "x-amz-content-sha256";
+pub(super) const BODY_HASH: &str = "x-amz-content-sha256";
 
 /// The parts of a signature, wherever they stand.
 struct Given<'g> {
