@@ -117,6 +117,9 @@ def lists(s3, other):
         pages = list(pages)
         assert sum(map(prefixes, pages), []) == prefixes(whole), operation
         assert sum(map(keys, pages), []) == keys(whole), operation
+    # MinIO's library for Go keeps the version of an earlier page. It got the same prefix for ever.
+    page = s3.list_object_versions(Bucket="walk", Delimiter="/", KeyMarker="folder/", VersionIdMarker="7")
+    assert prefixes(page) == ["x/", "ä/"], page
     refused("InvalidArgument", s3.list_objects_v2, Bucket="walk", ContinuationToken="strange")
     refused("NoSuchBucket", s3.list_objects_v2, Bucket="nobodys")
 

@@ -105,7 +105,7 @@ pub async fn list(request: &Request) -> Result<Response, S3Error> {
 async fn find(request: &Request, asked: &Asked<'_>, marker: &str, id_marker: &str) -> Result<Page, S3Error> {
     let id = id_marker.split_once('-').map_or(id_marker, |(id, _)| id);
     let (after_key, after_upload) = match from_hex::<16>(id) {
-        Some(id) => (marker.to_owned(), id.to_vec()),
+        Some(id) => (behind(marker, asked.prefix, asked.delimiter), id.to_vec()),
         None if id.is_empty() => (behind(marker, asked.prefix, asked.delimiter), Vec::new()),
         None => return Err(S3Error::new("InvalidArgument", "upload-id-marker is not the id of an upload")),
     };

@@ -3,6 +3,7 @@
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{FileInfo, ListBucketVersionsRequest};
+use dfs_types::NULL_VERSION;
 use dfs_types::ids::hex;
 
 use super::error::S3Error;
@@ -35,7 +36,9 @@ pub async fn list(request: &Request) -> Result<Response, S3Error> {
             // By its number, because the version that is called `null` can be gone when the next page is wanted.
             Kind::File(info) => {
                 asked.key(&mut document, "NextKeyMarker", key_of(&info.path));
-                document.text("NextVersionIdMarker", &info.version.to_string());
+                // A name whose row is damaged has no number.
+                let has_number = info.version != NULL_VERSION;
+                document.text("NextVersionIdMarker", &versions::name(info.version, has_number));
             }
             Kind::CommonPrefix(prefix) => asked.key(&mut document, "NextKeyMarker", prefix),
         }
@@ -57,10 +60,8 @@ async fn find(asked: &Asked<'_>, key_marker: &str, version_marker: &str) -> Resu
     if after_version.is_some() && key_marker.is_empty() {
         return Err(S3Error::new("InvalidArgument", "a marker for versions needs one for keys"));
     }
-    let after_key = match after_version {
-        Some(_) => key_marker.to_owned(),
-        None => behind(key_marker, asked.prefix, asked.delimiter),
-    };
+    // Some clients send the version of an earlier page along with a prefix.
+    let after_key = behind(key_marker, asked.prefix, asked.delimiter);
     let mut wanted = ListBucketVersionsRequest {
         bucket: asked.request.address.bucket.clone(),
         prefix: asked.prefix.to_owned(),
