@@ -6,7 +6,7 @@ use dfs_client::Client;
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{FileInfo, ListBucketVersionsRequest};
 use dfs_types::NULL_VERSION;
-use dfs_types::limits::MAX_DELETED_KEYS;
+use dfs_types::limits::{MAX_DELETED_KEYS, MAX_KEY_BYTES};
 use futures::{StreamExt as _, stream};
 
 use super::error::S3Error;
@@ -72,6 +72,9 @@ pub async fn delete(request: &Request, body: Body) -> Result<Response, S3Error> 
     Ok(document.into_response())
 }
 
+/// The longest version or condition. A key that is only a little too long gets an error of its own, and the others are deleted.
+const MOST_TEXT_BYTES: usize = 128;
+
 /// The list of objects in the body.
 fn read(document: &Element) -> Result<Vec<Named>, S3Error> {
     let malformed = |why: &str| S3Error::new("MalformedXML", why);
@@ -82,6 +85,11 @@ fn read(document: &Element) -> Result<Vec<Named>, S3Error> {
         }
         let key = object.text_of("Key").ok_or_else(|| malformed("an object has no key"))?;
         let text = |name| object.text_of(name).map(str::to_owned);
+        // The answer repeats these texts, and escaping can make them thirteen times as long.
+        let is_too_long = |child: &Element| child.name != "Key" && child.text.len() > MOST_TEXT_BYTES;
+        if key.len() > 2 * MAX_KEY_BYTES || object.children.iter().any(is_too_long) {
+            return Err(malformed("a key, a version or a condition is far longer than any that exists"));
+        }
         let expected = Expected { etag: text("ETag"), time: text("LastModifiedTime"), size: text("Size") };
         named.push(Named { key: key.to_owned(), version: text("VersionId"), expected });
     }
@@ -175,6 +183,15 @@ mod tests {
         let expected = Expected { size: Some("3".to_owned()), ..Expected::default() };
         let second = Named { key: "c/".to_owned(), version: Some("null".to_owned()), expected };
         assert_eq!(check(list), Ok(vec![first, second]));
+    }
+
+    /// A version id of 4 MiB became an answer of 52 MiB.
+    #[test]
+    fn texts_that_the_answer_repeats_are_short() {
+        let long = "\"".repeat(2 * MAX_KEY_BYTES + 1);
+        for inside in [format!("<Key>{long}</Key>"), format!("<Key>a</Key><VersionId>{long}</VersionId>")] {
+            assert_eq!(check(&format!("<Delete><Object>{inside}</Object></Delete>")), Err("MalformedXML"));
+        }
     }
 
     #[test]
