@@ -21,6 +21,8 @@ pub const PAGE: &str = "index.html";
 const MOST_SHOWN: usize = 1000;
 /// What their names may take. A page has each name several times, and strangers choose how long names are.
 const MOST_SHOWN_BYTES: usize = 128 * KIB as usize;
+/// What the folder's own URL may take, which stands in each line.
+const MOST_URL_BYTES: usize = 1024 * KIB as usize;
 /// Lists may look different with a later version of this program, so caches keep them only for a while.
 const FOR_A_WHILE: &str = "public, max-age=604800, stale-while-revalidate=2678400";
 /// Goes up when the list of the same folder changes.
@@ -53,8 +55,8 @@ pub async fn list(
     let mut response = if let Some(unchanged) = unchanged(&head.headers, &etag) {
         unchanged
     } else {
-        let (found, has_more) = shown(entries(source.clone(), *folder)).await?;
         let here = address.folder_url();
+        let (found, has_more) = shown(entries(source.clone(), *folder), &here).await?;
         let line = |entry: Entry| Line {
             href: format!("{here}{}", percent::encode(&entry.name, true)),
             size: Some(entry.dag_size),
@@ -76,14 +78,17 @@ pub async fn list(
     Ok(response)
 }
 
-/// As many entries as a list shows, by name, and whether there are others.
+/// As many entries as a list shows, by name, and whether there are others. `url` is that of the folder.
 async fn shown(
     mut all: impl Stream<Item = Result<Entry, DfsError>> + Unpin,
+    url: &str,
 ) -> Result<(Vec<Entry>, bool), DfsError> {
     let (mut found, mut bytes, mut has_more) = (Vec::new(), 0, false);
     while let Some(entry) = all.try_next().await? {
         bytes += entry.name.len();
-        has_more = found.len() == MOST_SHOWN || bytes > MOST_SHOWN_BYTES;
+        has_more = found.len() == MOST_SHOWN
+            || bytes > MOST_SHOWN_BYTES
+            || found.len() * url.len() >= MOST_URL_BYTES;
         if has_more {
             break;
         }
@@ -111,9 +116,12 @@ mod tests {
         ] {
             let names = (0..count).rev().map(|number| format!("{number:0length$}"));
             let all = names.map(|name| Ok(Entry { name, cid, dag_size: 0 }));
-            let (found, has_more) = shown(stream::iter(all)).await.unwrap();
+            let (found, has_more) = shown(stream::iter(all), "/").await.unwrap();
             assert_eq!((found.len(), has_more), want, "{count} names of {length} bytes");
             assert!(found.is_sorted_by_key(|entry| &entry.name));
         }
+        // With a path of 48 KB a page had 48 MB.
+        let all = stream::repeat_with(|| Ok(Entry { name: "a".to_owned(), cid, dag_size: 0 }));
+        assert_eq!(shown(all, &"/".repeat(MOST_URL_BYTES / 16)).await.unwrap().0.len(), 16);
     }
 }
