@@ -250,6 +250,19 @@ async fn a_pin_on_which_somebody_works_can_be_replaced() {
     assert!(cluster.world.lock().metadata.files.is_empty());
 }
 
+/// Such a note was read ten thousand times, and all copies were kept. Then the pin removed itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pin_that_says_that_it_replaces_itself_stays() {
+    let cluster = Cluster::start(3).await;
+    let pins = Pins::open(&cluster.client).await.unwrap();
+    let pin = Pin { cid: Profile::default().folder_cid(&[7; 32]).to_string(), ..Pin::default() };
+    let mut record = pins.add(pin, State::Pinned, 1_766_566_800_000, None).await.unwrap();
+    (record.replaces, record.replaced_by) = (Some(record.id()), Some(record.id()));
+    pins.save(&mut record).await.unwrap();
+    pins.finish_replacement(record.clone()).await.unwrap();
+    assert_eq!(pins.get(&record.id()).await.unwrap(), record);
+}
+
 /// The bytes of a file in a block of another kind than any of our profiles writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_would_get_another_cid_is_refused_and_leaves_nothing() {

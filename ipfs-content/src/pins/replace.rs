@@ -39,20 +39,24 @@ impl Pins {
 
     /// Removes the pin that this one has replaced, and all before it. The oldest goes first, so that the chain never has a gap.
     pub(super) async fn remove_replaced(&self, record: &Record) -> Result<()> {
-        let mut chain: Vec<Record> = Vec::new();
-        // The owner can write the notes by hand, and make a circle of them.
-        while chain.len() < MOST_PINS {
-            let newer = chain.last().unwrap_or(record);
-            let Some(id) = &newer.replaces else { break };
-            let found = self.read(id).await?;
-            let Some(older) = found.filter(|older| older.replaced_by == Some(newer.id())) else { break };
-            chain.push(older);
+        // Only ids, because thousands of notes would take gigabytes. The owner can write them by hand, and make a circle of them.
+        let (mut chain, mut next) = (vec![record.id()], record.replaces.clone());
+        while let Some(id) = next.filter(|id| chain.len() <= MOST_PINS && !chain.contains(id)) {
+            let Some(older) = self.replaced(&id, &chain[chain.len() - 1]).await? else { break };
+            chain.push(id);
+            next = older.replaces;
         }
-        while let Some(oldest) = chain.pop() {
+        for (newer, id) in chain.iter().zip(&chain[1..]).rev() {
+            let Some(oldest) = self.replaced(id, newer).await? else { continue };
             let oldest = self.begin_removal(oldest).await?;
             end(self.client(), &oldest.path).await?;
             self.clear(&oldest.id()).await?;
         }
         Ok(())
+    }
+
+    /// The pin `id`, if its note says that `newer` has taken its place.
+    async fn replaced(&self, id: &str, newer: &str) -> Result<Option<Record>> {
+        Ok(self.read(id).await?.filter(|older| older.replaced_by.as_deref() == Some(newer)))
     }
 }
