@@ -38,6 +38,21 @@ async fn until(bench: &Bench, id: &str, state: &str) -> Value {
     .await
 }
 
+/// A list held all pins of its user in memory at once, which could be gigabytes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_of_pins_with_much_in_them_is_shorter() {
+    let bench = Bench::start().await;
+    let cid = published(&bench, b"hello").await.to_string();
+    let meta: serde_json::Map<_, _> = (0..1500).map(|number| (number.to_string(), json!(""))).collect();
+    for _ in 0..14 {
+        let pin = ask(&bench, "POST /pins", &json!({ "cid": cid, "meta": meta })).await;
+        assert_eq!(pin.status, 202, "{pin:?}");
+    }
+    let list = bench.ask("GET /pins?limit=1000&status=queued,pinning,pinned,failed", "", b"").await.json();
+    assert_eq!((&list["count"], list["results"].as_array().unwrap().len()), (&json!(14), 11));
+    bench.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pin_stores_content_until_it_is_removed() {
     let bench = Bench::start().await;

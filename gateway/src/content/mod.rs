@@ -45,6 +45,15 @@ pub struct Document {
     pub place: Option<Place>,
 }
 
+/// Waits for so much of the memory for long documents.
+///
+/// # Errors
+/// `overloaded`.
+pub async fn memory_for(user: PrincipalId, bytes: u64) -> Result<Place, DfsError> {
+    let ends = Instant::now() + Duration::from_millis(BODY_DEADLINE_MS);
+    DOCUMENTS.take(user, bytes / KIB, ends).await.inspect_err(|_| telemetry::refused("memory"))
+}
+
 /// A body that is read as a whole, such as a list of parts.
 ///
 /// # Errors
@@ -55,12 +64,7 @@ pub async fn document(user: PrincipalId, incoming: &mut Incoming) -> Result<Docu
     if length > MOST {
         return Err(Fault::TooLarge(MOST));
     }
-    let place = if length > GATEWAY_FREE_BYTES {
-        let place = DOCUMENTS.take(user, length / KIB, ends).await;
-        Some(place.inspect_err(|_| telemetry::refused("memory"))?)
-    } else {
-        None
-    };
+    let place = if length > GATEWAY_FREE_BYTES { Some(memory_for(user, length).await?) } else { None };
     let read = async {
         let mut all = BytesMut::new();
         while let Some(bytes) = incoming.next().await? {

@@ -10,7 +10,8 @@ use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{ListPublicationsRequest, UnpublishRequest};
 use dfs_client::{Client, Condition, FileRef, Listing, PutOptions, ReadRange};
 use dfs_types::limits::MAX_INLINE_BYTES;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use ipfs_format::{Cid, digest_of, parse_cid};
 use serde::{Deserialize, Serialize};
 
@@ -213,10 +214,13 @@ impl Pins {
 
     /// All pins, the newest first. Those that are hidden are among them.
     pub async fn all(&self) -> Result<Vec<Record>> {
-        let ids = self.ids().await?;
-        let reads = ids.into_iter().rev().map(|id| async move { self.read(&id).await });
-        let found: Vec<_> = stream::iter(reads).buffered(TOGETHER).try_collect().await?;
-        Ok(found.into_iter().flatten().collect())
+        self.each().await?.try_collect().await
+    }
+
+    /// The same, one after the other. For servers, because all pins of one user can take gigabytes.
+    pub async fn each(&self) -> Result<BoxStream<'_, Result<Record>>> {
+        let reads = self.ids().await?.into_iter().rev().map(move |id| async move { self.read(&id).await });
+        Ok(stream::iter(reads).buffered(TOGETHER).try_filter_map(future::ok).boxed())
     }
 
     /// # Errors

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ipfs_content::pins::{Record, State};
 use ipfs_format::{Cid, parse_cid};
 
+use super::MOST_NAME_CHARACTERS;
 use crate::fault::Fault;
 use crate::{dates, percent};
 
@@ -63,6 +64,7 @@ impl Filter {
                         return Err(Fault::malformed("at most ten CIDs can be asked for"));
                     }
                 }
+                "name" if value.chars().count() > MOST_NAME_CHARACTERS => return Err(wrong()),
                 "name" => filter.name = Some(value),
                 "match" => filter.how = how(&value).ok_or_else(wrong)?,
                 "status" => {

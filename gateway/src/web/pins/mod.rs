@@ -18,7 +18,9 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use dfs_client::ErrorCode;
+use dfs_types::limits::{MAX_INLINE_BYTES, MIB};
 use dfs_types::{Clock as _, PrincipalId, SystemClock};
+use futures::TryStreamExt as _;
 use http::StatusCode;
 use http::request::Parts;
 use ipfs_content::pins::{Pin, Pins, Record, State as PinState};
@@ -31,13 +33,18 @@ use self::work::Work;
 use super::caller::Callers;
 use super::ipfs::Ipfs;
 use crate::Gateway;
-use crate::content::document;
+use crate::content::{document, memory_for};
 use crate::fault::Fault;
 use crate::signed::Incoming;
 
 /// As the specification has it.
 const MOST_NAME_CHARACTERS: usize = 255;
 const MOST_ORIGINS: usize = 20;
+/// Memory for making one list of pins. Half of it is for those in the answer. If more fit the question, the client sees that by
+/// their count, and asks for the rest.
+const LIST_BYTES: u64 = 4 * MIB;
+/// What a text takes in memory beside its own bytes.
+const BYTES_BESIDE_TEXT: usize = 64;
 
 struct Service {
     gateway: Gateway,
@@ -86,26 +93,40 @@ fn id(head: &Parts) -> &str {
     head.uri.path().rsplit('/').next().unwrap_or_default()
 }
 
+/// About how much memory a pin takes in an answer.
+fn memory_of(record: &Record) -> u64 {
+    let Pin { cid, name, origins, meta } = &record.pin;
+    let texts =
+        [cid, &record.details].into_iter().chain(name).chain(origins).chain(meta.keys()).chain(meta.values());
+    texts.map(|text| (text.len() + BYTES_BESIDE_TEXT) as u64).sum()
+}
+
 fn no_such_pin() -> Problem {
     Problem::new(ErrorCode::NotFound, "there is no such pin")
 }
 
 impl Service {
     async fn list(&self, head: &Parts) -> Result<Response, Problem> {
-        let (client, _) = self.callers.caller(&self.gateway, head).await?;
+        let (client, user) = self.callers.caller(&self.gateway, head).await?;
         let filter = Filter::read(head.uri.query().unwrap_or_default())?;
         let Some(pins) = Pins::find(&client).await? else {
             return Ok(PinResults::default().into_response());
         };
-        let mut found = pins.all().await?;
-        for record in &found {
-            self.work.go_on(&pins, record);
+        let _memory = memory_for(user, LIST_BYTES).await?;
+        let (delegates, mut all) = (self.delegates().await, pins.each().await?);
+        let (mut found, mut bytes) = (PinResults::default(), 0);
+        while let Some(record) = all.try_next().await? {
+            self.work.go_on(&pins, &record);
+            if !filter.takes(&record) {
+                continue;
+            }
+            found.count += 1;
+            if found.results.len() < filter.limit && bytes < LIST_BYTES / 2 {
+                bytes += memory_of(&record);
+                found.results.push(PinStatus::new(&record, &delegates));
+            }
         }
-        found.retain(|record| filter.takes(record));
-        let delegates = self.delegates().await;
-        let count = found.len();
-        let results = found.iter().take(filter.limit).map(|record| PinStatus::new(record, &delegates));
-        Ok(PinResults { count, results: results.collect() }.into_response())
+        Ok(found.into_response())
     }
 
     async fn show(&self, head: &Parts) -> Result<Response, Problem> {
@@ -158,6 +179,10 @@ impl Service {
     /// The pin in a body.
     async fn read(&self, user: PrincipalId, mut incoming: Incoming) -> Result<Pin, Problem> {
         let document = document(user, &mut incoming).await?;
+        // No note has room for more, and parsing can make it ten times as large.
+        if document.bytes.len() > 2 * MAX_INLINE_BYTES {
+            return Err(Fault::TooLarge(MAX_INLINE_BYTES as u64).into());
+        }
         let pin: Pin = serde_json::from_slice(&document.bytes)
             .map_err(|error| Fault::malformed(format!("the body is no pin: {error}")))?;
         let cid = parse_cid(&pin.cid).map_err(|error| Fault::malformed(format!("cid: {error}")))?;

@@ -12,7 +12,7 @@ use dfs_client::{ErrorCode, Memory, Progress};
 use dfs_types::PrincipalId;
 use dfs_types::limits::PINNING_BYTES;
 use futures::future::join_all;
-use ipfs_content::pins::{ABANDONED, Keeper, Pins, Record, State, fulfil, may_go_on};
+use ipfs_content::pins::{ABANDONED, Keeper, Pin, Pins, Record, State, fulfil, may_go_on};
 use server_kit::{Places, request_id};
 use tokio::time::{Instant, sleep};
 
@@ -83,12 +83,15 @@ impl Work {
         let (work, pins, record) = (self.clone(), pins.clone(), record.clone());
         let turn = Turn { inner: Arc::clone(&self.inner), bucket, id };
         tokio::spawn(request_id::carry(async move {
-            work.inner.run(&pins, record.clone()).await;
+            // The work can wait for an hour. What the user has written into the pin is not kept meanwhile.
+            let mut before = record.clone();
+            before.pin = Pin::default();
+            work.inner.run(&pins, record).await;
             drop(turn);
             // A pin that is pinned now may have replaced another one. And if it was removed during this turn, nobody here could
             // begin with that.
-            if let Ok(Some(now)) = pins.read_again(&record).await
-                && now.state != record.state
+            if let Ok(Some(now)) = pins.read_again(&before).await
+                && now.state != before.state
                 && matches!(now.state, State::Pinned | State::Removing)
             {
                 work.go_on(&pins, &now);
@@ -170,6 +173,7 @@ impl Inner {
             }
             return;
         }
+        drop(record);
         let ends = Instant::now() + LONGEST_WAIT;
         let Ok(_place) = self.places.take(owner(pins), 1, ends).await else { return };
         // It may have waited for long.
