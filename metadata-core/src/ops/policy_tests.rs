@@ -167,7 +167,7 @@ fn from_level_7_on_what_may_not_be_deleted_for_good_is_kept_under_its_name() {
         // Names that the policy is not about are renamed as in other buckets.
         assert_eq!(case.world.ok(ann, rename(&photos, "b", "c")).file_id, moved.file_id);
         case.world.ok(ann, purge(&photos, "c"));
-        assert!(case.reads(ann, "a").is_err());
+        assert!(case.world.head(&photos, "a").is_none_or(|head| head.deleted));
         for version in [old, current] {
             assert_eq!(
                 has_version(&case, ann, "a", version),
