@@ -64,7 +64,7 @@ def dates_of_writes(s3):
 
 
 def names_of_downloads(s3):
-    name = 'attachment; filename="résumé.pdf"'
+    name = 'attachment; filename="résumé at 9.41\u202fAM.pdf"'
     s3.put_object(Bucket=BUCKET, Key="named", ContentDisposition=name)
     # Python takes the bytes of a header for ISO 8859-1.
     assert signed("HEAD", f"/{BUCKET}/named").send()[1]["content-disposition"].encode("latin-1").decode() == name

@@ -144,6 +144,18 @@ fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), Fault> {
     added.map_or(Ok(()), |name| Err(denied(format!("the header {name} is not signed"))))
 }
 
+/// The value of a header as it is signed, with single spaces between its words.
+///
+/// Most libraries take the spaces of Unicode for spaces too, and names of files have them. In other headers such a space must
+/// change the text, because it makes the header unreadable, and so takes its effect away.
+fn fold(name: &str, value: &str) -> String {
+    let words: Vec<_> = match name == "content-disposition" || name.starts_with("x-amz-meta-") {
+        true => value.split_whitespace().collect(),
+        false => value.split_ascii_whitespace().collect(),
+    };
+    words.join(" ")
+}
+
 /// Method, path, query, headers and hash of the body. The path stays as it came, because S3 does not encode it twice.
 fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]) -> String {
     let query = query.iter().filter(|(name, _)| name != "X-Amz-Signature");
@@ -151,9 +163,7 @@ fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]
         query.map(|(name, value)| (percent::encode(name, true), percent::encode(value, true))).collect();
     query.sort();
     let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    // Other kinds of space must change the text. They make a header unreadable, and so take its effect away.
-    let fold = |value: &str| value.split_ascii_whitespace().collect::<Vec<_>>().join(" ");
-    let header = |name: &str| format!("{name}:{}\n", values(&head.headers, name, fold));
+    let header = |name: &str| format!("{name}:{}\n", values(&head.headers, name, |value| fold(name, value)));
     let headers: String = given.headers.split(';').map(header).collect();
     let (method, path, query) = (&head.method, head.uri.path(), query.join("&"));
     format!("{method}\n{path}\n{query}\n{headers}\n{}\n{}", given.headers, given.body)
