@@ -112,11 +112,21 @@ impl Service {
         let Some(pins) = Pins::find(&client).await? else {
             return Ok(PinResults::default().into_response());
         };
-        let _memory = memory_for(user, LIST_BYTES).await?;
+        let memory = memory_for(user, LIST_BYTES).await?;
+        tokio::select! {
+            found = self.find(&pins, &filter) => Ok(found?.into_response()),
+            () = memory.recalled() => {
+                Err(Problem::new(ErrorCode::Overloaded, "others need the memory of this list: retry later"))
+            }
+        }
+    }
+
+    /// Also takes up the work on pins that nobody works on.
+    async fn find(&self, pins: &Pins, filter: &Filter) -> Result<PinResults, Problem> {
         let (delegates, mut all) = (self.delegates().await, pins.each().await?);
         let (mut found, mut bytes) = (PinResults::default(), 0);
         while let Some(record) = all.try_next().await? {
-            self.work.go_on(&pins, &record);
+            self.work.go_on(pins, &record);
             if !filter.takes(&record) {
                 continue;
             }
@@ -126,7 +136,7 @@ impl Service {
                 found.results.push(PinStatus::new(&record, &delegates));
             }
         }
-        Ok(found.into_response())
+        Ok(found)
     }
 
     async fn show(&self, head: &Parts) -> Result<Response, Problem> {
