@@ -50,11 +50,12 @@ pub fn list(lines: &[Line]) -> String {
 
 /// Without characters that cannot be seen. Some turn the order of the others around, so that a program looks like a picture.
 pub fn shown(name: &str) -> String {
-    let is_hidden = |c: char| {
-        c.is_control()
-            || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
-    };
     name.chars().map(|c| if is_hidden(c) { '\u{fffd}' } else { c }).collect()
+}
+
+/// Whether nobody sees this character, or it makes the text around it look different.
+pub fn is_hidden(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
 /// `1.4 MB`

@@ -3,6 +3,8 @@
 
 use dfs_types::ids::hex;
 
+use crate::web::html;
+
 /// Longer parts of a name do not fit into most file systems.
 const LONGEST: usize = 240;
 
@@ -19,29 +21,29 @@ impl Names {
         Self { folder: part(folder), last: String::new(), files: Vec::new() }
     }
 
-    /// `path` is the key behind that of the folder. If the name has to be another one, it gets a beginning that follows from
-    /// the key, so that two files do not become one.
+    /// `path` is the key behind that of the folder. If a file or folder in it needs another name, that gets a beginning which
+    /// follows from the old one, so that two do not become one.
     pub fn next(&mut self, path: &str) -> String {
         while self.files.pop_if(|length| !path.starts_with(&self.last[..*length])).is_some() {}
-        // Keys can make a folder of what is a file too. On a disk only one of the two has the name.
-        let file = self.files.iter().find(|length| path[**length..].starts_with('/'));
-        let wanted = match file {
-            Some(length) => format!("{} (folder){}", &path[..*length], &path[*length..]),
-            None => path.to_owned(),
-        };
+        let (mut all, mut start) = (self.folder.clone(), 0);
+        // Those of folders end with a slash, so a file and a folder do not get the same beginning.
+        let empty_name = (path.is_empty() || path.ends_with('/')).then_some("");
+        for with_slash in path.split_inclusive('/').chain(empty_name) {
+            let name = with_slash.trim_end_matches('/');
+            // Keys can make a folder of what is a file too. On a disk only one of the two has the name.
+            let is_file_too = self.files.contains(&(start + name.len()));
+            let safe = part(name);
+            all.push('/');
+            if safe != name || is_file_too {
+                all += &hex(&blake3::hash(with_slash.as_bytes()).as_bytes()[..4]);
+                all.push('-');
+            }
+            all += &safe;
+            start += with_slash.len();
+        }
         path.clone_into(&mut self.last);
         self.files.push(path.len());
-
-        let safe: Vec<String> = wanted.split('/').map(part).collect();
-        let (safe, folder) = (safe.join("/"), &self.folder);
-        if safe == path {
-            return format!("{folder}/{safe}");
-        }
-        let mark = hex(&blake3::hash(path.as_bytes()).as_bytes()[..4]);
-        match safe.rsplit_once('/') {
-            Some((parents, name)) => format!("{folder}/{parents}/{mark}-{name}"),
-            None => format!("{folder}/{mark}-{safe}"),
-        }
+        all
     }
 }
 
@@ -56,7 +58,7 @@ fn is_device(name: &str) -> bool {
 
 /// One part of a name, as every system takes it.
 fn part(name: &str) -> String {
-    let is_bad = |c: char| c.is_control() || "\\:*?\"<>|".contains(c);
+    let is_bad = |c: char| html::is_hidden(c) || "\\:*?\"<>|".contains(c);
     let mut safe: String = name.chars().map(|c| if is_bad(c) { '_' } else { c }).collect();
     safe.truncate(safe.floor_char_boundary(LONGEST));
     // `.` and `..` are folders, and Windows leaves out such an end.
@@ -104,6 +106,12 @@ mod tests {
         }
     }
 
+    /// Unpacked, the program looked like `photoexe.jpg`.
+    #[test]
+    fn no_name_changes_the_direction_of_its_text() {
+        assert!(in_zip("d", "photo\u{202e}gpj.exe").ends_with("-photo_gpj.exe"));
+    }
+
     #[test]
     fn two_files_stay_two() {
         assert_ne!(in_zip("d", "a:b"), in_zip("d", "a_b"));
@@ -125,5 +133,16 @@ mod tests {
             assert!(!is_folder, "{path} became {name:?} in {given:?}");
             assert_eq!(*name == format!("d/{path}"), !path.starts_with("a/"), "{name:?}");
         }
+    }
+
+    /// The folder `a:b` was called `a_b`, like the file beside it.
+    #[test]
+    fn no_folder_gets_the_name_of_a_file() {
+        for paths in [["a:b/c", "a_b"], ["a:b", "a:b/c"], ["a", "a/"], ["", "a"]] {
+            let mut names = Names::of("d");
+            let [one, other] = paths.map(|path| names.next(path) + "/");
+            assert!(!one.starts_with(&other) && !other.starts_with(&one), "{one:?} and {other:?}");
+        }
+        assert_eq!(in_zip("d", "a:b/c").replace("/c", "/e"), in_zip("d", "a:b/e"), "a folder stays one");
     }
 }
