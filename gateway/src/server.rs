@@ -18,7 +18,7 @@ use dfs_client::{ChunkCache, Client, Config, Memory};
 use dfs_types::limits::{
     GATEWAY_CACHE_BYTES, GATEWAY_CONTENT_BYTES, GATEWAY_FREE_BYTES, GATEWAY_MEMORY_BYTES, GATEWAY_STALL_MS,
     KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS,
-    MAX_UNPROVEN_REQUESTS, PINNING_BYTES, PUBLISHING_BYTES,
+    MAX_UNPROVEN_REQUESTS, PINNING_BYTES, PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
 };
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
@@ -57,10 +57,11 @@ const _: () = assert!(
         + DOCUMENTS_BYTES
         + GATEWAY_CACHE_BYTES
         + LINK_CONTENT_BYTES
+        + STRANGERS_RESERVE_BYTES
         + ipfs_content::REMEMBERED_BYTES
         + PUBLISHING_BYTES
         + PINNING_BYTES
-        <= GATEWAY_MEMORY_BYTES / 32 * 27
+        <= GATEWAY_MEMORY_BYTES / 8 * 7
 );
 
 /// Checked settings of one gateway.
@@ -119,7 +120,7 @@ impl Server {
             cors: Remembered::default(),
         };
 
-        let strangers = Memory::new(LINK_CONTENT_BYTES);
+        let strangers = web::strangers::SharedMemory::default();
         let ipfs = Arc::new(Ipfs::new(&gateway, &strangers, &tls, setup.ipfs)?);
         ipfs.denylist().reload_at_hangup(&shutdown)?;
 

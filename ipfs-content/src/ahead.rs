@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
 use crate::blocks::{damaged, needed};
-use crate::{Blocks, DfsError, ErrorCode, Result};
+use crate::{Blocks, DfsError, ErrorCode, Reserved, Result};
 
 /// Blocks that are fetched before they are needed.
 const MOST_AHEAD: usize = 32;
@@ -28,6 +28,7 @@ pub(crate) struct Ahead<B, T> {
     blocks: B,
     memory: Memory,
     waiting: VecDeque<Waiting<T>>,
+    for_waiting: Reserved,
 }
 
 struct Waiting<T> {
@@ -42,7 +43,7 @@ impl<B: Blocks, T> Ahead<B, T> {
     pub fn new(blocks: B, first: Cid, what: T) -> Self {
         let memory = blocks.memory().cloned().unwrap_or_else(|| Memory::new(OWN_BYTES));
         let first = Waiting { cid: first, what, bytes: 0, coming: None };
-        Self { blocks, memory, waiting: VecDeque::from([first]) }
+        Self { for_waiting: Reserved::of(&blocks), blocks, memory, waiting: VecDeque::from([first]) }
     }
 
     /// Says that these blocks are needed next, in this order and before all others. Each comes with the bytes that it is
@@ -50,10 +51,13 @@ impl<B: Blocks, T> Ahead<B, T> {
     ///
     /// # Errors
     /// `integrity` if there are more than any honest file or folder has. `from` is the block that names them.
+    /// `overloaded` if there is no memory to remember them.
     pub fn need_next(&mut self, from: &Cid, blocks: Vec<(Cid, u64, T)>) -> Result<()> {
         if self.waiting.len() + blocks.len() > MOST_WAITING {
             return Err(damaged(from, "it has too many parts"));
         }
+        self.waiting.reserve_exact(blocks.len());
+        self.for_waiting.resize((self.waiting.capacity() * size_of::<Waiting<T>>()) as u64)?;
         for (cid, bytes, what) in blocks.into_iter().rev() {
             let bytes = bytes.saturating_add(FRAME_BYTES).min(MAX_BLOCK_BYTES as u64);
             self.waiting.push_front(Waiting { cid, what, bytes, coming: None });

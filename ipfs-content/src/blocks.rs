@@ -15,6 +15,11 @@ pub trait Blocks: Clone + Send + Sync + 'static {
     fn memory(&self) -> Option<&Memory> {
         None
     }
+
+    /// The memory that all reads share for what they cannot do without ([`Reserved`](crate::Reserved)). None: it is not counted.
+    fn reserve(&self) -> Option<&Memory> {
+        None
+    }
 }
 
 impl Blocks for Published {

@@ -8,7 +8,7 @@ use ipfs_format::{Child, Cid, Entry, HashStart, Node, Step};
 
 use crate::ahead::Ahead;
 use crate::blocks::{damaged, open, read};
-use crate::{Blocks, DfsError, ErrorCode, Result};
+use crate::{Blocks, DfsError, ErrorCode, Reserved, Result};
 
 /// Folders that one path may lead through.
 const MOST_NAMES: usize = 256;
@@ -72,8 +72,9 @@ async fn find(blocks: &impl Blocks, folder: Cid, name: &str) -> Result<Cid> {
 
 /// All entries of a folder, in no certain order.
 pub fn entries<B: Blocks>(blocks: B, folder: Cid) -> BoxStream<'static, Result<Entry>> {
+    let for_found = Reserved::of(&blocks);
     let shards = Ahead::new(blocks, folder, HashStart::default());
-    let listing = Listing { shards, found: VecDeque::new(), without: 0 };
+    let listing = Listing { shards, found: VecDeque::new(), for_found, without: 0 };
     let next = |mut listing: Listing<B>| async move {
         let entry = listing.next().await?;
         Ok::<_, DfsError>(entry.map(|entry| (entry, listing)))
@@ -85,6 +86,7 @@ struct Listing<B> {
     shards: Ahead<B, HashStart>,
     /// Of the last block.
     found: VecDeque<Entry>,
+    for_found: Reserved,
     /// How many blocks without an entry have come since the last entry. So a folder that leads nowhere does not cost much
     /// work.
     without: u32,
@@ -118,6 +120,9 @@ impl<B: Blocks> Listing<B> {
                 }
                 _ => return Err(DfsError::new(ErrorCode::NotFound, format!("{cid} is not a folder"))),
             }
+            self.found.shrink_to_fit();
+            let bytes = self.found.iter().map(|entry| size_of::<Entry>() + entry.name.len());
+            self.for_found.resize(bytes.sum::<usize>() as u64)?;
         }
     }
 }

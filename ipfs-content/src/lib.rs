@@ -28,6 +28,7 @@ mod publish;
 mod published;
 mod reading;
 mod remembered;
+mod reserve;
 mod root;
 mod walk;
 
@@ -44,6 +45,7 @@ pub use publish::{
 };
 pub use published::{Found, Published, REMEMBERED_BYTES};
 pub use reading::Content;
+pub use reserve::Reserved;
 pub use root::Root;
 pub use walk::{Extent, walk};
 

@@ -538,7 +538,9 @@ pub const MAX_RENAMED_PUBLICATIONS: usize = 64;
 // Published files, as a gateway gives them to everybody.
 /// Requests that one gateway serves at once. They take no places of its users.
 pub const MAX_IPFS_REQUESTS: u64 = 256;
-/// How many of them may wait for content of other peers of IPFS.
+/// Memory for what they and people with share links cannot do without: the entries of large folders, and the lists of zips.
+pub const STRANGERS_RESERVE_BYTES: u64 = 16 * MIB;
+/// How many of these requests may wait for content of other peers of IPFS.
 pub const MAX_FOREIGN_REQUESTS: u64 = 16;
 /// Blocks of other peers that one gateway keeps in memory, if it has a bridge.
 pub const FOREIGN_BLOCKS_BYTES: usize = 32 * MIB as usize;

@@ -23,7 +23,7 @@ mod peers;
 pub mod pins;
 mod posted;
 mod shapes;
-mod strangers;
+pub mod strangers;
 mod written;
 
 use axum::extract::{Request, State};

@@ -1,11 +1,28 @@
 //! People who show no credential of a user: those with share links, and readers of published files. They have places and memory
-//! of their own, so they take none from users. They share them by the networks from which they come.
+//! of their own, so they take none from users. They share the places by the networks from which they come.
 
 use std::net::SocketAddr;
 
 use axum::extract::ConnectInfo;
+use dfs_client::Memory;
 use dfs_types::PrincipalId;
+use dfs_types::limits::{LINK_CONTENT_BYTES, STRANGERS_RESERVE_BYTES};
 use http::request::Parts;
+
+/// The memory of all strangers together. Clones are the same memory.
+#[derive(Clone)]
+pub struct SharedMemory {
+    /// For content. Reads fill it with what they fetch ahead, and go on without it too.
+    pub content: Memory,
+    /// For what a request cannot do without.
+    pub reserve: Memory,
+}
+
+impl Default for SharedMemory {
+    fn default() -> Self {
+        Self { content: Memory::new(LINK_CONTENT_BYTES), reserve: Memory::new(STRANGERS_RESERVE_BYTES) }
+    }
+}
 
 /// All who come from one network share what one user would have.
 pub fn network(head: &Parts) -> PrincipalId {

@@ -92,10 +92,7 @@ impl Block {
                 Ok(all.filter(|part| future::ready(!matches!(part, Ok(bytes) if bytes.is_empty()))).boxed())
             }
             Self::Whole { bytes, source } => {
-                let bytes = counted(&source.memory, bytes).ok_or_else(|| {
-                    telemetry::refused("memory");
-                    DfsError::new(ErrorCode::Overloaded, "no memory for this block: retry later")
-                })?;
+                let bytes = counted(&source.memory, bytes).ok_or_else(no_memory)?;
                 Ok(stream::iter([Ok(cut(bytes, 0, from, to))]).boxed())
             }
         }
@@ -110,6 +107,12 @@ pub fn counted(memory: &Memory, bytes: Bytes) -> Option<Bytes> {
     }
     let permit = memory.try_take(bytes.len() as u64)?;
     Some(Bytes::from_owner(Held { bytes, _permit: permit }))
+}
+
+/// The error for bytes that could not be [`counted`].
+pub fn no_memory() -> DfsError {
+    telemetry::refused("memory");
+    DfsError::new(ErrorCode::Overloaded, "no memory for this block: retry later")
 }
 
 /// Bytes that give their memory back when they are dropped.

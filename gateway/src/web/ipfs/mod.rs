@@ -42,7 +42,7 @@ use axum::middleware::from_fn;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use dfs_client::{DfsError, ErrorCode, Memory};
+use dfs_client::{DfsError, ErrorCode};
 use dfs_types::PrincipalId;
 use dfs_types::limits::FOREIGN_BLOCKS_BYTES;
 use http::header::{
@@ -68,7 +68,7 @@ use self::part::{Part, put};
 use self::source::{Source, Thing};
 use self::wanted::{Format, Query, Wanted};
 use super::caller::Callers;
-use super::strangers::network;
+use super::strangers::{SharedMemory, network};
 use crate::bridge::Bridge;
 use crate::fault::Fault;
 use crate::signed::client_address;
@@ -102,7 +102,7 @@ pub struct Ipfs {
     gateway: Gateway,
     callers: Callers,
     published: Published,
-    memory: Memory,
+    memory: SharedMemory,
     /// None: there is no bridge.
     elsewhere: Option<Elsewhere>,
     foreign: Foreign,
@@ -113,17 +113,20 @@ pub struct Ipfs {
 }
 
 impl Ipfs {
-    /// `memory` is for all content that strangers read.
-    ///
     /// # Errors
     /// If one of the options cannot be used.
-    pub fn new(gateway: &Gateway, memory: &Memory, tls: &Tls, options: Options) -> Result<Self, DfsError> {
+    pub fn new(
+        gateway: &Gateway,
+        memory: &SharedMemory,
+        tls: &Tls,
+        options: Options,
+    ) -> Result<Self, DfsError> {
         let bridge = options.bridge.as_ref();
         let elsewhere = bridge.map(|address| Elsewhere::new(tls.clone(), address, FOREIGN_BLOCKS_BYTES));
         Ok(Self {
             gateway: gateway.clone(),
             callers: Callers::default(),
-            published: Published::new(gateway.client.with_shared_memory(memory)),
+            published: Published::new(gateway.client.with_shared_memory(&memory.content)),
             memory: memory.clone(),
             elsewhere: elsewhere.transpose()?,
             foreign: Foreign::default(),
@@ -340,7 +343,8 @@ impl Ipfs {
     async fn give(&self, asked: &Asked<'_>, elsewhere: Option<Elsewhere>) -> Result<Response, Problem> {
         let Asked { head, wanted, path, .. } = *asked;
         let anywhere = Anywhere { published: self.published.clone(), elsewhere, from: client_address(head) };
-        let source = Source { anywhere, memory: self.memory.clone(), denylist: Denylist::default() };
+        let SharedMemory { content: memory, reserve } = self.memory.clone();
+        let source = Source { anywhere, memory, reserve, denylist: Denylist::default() };
         self.denylist.check_block(&path.cid)?;
         let found = resolve(&source, path).await?;
         self.denylist.check_way(&found.roots, &path.path)?;

@@ -9,6 +9,7 @@ use futures::stream::BoxStream;
 use ipfs_content::{Anywhere, Blocks, Found, Item, PublishedFile, look, read_file};
 use ipfs_format::Cid;
 
+use super::block::{counted, no_memory};
 use super::denylist::Denylist;
 
 /// The blocks that one request can have. Clones are the same source.
@@ -17,6 +18,8 @@ pub struct Source {
     pub anywhere: Anywhere,
     /// For blocks that are fetched before they are needed. All strangers share it.
     pub memory: Memory,
+    /// For what a read cannot do without. All strangers share this too.
+    pub reserve: Memory,
     /// Blocks that it names are not given out, wherever they are in the content that somebody wants. A request for such a
     /// block itself was refused before.
     pub denylist: Denylist,
@@ -30,6 +33,10 @@ impl Blocks for Source {
 
     fn memory(&self) -> Option<&Memory> {
         Some(&self.memory)
+    }
+
+    fn reserve(&self) -> Option<&Memory> {
+        Some(&self.reserve)
     }
 }
 
@@ -112,7 +119,15 @@ impl File {
     ) -> Result<BoxStream<'static, Result<Bytes, DfsError>>, DfsError> {
         Ok(match self {
             Self::Published(file) => file.read(range).await?.boxed(),
-            Self::Blocks { source, cid, .. } => read_file(source.clone(), *cid, range),
+            Self::Blocks { source, cid, .. } => {
+                let content = read_file(source.clone(), *cid, range);
+                // Only a few requests may ask other peers, so their blocks have a bound.
+                if source.anywhere.elsewhere.is_some() {
+                    return Ok(content);
+                }
+                let reserve = source.reserve.clone();
+                content.map(move |bytes| counted(&reserve, bytes?).ok_or_else(no_memory)).boxed()
+            }
         })
     }
 }

@@ -6,15 +6,15 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use dfs_client::{DfsError, ErrorCode};
-use dfs_types::limits::{GATEWAY_FREE_BYTES, KIB, MIB};
+use dfs_types::limits::MIB;
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_TYPE, ETAG};
 use http::request::Parts;
 use http::{Method, StatusCode};
-use ipfs_content::entries;
+use ipfs_content::{Reserved, entries};
 use ipfs_format::Cid;
 use server_kit::Problem;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 
 use self::header::{BLOCK, Entry};
 use super::part::{put, unchanged};
@@ -23,8 +23,6 @@ use crate::web::written;
 
 /// What may have to be remembered of one folder: folders that were not looked into yet, and symbolic links.
 const MOST_WAITING: u64 = 2 * MIB;
-/// Memory for it is taken in such steps. All strangers share it.
-const STEP: u64 = 64 * KIB;
 
 /// `name` is what the file or folder is called in the archive.
 ///
@@ -43,8 +41,8 @@ pub async fn answer(head: &Parts, source: Source, cid: Cid, name: String) -> Res
         // An empty body would get the length 0.
         Body::from_stream(stream::empty::<Result<Bytes, DfsError>>())
     } else {
-        let (folders, links, permits) = (Vec::new(), Vec::new(), Vec::new());
-        let archive = Archive { source, folders, links, waiting: 0, permits };
+        let for_waiting = Reserved::of(&source);
+        let archive = Archive { source, folders: Vec::new(), links: Vec::new(), waiting: 0, for_waiting };
         written::body("tar", move |out| archive.write(name, cid, out))
     };
     let mut response = Response::new(body);
@@ -64,7 +62,7 @@ struct Archive {
     links: Vec<(String, String)>,
     /// The bytes of both.
     waiting: u64,
-    permits: Vec<OwnedSemaphorePermit>,
+    for_waiting: Reserved,
 }
 
 impl Archive {
@@ -91,11 +89,7 @@ impl Archive {
             let message = "there are too many folders and symbolic links in this one";
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
-        while self.waiting > GATEWAY_FREE_BYTES + self.permits.len() as u64 * STEP {
-            let none = || DfsError::new(ErrorCode::Overloaded, "no memory for the names in this folder");
-            self.permits.push(self.source.memory.try_take(STEP).ok_or_else(none)?);
-        }
-        Ok(())
+        self.for_waiting.resize(self.waiting)
     }
 
     async fn add(&mut self, name: String, cid: Cid, out: &mpsc::Sender<Bytes>) -> Result<(), DfsError> {

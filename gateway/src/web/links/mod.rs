@@ -21,8 +21,8 @@ use axum::Router;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use dfs_client::Client;
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::{Client, Memory};
 use dfs_types::ids::from_hex;
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
@@ -37,6 +37,7 @@ use self::pages::ErrorPage;
 use self::visitor::Visitor;
 use super::foreign;
 use super::html::Line;
+use super::strangers::SharedMemory;
 use crate::content::read;
 use crate::fault::Fault;
 use crate::s3::list::key_of;
@@ -47,13 +48,11 @@ type Answer = Result<Response, ErrorPage>;
 #[derive(Clone)]
 struct Links {
     client: Client,
-    /// Memory for all content that strangers read.
-    memory: Memory,
+    memory: SharedMemory,
 }
 
-/// `memory` is for all content that strangers read.
-pub fn router(gateway: &Gateway, memory: &Memory) -> Router {
-    let links = Links { client: gateway.client.with_shared_memory(memory), memory: memory.clone() };
+pub fn router(gateway: &Gateway, memory: &SharedMemory) -> Router {
+    let links = Links { client: gateway.client.with_shared_memory(&memory.content), memory: memory.clone() };
     Router::new()
         .route("/s/{secret}", get(open))
         .route("/s/{secret}/", get(open))

@@ -7,7 +7,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::{Client, DfsError, ErrorCode, Memory, ReadRange};
+use dfs_client::{Client, DfsError, ErrorCode, ReadRange};
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MAX_ZIP_LIST_BYTES};
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -20,6 +20,7 @@ use super::names::Names;
 use super::pages::ErrorPage;
 use super::visitor::Visitor;
 use crate::s3::list::key_of;
+use crate::web::strangers::SharedMemory;
 use crate::web::written;
 use crate::{percent, telemetry};
 
@@ -39,7 +40,7 @@ struct Folder {
 /// If there are too many files, or too many people who want a zip now.
 pub async fn answer(
     visitor: &Visitor,
-    memory: &Memory,
+    memory: &SharedMemory,
     method: &Method,
     prefix: &str,
 ) -> Result<Response, ErrorPage> {
@@ -59,7 +60,8 @@ pub async fn answer(
         if wanted > MOST {
             return Err(ErrorPage::too_many_files());
         }
-        let permit = memory.try_take(wanted).ok_or_else(|| {
+        let permit = memory.content.try_take(wanted).or_else(|| memory.reserve.try_take(wanted));
+        let permit = permit.ok_or_else(|| {
             telemetry::refused("memory");
             ErrorPage::busy()
         })?;
