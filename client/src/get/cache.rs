@@ -6,11 +6,12 @@
 //! Readers get copies. So a chunk can go at any time, however slowly its readers take what they have got. If many want a
 //! chunk at once, one of them fetches it, and the others wait.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use chunk_format::seal::sealed_length;
+use chunk_format::tree::GROUP_BYTES;
 use dfs_proto::v1;
 use dfs_types::limits::CHUNK_BYTES_FIRST;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -23,6 +24,8 @@ use crate::put::Memory;
 
 /// How many chunks outside of the cache are remembered because somebody has asked for them.
 const MOST_ASKED: usize = 4096;
+/// Together they may be so many times as long as the cache. One that is asked for less often would not stay in it.
+const ASKED_FOR_ONE_KEPT: u64 = 4;
 
 /// A bounded cache. Clones are the same one.
 #[derive(Clone)]
@@ -60,7 +63,16 @@ struct Kept {
     chunks: HashMap<Key, Entry>,
     /// The chunks that are here. When room is needed, the first one is dropped, or goes to the end if it was used.
     turns: VecDeque<Key>,
-    asked: HashSet<Key>,
+    asked: Asked,
+}
+
+/// Chunks that are not here, and that somebody has asked for lately.
+#[derive(Default)]
+struct Asked {
+    /// How many bytes were fetched of each.
+    fetched: HashMap<Key, u64>,
+    /// The lengths of these chunks.
+    bytes: u64,
 }
 
 /// What a read finds.
@@ -113,8 +125,9 @@ impl ChunkCache {
             return found;
         }
         // A long file would push out everything else, and then its own beginning. Of such a file, and of those that are read in
-        // parts, only what is asked for again is kept.
-        let is_wanted = (part.is_whole && reading.size <= self.bytes / 2) || kept.is_asked_again(key);
+        // parts, only what is asked for again and again is kept.
+        let is_wanted = (part.is_whole && reading.size <= self.bytes / 2)
+            || kept.asked.is_worth_keeping(key, part, self.bytes);
         let sealed = sealed_length(part.chunk.size);
         if !is_wanted || part.chunk.size > CHUNK_BYTES_FIRST || sealed > self.bytes {
             return found;
@@ -177,14 +190,6 @@ impl Kept {
         }
     }
 
-    /// Whether somebody has asked for the chunk lately. From now on somebody has.
-    fn is_asked_again(&mut self, key: Key) -> bool {
-        if self.asked.len() >= MOST_ASKED {
-            self.asked.clear();
-        }
-        !self.asked.insert(key)
-    }
-
     /// Memory for another chunk. Chunks are dropped for it, but those that were used since their last turn get another turn.
     fn room(&mut self, memory: &Memory, bytes: u64) -> Option<OwnedSemaphorePermit> {
         loop {
@@ -200,6 +205,29 @@ impl Kept {
                 _ => drop(self.chunks.remove(&key)),
             }
         }
+    }
+}
+
+impl Asked {
+    /// Notes a read of a chunk that is not here, and says whether earlier ones have fetched as many bytes as the whole chunk has.
+    /// So short reads all over a long file fetch at most twice as much as they would without a cache.
+    fn is_worth_keeping(&mut self, key: Key, part: &Part, cache_bytes: u64) -> bool {
+        let size = part.chunk.size;
+        if !self.fetched.contains_key(&key) {
+            if self.fetched.len() >= MOST_ASKED || self.bytes >= ASKED_FOR_ONE_KEPT * cache_bytes {
+                *self = Self::default();
+            }
+            self.bytes += size;
+        }
+        let fetched = self.fetched.entry(key).or_default();
+        if *fetched >= size {
+            *fetched = 0;
+            return true;
+        }
+        // A part comes in whole groups, and with the group that has the tags.
+        *fetched +=
+            if part.is_whole { size } else { part.length.next_multiple_of(GROUP_BYTES) + GROUP_BYTES };
+        false
     }
 }
 
@@ -251,6 +279,33 @@ mod tests {
             assert!(cache.kept.chunks.len() <= 4);
         }
         assert!(cache.look(99) && !cache.look(1));
+    }
+
+    fn part(length: u64) -> Part {
+        let chunk = v1::ReadChunk { size: CHUNK_BYTES_FIRST, ..Default::default() };
+        Part { chunk, offset: 0, length, is_first: true, is_whole: length == CHUNK_BYTES_FIRST }
+    }
+
+    /// How many of these reads make a cache for sixteen chunks fetch all of a chunk.
+    fn kept(chunks: impl Iterator<Item = u8>, length: u64) -> usize {
+        let mut asked = Asked::default();
+        chunks
+            .filter(|chunk| asked.is_worth_keeping([*chunk; 32], &part(length), 16 * CHUNK_BYTES_FIRST))
+            .count()
+    }
+
+    /// Soon each read of 4 KiB fetched 4 MiB, and pushed the files of others out.
+    #[test]
+    fn short_reads_all_over_a_long_file_do_not_fetch_whole_chunks() {
+        assert_eq!(kept((0..=255).cycle().take(10_000), 4096), 0);
+        assert!(kept((0..32).cycle().take(10_000), 4096) <= 10_000 / 32);
+        assert_eq!(kept((0..=255).cycle().take(1000), CHUNK_BYTES_FIRST), 0, "it is read from end to end");
+    }
+
+    #[test]
+    fn what_is_asked_for_again_and_again_is_kept() {
+        assert_eq!(kept([7; 2].into_iter(), CHUNK_BYTES_FIRST), 1);
+        assert_eq!(kept([7; 33].into_iter(), 4096), 1);
     }
 
     #[test]
