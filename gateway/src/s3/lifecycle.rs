@@ -1,6 +1,8 @@
 //! Lifecycle rules: what a bucket deletes by itself. The cluster carries them out, and this file only translates. What the
 //! cluster cannot do, such as moving objects to another kind of storage, is refused.
 
+use std::collections::HashSet;
+
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::{LifecycleRule, RuleTag};
@@ -63,7 +65,32 @@ fn read(document: &Element) -> Result<Vec<LifecycleRule>, S3Error> {
     Ok(rules)
 }
 
+/// Refuses what would be ignored: text between elements, and an element that comes twice. A rule would then delete more than
+/// its author means.
+fn must_be_clear(element: &Element) -> Result<(), S3Error> {
+    if !element.text.trim().is_empty() {
+        return Err(malformed(&format!("{} has elements, and no text", element.name)));
+    }
+    let mut names = HashSet::new();
+    // Transitions are refused later, as not supported.
+    let single = element.children.iter().filter(|one| one.name != "Tag" && !one.name.ends_with("Transition"));
+    match single.map(|one| &one.name).find(|name| !names.insert(*name)) {
+        Some(name) => Err(malformed(&format!("{} has {name} twice", element.name))),
+        None => Ok(()),
+    }
+}
+
+/// The same for an element that can only have these others in it.
+fn must_have_only(element: &Element, known: &[&str]) -> Result<(), S3Error> {
+    must_be_clear(element)?;
+    match element.children.iter().find(|one| !known.contains(&one.name.as_str())) {
+        Some(other) => Err(malformed(&format!("{} cannot have {}", element.name, other.name))),
+        None => Ok(()),
+    }
+}
+
 fn read_rule(element: &Element) -> Result<LifecycleRule, S3Error> {
+    must_be_clear(element)?;
     let mut rule = LifecycleRule {
         id: element.text_of("ID").unwrap_or_default().to_owned(),
         disabled: match element.text_of("Status").map(str::trim) {
@@ -73,9 +100,11 @@ fn read_rule(element: &Element) -> Result<LifecycleRule, S3Error> {
         },
         ..Default::default()
     };
-    match (element.child("Filter"), element.text_of("Prefix")) {
+    match (element.child("Filter"), element.child("Prefix")) {
         (Some(filter), None) => read_filter(filter, &mut rule)?,
-        (None, Some(prefix)) => (rule.prefix, rule.old_form) = (prefix.to_owned(), true),
+        (None, Some(prefix)) if prefix.children.is_empty() => {
+            (rule.prefix, rule.old_form) = (prefix.text.clone(), true);
+        }
         _ => return Err(malformed("a rule needs either a Filter or a Prefix")),
     }
     for action in &element.children {
@@ -83,6 +112,7 @@ fn read_rule(element: &Element) -> Result<LifecycleRule, S3Error> {
             "ID" | "Status" | "Filter" | "Prefix" => {}
             "Expiration" => read_expiration(action, &mut rule)?,
             "NoncurrentVersionExpiration" => {
+                must_have_only(action, &["NoncurrentDays", "NewerNoncurrentVersions"])?;
                 let days = number(action, "NoncurrentDays")?;
                 rule.past_days =
                     days.ok_or_else(|| malformed("NoncurrentVersionExpiration needs NoncurrentDays"))?;
@@ -106,12 +136,18 @@ fn read_rule(element: &Element) -> Result<LifecycleRule, S3Error> {
 
 /// Reads the conditions of a filter. `And` has several of them.
 fn read_filter(filter: &Element, rule: &mut LifecycleRule) -> Result<(), S3Error> {
+    must_be_clear(filter)?;
     for part in &filter.children {
         match part.name.as_str() {
             "And" => read_filter(part, rule)?,
+            // Some programs write an empty one beside `And`.
+            "Prefix" if part.text.is_empty() && part.children.is_empty() => {}
+            "Prefix" if !rule.prefix.is_empty() || !part.children.is_empty() => {
+                return Err(malformed("a Filter has at most one Prefix, which is a text"));
+            }
             "Prefix" => rule.prefix.clone_from(&part.text),
-            "ObjectSizeGreaterThan" => rule.larger_than = Some(bytes(part)?),
-            "ObjectSizeLessThan" => rule.smaller_than = Some(bytes(part)?),
+            "ObjectSizeGreaterThan" => read_bytes(part, &mut rule.larger_than)?,
+            "ObjectSizeLessThan" => read_bytes(part, &mut rule.smaller_than)?,
             "Tag" => rule.tags.push(tag(part)?),
             other => {
                 return Err(S3Error::new(
@@ -125,12 +161,14 @@ fn read_filter(filter: &Element, rule: &mut LifecycleRule) -> Result<(), S3Error
 }
 
 fn tag(element: &Element) -> Result<RuleTag, S3Error> {
+    must_have_only(element, &["Key", "Value"])?;
     let (name, value) = (element.text_of("Key"), element.text_of("Value"));
     let (Some(name), Some(value)) = (name, value) else { return Err(malformed("a Tag needs Key and Value")) };
     Ok(RuleTag { name: name.to_owned(), value: value.to_owned() })
 }
 
 fn read_expiration(element: &Element, rule: &mut LifecycleRule) -> Result<(), S3Error> {
+    must_have_only(element, &["Days", "Date", "ExpiredObjectDeleteMarker"])?;
     rule.expire_days = number(element, "Days")?.unwrap_or(0);
     rule.expire_delete_markers = element.text_of("ExpiredObjectDeleteMarker").map(str::trim) == Some("true");
     if let Some(date) = element.text_of("Date") {
@@ -157,9 +195,12 @@ fn number(element: &Element, name: &str) -> Result<Option<u32>, S3Error> {
     }
 }
 
-fn bytes(element: &Element) -> Result<u64, S3Error> {
+fn read_bytes(element: &Element, bytes: &mut Option<u64>) -> Result<(), S3Error> {
     let wrong = |_| malformed(&format!("{} must be a number of bytes", element.name));
-    element.text.trim().parse().map_err(wrong)
+    match bytes.replace(element.text.trim().parse().map_err(wrong)?) {
+        Some(_) => Err(malformed(&format!("a Filter has {} twice", element.name))),
+        None => Ok(()),
+    }
 }
 
 fn write(document: &mut Writer, rule: &LifecycleRule) {
@@ -281,6 +322,28 @@ mod tests {
         rules.iter().for_each(|rule| write(&mut document, rule));
         document.close(CONFIGURATION);
         assert_eq!(read(&Element::read(&document.finish()).unwrap()), Ok(rules.to_vec()));
+    }
+
+    /// Each of these was taken, and deleted more than it says.
+    #[test]
+    fn no_part_of_a_rule_is_ignored() {
+        let rule = |parts: &str| check(&format!("<Rule><Status>Enabled</Status>{parts}</Rule>"));
+        let expiring = |filter: &str| rule(&format!("{filter}<Expiration><Days>1</Days></Expiration>"));
+        let beside = expiring("<Filter><And><Prefix>logs/</Prefix></And><Prefix/></Filter>");
+        assert_eq!(beside.unwrap()[0].prefix, "logs/");
+        for filter in [
+            "<Filter>logs/</Filter>",
+            "<Filter/><Filter><Prefix>logs/</Prefix></Filter>",
+            "<Prefix/><Prefix>logs/</Prefix>",
+            "<Prefix><Value>logs/</Value></Prefix>",
+            "<Filter><Tag><Key>a</Key><Value>1</Value><Key>b</Key><Value>2</Value></Tag></Filter>",
+            "<Filter><And><Prefix>logs/a</Prefix></And><Prefix>l</Prefix></Filter>",
+        ] {
+            assert_eq!(expiring(filter), Err("MalformedXML"), "{filter}");
+        }
+        let misspelt = "<Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
+                        <NewerVersions>5</NewerVersions></NoncurrentVersionExpiration>";
+        assert_eq!(rule(misspelt), Err("MalformedXML"));
     }
 
     #[test]
