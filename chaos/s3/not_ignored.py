@@ -77,6 +77,14 @@ def tags_of_a_new_bucket(s3):
     assert answer(lambda: s3.head_bucket(Bucket="with-tags"))[0] == 404
 
 
+def an_empty_version_id(s3):
+    s3.put_object(Bucket=BUCKET, Key="versioned", Body=b"current")
+    assert answer(lambda: s3.delete_object(Bucket=BUCKET, Key="versioned", VersionId="")) == (400, "InvalidArgument")
+    many = s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": "versioned", "VersionId": ""}]})
+    assert [error["Code"] for error in many["Errors"]] == ["InvalidArgument"]
+    assert content(s3, "versioned") == b"current"
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
@@ -85,6 +93,7 @@ def main():
     step(dates_of_writes, s3)
     step(names_of_downloads, s3)
     step(tags_of_a_new_bucket, s3)
+    step(an_empty_version_id, s3)
     report()
 
 

@@ -112,7 +112,7 @@ async fn try_delete(
     named: &Named,
     bypass_retention: bool,
 ) -> Result<Option<Deleted>, S3Error> {
-    let version = versions::named(named.version.as_deref())?;
+    let version = versions::to_delete(named.version.as_deref())?;
     let path = format!("/{bucket}/{}", named.key);
     let now = match named.expected.is_anything() {
         true => None,

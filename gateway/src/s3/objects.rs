@@ -306,7 +306,7 @@ pub async fn delete(request: &Request) -> Result<Response, S3Error> {
         time: header("x-amz-if-match-last-modified-time"),
         size: header("x-amz-if-match-size"),
     };
-    let version = versions::named(request.asked("versionId"))?;
+    let version = versions::to_delete(request.asked("versionId"))?;
     let bypass_retention = locks::bypasses(request.headers());
     let deletion = Deletion { path: request.path(), version, expected, bypass_retention };
     let now = match deletion.expected.is_anything() {

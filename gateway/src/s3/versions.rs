@@ -29,6 +29,17 @@ pub fn named(text: Option<&str>) -> Result<Option<u64>, S3Error> {
     }
 }
 
+/// The same for a delete. A script whose variable is empty means one version, and not the object.
+///
+/// # Errors
+/// `InvalidArgument`, also for an empty text.
+pub fn to_delete(text: Option<&str>) -> Result<Option<u64>, S3Error> {
+    if text == Some("") {
+        return Err(S3Error::new("InvalidArgument", "the version id is empty"));
+    }
+    named(text)
+}
+
 /// A file in this version, or in the current one.
 pub fn file(path: &str, version: Option<u64>) -> FileRef {
     let file = FileRef::from(path);
