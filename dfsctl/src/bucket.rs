@@ -112,7 +112,7 @@ struct Settings {
     versioning: Option<Versioning>,
     /// Allow locks, with which nobody can delete a version early (`dfsctl lock`). `governance=30d` also locks each new version
     /// for 30 days, unless somebody who manages the bucket lifts the lock. `compliance=7y` locks each for 7 years, and nobody
-    /// can lift that. This option turns versioning on, and cannot be undone
+    /// can lift that. A write that brings a lock of its own gets that one. This option turns versioning on, and cannot be undone
     #[arg(long, value_name = "on|MODE=TIME", value_parser = lock::parse_rule, conflicts_with = "versioning")]
     lock: Option<v1::ObjectLock>,
 }
