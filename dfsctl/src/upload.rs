@@ -93,8 +93,10 @@ fn show(found: &[(v1::MultipartInfo, Option<Parts>)], long: bool) -> String {
         return table::table(["ID", "FOR", "USER", "BEGUN"], &["USER", "BEGUN"], found.iter().map(row));
     }
     let long_row = |one: &(v1::MultipartInfo, Option<Parts>)| {
-        let ([id, path, user, begun], parts) = (row(one), one.1.unwrap_or_default());
-        [id, path, parts.count.to_string(), format::size(parts.bytes), user, begun]
+        let [id, path, user, begun] = row(one);
+        let known = one.1.map(|parts| (parts.count.to_string(), format::size(parts.bytes)));
+        let (count, size) = known.unwrap_or_else(|| ("-".to_owned(), "-".to_owned()));
+        [id, path, count, size, user, begun]
     };
     let header = ["ID", "FOR", "PARTS", "SIZE", "USER", "BEGUN"];
     table::table(header, &["USER", "BEGUN", "PARTS"], found.iter().map(long_row))
@@ -161,7 +163,7 @@ async fn meant(client: &Client, text: &str, recursive: bool) -> Result<Vec<v1::M
     Ok(found)
 }
 
-/// None: the upload was completed or ended meanwhile.
+/// None: the upload was completed or ended meanwhile, or only the user who began it may see its parts.
 async fn parts(client: &Client, upload: &v1::MultipartInfo) -> Result<Option<Parts>, CliError> {
     let (id, mut all, mut after) = (id_of(upload)?, Parts::default(), 0);
     loop {
