@@ -99,6 +99,11 @@ pub(super) async fn start(names: Vec<String>, layout: Layout, output: Output) ->
                 false => format!("{id} runs, and was removed from the cluster: its log says what to do"),
             });
         }
+        // A gateway may have got another port.
+        if plan.of(Role::Gateway).any(|gateway| started.iter().any(|live| live.id == gateway.id)) {
+            let _lock = layout.lock().await?;
+            super::s3_env::write(&layout, &Plan::existing(&layout)?, output).await;
+        }
     } else {
         // Nothing can be ready without a leader, so there is nothing to wait for.
         output.note("too few metadata servers run for the cluster to be ready");
