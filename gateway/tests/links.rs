@@ -62,6 +62,7 @@ async fn a_link_gives_one_file_and_counts_downloads() {
         assert!(part.status == 206 && part.body == content[bytes], "{range}: {}", part.status);
         assert_eq!(used(&bench), count, "{range}: a download begins with the first byte");
     }
+    assert_eq!(bench.cluster.world.lock().metadata.later_parts, 2, "the cluster hears of the others too");
     for other in ["/other", "/d/other", "/../d/other", "/a%20b.html/x"] {
         assert_eq!(visit(&bench, "GET", other, "").await.status, 404, "{other}");
     }

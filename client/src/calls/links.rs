@@ -47,10 +47,11 @@ impl Client {
     }
 
     /// Counts a download. Only for gateways, which call it with the ticket of somebody who has opened a link.
+    /// `later_part`: the download does not begin with the first byte of the file.
     ///
     /// # Errors
     /// `limit_exceeded` if the link was used up meanwhile.
-    pub async fn use_link(&self) -> Result<v1::CommitPosition> {
-        self.change(|mutation| v1::UseLinkRequest { mutation: Some(mutation) }).await
+    pub async fn use_link(&self, later_part: bool) -> Result<v1::CommitPosition> {
+        self.change(|mutation| v1::UseLinkRequest { mutation: Some(mutation), later_part }).await
     }
 }

@@ -74,6 +74,8 @@ pub struct State {
     pub buckets: BTreeSet<String>,
     /// How often somebody has asked for a link, and fetched something with one.
     pub links_opened: u32,
+    /// Downloads with a link that did not begin with the first byte.
+    pub later_parts: u32,
     pub links_used: u32,
     /// The addresses of those who have opened links, as the gateway has said them.
     pub visitors: Vec<Bytes>,

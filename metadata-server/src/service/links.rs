@@ -38,6 +38,14 @@ impl UsesForTick {
         }
     }
 
+    /// Counts a use unless one waits already.
+    fn add_first(&self, link: CredentialId) {
+        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if waiting.len() < MOST_WAITING {
+            waiting.entry(link).or_insert(1);
+        }
+    }
+
     /// What one tick counts.
     pub fn take(&self) -> Vec<v1::LinkUses> {
         let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -166,7 +174,12 @@ impl Session {
             return Ok(v1::CommitPosition { position: result.position });
         }
         // Strangers can do this as often as they like, so it must not cost a log entry each time.
-        self.parts().link_uses.add(id);
+        // A program may fetch one file in many parts. But a link that was used must not look as if it was not.
+        if !request.later_part {
+            self.parts().link_uses.add(id);
+        } else if row.uses == 0 {
+            self.parts().link_uses.add_first(id);
+        }
         self.parts().audit.link_used(LinkUse { address: self.noted.address(), maker, link: id, path });
         Ok(v1::CommitPosition { position: view.position().0 })
     }

@@ -96,8 +96,8 @@ async fn a_link_opens_one_folder_until_it_is_taken_back() {
     let more = v1::CreateLinkRequest { mutation: mutation(), ..of("/photos/sub/") };
     assert_eq!(code(visitor.create_link(more).await), ErrorCode::PermissionDenied);
 
-    visitor.use_link(v1::UseLinkRequest { mutation: mutation() }).await.unwrap();
-    // The next tick counts it.
+    visitor.use_link(v1::UseLinkRequest { mutation: mutation(), later_part: true }).await.unwrap();
+    // The next tick counts it, because it is the first use.
     let list = v1::ListLinksRequest { user: "ann".into() };
     let used = eventually("a use", || {
         let (mut admin, list) = (server.admin(), list.clone());
@@ -142,8 +142,8 @@ async fn passwords_and_limits_hold() {
     assert_eq!((answer.key.as_str(), answer.folder, answer.limited), ("a", false, true));
     let channel = server.channel(server.tls(Role::Gateway, "g1"));
     let mut visitor = MetadataClient::with_interceptor(channel, Bearer(Some(answer.ticket)));
-    visitor.use_link(v1::UseLinkRequest { mutation: mutation() }).await.unwrap();
-    let again = visitor.use_link(v1::UseLinkRequest { mutation: mutation() }).await;
+    visitor.use_link(v1::UseLinkRequest { mutation: mutation(), later_part: false }).await.unwrap();
+    let again = visitor.use_link(v1::UseLinkRequest { mutation: mutation(), later_part: false }).await;
     assert_eq!(code(again), ErrorCode::LimitExceeded);
     // Content that is being read can be read to its end.
     assert_eq!(stat(&mut visitor, "/photos/a").await, Ok(()));

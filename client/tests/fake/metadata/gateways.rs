@@ -95,9 +95,15 @@ impl Gateway for Service {
 }
 
 impl Shared {
-    pub async fn use_link(&self, _: Request<UseLinkRequest>) -> Result<Response<CommitPosition>, Status> {
+    pub async fn use_link(
+        &self,
+        request: Request<UseLinkRequest>,
+    ) -> Result<Response<CommitPosition>, Status> {
         let mut world = self.enter()?;
-        world.metadata.links_used += 1;
+        match request.into_inner().later_part {
+            true => world.metadata.later_parts += 1,
+            false => world.metadata.links_used += 1,
+        }
         // Tests with a limit have only one link.
         for limit in world.metadata.links.values_mut().filter_map(|link| link.limit.as_mut()) {
             *limit = limit.checked_sub(1).ok_or_else(|| error(ErrorCode::LimitExceeded))?;

@@ -162,6 +162,8 @@ async fn content(visitor: &Visitor, mut head: Parts, key: &str) -> Answer {
     }
     if head.method == Method::GET && begins(&response) {
         visitor.count("file").await?;
+    } else if head.method == Method::GET && response.status() == StatusCode::PARTIAL_CONTENT {
+        visitor.note_later_part().await?;
     }
     Ok(response)
 }

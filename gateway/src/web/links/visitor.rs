@@ -83,7 +83,7 @@ impl Visitor {
     /// # Errors
     /// If the link was used up meanwhile.
     pub async fn count(&self, kind: &'static str) -> Result<(), ErrorPage> {
-        match self.client.use_link().await {
+        match self.client.use_link(false).await {
             Ok(_) => {
                 telemetry::link_used(kind);
                 Ok(())
@@ -91,6 +91,12 @@ impl Visitor {
             Err(error) if error.code == ErrorCode::LimitExceeded => Err(ErrorPage::used_up()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Tells the cluster of a download that does not begin with the first byte, so that the audit log has it.
+    pub async fn note_later_part(&self) -> Result<(), ErrorPage> {
+        self.client.use_link(true).await?;
+        Ok(())
     }
 }
 
