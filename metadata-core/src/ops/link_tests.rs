@@ -166,6 +166,9 @@ fn a_link_gives_nothing_that_came_after_a_deletion() {
         let old = link(&world, &photos, "a");
         world.ok(ann, Kind::PutLink(old.clone()));
         world.ok(ann, delete(&photos, "a"));
+        let id = CredentialId::from_slice(&old.link_id).unwrap();
+        let row = query::link(&world.kv, id).unwrap().unwrap();
+        assert!(query::link_has_ended(&world.kv, id, &row).unwrap());
         let second = world.ok(ann, put_inline(&photos, "a", b"two"));
         assert_eq!(second.file_id, first.file_id);
         assert_eq!(reads(&world, ann, &old, "/photos/a"), Err(ErrorCode::Unauthenticated));

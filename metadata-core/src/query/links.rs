@@ -27,7 +27,8 @@ pub fn links_of(kv: &dyn KvRead, owner: PrincipalId) -> Result<Vec<(CredentialId
 /// Whether a link has ended. A link that has not ended may still give nothing, because its maker may not read the file any more.
 pub fn link_has_ended(kv: &dyn KvRead, id: CredentialId, row: &v1::LinkRow) -> Result<bool, DfsError> {
     let given = Given::load(kv, PrincipalId::from_slice(&row.principal_id)?, id)?;
-    Ok(given.is_none() || is_used_up(row))
+    let file = head(kv, BucketId::from_slice(&row.bucket_id)?, &row.key)?.filter(|_| !row.file_id.is_empty());
+    Ok(given.is_none() || is_used_up(row) || file.is_some_and(|file| file.deleted))
 }
 
 /// Whether a link gives anything now: its maker must still be allowed to read what was shared. `viewer` is the caller who has
