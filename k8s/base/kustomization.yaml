@@ -19,8 +19,8 @@ resources:
   - network.yaml
 images:
   - name: distribute/metadata-server
-    newTag: 0.7.0
+    newTag: 0.8.0
   - name: distribute/chunk-server
-    newTag: 0.7.0
+    newTag: 0.8.0
   - name: distribute/gateway
-    newTag: 0.7.0
+    newTag: 0.8.0

@@ -27,7 +27,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: dfsctl
-      image: distribute/dfsctl:0.7.0
+      image: distribute/dfsctl:0.8.0
       imagePullPolicy: IfNotPresent
       # Does nothing until somebody uses it.
       command: [sleep, infinity]

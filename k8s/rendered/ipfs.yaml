@@ -321,7 +321,7 @@ spec:
         envFrom:
         - configMapRef:
             name: gateway-settings
-        image: distribute/gateway:0.7.0
+        image: distribute/gateway:0.8.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -434,7 +434,7 @@ spec:
         envFrom:
         - configMapRef:
             name: bridge-settings
-        image: distribute/ipfs-bridge:0.7.0
+        image: distribute/ipfs-bridge:0.8.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -577,7 +577,7 @@ spec:
         envFrom:
         - configMapRef:
             name: chunk-settings
-        image: distribute/chunk-server:0.7.0
+        image: distribute/chunk-server:0.8.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -739,7 +739,7 @@ spec:
         envFrom:
         - configMapRef:
             name: metadata-settings
-        image: distribute/metadata-server:0.7.0
+        image: distribute/metadata-server:0.8.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -247,7 +247,7 @@ spec:
         envFrom:
         - configMapRef:
             name: gateway-settings
-        image: distribute/gateway:0.7.0
+        image: distribute/gateway:0.8.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -378,7 +378,7 @@ spec:
         envFrom:
         - configMapRef:
             name: chunk-settings
-        image: distribute/chunk-server:0.7.0
+        image: distribute/chunk-server:0.8.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -538,7 +538,7 @@ spec:
         envFrom:
         - configMapRef:
             name: metadata-settings
-        image: distribute/metadata-server:0.7.0
+        image: distribute/metadata-server:0.8.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -11,7 +11,7 @@ use super::access_list_tests::Case;
 use crate::access::{Action, Actions, Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
-use crate::rules::features::{RELEASE_0_4, RELEASE_0_5};
+use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_7, RELEASE_0_8};
 use crate::testing::*;
 
 /// Ann has the bucket photos with the files a and sub/b. Bob may read it.
@@ -175,6 +175,26 @@ fn a_link_gives_nothing_that_came_after_a_deletion() {
         let new = link(&world, &photos, "a");
         world.ok(ann, Kind::PutLink(new.clone()));
         assert_eq!(reads(&world, ann, &new, "/photos/a"), Ok(()));
+    }
+}
+
+/// Somebody took a shared offer back, and the link gave the draft before it.
+#[test]
+fn from_level_8_on_a_link_gives_no_version_before_the_shared_one() {
+    for (level, expected) in [(RELEASE_0_7, Ok(())), (RELEASE_0_8, Err(ErrorCode::Unauthenticated))] {
+        let mut world = World::at_level(level);
+        let ann = world.user("ann");
+        let photos = world.ok(ann, bucket("photos", 3, 1000)).created_id;
+        world.ok(ann, put_inline(&photos, "a", b"draft"));
+        let shared = world.ok(ann, put_inline(&photos, "a", b"offer"));
+        let link = link(&world, &photos, "a");
+        world.ok(ann, Kind::PutLink(link.clone()));
+        let later = world.ok(ann, put_inline(&photos, "a", b"better offer"));
+        assert_eq!(reads(&world, ann, &link, "/photos/a"), Ok(()));
+        world.ok(ann, delete_version(&photos, "a", later.version));
+        assert_eq!(reads(&world, ann, &link, "/photos/a"), Ok(()));
+        world.ok(ann, delete_version(&photos, "a", shared.version));
+        assert_eq!(reads(&world, ann, &link, "/photos/a"), expected);
     }
 }
 

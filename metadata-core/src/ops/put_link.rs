@@ -11,6 +11,7 @@ use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::links::Links;
 use crate::rows::versions::{Newest, Versions};
+use crate::rules::features::RELEASE_0_8;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{buckets, credentials, links, versions};
 
@@ -49,7 +50,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
     let mut ends = v1::CredentialRow::default();
     credentials::extend(&mut ends, &ctx.clock, c.lifetime_ms);
     credentials::end_with_caller(ctx, &mut ends)?;
+    let knows_version = !c.file_id.is_empty() && ctx.feature_level()? >= RELEASE_0_8;
+    let file = versions::head(ctx, BucketId::from_slice(&c.bucket_id)?, &c.key)?.filter(|_| knows_version);
     let row = v1::LinkRow {
+        version: file.map_or(0, |file| file.version),
         principal_id: owner.to_vec().into(),
         bucket_id: c.bucket_id.clone(),
         key: c.key.clone(),

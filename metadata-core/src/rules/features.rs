@@ -30,8 +30,10 @@ pub(crate) const RELEASE_0_5: u32 = 5;
 pub(crate) const RELEASE_0_6: u32 = 6;
 /// The level of release 0.7: renames, and access lists that come with a write, do not get past bucket policies.
 pub(crate) const RELEASE_0_7: u32 = 7;
+/// The level of release 0.8: a share link knows its version, and a completion is made of the parts that an upload has.
+pub(crate) const RELEASE_0_8: u32 = 8;
 /// The highest level this build knows.
-pub const LATEST: u32 = RELEASE_0_7;
+pub const LATEST: u32 = RELEASE_0_8;
 
 /// Refuses a kind that the cluster does not take yet. Before Bootstrap everything is allowed.
 pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {

@@ -107,9 +107,10 @@ impl Given {
         if !is_folder {
             // Another file may have taken the name, and nobody has shared that one. A file that is put after the shared one was
             // deleted has the same id, because it continues the history. `since` tells them apart.
+            // And if the shared version is deleted, an older one becomes current, which nobody has shared either.
             let head = rows::get::<Heads>(kv, &(bucket_id, Tail(row.key.clone())))?;
             let file = rows::get::<Files>(kv, &FileId::from_slice(&row.file_id)?)?;
-            let is_same = head.is_some_and(|head| head.file_id == row.file_id)
+            let is_same = head.is_some_and(|head| head.file_id == row.file_id && head.version >= row.version)
                 && file.is_some_and(|file| file.since <= row.position);
             if !is_same {
                 return Ok(None);
