@@ -130,6 +130,13 @@ fn check_parts(upload: &mut v1::UploadRow, c: &v1::AppendPage) -> Result<(), Fau
         return refuse(ErrorCode::FailedPrecondition, "a multipart upload takes parts, and no pages");
     }
     if upload.chunks == 0 {
+        // The page may have the chunks of a part that is gone, and so counts for no quota any more.
+        if c.parts_replaced < upload.parts_replaced {
+            return refuse(
+                ErrorCode::Unavailable,
+                "a part was replaced while the upload was completed: retry",
+            );
+        }
         upload.parts_hash = c.parts_hash.clone();
     } else if upload.parts_hash != c.parts_hash {
         return refuse(

@@ -18,12 +18,15 @@ pub(super) fn check(c: &v1::CommitUpload) -> Check {
     forms::sealed_label(&c.sealed_etag)?;
     locks::check(c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
+    if !c.parts_hash.is_empty() {
+        forms::hash(&c.parts_hash, "hash of the list of parts")?;
+    }
     forms::root(&c.sealed_root)
 }
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
     ctx.require(Operation::CommitUpload)?;
-    let (id, upload) = uploads::find(ctx, &c.upload_id)?;
+    let (id, mut upload) = uploads::find(ctx, &c.upload_id)?;
     if let (v1::UploadState::Committed, Some(result)) = (upload.state(), &upload.result) {
         return Ok(v1::CommandResult { replayed: true, ..result.clone() });
     }
@@ -99,6 +102,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         own_id: versioning::gives_ids(&bucket),
         ..Default::default()
     };
+    // An empty file has no pages that say from which list of parts it comes.
+    if empty && upload.multipart && ctx.feature_level()? >= features::RELEASE_0_8 {
+        if c.parts_replaced < upload.parts_replaced {
+            return refuse(ErrorCode::InvalidArgument, "a part was replaced while the upload was completed");
+        }
+        upload.parts_hash = c.parts_hash.clone();
+    }
     uploads::bury(ctx, id, &upload, v1::UploadState::Committed, Some(result.clone()))?;
     // Each commit leaves a row that answers repetitions, so each deletes up to two old ones.
     uploads::forget_tombstones(ctx, 2)?;

@@ -8,6 +8,7 @@ use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::parts::Parts;
 use crate::rows::uploads::{Uploads, UploadsByActivity};
+use crate::rules::features::RELEASE_0_8;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{buckets, uploads};
 
@@ -25,7 +26,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutPart) -> OpResult {
     if upload.part_of.is_empty() || upload.state() != v1::UploadState::Open {
         return refuse(ErrorCode::UploadNotFound, "there is no such upload of a part");
     }
-    let (whole_id, whole) = uploads::find(ctx, &upload.part_of)?;
+    let (whole_id, mut whole) = uploads::find(ctx, &upload.part_of)?;
     if whole.state() != v1::UploadState::Open {
         return refuse(ErrorCode::UploadNotFound, "the multipart upload was completed already");
     }
@@ -44,6 +45,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutPart) -> OpResult {
     let key = (whole_id, c.number);
     if let Some(old) = ctx.get::<Parts>(&key)? {
         uploads::end_part(ctx, &old)?;
+        if ctx.feature_level()? >= RELEASE_0_8 {
+            whole.parts_replaced += 1;
+            ctx.put::<Uploads>(&whole_id, &whole);
+        }
     }
     ctx.delete::<UploadsByActivity>(&(upload.active_ms, id));
     upload.active_ms = uploads::NEVER_IDLE;
@@ -186,6 +191,26 @@ mod tests {
         world.ok(ann, commit(&whole, 2));
         world.release_all();
         assert_eq!(world.counters().trash_chunks, 1, "the part that the list does not name");
+    }
+
+    /// The whole took the chunks of a part that had just been replaced. No quota counted them, and no list could go on with it.
+    #[test]
+    fn from_level_8_on_no_page_is_made_of_a_part_that_was_replaced_meanwhile() {
+        for (level, is_refused) in [(RELEASE_0_8 - 1, false), (RELEASE_0_8, true)] {
+            let (mut world, ann, photos) = World::at_level(level).and_nodes(&["a", "b"], 2);
+            let begun = begin_as(&world, ann, &photos, multipart);
+            let whole = world.ok(ann, begun).created_id;
+            for _ in 0..2 {
+                let kept = part(&mut world, ann, &photos, &whole, 1, &[1]);
+                world.ok(ann, kept);
+            }
+            if is_refused {
+                world.fails(ann, referenced(&whole, &[1]), ErrorCode::Unavailable);
+            }
+            let Kind::AppendPage(c) = referenced(&whole, &[1]) else { unreachable!() };
+            world.ok(ann, Kind::AppendPage(v1::AppendPage { parts_replaced: u64::from(is_refused), ..c }));
+            world.ok(ann, commit(&whole, 1));
+        }
     }
 
     /// Both nodes have lost the chunk of a part. The client still has the bytes, and deletes them when it has a file.

@@ -344,6 +344,8 @@ impl Session {
             sealed_etag: seal_etag(&kek, facts.etag.as_ref(), entropy)?,
             lock: None,
             sealed_tags: bytes::Bytes::new(),
+            parts_hash: bytes::Bytes::new(),
+            parts_replaced: 0,
         })
     }
 

@@ -335,6 +335,21 @@ async fn parts_count_for_the_quota_until_the_upload_is_aborted() {
     server.stop().await;
 }
 
+/// The second caller believed that the file had his part.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_became_an_empty_file_is_not_completed_with_another_list() {
+    let mut server = TestServer::start().await;
+    let mut admin = data_on(&mut server, &NODES).await;
+    let mut upload = Upload::begin(&server, &mut admin, "/data/empty").await;
+    let full = [upload.put(&mut admin, 1, b"content").await];
+    let part = upload.begin_part(&mut admin).await.unwrap();
+    let empty = [keep(&mut admin, &part, 2, 0, b"").await];
+    let first = upload.complete(&mut admin, &empty).await.unwrap();
+    assert_eq!(code(upload.complete(&mut admin, &full).await), ErrorCode::UploadNotFound);
+    assert_eq!(upload.complete(&mut admin, &empty).await.unwrap().version, first.version);
+    server.stop().await;
+}
+
 /// Two clients complete the upload with different lists. The file is that of one of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn two_completions_at_once_do_not_mix() {

@@ -52,7 +52,7 @@ fn done_before(
     names: &[u8; NAMES_HASH_BYTES],
 ) -> Result<v1::CompleteMultipartResponse, DfsError> {
     match &row.result {
-        // An empty file has no pages that would say from which list they come.
+        // Before feature level 8 an empty file did not say from which list it came.
         Some(result) if row.parts_hash.is_empty() || row.parts_hash.starts_with(names) => done(view, result),
         _ => {
             let message = "the upload was completed with another list of parts, or ended";
@@ -119,7 +119,8 @@ impl Session {
         if row.chunks == 0 {
             check_version(&view, &row, request.if_version)?;
         }
-        let (wanted, before) = (request.parts, row.chunks);
+        let (wanted, before, parts_replaced) = (request.parts, row.chunks, row.parts_replaced);
+        let names = hash_of_names(&wanted);
         let mut chosen = self
             .scan(move |session| {
                 let keyring = session.parts().keyring.clone();
@@ -159,16 +160,18 @@ impl Session {
                 locations: vec![v1::StoredAtList::default(); page.entries.len()],
                 referenced: true,
                 parts_hash: chosen.hash.to_vec().into(),
+                parts_replaced,
             });
-            let step = self.step_of(&request.mutation, &format!("page {next}"))?;
+            // A page that was refused because a part had been replaced is another request when it is made again.
+            let step = self.step_of(&request.mutation, &format!("page {next} after {parts_replaced}"))?;
             position = self.propose(&step, kind).await?.position;
             next += page.entries.len() as u32;
         }
 
         let view = self.local()?;
         let row = query::upload_for(&view, self.viewer()?, id)?;
-        if let Some(result) = &row.result {
-            return done(&view, result);
+        if row.result.is_some() {
+            return done_before(&view, &row, &names);
         }
         // If this list has no chunks at all, no page has shown yet that another one is under way.
         if (row.chunks, row.bytes) != (chosen.chunks, chosen.size) {
@@ -178,9 +181,21 @@ impl Session {
         let facts = Facts { content_hash: None, content_type, user_metadata, etag: request.etag };
         let commit = self.commit_of(view, id, &row, facts).await?;
         let (if_version, sealed_tags) = (request.if_version, row.sealed_tags);
-        let kind = Kind::CommitUpload(v1::CommitUpload { if_version, sealed_tags, ..commit });
+        let parts_hash = chosen.hash.to_vec().into();
+        let kind = Kind::CommitUpload(v1::CommitUpload {
+            if_version,
+            sealed_tags,
+            parts_hash,
+            parts_replaced,
+            ..commit
+        });
         let result = self.propose(&request.mutation, kind).await?;
-        done(&self.local()?, &result)
+        let view = self.local()?;
+        match query::upload(&view, id)? {
+            // A call with another list may have been faster.
+            Some(row) if result.replayed => done_before(&view, &row, &names),
+            _ => done(&view, &result),
+        }
     }
 }
 
