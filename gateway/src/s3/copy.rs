@@ -25,6 +25,8 @@ use crate::{dates, etag, percent};
 
 /// The header that makes a PUT a copy.
 pub const SOURCE: &str = "x-amz-copy-source";
+/// How often a copy is tried if its source is written over meanwhile.
+const TRIES: usize = 5;
 
 /// The object that a request wants to copy, in the version that it names or that is the current one.
 struct Source {
@@ -86,8 +88,24 @@ fn replaces(request: &Request, directive: &str) -> Result<bool, S3Error> {
 
 /// PUT of an object with the source of a copy.
 pub async fn object(request: &Request) -> Result<Response, S3Error> {
+    let mut source = Source::find(request).await?;
+    for _ in 0..TRIES {
+        let error = match copy(request, &source).await {
+            Err(error) if matches!(error.code(), "NoSuchKey" | "NoSuchVersion" | "AccessDenied") => error,
+            answer => return answer,
+        };
+        // Somebody may have written over the source. Then its version is gone, or only for those who may read older ones.
+        let now = Source::find(request).await?;
+        if now.info.version == source.info.version {
+            return Err(error);
+        }
+        source = now;
+    }
+    Err(S3Error::new("SlowDown", "the source is written over again and again: retry later"))
+}
+
+async fn copy(request: &Request, source: &Source) -> Result<Response, S3Error> {
     let (client, to) = (request.client(), request.path());
-    let source = Source::find(request).await?;
     let replaces_metadata = replaces(request, "x-amz-metadata-directive")?;
     let mut own = CopyOptions { lock: locks::of_headers(request.headers())?, ..Default::default() };
     if replaces(request, "x-amz-tagging-directive")? {
@@ -117,7 +135,7 @@ pub async fn object(request: &Request) -> Result<Response, S3Error> {
     let copied = copied.map_err(|error| locks::error_of_cluster(error, "InvalidRequest"))?;
 
     // If somebody has written over the copy already, the answer has only its version.
-    let tag = copied.etag.clone().or(source.info.etag).unwrap_or_else(|| etag::of(&copied));
+    let tag = copied.etag.clone().or_else(|| source.info.etag.clone()).unwrap_or_else(|| etag::of(&copied));
     let mut document = Writer::new();
     write(&mut document, "CopyObjectResult", &tag, copied.updated_unix_ms);
     if let Some(checksum) = checksum {

@@ -251,11 +251,12 @@ impl Session {
         let own_metadata = check_metadata(&request.content_type, &request.user_metadata)?;
         self.locks_are_there(request.lock.as_ref())?;
         let (target, _) = self.file_to_write(&to, Action::Write).await?;
-        let ((found, row), view) = self.look_to_write(|view| self.find_content(view, &request.from)).await?;
-        // A repeated request gets its first answer.
-        if self.answered(&request.mutation)?.is_none() {
-            self.must_be_readable(&view, &found, &row).await?;
+        // A repeated request gets its first answer. Its source may be gone by now, because the copy has replaced it.
+        if let Some(result) = self.first_result(&request.mutation)? {
+            return self.info_after(&to, result);
         }
+        let ((found, row), view) = self.look_to_write(|view| self.find_content(view, &request.from)).await?;
+        self.must_be_readable(&view, &found, &row).await?;
         let target_id = BucketId::from_slice(&target.bucket_id)?;
         let file = self.new_file_id();
         // The key stays the same and is wrapped for the new file, so the pages need not change.

@@ -175,11 +175,22 @@ impl Session {
     /// The position at which this request ran, if it was answered before. So a repeated removal does not complain that
     /// there is nothing to remove.
     pub(super) fn answered(&self, mutation: &Option<v1::Mutation>) -> Result<Option<u64>, DfsError> {
+        Ok(self.done_row(mutation)?.map(|row| row.position))
+    }
+
+    /// The result of this request, if it has succeeded before.
+    pub(super) fn first_result(
+        &self,
+        mutation: &Option<v1::Mutation>,
+    ) -> Result<Option<v1::CommandResult>, DfsError> {
+        Ok(self.done_row(mutation)?.and_then(|row| row.result))
+    }
+
+    fn done_row(&self, mutation: &Option<v1::Mutation>) -> Result<Option<v1::RequestRow>, DfsError> {
         let Some(mutation) = mutation else { return Ok(None) };
         let request = (self.principal_id()?, RequestId::from_slice(&mutation.request_id)?);
         let row = rows::get::<Requests>(&self.local()?, &request).map_err(DfsError::from)?;
-        let done = row.filter(|row| row.result.as_ref().is_some_and(|result| result.error.is_none()));
-        Ok(done.map(|row| row.position))
+        Ok(row.filter(|row| row.result.as_ref().is_some_and(|result| result.error.is_none())))
     }
 
     /// Proposes in the cluster's own name.

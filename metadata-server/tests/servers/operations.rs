@@ -73,7 +73,7 @@ async fn small_files_there_and_back() {
         to: "/photos/copy".into(),
         ..Default::default()
     };
-    admin.copy(copy).await.unwrap();
+    let copied = admin.copy(copy.clone()).await.unwrap().into_inner();
     let delete = v1::DeleteRequest {
         mutation: mutation(),
         file: by_path("/photos/again"),
@@ -83,6 +83,8 @@ async fn small_files_there_and_back() {
     };
     admin.delete(delete).await.unwrap();
     assert_eq!(read_inline(&mut admin, "/photos/copy").await, b"once");
+    // A repeated copy looked for its source first, and failed although it had been made.
+    assert_eq!(admin.copy(copy).await.unwrap().into_inner().version, copied.version);
     let moved = v1::RenameRequest {
         mutation: mutation(),
         from: "/photos/copy".into(),
