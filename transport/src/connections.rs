@@ -2,7 +2,7 @@
 //!
 //! A server of the cluster is known by its certificate. A client is known as soon as one of its requests has shown a
 //! credential that the server accepts ([`admit`]). All other connections are strangers. There are few places for
-//! strangers, and the one that has been here longest makes room for the next. So a new connection always has the moment
+//! strangers, and one that has been here long makes room for the next. So a new connection always has the moment
 //! that it needs to show its credential, and connections that never show one can only push out each other. If new
 //! connections were refused instead, somebody who opens many and does nothing would lock out everybody else.
 //!
@@ -119,6 +119,7 @@ struct Table {
 struct Stranger {
     network: IpAddr,
     handle: Arc<ConnectionHandle>,
+    requests: Arc<Mutex<Requests>>,
 }
 
 impl Table {
@@ -152,9 +153,16 @@ impl Table {
         Some(handle)
     }
 
-    /// Ends the oldest stranger's connection that `meant` accepts. Returns false if there is none.
+    /// Ends one of the strangers' connections that `meant` accepts. Returns false if there is none. It is the one that has been
+    /// idle longest, so that the download of a public file goes on. But it is always in the older half, because the newer
+    /// ones may be about to show a credential.
     fn dismiss(&mut self, meant: impl Fn(&Stranger) -> bool) -> bool {
-        let oldest = self.strangers.iter().find(|(_, stranger)| meant(stranger)).map(|(number, _)| *number);
+        let all: Vec<_> = self.strangers.iter().filter(|(_, stranger)| meant(stranger)).collect();
+        let idle = all[..all.len() / 2].iter().filter_map(|(number, stranger)| {
+            let requests = lock(&stranger.requests);
+            (requests.open == 0).then_some((requests.since, **number))
+        });
+        let oldest = idle.min().map(|(_, number)| number).or(all.first().map(|(number, _)| **number));
         let Some(stranger) = oldest.and_then(|number| self.strangers.remove(&number)) else { return false };
         stranger.handle.leave();
         true
@@ -213,10 +221,12 @@ impl Connections {
         let number = table.next;
         table.next += 1;
         let handle = Arc::new(ConnectionHandle::default());
+        let requests = Arc::new(Mutex::new(Requests { open: 0, since: Instant::now() }));
         if is_server {
             table.servers += 1;
         } else {
-            table.strangers.insert(number, Stranger { network, handle: Arc::clone(&handle) });
+            let stranger = Stranger { network, handle: Arc::clone(&handle), requests: Arc::clone(&requests) };
+            table.strangers.insert(number, stranger);
         }
         Some(Arc::new(Connection {
             all: Arc::clone(self),
@@ -225,15 +235,19 @@ impl Connections {
             known: AtomicBool::new(is_server),
             user: OnceLock::new(),
             handle,
-            requests: Mutex::new(Requests { open: 0, since: Instant::now() }),
+            requests,
             unread: AtomicUsize::new(0),
             reader: AtomicWaker::new(),
         }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.table)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// One connection. The stream, the requests on it and their answers share it; its place is free when all are gone.
@@ -246,7 +260,7 @@ pub(crate) struct Connection {
     /// Whose credential was shown first.
     user: OnceLock<PrincipalId>,
     handle: Arc<ConnectionHandle>,
-    requests: Mutex<Requests>,
+    requests: Arc<Mutex<Requests>>,
     /// Bytes that came from a stranger and that no request has taken.
     unread: AtomicUsize,
     reader: AtomicWaker,
@@ -346,7 +360,7 @@ impl Connection {
     }
 
     fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.requests)
     }
 }
 
@@ -441,6 +455,20 @@ mod tests {
         for stays in [third, fourth, fifth, sixth] {
             assert!(!leaves(&stays));
         }
+    }
+
+    /// Browsers keep their connections for a while. Nine new ones a second ended each long download of a public file.
+    #[test]
+    fn a_stranger_who_is_served_stays_while_old_ones_are_idle() {
+        let all = all(4, 4);
+        let served = enter(&all, "10.0.0.1");
+        let _request = served.begin_request();
+        let idle: Vec<_> = (0..20).map(|_| enter(&all, "10.0.0.1")).collect();
+        assert!(!leaves(&served) && leaves(&idle[16]));
+        // Open requests do not keep a newcomer out.
+        let _requests = [idle[17].begin_request(), idle[18].begin_request()];
+        let newcomer = enter(&all, "10.0.0.1");
+        assert!(leaves(&served) && !leaves(&idle[19]) && !leaves(&newcomer));
     }
 
     #[test]

@@ -38,7 +38,7 @@ pub struct ListenLimits {
     pub connections: usize,
     /// Of them, only servers of the cluster may use the last so many.
     pub for_servers: usize,
-    /// Connections that have shown no credential yet; the oldest makes room for the next.
+    /// Connections that have shown no credential yet; an old one makes room for the next.
     pub strangers: usize,
     /// Of them, so many from one address.
     pub strangers_per_address: usize,
