@@ -47,22 +47,54 @@ class Request(typing.NamedTuple):
             connection.close()
 
 
-def signed(method, target, headers=(), body=b"", hours=0):
+def sha256(content):
+    return hashlib.sha256(content).hexdigest()
+
+
+def scope(time):
+    return f"{time[:8]}/{os.environ['AWS_REGION']}/s3/aws4_request"
+
+
+def signature(kind, time, *lines):
+    """The administrator's signature of version 4 for these lines."""
+    # Each step signs with the result of the one before it.
+    result = f"AWS4{os.environ['AWS_SECRET_ACCESS_KEY']}".encode()
+    for step in [*scope(time).split("/"), "\n".join([kind, time, scope(time), *lines])]:
+        result = hmac.digest(result, step.encode(), "sha256")
+    return result.hex()
+
+
+def now(hours=0):
+    time = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=hours)
+    return time.strftime("%Y%m%dT%H%M%SZ")
+
+
+def signed(method, target, headers=(), body=b"", hours=0, body_hash=None):
     """A request with the administrator's signature of version 4, from a clock that is wrong by so many hours.
 
     The query of `target` must be as it is signed: sorted, encoded, and with `=` behind each name.
     """
-    now = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(hours=hours)
-    time, body_hash = now.strftime("%Y%m%dT%H%M%SZ"), hashlib.sha256(body).hexdigest()
+    time, body_hash = now(hours), body_hash or sha256(body)
     headers = sorted([("host", HOST), ("x-amz-content-sha256", body_hash), ("x-amz-date", time), *headers])
     names = ";".join(name for name, _ in headers)
     path, _, query = target.partition("?")
     lines = [method, path, query, *(f"{name}:{value}" for name, value in headers), "", names, body_hash]
-    scope = f"{time[:8]}/{os.environ['AWS_REGION']}/s3/aws4_request"
-    text = "\n".join(["AWS4-HMAC-SHA256", time, scope, hashlib.sha256("\n".join(lines).encode()).hexdigest()])
-    # Each step signs with the result of the one before it.
-    result = f"AWS4{os.environ['AWS_SECRET_ACCESS_KEY']}".encode()
-    for step in [*scope.split("/"), text]:
-        result = hmac.digest(result, step.encode(), "sha256")
-    fields = f"Credential={os.environ['AWS_ACCESS_KEY_ID']}/{scope}, SignedHeaders={names}, Signature={result.hex()}"
+    result = signature("AWS4-HMAC-SHA256", time, sha256("\n".join(lines).encode()))
+    fields = f"Credential={os.environ['AWS_ACCESS_KEY_ID']}/{scope(time)}, SignedHeaders={names}, Signature={result}"
     return Request(method, target, [*headers, ("authorization", f"AWS4-HMAC-SHA256 {fields}")], body)
+
+
+def signed_url(method, path, parameters, body=b""):
+    """A request with a presigned URL that has these further parameters in its query."""
+    time = now()
+    own = {
+        "X-Amz-Algorithm": "AWS4-HMAC-SHA256",
+        "X-Amz-Credential": f"{os.environ['AWS_ACCESS_KEY_ID']}/{scope(time)}",
+        "X-Amz-Date": time,
+        "X-Amz-Expires": "600",
+        "X-Amz-SignedHeaders": "host",
+    }
+    query = urllib.parse.urlencode(sorted({**own, **parameters}.items()), quote_via=urllib.parse.quote)
+    lines = [method, path, query, f"host:{HOST}", "", "host", "UNSIGNED-PAYLOAD"]
+    result = signature("AWS4-HMAC-SHA256", time, sha256("\n".join(lines).encode()))
+    return Request(method, f"{path}?{query}&X-Amz-Signature={result}", [("host", HOST)], body)

@@ -6,7 +6,7 @@ The environment is that of walk.py.
 import re
 
 from abuse import answer
-from by_hand import signed
+from by_hand import signed, signed_url
 from failures import report, step
 from walk import client
 
@@ -85,6 +85,17 @@ def an_empty_version_id(s3):
     assert content(s3, "versioned") == b"current"
 
 
+def headers_in_a_url(s3):
+    """The libraries of AWS for JavaScript put them there."""
+    path = f"/{BUCKET}/by-url"
+    put = signed_url("PUT", path, {"Content-Type": "image/png", "Cache-Control": "no-store"}, b"picture")
+    assert answer(put.adding("content-type", "text/html")) == (200, None)
+    found = s3.head_object(Bucket=BUCKET, Key="by-url")
+    assert (found["ContentType"], found["CacheControl"]) == ("image/png", "no-store")
+    s3.put_object(Bucket=BUCKET, Key="by-url", Body=b"picture", ChecksumAlgorithm="SHA1")
+    assert "x-amz-checksum-sha1" in signed_url("GET", path, {"x-amz-checksum-mode": "ENABLED"}).send()[1]
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
@@ -94,6 +105,7 @@ def main():
     step(names_of_downloads, s3)
     step(tags_of_a_new_bucket, s3)
     step(an_empty_version_id, s3)
+    step(headers_in_a_url, s3)
     report()
 
 

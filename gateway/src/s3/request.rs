@@ -40,9 +40,14 @@ pub struct Request {
 impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
     pub fn new(gateway: Gateway, caller: Caller, mut head: Parts, address: Address, query: Query) -> Self {
+        let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
         for (name, value) in &query {
             let header = route::header(name).filter(|name| counts_in_query(name.as_str(), value));
             if let (Some(name), Ok(value)) = (header, HeaderValue::from_bytes(value.as_bytes())) {
+                // Anybody with the URL can add such a header. Those of S3 itself must be signed.
+                if is_query_signed && !name.as_str().starts_with("x-amz-") {
+                    head.headers.remove(&name);
+                }
                 head.headers.entry(name).or_insert(value);
             }
         }
@@ -182,7 +187,9 @@ impl Request {
 /// counts.
 fn counts_in_query(header: &str, value: &str) -> bool {
     let Some((kind, _)) = checksums::in_header(header) else {
-        return !header.starts_with("x-amz-checksum-") && header != "x-amz-sdk-checksum-algorithm";
+        let about = header.strip_prefix("x-amz-checksum-");
+        return about.is_none_or(|about| ["algorithm", "mode", "type"].contains(&about))
+            && header != "x-amz-sdk-checksum-algorithm";
     };
     let of_nothing = Digests::new(Wanted { md5: false, checksum: Some(kind) }).finish().checksum;
     of_nothing.is_none_or(|checksum| STANDARD.encode(checksum.value) != value)

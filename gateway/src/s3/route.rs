@@ -295,7 +295,8 @@ fn is_signers(name: &str) -> bool {
 /// The header for which this name of a query stands. Who signs a URL can put headers into it.
 pub fn header(name: &str) -> Option<HeaderName> {
     let name = name.to_ascii_lowercase();
-    let is_header = name.starts_with("x-amz-") || ["content-md5", "content-type"].contains(&name.as_str());
+    let is_header = name.starts_with("x-amz-")
+        || ["cache-control", "content-md5", "content-type"].contains(&name.as_str());
     HeaderName::try_from(name).ok().filter(|_| is_header)
 }
 

@@ -178,7 +178,8 @@ impl Signed {
 /// older gateways do not look for it there.
 fn is_header(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    name.starts_with("x-") && name != SOURCE
+    (name.starts_with("x-") && name != SOURCE)
+        || ["cache-control", "content-md5", "content-type"].contains(&name.as_str())
 }
 
 /// What the request may do. None: S3 has no such operation.
