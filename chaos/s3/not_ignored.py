@@ -59,6 +59,8 @@ def dates_of_writes(s3):
 
     s3.put_object(Bucket=BUCKET, Key="dated", Body=b"new")
     assert (since(2015), since(2015, "DELETE")) == (FAILED, (501, "NotImplemented"))
+    elsewhere = ("if-unmodified-since", "Thu, 01 Jan 2015 00:00:00 +0100")
+    assert answer(signed("PUT", f"/{BUCKET}/dated", [elsewhere]))[0] == 400
     assert content(s3, "dated") == b"new"
     assert since(2105, body=b"newer") == (200, None) and content(s3, "dated") == b"newer"
 

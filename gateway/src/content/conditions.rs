@@ -92,6 +92,10 @@ pub async fn for_write(client: &Client, path: &str, headers: &HeaderMap) -> Resu
     if wanted.is_none() && unwanted.is_none() && !headers.contains_key(UNCHANGED) {
         return Ok(None);
     }
+    // A read ignores such a date. A write would replace what the caller wants to keep.
+    if headers.contains_key(UNCHANGED) && text(headers, UNCHANGED).and_then(dates::read_http).is_none() {
+        return Err(Fault::malformed(format!("{UNCHANGED} must be a time such as {:?}", dates::http(0))));
+    }
     let current = match client.stat(path).await {
         // A delete marker has a version too, but conditions are only about versions with content.
         Ok(info) => (!info.deleted).then_some(info),
