@@ -236,6 +236,8 @@ async fn what_is_no_good_request_is_refused() {
         ("GET /b/bucket/none", "", 404),
         ("PUT /b/bucket/f?versoin=1", "", 400),
         ("GET /b/bucket/f?version=x", "", 400),
+        ("DELETE /b/bucket/f?version=0", "", 400),
+        ("DELETE /b/bucket/f?version=5", "if-match: *\r\n", 400),
         ("GET /b/bucket/%ff", "", 400),
         ("GET /files/1", "", 400),
         ("POST /files/upload", "", 400),

@@ -26,6 +26,8 @@ mod shapes;
 pub mod strangers;
 mod written;
 
+use std::num::NonZeroU64;
+
 use axum::extract::{Request, State};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse as _, Response};
@@ -200,6 +202,10 @@ async fn remove(State(web): State<Web>, request: Request) -> Answer {
     let (head, _) = request.into_parts();
     let [version] = query(&head, ["version"])?;
     let path = path(&head)?;
+    if version.is_some() && conditions::has_any(&head.headers) {
+        let message = "a condition is about the current file, and cannot go together with a version";
+        return Err(Fault::malformed(message).into());
+    }
     let client = web.client(&head).await?;
     let if_version = conditions::for_write(&client, &path, &head.headers).await?;
     let condition = Condition { if_version, ..Default::default() };
@@ -227,8 +233,10 @@ fn id(head: &Parts) -> Result<FileId, Fault> {
 
 fn at_version(file: FileRef, version: Option<String>) -> Result<FileRef, Fault> {
     let Some(version) = version else { return Ok(file) };
-    let version = version.parse().map_err(|_| Fault::malformed("version is not a number"))?;
-    Ok(file.at_version(version))
+    // To the cluster 0 is the version that S3 calls `null`, which can be the current file.
+    let version: NonZeroU64 =
+        version.parse().map_err(|_| Fault::malformed("version is not a number from 1 on"))?;
+    Ok(file.at_version(version.get()))
 }
 
 /// The values of these parameters. All others are refused, because a misspelt one would change what is done.
