@@ -98,6 +98,17 @@ def headers_in_a_url(s3):
     assert "x-amz-checksum-sha1" in signed_url("GET", path, {"x-amz-checksum-mode": "ENABLED"}).send()[1]
 
 
+def a_checksum_that_no_part_has(s3):
+    upload = {"Bucket": BUCKET, "Key": "claimed"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"part")["ETag"]}
+
+    def complete(**claim):
+        return answer(lambda: s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{**part, **claim}]}))
+
+    assert (complete(ChecksumSHA256="A" * 43 + "="), complete()) == ((400, "InvalidPart"), (200, None))
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
@@ -108,6 +119,7 @@ def main():
     step(tags_of_a_new_bucket, s3)
     step(an_empty_version_id, s3)
     step(headers_in_a_url, s3)
+    step(a_checksum_that_no_part_has, s3)
     report()
 
 

@@ -263,7 +263,8 @@ fn is_same(wanted: &Named, part: &PartInfo) -> bool {
     let differs = |(element, text): &(String, String)| {
         let own =
             checksum.as_ref().filter(|own| element[..] == *format!("Checksum{}", checksums::name(own.kind)));
-        own.is_some_and(|own| own.text != *text)
+        // What the part was not put with cannot be compared, and must not pass for that.
+        !text.is_empty() && own.is_none_or(|own| own.text != *text)
     };
     digest.is_some() && digest == wanted.digest && !wanted.checksums.iter().any(differs)
 }
