@@ -172,6 +172,9 @@ impl Operations {
             Some(key) => signature_v4::are_signed(&request, &secret_of(&self.parts.keyring, &key)?),
             None => false,
         };
+        if !good {
+            self.parts.audit.refused(Refusal::new(None, "CheckPieces", &request.access_key));
+        }
         Ok(v1::CheckPiecesResponse { good })
     }
 
