@@ -16,7 +16,7 @@ from functools import partial
 
 from botocore.exceptions import ClientError
 
-from by_hand import HOST, Request, signed
+from by_hand import HOST, Request, signed, signed_in_pieces
 from failures import case, report
 from walk import client, keys
 
@@ -110,7 +110,21 @@ def changed_requests(s3, _bob):
         row.refuses(name, change(good), want, good)
     for hours in (-1, 1):
         row.refuses(f"a signature of {hours} hours", row.put(hours=hours), (403, "RequestTimeTooSkewed"), row.put())
+    changed_pieces(row)
     return row
+
+
+def changed_pieces(row):
+    pieces = [b"x" * 65536, b"the last piece"]
+    checksum = ("x-amz-checksum-sha256", base64.b64encode(hashlib.sha256(b"".join(pieces)).digest()).decode())
+    for name, trailer, change in [
+        ("a changed piece", None, lambda body: body.replace(b"last", b"lost")),
+        ("a changed signature of the trailer", checksum, lambda body: body[:-68] + b"0" * 64 + body[-4:]),
+    ]:
+        key = next(NAMES)
+        good = signed_in_pieces(f"/{row.bucket}/{key}", pieces, trailer)
+        row.refuses(name, good._replace(body=change(good.body)), WRONG_SIGNATURE, good)
+        assert row.owner.get_object(Bucket=row.bucket, Key=key)["Body"].read() == b"".join(pieces)
 
 
 def two_signatures_or_none(s3, _bob):

@@ -98,3 +98,20 @@ def signed_url(method, path, parameters, body=b""):
     lines = [method, path, query, f"host:{HOST}", "", "host", "UNSIGNED-PAYLOAD"]
     result = signature("AWS4-HMAC-SHA256", time, sha256("\n".join(lines).encode()))
     return Request(method, f"{path}?{query}&X-Amz-Signature={result}", [("host", HOST)], body)
+
+
+def signed_in_pieces(target, pieces, trailer=None):
+    """A PUT in the form aws-chunked, in which each piece has a signature. So has `trailer`, a header behind them."""
+    headers = [("content-encoding", "aws-chunked"), ("x-amz-decoded-content-length", str(sum(map(len, pieces))))]
+    headers += [("x-amz-trailer", trailer[0])] if trailer else []
+    form = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" + ("-TRAILER" if trailer else "")
+    request = signed("PUT", target, headers, body_hash=form)
+    time, last, body = request.header("x-amz-date"), request.header("authorization")[-64:], b""
+    for piece in [*pieces, b""]:
+        last = signature("AWS4-HMAC-SHA256-PAYLOAD", time, last, sha256(b""), sha256(piece))
+        body += f"{len(piece):x};chunk-signature={last}\r\n".encode() + (piece + b"\r\n" if piece else b"")
+    if trailer:
+        line = ":".join(trailer)
+        last = signature("AWS4-HMAC-SHA256-TRAILER", time, last, sha256(f"{line}\n".encode()))
+        body += f"{line}\r\nx-amz-trailer-signature:{last}\r\n".encode()
+    return request._replace(body=body + b"\r\n")

@@ -109,6 +109,18 @@ def a_checksum_that_no_part_has(s3):
     assert (complete(ChecksumSHA256="A" * 43 + "="), complete()) == ((400, "InvalidPart"), (200, None))
 
 
+def encryption(s3):
+    file = {"Bucket": BUCKET, "Key": "encrypted"}
+    answers = [s3.put_object(**file, ServerSideEncryption="AES256"), s3.head_object(**file)]
+    assert [one["ServerSideEncryption"] for one in answers] == ["AES256"] * 2
+
+    def choose(algorithm):
+        rules = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": algorithm}}]}
+        return answer(lambda: s3.put_bucket_encryption(Bucket=BUCKET, ServerSideEncryptionConfiguration=rules))
+
+    assert (choose("AES256"), choose("aws:kms")) == ((200, None), (501, "NotImplemented"))
+
+
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
@@ -120,6 +132,7 @@ def main():
     step(an_empty_version_id, s3)
     step(headers_in_a_url, s3)
     step(a_checksum_that_no_part_has, s3)
+    step(encryption, s3)
     report()
 
 

@@ -41,6 +41,7 @@ fn run(context: &Context) -> Result<()> {
         users.program("not_ignored.py", &[]).map(drop),
         command_line(context, &cluster, &users),
         restored(&cluster),
+        versions_of_dfsctl(&cluster),
         hot_file(context, &cluster),
     ];
     let failed: Vec<_> =
@@ -54,6 +55,26 @@ fn run(context: &Context) -> Result<()> {
     users.walk(&["end", note])?;
 
     links(&cluster, &users)
+}
+
+/// `dfsctl` has the versions and locks that S3 has.
+fn versions_of_dfsctl(cluster: &Cluster) -> Result<()> {
+    let (local, file) = (cluster.scratch().join("version"), "dfs://versioned/file");
+    cluster.dfsctl(["bucket", "create", "versioned", "--versioning", "on"])?;
+    let put = |content: &str| {
+        std::fs::write(&local, content)?;
+        cluster.dfsctl(["put", local.to_str().context("a path that is text")?, file])?;
+        anyhow::Ok(cluster.json(["stat", file])?["version"].to_string())
+    };
+    put("first")?;
+    let second = put("second")?;
+    cluster.dfsctl(["bucket", "set", "versioned", "--lock", "governance=1d"])?;
+    let locked = put("third")?;
+    ensure!(cluster.dfsctl(["rm", "--version", &locked, file]).is_err(), "a locked version was deleted");
+    cluster.dfsctl(["rm", "--bypass", "--version", &locked, file])?;
+    cluster.dfsctl(["rm", "--version", &second, file])?;
+    ensure!(cluster.dfsctl(["get", file, "-"])? == b"first", "the version before is not the current one");
+    Ok(())
 }
 
 fn top() -> PathBuf {

@@ -213,6 +213,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_abort_between_two_pages_of_the_whole_leaves_nothing() {
+        let (mut world, ann, photos, whole) = world();
+        let kept = part(&mut world, ann, &photos, &whole, 1, &[1, 2]);
+        world.ok(ann, kept);
+        world.ok(ann, referenced(&whole, &[1]));
+        world.ok(ann, abort(&whole));
+        let Kind::AppendPage(c) = referenced(&whole, &[2]) else { unreachable!() };
+        world.fails(ann, Kind::AppendPage(v1::AppendPage { first_index: 1, ..c }), ErrorCode::UploadNotFound);
+        world.fails(ann, commit(&whole, 1), ErrorCode::UploadNotFound);
+        world.release_all();
+        assert_eq!((world.counters().uploads, world.counters().trash_chunks), (0, 2));
+    }
+
     /// Both nodes have lost the chunk of a part. The client still has the bytes, and deletes them when it has a file.
     #[test]
     fn a_part_that_no_node_has_any_more_becomes_no_file() {
