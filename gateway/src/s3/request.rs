@@ -10,8 +10,9 @@ use dfs_client::v1::{Checksum, FileInfo};
 use dfs_client::{Client, ErrorCode, FileRef};
 use dfs_types::PrincipalId;
 use dfs_types::ids::hex;
+use http::header::CONTENT_LENGTH;
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use server_kit::Place;
 
 use super::address::Address;
@@ -41,8 +42,10 @@ impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
     pub fn new(gateway: Gateway, caller: Caller, mut head: Parts, address: Address, query: Query) -> Self {
         let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
+        let is_empty = head.method == Method::PUT
+            && head.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
         for (name, value) in &query {
-            let header = route::header(name).filter(|name| counts_in_query(name.as_str(), value));
+            let header = route::header(name).filter(|name| counts_in_query(name.as_str(), value, is_empty));
             if let (Some(name), Ok(value)) = (header, HeaderValue::from_bytes(value.as_bytes())) {
                 // Anybody with the URL can add such a header. Those of S3 itself must be signed.
                 if is_query_signed && !name.as_str().starts_with("x-amz-") {
@@ -184,15 +187,15 @@ impl Request {
 }
 
 /// Some libraries write the checksum of an empty body into each URL, with its kind, whatever will be sent. Any other checksum
-/// counts.
-fn counts_in_query(header: &str, value: &str) -> bool {
+/// counts, and so does this one if the request puts an empty body.
+fn counts_in_query(header: &str, value: &str, is_empty: bool) -> bool {
     let Some((kind, _)) = checksums::in_header(header) else {
         let about = header.strip_prefix("x-amz-checksum-");
         return about.is_none_or(|about| ["algorithm", "mode", "type"].contains(&about))
             && header != "x-amz-sdk-checksum-algorithm";
     };
     let of_nothing = Digests::new(Wanted { md5: false, checksum: Some(kind) }).finish().checksum;
-    of_nothing.is_none_or(|checksum| STANDARD.encode(checksum.value) != value)
+    is_empty || of_nothing.is_none_or(|checksum| STANDARD.encode(checksum.value) != value)
 }
 
 /// What is known of an object. The cluster also shows deleted files to those who may see them, but to S3 clients they do not
