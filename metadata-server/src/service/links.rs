@@ -70,7 +70,7 @@ fn info(
         path: path_of(kv, row)?,
         user: name_of(kv, &row.principal_id)?,
         created_unix_ms: row.created_unix_ms,
-        expires_unix_ms: row.expires_unix_ms,
+        expires_unix_ms: expiry(row, &query::clock(kv)?),
         has_password: !row.password_hash.is_empty(),
         max_uses: row.max_uses,
         uses: row.uses,
@@ -78,6 +78,15 @@ fn info(
         ended: query::link_has_ended(kv, id, row)?,
         position,
     })
+}
+
+/// When a link expires, for people to read; 0: never. One that was made in the first second of a cluster knows only the cluster
+/// time of that, because the wall clocks were not known yet.
+fn expiry(row: &v1::LinkRow, clock: &v1::ClockRow) -> u64 {
+    if row.expires_unix_ms != 0 || row.expires_ms == 0 {
+        return row.expires_unix_ms;
+    }
+    (clock.unix_ms.max(row.created_unix_ms) + row.expires_ms).saturating_sub(clock.cluster_ms)
 }
 
 /// `/bucket/key` of what was shared.
@@ -188,6 +197,15 @@ impl Session {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Such a link was listed as one that never expires.
+    #[test]
+    fn a_link_of_the_first_second_says_when_it_expires() {
+        let clock = |cluster_ms, unix_ms| v1::ClockRow { cluster_ms, unix_ms, ..Default::default() };
+        let link = v1::LinkRow { created_unix_ms: 9000, expires_ms: 500, ..Default::default() };
+        assert_eq!([expiry(&link, &clock(0, 0)), expiry(&link, &clock(700, 9700))], [9500; 2]);
+        assert_eq!(expiry(&v1::LinkRow { expires_ms: 0, ..link }, &clock(700, 9700)), 0);
+    }
 
     #[test]
     fn ticks_count_all_uses_in_bounded_steps() {
