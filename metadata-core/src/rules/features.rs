@@ -32,8 +32,10 @@ pub(crate) const RELEASE_0_6: u32 = 6;
 pub(crate) const RELEASE_0_7: u32 = 7;
 /// The level of release 0.8: a share link knows its version, and a completion is made of the parts that an upload has.
 pub(crate) const RELEASE_0_8: u32 = 8;
+/// The level of release 0.9. It is unreleased, so every change to `apply` since release 0.8 belongs to it.
+pub const RELEASE_0_9: u32 = 9;
 /// The highest level this build knows.
-pub const LATEST: u32 = RELEASE_0_8;
+pub const LATEST: u32 = RELEASE_0_9;
 
 /// Refuses a kind that the cluster does not take yet. Before Bootstrap everything is allowed.
 pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
