@@ -1,9 +1,9 @@
 //! A network between the servers of a cluster that can be broken. Each server listens at another address than the one that
 //! others know (`dfsctl dev up --listen-ip`), and a proxy in this process connects the two.
 //!
-//! A proxy finds out through /proc which server calls. So the link between two processes can be cut, slowed down, reset, or
-//! have bits flipped, in one direction or both. Each fault is a guard, and ends when it is dropped. Reading /proc needs root,
-//! because servers hide their open files from other processes of their user.
+//! A proxy finds out through /proc which server calls. So the link between two processes can be cut, delayed, throttled,
+//! reset, or have bits flipped, in one direction or both. Each fault is a guard, and ends when it is dropped. Reading /proc needs
+//! root, because servers hide their open files from other processes of their user.
 
 mod proxy;
 mod rules;
@@ -123,6 +123,16 @@ impl Net {
     /// Delays every byte from and to a server by this time.
     pub fn slow(&self, server: &str, delay: Duration) -> Fault {
         self.trouble(self.all_links(server), Trouble { delay, ..Trouble::default() })
+    }
+
+    /// Limits each link from and to a server to this bandwidth. For chosen links there is [`Trouble::throttle`].
+    pub fn throttle(&self, server: &str, bytes_per_second: u64) -> Fault {
+        self.trouble(self.all_links(server), Trouble::throttle(bytes_per_second))
+    }
+
+    /// How many bytes these links have carried so far, together.
+    pub fn carried(&self, links: &[LinkName]) -> u64 {
+        links.iter().map(|link| self.rules.carried(link)).sum()
     }
 
     /// Connections to and from a server can be made, but no byte arrives.

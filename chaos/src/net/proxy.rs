@@ -91,6 +91,10 @@ async fn pump(
             if count? == 0 {
                 return Ok(());
             }
+            // Nothing is read meanwhile, so the sender feels the backpressure.
+            if let Some(passed) = rules.carry(link, bytes.len(), Instant::now()) {
+                sleep_until(passed).await;
+            }
             if let Some(mean) = trouble.flip {
                 rules.flip(&mut bytes, mean);
             }

@@ -6,9 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Clients, whichever process they are in.
 pub const OUTSIDE: &str = "client";
+
+/// A throttled link makes up for so much time in which it was idle, because timers fire late.
+const BURST: Duration = Duration::from_millis(10);
 
 /// From, to.
 pub type LinkName = (String, String);
@@ -25,15 +29,23 @@ pub struct Trouble {
     /// Larger TLS records vanish, as where a router takes only small packets. TCP sends a lost piece again and again, so
     /// nothing else of its connection arrives either; other connections work until they send a large record.
     pub largest: Option<usize>,
+    /// The bandwidth that all connections of the link share.
+    pub bytes_per_second: Option<u64>,
 }
 
 impl Trouble {
+    /// A link with this bandwidth.
+    pub fn throttle(bytes_per_second: u64) -> Self {
+        Self { bytes_per_second: Some(bytes_per_second), ..Self::default() }
+    }
+
     fn and(self, other: Self) -> Self {
         Self {
             cut: self.cut || other.cut,
             delay: self.delay + other.delay,
             flip: [self.flip, other.flip].into_iter().flatten().min(),
             largest: [self.largest, other.largest].into_iter().flatten().min(),
+            bytes_per_second: [self.bytes_per_second, other.bytes_per_second].into_iter().flatten().min(),
         }
     }
 }
@@ -53,6 +65,9 @@ struct Inner {
     random: u64,
     /// How many messages were too large for their link.
     vanished: u64,
+    /// How many bytes each link has taken, and until when a throttled one is busy with them.
+    carried: BTreeMap<LinkName, u64>,
+    busy_until: BTreeMap<LinkName, Instant>,
 }
 
 /// The current faults, which all proxies share. It is cheap to clone.
@@ -110,6 +125,22 @@ impl Rules {
             // `self` has the sender, so this ends only when the rules change.
             let _ = changed.changed().await;
         }
+    }
+
+    /// Counts bytes that enter the link at `now`. If it is throttled, returns when the last of them has passed.
+    pub fn carry(&self, link: &LinkName, bytes: usize, now: Instant) -> Option<Instant> {
+        let rate = self.on(link).bytes_per_second;
+        let mut inner = self.lock();
+        *inner.carried.entry(link.clone()).or_default() += bytes as u64;
+        let takes = Duration::from_secs_f64(bytes as f64 / rate?.max(1) as f64);
+        let busy_until = inner.busy_until.entry(link.clone()).or_insert(now);
+        *busy_until = (*busy_until).max(now.checked_sub(BURST).unwrap_or(now)) + takes;
+        Some(*busy_until)
+    }
+
+    /// How many bytes the link has taken so far.
+    pub fn carried(&self, link: &LinkName) -> u64 {
+        self.lock().carried.get(link).copied().unwrap_or(0)
     }
 
     /// Resets every connection on the links.
@@ -201,6 +232,19 @@ mod tests {
         assert_eq!(rules.on(&link("a", "b")), slow);
         rules.remove(second);
         assert_eq!(rules.on(&link("b", "a")), Trouble::default());
+    }
+
+    #[test]
+    fn a_throttled_link_queues_the_bytes_of_all_its_connections() {
+        let (rules, now, second) = (Rules::new(1), Instant::now(), Duration::from_secs(1));
+        let number = rules.add([link("a", "b")], Trouble::throttle(1000));
+        assert_eq!(rules.carry(&link("a", "b"), 1000, now), Some(now + second));
+        assert_eq!(rules.carry(&link("a", "b"), 2000, now), Some(now + 3 * second));
+        assert_eq!(rules.carry(&link("a", "b"), 1000, now + 9 * second), Some(now + 10 * second - BURST));
+        assert_eq!(rules.carry(&link("b", "a"), 1000, now), None);
+        rules.remove(number);
+        assert_eq!(rules.carry(&link("a", "b"), 1, now), None);
+        assert_eq!(rules.carried(&link("a", "b")), 4001);
     }
 
     #[test]
