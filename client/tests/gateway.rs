@@ -1,13 +1,11 @@
 //! What a gateway uses of the SDK: files that are written chunk by chunk, and many reads that share memory.
 
-mod fake;
-
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dfs_client::{ChunkCache, Client, Config, ErrorCode, Memory, PutOptions, ReadRange, Writer};
 use dfs_types::error::Need;
-use fake::{CLUSTER, Cluster};
+use fake_cluster::{CLUSTER, Cluster};
 use futures::TryStreamExt;
 use transport::Role;
 

@@ -1,7 +1,5 @@
 //! Puts and gets against a cluster in this process, with the faults that a real one has.
 
-mod fake;
-
 use std::time::Duration;
 
 use dfs_client::v1::DagProfile;
@@ -9,7 +7,7 @@ use dfs_client::{
     BucketOptions, Client, ErrorCode, Policy, Progress, PutOptions, ReadRange, Source, UploadId,
 };
 use dfs_types::error::Need;
-use fake::{Cluster, Mode, World};
+use fake_cluster::{Cluster, Mode, World};
 use futures::TryStreamExt;
 
 const MIB: usize = 1 << 20;
@@ -232,7 +230,7 @@ async fn busy_nodes_are_not_asked_for_everything_twice() {
         cluster.set_mode(node, Mode::Busy);
     }
     let mut config = cluster.client.config().clone();
-    config.hedge_delay = fake::BUSY / 20;
+    config.hedge_delay = fake_cluster::BUSY / 20;
     let client = Client::connect(config).await.unwrap();
     let reads = (0..READS).map(|_| client.read("/bucket/hot"));
     let all = futures::future::try_join_all(reads).await.unwrap();

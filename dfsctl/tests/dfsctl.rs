@@ -1,15 +1,12 @@
 //! dfsctl as people use it, against a cluster in this process.
 
-/// The cluster that the tests of the SDK use.
-#[path = "../../client/tests/fake/mod.rs"]
-mod fake;
 mod ipfs;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
-use fake::Cluster;
+use fake_cluster::{self as fake, Cluster};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;

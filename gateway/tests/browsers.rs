@@ -2,8 +2,8 @@
 
 mod bench;
 
-use bench::fake::metadata::MAX_FORM_FILE_BYTES;
 use bench::{Answer, Bench, SIGNED};
+use fake_cluster::metadata::MAX_FORM_FILE_BYTES;
 
 const RULES: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>https://*.example</AllowedOrigin>\
                      <AllowedMethod>GET</AllowedMethod><AllowedHeader>authorization</AllowedHeader></CORSRule>\

@@ -2,9 +2,9 @@
 
 mod bench;
 
-use bench::fake::metadata::Link;
 use bench::{Answer, Bench, data};
 use dfs_types::limits::MAX_LINK_REQUESTS;
+use fake_cluster::metadata::Link;
 use futures::{StreamExt as _, stream};
 use gateway::server::TrustedProxies;
 

@@ -1,15 +1,12 @@
 //! The whole way of published content, on the fake cluster of the SDK.
 
-#[path = "../../client/tests/fake/mod.rs"]
-mod fake;
-
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_client::{Client, Config, Memory, PutOptions};
-use fake::{CLUSTER, Cluster};
+use fake_cluster::{CLUSTER, Cluster};
 use futures::TryStreamExt as _;
 use ipfs_content::{
     ErrorCode, FolderBlocks, Found, Published, PublishedFile, Result, publish_file, publish_folder, resolve,

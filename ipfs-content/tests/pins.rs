@@ -1,11 +1,8 @@
 //! Keeping content under the CID that it has already, on the fake cluster of the SDK.
 
-#[path = "../../client/tests/fake/mod.rs"]
-mod fake;
-
 use bytes::Bytes;
 use dfs_client::{Client, Config, Memory, Progress, PutOptions};
-use fake::{CLUSTER, Cluster};
+use fake_cluster::{CLUSTER, Cluster};
 use ipfs_content::pins::{Keeper, Pin, Pins, State};
 use ipfs_content::{
     Blocks, ErrorCode, FolderTree, Published, Result, publish_file, publish_folder, send_folder,
@@ -89,7 +86,7 @@ async fn a_folder_keeps_its_cid_with_links_and_empty_folders() {
 struct Gap {
     blocks: Published,
     missing: Cid,
-    world: fake::Shared,
+    world: fake_cluster::Shared,
     after: &'static str,
 }
 
@@ -98,7 +95,7 @@ impl Blocks for Gap {
         if *cid != self.missing {
             return Blocks::block(&self.blocks, cid).await;
         }
-        let is_there = |world: &fake::World| {
+        let is_there = |world: &fake_cluster::World| {
             world.metadata.published.iter().any(|published| published.info.path == self.after)
         };
         self.world.until(is_there).await;

@@ -37,15 +37,12 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ),
     ("chunk-server", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"]),
     ("dfs-client", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
-    // dfs-proto and transport: to call a bridge to IPFS. chunk-format: for the fake cluster of the SDK, in tests.
-    (
-        "ipfs-content",
-        4,
-        &["dfs-types", "dfs-proto", "chunk-format", "ipfs-format", "transport", "dfs-client"],
-    ),
+    // Only tests use it, those of the SDK too: see `FOR_TESTS`.
+    ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
+    // dfs-proto and transport: to call a bridge to IPFS.
+    ("ipfs-content", 4, &["dfs-types", "dfs-proto", "ipfs-format", "transport", "dfs-client"]),
     // Programs over the SDK, as a user's would be.
-    // dfs-proto and chunk-format: for the fake cluster of the SDK, in tests. In a gateway dfs-proto also reads the errors of a
-    // bridge to IPFS.
+    // dfs-proto: a gateway reads the errors of a bridge to IPFS.
     (
         "gateway",
         5,
@@ -103,6 +100,9 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         ],
     ),
 ];
+
+/// Any crate may use this one in its tests, and none in its programs.
+const FOR_TESTS: &str = "fake-cluster";
 
 /// Crates that decide: pure and synchronous.
 const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "ipfs-format"];
@@ -214,7 +214,9 @@ fn every_edge_between_our_crates_is_in_the_table() {
         for name in manifest.dependencies.union(&manifest.build_or_test) {
             // A crate that names itself turns on features of its own for its tests.
             let is_other = *name != manifest.name;
-            if is_other && allowed.contains_key(name.as_str()) && !edges.contains(&name.as_str()) {
+            let is_allowed = edges.contains(&name.as_str())
+                || (name == FOR_TESTS && !manifest.dependencies.contains(name));
+            if is_other && allowed.contains_key(name.as_str()) && !is_allowed {
                 wrong.push(format!("{} must not depend on {name}", manifest.name));
             }
         }

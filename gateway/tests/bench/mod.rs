@@ -4,9 +4,6 @@
 // Each test program uses a part of it.
 #![allow(dead_code)]
 
-#[path = "../../../client/tests/fake/mod.rs"]
-pub mod fake;
-
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,7 +11,7 @@ use std::time::Duration;
 use dfs_client::DfsError;
 use dfs_types::NodeId;
 use dfs_types::limits::{GATEWAY_CACHE_BYTES, MIB};
-use fake::Cluster;
+use fake_cluster::Cluster;
 use gateway::Behaviour;
 use gateway::server::{Server, Setup, TrustedProxies};
 use gateway::web::ipfs;

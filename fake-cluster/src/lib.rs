@@ -1,9 +1,6 @@
 //! A cluster in this process. It has one metadata service and some nodes, speaks real TLS and gRPC, and keeps
 //! everything in maps. Tests can give it faults. It refuses what the real services would refuse.
 
-// Each test program uses a part of it.
-#![allow(dead_code)]
-
 pub mod metadata;
 pub mod node;
 pub mod published;
