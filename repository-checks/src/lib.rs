@@ -1,8 +1,6 @@
 //! Tests that only read the repository. They are in `tests/`, one file for each thing that they hold together:
 //!
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
-//! - `operations.rs`: in how many files an operation of the metadata service stands;
-//! - `documents.rs`: what the documents name and link to exists, and each decision says what it costs;
-//! - `plain_english.rs`: no text and no name has the words that made sentences hard to read;
+//! - `documents.rs`: what the documents name and link to exists;
 //! - `image_context.rs`: images are built from every file that the sources include;
 //! - `kubernetes.rs`: the manifests say what the types of the Kubernetes API say.

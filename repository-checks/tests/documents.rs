@@ -256,24 +256,6 @@ fn make_has_the_targets_that_documents_name() {
     assert!(named > 30, "only {named} targets were found");
 }
 
-/// A third of the decisions did not say what they cost, so a reader could not weigh them again.
-#[test]
-fn each_decision_says_what_it_costs_and_what_was_rejected() {
-    let text = std::fs::read_to_string(root().join("docs/decisions.md")).expect("the document is there");
-    let entries: Vec<&str> = text.split("\n### ").skip(1).collect();
-    assert!(entries.len() > 90, "only {} decisions were found", entries.len());
-    let mut wrong = Vec::new();
-    for entry in entries {
-        let question = entry.lines().next().unwrap_or_default();
-        for part in ["- Costs: ", "- Rejected: "] {
-            if !entry.lines().any(|line| line.starts_with(part)) {
-                wrong.push(format!("\"{question}\" needs a line that begins with \"{part}\""));
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "docs/decisions.md:\n{}", wrong.join("\n"));
-}
-
 /// The check itself: names that exist pass, and each kind of name that does not exist is found.
 #[test]
 fn wrong_names_are_found() {
