@@ -10,7 +10,7 @@ repos:
         files: \.(rs|sh|toml)$|^\.ci/run$
       - id: layers
         name: crates depend only downward
-        entry: scripts/cargo.sh test --locked --quiet -p chaos --test layers
+        entry: scripts/cargo.sh test --locked --quiet -p repository-checks layers
         language: system
         pass_filenames: false
         files: Cargo\.toml$

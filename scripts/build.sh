@@ -24,7 +24,7 @@ fi
 # The scenarios and their bridge are built like the tests, because these have compiled all that they need by then. Cargo gives
 # libraries the features that tests want only if it builds a test, so it builds a small one too.
 profile=release options=(--release)
-if [ "${names[0]}" = chaos ]; then profile=debug options=(--workspace --test=layers); fi
+if [ "${names[0]}" = chaos ]; then profile=debug options=(--workspace --test=program); fi
 
 # By the names of the programs and not of their crates, so that every build has the same features of the libraries, and
 # none compiles them a second time.

@@ -88,7 +88,7 @@ case $kind in
   abuse)
     "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" abuse
     # With --workspace the libraries have the same features as in the unit tests, so they are not compiled again.
-    cargo test --locked --workspace --test dependencies
+    cargo test --locked --workspace --test suite dependencies::
     ;;
   # scripts/upgrade.sh calls this, because it needs the programs of a former release.
   upgrade) "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" upgrade ;;

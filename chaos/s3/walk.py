@@ -206,7 +206,7 @@ def parts(s3, other):
 
 
 def checksums_of_parts(s3, other):
-    """The checksum of the whole follows from those of its parts. `gateway/tests/s3.rs` has all kinds for single objects."""
+    """The checksum of the whole follows from those of its parts. `gateway/tests/suite/s3.rs` has all kinds for single objects."""
 
     def sha256(content):
         return base64.b64encode(hashlib.sha256(content).digest()).decode()

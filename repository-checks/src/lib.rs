@@ -1,4 +1,4 @@
-//! Tests that only read the repository. They are in `tests/`, one file for each thing that they hold together:
+//! Tests that only read the repository. They are in `tests/suite/`, one file for each thing that they hold together:
 //!
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
 //! - `documents.rs`: what the documents name and link to exists;

@@ -1,7 +1,7 @@
 //! The table of what people may try who mean harm, and what holds each row. Each entry stands for a class: when you find another
 //! input of a class, add it where the others are. The scenario `s3` runs those that are written in Python.
 //!
-//! `repository-checks/tests/abuse.rs` checks that the tests in this table exist.
+//! `repository-checks/tests/suite/abuse.rs` checks that the tests in this table exist.
 
 use std::collections::BTreeMap;
 
@@ -117,7 +117,7 @@ pub const ROWS: &[Row] = &[
         true,
         &[
             "metadata-server/tests/servers/rest_calls.rs::heads",
-            "gateway/tests/browsers.rs::pages_of_other_sites_may_do_what_the_rules_of_a_bucket_say",
+            "gateway/tests/suite/browsers.rs::pages_of_other_sites_may_do_what_the_rules_of_a_bucket_say",
             "gateway/src/cors/page.rs::credentials_are_for_sites_that_a_rule_names",
         ],
     ),
@@ -175,7 +175,7 @@ pub const ROWS: &[Row] = &[
         &[
             "metadata-server/src/service/gateway/form.rs::a_form_has_what_the_policy_names_and_nothing_else",
             "metadata-server/src/service/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
-            "gateway/tests/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
+            "gateway/tests/suite/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
             "gateway/src/signed/form.rs::forms_that_are_cut_short_or_too_long_are_refused",
         ],
     ),
@@ -200,10 +200,10 @@ pub const ROWS: &[Row] = &[
         "servers with a wrong, foreign, expired or revoked certificate, or with none",
         true,
         &[
-            "transport/tests/handshake.rs::a_foreign_authority_is_refused_by_both_sides",
-            "transport/tests/handshake.rs::another_role_or_id_than_meant_is_refused_by_the_dialler",
-            "transport/tests/handshake.rs::an_expired_certificate_is_refused",
-            "transport/tests/handshake.rs::a_revoked_certificate_counts_no_more_on_either_side",
+            "transport/tests/suite/handshake.rs::a_foreign_authority_is_refused_by_both_sides",
+            "transport/tests/suite/handshake.rs::another_role_or_id_than_meant_is_refused_by_the_dialler",
+            "transport/tests/suite/handshake.rs::an_expired_certificate_is_refused",
+            "transport/tests/suite/handshake.rs::a_revoked_certificate_counts_no_more_on_either_side",
             "metadata-server/tests/servers/access.rs::nodes_speak_for_themselves_alone",
         ],
     ),
@@ -233,8 +233,8 @@ pub const ROWS: &[Row] = &[
         "plaintext, old TLS, and handshakes that do not go on",
         true,
         &[
-            "transport/tests/handshake.rs::plaintext_silence_and_old_tls_leave_the_server_alive",
-            "transport/tests/handshake.rs::a_client_without_alpn_speaks_http1",
+            "transport/tests/suite/handshake.rs::plaintext_silence_and_old_tls_leave_the_server_alive",
+            "transport/tests/suite/handshake.rs::a_client_without_alpn_speaks_http1",
         ],
     ),
     row(
@@ -291,10 +291,10 @@ pub const ROWS: &[Row] = &[
         "dependencies with known weaknesses, from elsewhere, or with other licences",
         false,
         &[
-            "repository-checks/tests/dependencies.rs::no_version_has_a_known_weakness",
-            "repository-checks/tests/dependencies.rs::sources_and_names_are_those_that_we_chose",
-            "repository-checks/tests/dependencies.rs::licences_let_us_pass_the_programs_on",
-            "repository-checks/tests/dependencies.rs::bad_dependencies_are_refused",
+            "repository-checks/tests/suite/dependencies.rs::no_version_has_a_known_weakness",
+            "repository-checks/tests/suite/dependencies.rs::sources_and_names_are_those_that_we_chose",
+            "repository-checks/tests/suite/dependencies.rs::licences_let_us_pass_the_programs_on",
+            "repository-checks/tests/suite/dependencies.rs::bad_dependencies_are_refused",
         ],
     ),
     row(
@@ -304,7 +304,7 @@ pub const ROWS: &[Row] = &[
         &[
             "metadata-server/tests/servers/links.rs::a_link_opens_one_folder_until_it_is_taken_back",
             "metadata-server/tests/servers/links.rs::passwords_and_limits_hold",
-            "gateway/tests/links.rs::visitors_who_never_read_do_not_stop_users",
+            "gateway/tests/suite/links.rs::visitors_who_never_read_do_not_stop_users",
             "gateway/src/web/links/names.rs::no_name_leads_out_of_the_folder",
             "gateway/src/web/links/pages.rs::names_are_text_and_nothing_else",
         ],
@@ -314,12 +314,12 @@ pub const ROWS: &[Row] = &[
         "published files that are not what their CID says, and readers who take more than others can spare",
         false,
         &[
-            "ipfs-content/tests/content.rs::a_publisher_who_lies_harms_nobody",
-            "ipfs-content/tests/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
+            "ipfs-content/tests/suite/content.rs::a_publisher_who_lies_harms_nobody",
+            "ipfs-content/tests/suite/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
             "metadata-core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
             "ipfs-content/src/folder.rs::folders_without_entries_end_soon",
             "ipfs-content/src/foreign.rs::a_file_that_lies_about_its_parts_ends_there",
-            "gateway/tests/ipfs.rs::readers_who_never_read_do_not_stop_users",
+            "gateway/tests/suite/ipfs.rs::readers_who_never_read_do_not_stop_users",
             "gateway/src/web/ipfs/address.rs::links_to_a_folder_stay_on_the_site",
             "gateway/src/web/ipfs/tar.rs::links_stay_in_the_archive",
         ],

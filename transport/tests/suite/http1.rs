@@ -1,8 +1,6 @@
 //! Ports for clients that speak only HTTP/1.1, such as those of a gateway: with and without TLS, and with clients that
 //! send or take badly.
 
-mod bench;
-
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,13 +9,14 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::routing::{get, post};
-use bench::{Cluster, DEADLINE, node, wait};
 use bytes::Bytes;
 use http::StatusCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use transport::{Dialer, ListenLimits, Role, ServeOptions, TlsListener};
+
+use crate::bench::{self, Cluster, DEADLINE, node, wait};
 
 /// Serves on a port without TLS.
 async fn plain(limits: ListenLimits, router: Router, options: ServeOptions) -> bench::Serving {

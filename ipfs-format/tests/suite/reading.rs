@@ -92,7 +92,7 @@ fn foreign(dag: &Value) -> (Cid, Blocks) {
 
 #[test]
 fn files_of_others_can_be_read_in_every_shape() {
-    let foreign_dags: Value = serde_json::from_str(include_str!("foreign.json")).unwrap();
+    let foreign_dags: Value = serde_json::from_str(include_str!("../foreign.json")).unwrap();
     let text = foreign_dags["text"].as_str().unwrap();
     let files = foreign_dags["files"].as_object().unwrap();
     assert!(files.len() >= 5);
@@ -104,7 +104,7 @@ fn files_of_others_can_be_read_in_every_shape() {
 
 #[test]
 fn folders_of_others_can_have_any_number_of_slots() {
-    let foreign_dags: Value = serde_json::from_str(include_str!("foreign.json")).unwrap();
+    let foreign_dags: Value = serde_json::from_str(include_str!("../foreign.json")).unwrap();
     let mut names: Vec<_> =
         foreign_dags["names"].as_array().unwrap().iter().map(|n| n.as_str().unwrap()).collect();
     names.sort_unstable();
@@ -179,7 +179,7 @@ proptest! {
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
         cut in any::<prop::sample::Index>(),
     ) {
-        let foreign_dags: Value = serde_json::from_str(include_str!("foreign.json")).unwrap();
+        let foreign_dags: Value = serde_json::from_str(include_str!("../foreign.json")).unwrap();
         let dags = ["files", "folders"].into_iter().flat_map(|kind| foreign_dags[kind].as_object().unwrap().values());
         let blocks: Vec<_> = dags.flat_map(|dag| foreign(dag).1.0).collect();
         let (digest, block) = &blocks[which.index(blocks.len())];

@@ -1,10 +1,9 @@
 //! S3 as clients speak it, on the fake cluster of the SDK. What boto3 does on a real cluster is in the scenario `s3`.
 
-mod bench;
-
-use bench::Bench;
 use gateway::percent;
 use gateway::s3::xml::Element;
+
+use crate::bench::{self, Bench};
 
 /// A gateway asked for a ticket before each of them, which cost as much again.
 #[tokio::test(flavor = "multi_thread")]

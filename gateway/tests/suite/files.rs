@@ -1,12 +1,11 @@
 //! Files over plain HTTP, as curl and browsers ask for them.
 
-mod bench;
-
-use bench::{Bench, KEY, data};
 use dfs_client::FileId;
 use dfs_types::limits::MAX_FORM_BYTES;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::bench::{self, Bench, KEY, data};
 
 const MIB: usize = 1 << 20;
 

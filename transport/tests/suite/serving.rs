@@ -1,19 +1,18 @@
 //! Requests through the whole path: REST over HTTP/1.1 and 2, gRPC channels, limits, drain.
 
-mod bench;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::routing::{get, post};
-use bench::{Cluster, DEADLINE, ask, node, wait};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 use tower::{Service as _, ServiceExt as _};
 use transport::{ChannelPool, Dialer, ListenLimits, Role, ServeOptions, TlsListener};
+
+use crate::bench::{self, Cluster, DEADLINE, ask, node, wait};
 
 #[tokio::test]
 async fn vectored_writes_reach_the_socket_layer() {

@@ -1,11 +1,10 @@
 //! Clients that stop, lie or go away. They cost a place and a little memory, and nobody else notices them.
 
-mod bench;
-
-use bench::{Answer, Bench, KEY, data, wait};
 use futures::future::join_all;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+
+use crate::bench::{Answer, Bench, KEY, data, wait};
 
 const MIB: usize = 1 << 20;
 

@@ -1,12 +1,11 @@
 //! Share links, as people without an account open them.
 
-mod bench;
-
-use bench::{Answer, Bench, data};
 use dfs_types::limits::MAX_LINK_REQUESTS;
 use fake_cluster::metadata::Link;
 use futures::{StreamExt as _, stream};
 use gateway::server::TrustedProxies;
+
+use crate::bench::{Answer, Bench, data};
 
 const MIB: usize = 1 << 20;
 /// The secret of all links here, as bytes and in a URL.

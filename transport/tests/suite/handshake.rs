@@ -1,12 +1,11 @@
 //! Real handshakes over loopback: who may connect, who is refused, and that the server goes on after each.
 
-mod bench;
-
-use bench::{Cluster, DEADLINE, ask, metadata, node, wait};
 use dfs_types::{Clock as _, ClusterId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use transport::{ChannelPool, Dialer, Expect, ListenLimits, Role, TlsListener, TransportError};
+
+use crate::bench::{self, Cluster, DEADLINE, ask, metadata, node, wait};
 
 /// Dials `server` as `client` and tells whether the handshake and one exchange went through.
 /// In TLS 1.3 the client side finishes before the server has looked at its certificate, so only the

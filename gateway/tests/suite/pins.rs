@@ -1,13 +1,12 @@
 //! The pinning service, as programs of IPFS use it.
 
-mod bench;
-
-use bench::{Answer, Bench, data, wait};
 use dfs_client::Condition;
 use dfs_client::v1::UnpublishRequest;
 use ipfs_content::publish_file;
 use ipfs_format::{Cid, Profile, as_v1};
 use serde_json::{Value, json};
+
+use crate::bench::{Answer, Bench, data, wait};
 
 const PROFILE: Profile = Profile::UnixfsV0_2015;
 

@@ -1,9 +1,6 @@
 //! A gateway in front of the fake cluster of the SDK, and clients that write their requests by hand. So they can also send
 //! what no library would.
 
-// Each test program uses a part of it.
-#![allow(dead_code)]
-
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,9 +1,8 @@
 //! What browsers do with a gateway that no S3 library does, on the fake cluster of the SDK.
 
-mod bench;
-
-use bench::{Answer, Bench, SIGNED};
 use fake_cluster::metadata::MAX_FORM_FILE_BYTES;
+
+use crate::bench::{self, Answer, Bench, SIGNED};
 
 const RULES: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>https://*.example</AllowedOrigin>\
                      <AllowedMethod>GET</AllowedMethod><AllowedHeader>authorization</AllowedHeader></CORSRule>\

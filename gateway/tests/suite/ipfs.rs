@@ -1,8 +1,5 @@
 //! Published files, as browsers, curl and programs of IPFS ask for them. Nobody here shows a credential.
 
-mod bench;
-
-use bench::{Answer, Bench, data};
 use dfs_types::limits::MAX_IPFS_REQUESTS;
 use futures::{StreamExt as _, stream};
 use ipfs_content::{FolderBlocks, publish_file, publish_folder, send_folder};
@@ -12,6 +9,8 @@ use ipfs_format::{
 };
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::bench::{self, Answer, Bench, data};
 
 const MIB: usize = 1 << 20;
 const PROFILE: Profile = Profile::UnixfsV0_2015;

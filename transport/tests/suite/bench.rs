@@ -1,5 +1,4 @@
 //! Test bench: clusters with certificates, a server that tells callers who they are, and callers.
-#![allow(dead_code)]
 
 use std::future::Future;
 use std::net::SocketAddr;

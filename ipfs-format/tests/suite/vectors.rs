@@ -7,7 +7,7 @@ use ipfs_format::{Cid, Entry, FileDigester, FileDigests, Folder, Layout, Profile
 use serde_json::Value;
 
 fn vectors() -> Value {
-    serde_json::from_str(include_str!("cid-vectors.json")).expect("the vectors are JSON")
+    serde_json::from_str(include_str!("../cid-vectors.json")).expect("the vectors are JSON")
 }
 
 fn text(value: &Value) -> &str {

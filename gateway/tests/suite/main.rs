@@ -1,0 +1,10 @@
+//! A gateway in front of the fake cluster. They are one program, which is linked once.
+
+mod bad_clients;
+mod bench;
+mod browsers;
+mod files;
+mod ipfs;
+mod links;
+mod pins;
+mod s3;

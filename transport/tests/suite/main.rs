@@ -1,0 +1,6 @@
+//! Real connections between a listener and its clients. They are one program, which is linked once.
+
+mod bench;
+mod handshake;
+mod http1;
+mod serving;
