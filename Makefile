@@ -32,34 +32,33 @@ build-metadata: doctor ## only metadata-server into ./bin/
 build-bridge: doctor ## the bridge to IPFS into ./bin/
 	@scripts/build.sh ipfs-bridge
 
-build-chaos: doctor ## the program with the scenarios into ./bin/: bin/chaos list
+build-chaos: doctor ## the scenarios (bin/chaos list), and the programs that they run into ./bin/test/
 	@scripts/build.sh chaos
 
-build-chaos-ipfs: doctor ## the same, and the bridge that scenarios of IPFS need
-	@scripts/build.sh chaos ipfs-bridge
+build-chaos-ipfs: build-chaos
 
 test: doctor ## unit, property and in-process tests; no root, no fixed port
 	@scripts/test.sh unit
 
-test-integration: build build-chaos-ipfs ## scenarios on clusters of real processes
+test-integration: build-chaos ## scenarios on clusters of real processes (SET=mandatory or SET=affected for fewer)
 	@scripts/test.sh integration
 
-test-abuse: build build-chaos ## only the tests of what people try who mean harm
+test-abuse: build-chaos ## only the tests of what people try who mean harm
 	@scripts/test.sh abuse
 
-test-upgrade: build build-chaos ## a cluster of the former release gets these programs under load (FROM=COMMIT for an older one)
+test-upgrade: build-chaos ## a cluster of the former release gets these programs under load (FROM=COMMIT for an older one)
 	@scripts/upgrade.sh $(FROM)
 
-test-chaos: build build-chaos-ipfs ## every scenario with drawn seeds and more rounds, the mixture of faults for five minutes
+test-chaos: build-chaos ## every scenario with drawn seeds and more rounds, the mixture of faults for five minutes
 	@scripts/test.sh chaos
 
-soak: build build-chaos ## only the mixture of faults, for an hour (CHAOS_SECONDS=N for longer)
+soak: build-chaos ## only the mixture of faults, for an hour (CHAOS_SECONDS=N for longer)
 	@scripts/test.sh soak
 
 coverage: doctor ## how much of the code that keeps data the tests run
 	@scripts/coverage.sh
 
-lint: doctor ## formatting, clippy, shell scripts, dependencies that nothing uses
+lint: doctor ## formatting, clippy, shell scripts, Python, licences, dependencies that nothing uses
 	@scripts/lint.sh
 
 fmt: ## format the code

@@ -5,8 +5,7 @@
 #   scripts/build.sh                    metadata-server, chunk-server, gateway and dfsctl
 #   scripts/build.sh metadata-server    only those that are named
 #   scripts/build.sh ipfs-bridge        the bridge to IPFS; also with IPFS=1 and no names
-#   scripts/build.sh chaos              the scenarios of `make test-integration`
-#   scripts/build.sh chaos ipfs-bridge  the same, and the bridge that some of them need
+#   scripts/build.sh chaos              the scenarios, and in ./bin/test/ the programs that they run
 #
 # What only a debugger needs (line numbers, types) goes into NAME.debug beside the program, where gdb and the backtrace of
 # a panic find it. The programs run without these files, and are half as large.
@@ -21,10 +20,13 @@ if [ ${#names[@]} -eq 0 ]; then
   if [ "${IPFS:-0}" = 1 ]; then names+=(ipfs-bridge); fi
 fi
 
-# The scenarios and their bridge are built like the tests, because these have compiled all that they need by then. Cargo gives
+# The scenarios and their programs are built like the tests, which have compiled all that they need by then. Cargo gives
 # libraries the features that tests want only if it builds a test, so it builds a small one too.
 profile=release options=(--release)
-if [ "${names[0]}" = chaos ]; then profile=debug options=(--workspace --test=program); fi
+if [ "${names[0]}" = chaos ]; then
+  profile=debug options=(--workspace --test=program)
+  names=(chaos metadata-server chunk-server gateway dfsctl ipfs-bridge)
+fi
 
 # By the names of the programs and not of their crates, so that every build has the same features of the libraries, and
 # none compiles them a second time.
@@ -48,8 +50,9 @@ use_rocksdb
 stage "2/2 ${names[*]}"
 compile "${names[@]}"
 
-install_program() { # NAME
-  local built=$CARGO_TARGET_DIR/$profile/$1 work
+install_program() { # NAME FOLDER
+  local built=$CARGO_TARGET_DIR/$profile/$1 bin=$2 work
+  mkdir -p "$bin"
   # A program in ./bin has the time of the build that it is from.
   if [ ! "$bin/$1" -ot "$built" ] && [ ! "$bin/$1" -nt "$built" ]; then return 0; fi
   work=$(mktemp -d "$bin/.new.XXXXXX")
@@ -66,6 +69,7 @@ install_program() { # NAME
   rmdir "$work"
 }
 
-mkdir -p "$bin"
-for name in "${names[@]}"; do install_program "$name"; done
+for name in "${names[@]}"; do
+  if [ "$profile" = debug ] && [ "$name" != chaos ]; then install_program "$name" "$bin/test"; else install_program "$name" "$bin"; fi
+done
 say "Built into $bin"

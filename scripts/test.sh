@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # scripts/test.sh unit|integration|abuse|upgrade|chaos|soak: runs the tests in a temporary folder of their own. Fails if they leave a
-# process or a file behind, or change the clone. T=NAME chooses tests by a part of the name.
+# process or a file behind, or change the clone. T=NAME chooses tests by a part of the name, and
+# SET=mandatory|affected a set of scenarios.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 kind=${1:-unit}
 chosen=()
 if [ -n "${T:-}" ]; then chosen=("$T"); fi
+if [ -n "${SET:-}" ] && [ "$kind" != unit ]; then chosen+=(--set "$SET"); fi
 use_target
 use_rocksdb
 cd "$here"
@@ -89,6 +91,7 @@ case $kind in
     "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" abuse
     # With --workspace the libraries have the same features as in the unit tests, so they are not compiled again.
     cargo test --locked --workspace --test suite dependencies::
+    "$here/scripts/deny.sh"
     ;;
   # scripts/upgrade.sh calls this, because it needs the programs of a former release.
   upgrade) "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" upgrade ;;

@@ -498,16 +498,16 @@ fn signal(process: &Process, signal: Signal) -> Result<()> {
     }
 }
 
-/// The folder of the three binaries: `DFS_BIN_DIR`, or `bin` at the top of the checkout.
+/// The folder of the three binaries: `DFS_BIN_DIR`, or `bin/test` in the checkout.
 pub fn binaries() -> Result<PathBuf> {
     let folder = match std::env::var_os("DFS_BIN_DIR") {
         Some(folder) => PathBuf::from(folder),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("../bin"),
+        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("../bin/test"),
     };
     for name in ["dfsctl", "metadata-server", "chunk-server"] {
         ensure!(
             folder.join(name).is_file(),
-            "{} is missing: run `make build`, or set DFS_BIN_DIR",
+            "{} is missing: run `make build-chaos`, or set DFS_BIN_DIR",
             folder.join(name).display()
         );
     }

@@ -42,4 +42,6 @@ mod stranger;
 pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Process};
-pub use scenarios::{ALONE, BUSY, CONTAINERS, CORE, Context, SCENARIOS, Scenario, is_usual, run};
+pub use scenarios::{
+    ALONE, BUSY, CONTAINERS, Context, LONGEST, SCENARIOS, Scenario, UPGRADES, is_usual, run,
+};

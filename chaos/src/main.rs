@@ -1,19 +1,22 @@
 //! `chaos list` names the scenarios, `chaos run NAME [--seed N]` runs some of them, and `chaos test` runs them as a suite of tests.
 
+mod coverage;
+mod selection;
 mod suite;
 mod turns;
 
 use std::io::Write as _;
+use std::path::Path;
 use std::process::ExitCode;
 
 use chaos::{Context, SCENARIOS, Scenario, is_usual};
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 /// Runs fault scenarios on clusters of real processes.
 #[derive(Parser)]
 #[command(
-    after_help = "Examples:\n  chaos list\n  chaos run kill-leader-mid-put --seed 7\n  chaos test flipped --seed 1"
+    after_help = "Examples:\n  chaos list --set affected\n  chaos run kill-leader-mid-put --seed 7\n  chaos test flipped --seed 1"
 )]
 struct Args {
     #[command(subcommand)]
@@ -23,7 +26,11 @@ struct Args {
 #[derive(Subcommand)]
 enum Commands {
     /// Name every scenario and what it checks.
-    List,
+    List {
+        /// Name only those of this set.
+        #[arg(long)]
+        set: Option<ScenarioSet>,
+    },
     /// Run scenarios by name, or all that need no programs of a former release.
     Run {
         names: Vec<String>,
@@ -37,6 +44,9 @@ enum Commands {
     /// Run scenarios as tests: the same, or those whose name contains a filter; counted at the end.
     Test {
         filters: Vec<String>,
+        /// Run only those of this set.
+        #[arg(long)]
+        set: Option<ScenarioSet>,
         /// One seed for all; each draws and prints its own if absent.
         #[arg(long)]
         seed: Option<u64>,
@@ -46,18 +56,39 @@ enum Commands {
     },
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum ScenarioSet {
+    /// Consensus, durability and compatibility: those that every commit gets.
+    Mandatory,
+    /// The mandatory ones, and those that cover what changed in the 24 hours before the commit.
+    Affected,
+}
+
+fn scenarios_of(set: Option<ScenarioSet>) -> impl Iterator<Item = &'static Scenario> {
+    let names = set.map(|set| match set {
+        ScenarioSet::Mandatory => selection::mandatory(),
+        ScenarioSet::Affected => selection::for_commit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")),
+    });
+    SCENARIOS.iter().filter(move |scenario| names.as_ref().is_none_or(|names| names.contains(scenario.name)))
+}
+
 fn main() -> ExitCode {
     match Args::parse().command {
-        Commands::List => {
-            let lines: String = SCENARIOS
-                .iter()
+        Commands::List { set } => {
+            let lines: String = scenarios_of(set)
                 .map(|scenario| format!("{:<28} {}\n", scenario.name, scenario.about))
                 .collect();
             // Nobody may read all of it (`| head`).
             let _ = std::io::stdout().write_all(lines.as_bytes());
             ExitCode::SUCCESS
         }
-        Commands::Test { filters, seed, at_once } => suite::run(filters, seed, at_once),
+        Commands::Test { filters, set, seed, at_once } => {
+            let chosen = |scenario: &&Scenario| match filters.is_empty() {
+                true => is_usual(scenario),
+                false => filters.iter().any(|filter| scenario.name.contains(filter.as_str())),
+            };
+            suite::run(scenarios_of(set).filter(chosen).collect(), seed, at_once)
+        }
         Commands::Run { names, seed, end_with_parent } => {
             if end_with_parent && let Err(error) = set_parent_process_death_signal(Some(Signal::TERM)) {
                 eprintln!("cannot end with the parent: {error}");

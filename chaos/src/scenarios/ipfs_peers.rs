@@ -46,7 +46,7 @@ const DENIED: &[u8] = b"The operator does not want to give this out.";
 
 fn run(context: &Context) -> Result<()> {
     if !binaries()?.join("ipfs-bridge").is_file() {
-        return needs::missing("the program ipfs-bridge is not there (make build-chaos-ipfs)");
+        return needs::missing("the program ipfs-bridge is not there (make build-chaos)");
     }
     let programs = Programs::install()?;
     let known = Kubo::start(&programs, "known", None)?;

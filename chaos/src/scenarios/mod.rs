@@ -192,9 +192,8 @@ pub const SCENARIOS: &[Scenario] = &[
     wire::SLOW_NODE,
 ];
 
-/// The core: these run in every suite, also if there is no time for all, and begin before the others. Those that take
-/// longest come first, because the suite lasts as long as its last scenario.
-pub const CORE: &[&str] = &[
+/// These begin first, because a suite lasts until its last scenario ends.
+pub const LONGEST: &[&str] = &[
     "compose-walk",
     "kubernetes-walk",
     "growth",
@@ -202,18 +201,7 @@ pub const CORE: &[&str] = &[
     "command-line",
     "kill-everything-mid-put",
     "s3",
-    "crash-at-each-sync",
-    "nothing-in-the-clear",
-    "power-loss",
-    "kill-chunk-server-mid-put",
-    "kill-leader-mid-put",
-    "quota-edge",
-    "printed-commands",
-    "lost-majority",
-    "abuse",
-    "backup-and-restore",
-    "pipes",
-    "combined",
+    "s3-tools",
 ];
 
 /// Scenarios that run alone, because they measure memory or time, or need what they start to be undisturbed.
@@ -300,7 +288,7 @@ mod tests {
 
     #[test]
     fn scenarios_in_lists_exist() {
-        for name in [CORE, ALONE, CONTAINERS, BUSY, UPGRADES].concat() {
+        for name in [LONGEST, ALONE, CONTAINERS, BUSY, UPGRADES].concat() {
             assert!(SCENARIOS.iter().any(|scenario| scenario.name == name), "{name}");
         }
     }

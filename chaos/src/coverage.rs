@@ -1,0 +1,135 @@
+//! Which scenarios cover which paths of the repository. `selection.rs` applies these tables to a commit.
+//!
+//! A name that ends in `*` stands for all scenarios that begin like it. A path that no row names selects every scenario,
+//! so the crates that all programs share (`types`, `proto`, `transport`, `server-kit`) and the harness need no row.
+
+/// Consensus, durability and compatibility with the releases: these run for every commit.
+pub const MANDATORY: &[&str] = &[
+    "all-copies-damaged",
+    "backup-and-restore",
+    "combined",
+    "crash-at-each-sync",
+    "cut-log",
+    "five-voters",
+    "flipped-*",
+    "fsync-fails",
+    "isolated-member-returns",
+    "kill-*",
+    "large-packets-vanish",
+    "late-delete-tickets",
+    "leader-cut-off",
+    "lost-majority",
+    "members-change",
+    "older-disks",
+    "one-way-partition",
+    "paused-leader",
+    "power-loss",
+    "rolled-back-member",
+    "rolling-restart",
+    "snapshot-*",
+    "unmounted-disks",
+    "wiped-member",
+];
+
+/// A change to a file that begins with one of `paths` selects `scenarios`. Every row that matches counts.
+pub struct Coverage {
+    pub paths: &'static [&'static str],
+    pub scenarios: &'static [&'static [&'static str]],
+}
+
+const TRANSFERS: &[&str] = &[
+    "bit-flips-on-the-wire",
+    "bounded-memory",
+    "large-file",
+    "pipes",
+    "reads-spread",
+    "reads-with-one-dead",
+    "same-content-twice",
+    "silent-peer",
+    "slow-node",
+    "small-files",
+];
+const REPAIR: &[&str] = &[
+    "chunk-disk-full",
+    "copies-changed",
+    "drain-and-remove",
+    "orphans-collected",
+    "read-only-disk",
+    "remove-dead-node",
+    "spare-takes-over",
+];
+const ACCESS: &[&str] = &[
+    "abuse",
+    "abuse-starts",
+    "audit-joins",
+    "greedy-user",
+    "key-rotation",
+    "login",
+    "nothing-in-the-clear",
+    "quota-edge",
+];
+const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "start-order"];
+const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
+const S3: &[&str] = &["s3", "s3-tools", "share-links", "slow-s3-clients"];
+const IPFS: &[&str] = &["ipfs-*"];
+const SDK: &[&str] = &["examples", "object-store", "python-client"];
+const COMMANDS: &[&str] = &["command-line", "interrupted-scenario", "printed-commands", "start-order"];
+const MONITORING: &[&str] = &["alerts-*", "metrics-walk", "one-trace"];
+const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
+
+pub const COVERAGE: &[Coverage] = &[
+    Coverage {
+        paths: &["metadata-server/src/raft/", "metadata-server/src/kv/"],
+        scenarios: &[METADATA, ACCESS, MONITORING],
+    },
+    Coverage {
+        paths: &["metadata-server/src/leader/", "metadata-server/src/node_registry/"],
+        scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, MONITORING, &["s3"]],
+    },
+    Coverage { paths: &["metadata-server/src/audit/"], scenarios: &[ACCESS, &["share-links"]] },
+    Coverage { paths: &["metadata-server/src/rest/"], scenarios: &[REST, &["abuse"]] },
+    Coverage {
+        paths: &["metadata-server/src/service/", "metadata-core/"],
+        scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, REST, S3, IPFS, SDK, COMMANDS, MONITORING],
+    },
+    Coverage {
+        paths: &["chunk-server/", "chunk-format/"],
+        scenarios: &[TRANSFERS, REPAIR, ACCESS, REST, MONITORING, CONTAINERS, &["start-order"]],
+    },
+    Coverage {
+        paths: &["client/"],
+        scenarios: &[TRANSFERS, REPAIR, ACCESS, S3, IPFS, SDK, COMMANDS, &["one-trace"]],
+    },
+    Coverage { paths: &["gateway/"], scenarios: &[S3, IPFS, MONITORING, CONTAINERS, &["printed-commands"]] },
+    Coverage {
+        paths: &["ipfs-format/", "ipfs-content/", "ipfs-bridge/"],
+        scenarios: &[IPFS, CONTAINERS, &["metrics-walk", "printed-commands"]],
+    },
+    Coverage {
+        paths: &["dfsctl/"],
+        scenarios: &[COMMANDS, TRANSFERS, REPAIR, ACCESS, IPFS, CONTAINERS, &["share-links"]],
+    },
+    Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
+    Coverage {
+        paths: &["traces/", "docs/alerts", "docs/grafana-dashboard.json", "docs/metrics.md"],
+        scenarios: &[MONITORING],
+    },
+    Coverage {
+        paths: &["docker/", "k8s/", ".dockerignore", "scripts/docker", "scripts/k8s"],
+        scenarios: &[CONTAINERS],
+    },
+    // Scenarios run the commands that these documents print.
+    Coverage { paths: &["README.md", "docs/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
+    Coverage { paths: &["chaos/s3/", "docs/s3.md", "docs/http.md"], scenarios: &[S3, &["printed-commands"]] },
+    Coverage { paths: &["chaos/ipfs/", "docs/ipfs.md"], scenarios: &[IPFS] },
+    Coverage { paths: &["chaos/openapi-walk/", "docs/rest.md"], scenarios: &[REST] },
+];
+
+/// Files that no scenario runs or reads, unless a row names the file itself.
+pub fn is_inert(path: &str) -> bool {
+    const FOLDERS: &[&str] = &["docs/", "fake-cluster/", "repository-checks/"];
+    FOLDERS.iter().any(|folder| path.starts_with(folder))
+        || path.ends_with(".md")
+        || path.contains("/tests/")
+        || path.ends_with("tests.rs")
+}
