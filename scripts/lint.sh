@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Formatting, shell scripts, dependencies that nothing uses, and clippy: all must be clean. With --quick, as before each
-# commit, clippy is left out.
+# Formatting, shell scripts, unused dependencies, Python, licences and clippy: all must be clean. With --quick, as before
+# each commit, the last three are left out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -13,6 +13,10 @@ if command -v shellcheck >/dev/null 2>&1; then shellcheck -x -S warning scripts/
 stage "dependencies"
 scripts/unused-dependencies.sh
 if [ "${1:-}" = --quick ]; then exit 0; fi
+stage "Python"
+scripts/lint-python.sh
+stage "cargo-deny"
+scripts/deny.sh
 stage "clippy"
 use_target
 use_rocksdb

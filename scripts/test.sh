@@ -86,11 +86,9 @@ case $kind in
     # Always the same seed, so that a failure comes from the change under test. `make test-chaos` draws others.
     "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" "${chosen[@]}"
     ;;
-  # The scenarios with this word in their names, and of the unit tests the checks of the crates that we build with.
+  # The scenarios with this word in their names, and the check of the crates that we build with.
   abuse)
     "$here/bin/chaos" test --seed "${CHAOS_SEED:-1}" abuse
-    # With --workspace the libraries have the same features as in the unit tests, so they are not compiled again.
-    cargo test --locked --workspace --test suite dependencies::
     "$here/scripts/deny.sh"
     ;;
   # scripts/upgrade.sh calls this, because it needs the programs of a former release.

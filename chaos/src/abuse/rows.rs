@@ -286,17 +286,7 @@ pub const ROWS: &[Row] = &[
         true,
         &["dfsctl/src/private_file.rs::the_mode_is_what_was_asked_and_leftovers_do_no_harm"],
     ),
-    row(
-        38,
-        "dependencies with known weaknesses, from elsewhere, or with other licences",
-        false,
-        &[
-            "repository-checks/tests/suite/dependencies.rs::no_version_has_a_known_weakness",
-            "repository-checks/tests/suite/dependencies.rs::sources_and_names_are_those_that_we_chose",
-            "repository-checks/tests/suite/dependencies.rs::licences_let_us_pass_the_programs_on",
-            "repository-checks/tests/suite/dependencies.rs::bad_dependencies_are_refused",
-        ],
-    ),
+    row(38, "dependencies with known weaknesses, from elsewhere, or with other licences", false, &[]),
     row(
         39,
         "share links that are guessed or have ended, and files beside what was shared",
@@ -344,7 +334,7 @@ impl Part {
 /// Rows that the clusters of this suite cannot try: why not, and the scenarios that try them, or a part of them, on
 /// clusters of their own.
 const ELSEWHERE: &[(u8, &str, &[&str])] = &[
-    (38, "it is about the build: `make test-abuse` runs its tests after the scenarios", &[]),
+    (38, "it is about the build: `make lint` and `make test-abuse` run cargo-deny", &[]),
     (39, "it needs gateways", &["share-links"]),
     (40, "it needs gateways", &["ipfs-strangers"]),
 ];
@@ -385,6 +375,7 @@ mod tests {
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
         assert_eq!(numbers, (1..=40).collect::<Vec<_>>());
-        assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty()));
+        // cargo-deny holds row 38.
+        assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty() || row.number == 38));
     }
 }

@@ -1,7 +1,6 @@
 //! The checks that `src/lib.rs` lists. They are one program, which is linked once.
 
 mod abuse;
-mod dependencies;
 mod documents;
 mod image_context;
 mod kubernetes;
