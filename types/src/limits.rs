@@ -209,7 +209,7 @@ pub const DATA_MESSAGE_BYTES: usize = 256 * 1024;
 pub const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 pub const MAX_HTTP_BODY_BYTES: usize = 4 * 1024 * 1024;
 /// The bytes of all requests that a server receives at once, for calls that are read as a whole. Gateways have as much
-/// again, and so have callers without a credential.
+/// again, and so have administrators, and callers without a credential.
 pub const MAX_BODY_BYTES_IN_FLIGHT: usize = 64 * MIB as usize;
 /// Callers without a credential get one of so many parts of their room for each network. That is enough for about a hundred
 /// logins at once through one proxy.

@@ -54,7 +54,8 @@ pub async fn authenticate(
     let call = auth::authenticate(&rest.operations, request.headers(), false, None).await?;
     transport::admit_user(request.extensions(), call.principal());
     request.extensions_mut().insert(call);
-    Ok(rest.operations.run_bounded(&rest.bodies, request, next).await?)
+    let bodies = rest.memory.budget(&rest.operations, request.extensions());
+    Ok(rest.operations.run_bounded(bodies, request, next).await?)
 }
 
 /// For requests without a credential, which have a room of their own.

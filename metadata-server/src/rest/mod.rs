@@ -41,6 +41,7 @@ use transport::BodyLimits;
 use self::asked::Asked;
 use self::problems::OfLook;
 use crate::service::Operations;
+use crate::service::request_memory::RequestMemory;
 
 pub use api::document;
 
@@ -60,7 +61,7 @@ fn secret<T>(body: T) -> Secret<T> {
 pub struct Rest {
     pub operations: Operations,
     pub metrics: server_kit::metrics::Metrics,
-    pub bodies: BodyLimits,
+    pub memory: RequestMemory,
 }
 
 /// All routes. Only health, readiness, the documents and logins are open to callers without a credential. Unknown paths and

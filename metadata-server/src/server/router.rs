@@ -17,10 +17,11 @@ use transport::{BodyLimits, Role};
 use super::CLUSTER;
 use crate::audit::origin;
 use crate::rest::{self, Rest};
-use crate::service::admission::{bounded, for_servers, with_key};
+use crate::service::admission::{bounded, bounded_by_role, for_servers, with_key};
 use crate::service::gateway::GatewayService;
 use crate::service::grpc::{ClusterService, LoginService, metadata_routes};
 use crate::service::recovery::RecoveryService;
+use crate::service::request_memory::RequestMemory;
 use crate::service::{Operations, recorded};
 use crate::start_again::StartAgain;
 
@@ -46,7 +47,7 @@ pub(super) fn router(
     again: StartAgain,
     body_bytes: usize,
 ) -> Result<Router, DfsError> {
-    let bodies = BodyLimits::with_room(body_bytes);
+    let memory = RequestMemory::new(body_bytes);
     let strangers = BodyLimits::for_strangers(body_bytes);
     let most = MAX_GRPC_MESSAGE_BYTES - FORWARD_OVERHEAD_BYTES;
     let metadata = metadata_routes(operations.clone(), most);
@@ -58,7 +59,7 @@ pub(super) fn router(
     let grpc = || Routes::from(Router::new());
     // Callers who take no answers keep their part of this room, so no other calls depend on it.
     let reflection = bounded(reflection, &BodyLimits::for_streams(body_bytes), operations);
-    let for_clients = bounded(metadata, &bodies, operations).merge(reflection);
+    let for_clients = bounded_by_role(metadata, &memory, operations).merge(reflection);
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();
     // Only administrators get into this room, so users cannot keep them from a recovery.
@@ -79,7 +80,7 @@ pub(super) fn router(
         .merge(bounded(for_all, &strangers, operations));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     let audit = operations.parts.audit.clone();
-    Ok(rest::router(Rest { operations: operations.clone(), metrics, bodies }, strangers, health)
+    Ok(rest::router(Rest { operations: operations.clone(), metrics, memory }, strangers, health)
         .merge(grpc)
         .layer(from_fn_with_state(audit, origin::middleware))
         .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))

@@ -16,6 +16,7 @@ use tonic::{Code, Status};
 use transport::{BodyLimits, Role, require_peer};
 
 use super::gateway::along;
+use super::request_memory::RequestMemory;
 use super::{Operations, auth, certificates};
 
 /// Routes for callers with an API key. They find their [`Call`](super::Call) in the request's extensions.
@@ -31,6 +32,11 @@ pub fn for_servers(routes: Router, role: Role, operations: &Operations) -> Route
 /// Routes whose requests are short. Each must arrive in time, and all of them together have a bound.
 pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> Router {
     routes.layer(from_fn_with_state((operations.clone(), bodies.clone()), bound_body))
+}
+
+/// The same behind [`with_key`], within the budget of the caller.
+pub fn bounded_by_role(routes: Router, memory: &RequestMemory, operations: &Operations) -> Router {
+    routes.layer(from_fn_with_state((operations.clone(), memory.clone()), bound_body_by_role))
 }
 
 async fn check_key(State(operations): State<Operations>, mut request: Request, next: Next) -> Response {
@@ -93,6 +99,15 @@ async fn bound_body(
 ) -> Response {
     let answer = operations.run_bounded(&bodies, request, next).await;
     answer.map_or_else(|error| refusal(&error), refusal_of_message)
+}
+
+async fn bound_body_by_role(
+    State((operations, memory)): State<(Operations, RequestMemory)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let bodies = memory.budget(&operations, request.extensions()).clone();
+    bound_body(State((operations, bodies)), request, next).await
 }
 
 fn refusal(error: &DfsError) -> Response {

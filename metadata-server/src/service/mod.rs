@@ -9,6 +9,7 @@
 //! - [`recorded`]: records each operation for the audit log. [`audit`]: reads that log.
 //!   `member_questions`: asks other members for their part of it.
 //! - `user_places`: how much of this server one user can take. `strangers`: how much callers without an account can change.
+//!   [`request_memory`]: the memory budgets of users and of administrators.
 
 pub mod admission;
 pub mod audit;
@@ -20,6 +21,7 @@ pub mod login;
 pub mod methods;
 pub mod node_control;
 pub mod recorded;
+pub mod request_memory;
 pub mod route;
 pub mod session;
 
