@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use prost_types::FileDescriptorSet;
+use prost_types::{DescriptorProto, FileDescriptorSet};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
@@ -34,6 +34,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     std::fs::write(out.join("operations.rs"), operations(&descriptors)?)?;
+    std::fs::write(out.join("arguments.rs"), arguments(&descriptors)?)?;
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::codec::SizedCodec")
@@ -199,6 +200,63 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
         writeln!(out, "let _ = about; }} }}")?;
     }
     Ok(out)
+}
+
+/// Passwords of users, which no fast hash may cover. `current` is a proof and no argument.
+const NOT_ARGUMENTS: [(&str, &str); 4] = [
+    ("SetPasswordRequest", "password"),
+    ("SetPasswordRequest", "current"),
+    ("CreateApiKeyRequest", "current"),
+    ("CreateS3KeyRequest", "current"),
+];
+
+/// Implements `Arguments` (`src/arguments.rs`) for all requests.
+fn arguments(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::error::Error>> {
+    let all = descriptors.file.iter().flat_map(|file| &file.message_type);
+    let messages: BTreeMap<&str, &DescriptorProto> = all.map(|message| (message.name(), message)).collect();
+    let mut out = String::new();
+    for (name, message) in messages.iter().filter(|(name, _)| name.ends_with("Request")) {
+        if !message.field.iter().any(|field| field.type_name() == ".dfs.v1.Mutation") {
+            writeln!(out, "impl Arguments for v1::{name} {{}}")?;
+            continue;
+        }
+        writeln!(out, "impl Arguments for v1::{name} {{")?;
+        writeln!(out, "fn arguments(&self) -> Option<(v1::Mutation, Vec<u8>)> {{")?;
+        writeln!(out, "let mut rest = self.clone(); let mutation = rest.mutation.take()?;")?;
+        let mut maps = String::new();
+        for field in &message.field {
+            let kind = short(field.type_name());
+            if NOT_ARGUMENTS.contains(&(*name, field.name())) {
+                writeln!(out, "rest.{}.clear();", field.name())?;
+            } else if map_entries(message).any(|entry| entry == kind) {
+                write!(maps, "({}, std::mem::take(&mut rest.{})),", field.number(), field.name())?;
+            } else if has_map(&messages, kind) {
+                return Err(
+                    format!("{name}.{}: only maps at the top of a request are sorted", field.name()).into()
+                );
+            }
+        }
+        writeln!(
+            out,
+            "let maps = [{maps}]; Some((mutation, canonical(&rest.encode_to_vec(), &maps))) }} }}"
+        )?;
+    }
+    Ok(out)
+}
+
+/// The names of the types that stand for the maps of a message.
+fn map_entries(message: &DescriptorProto) -> impl Iterator<Item = &str> {
+    let is_entry =
+        |nested: &&DescriptorProto| nested.options.as_ref().is_some_and(|options| options.map_entry());
+    message.nested_type.iter().filter(is_entry).map(DescriptorProto::name)
+}
+
+/// Whether a message of this type has a map, at any depth.
+fn has_map(messages: &BTreeMap<&str, &DescriptorProto>, name: &str) -> bool {
+    messages.get(name).is_some_and(|message| {
+        map_entries(message).next().is_some()
+            || message.field.iter().any(|field| has_map(messages, short(field.type_name())))
+    })
 }
 
 /// `.dfs.v1.StatRequest` -> `StatRequest`

@@ -245,6 +245,7 @@ impl Run {
             seen_position: self.world.position(),
             unix_ms: 5,
             trace_parent: Bytes::new(),
+            request_fingerprint: Bytes::new(),
             asked: None,
             facts: None,
             kind: Some(kind),

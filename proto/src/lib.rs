@@ -4,6 +4,7 @@
 //! Without features there are only messages, and their conversion to and from types of [`dfs_types`]. The feature
 //! `grpc` adds the clients and servers of the services, and with them tonic and tokio: programs turn it on.
 
+mod arguments;
 mod chunk_key;
 #[cfg(feature = "grpc")]
 pub mod codec;
@@ -45,6 +46,7 @@ pub trait Answer: Message + Default + 'static {
     fn position(&self) -> u64;
 }
 
+pub use arguments::Arguments;
 pub use describe::About;
 
 /// A request, as the audit log describes it. `build.rs` says which of its fields are shown.

@@ -11,7 +11,7 @@ use crate::kv::{KvRead, Overlay, Space, WriteSet};
 use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
-use crate::rules::{features, housekeeping, inconsistencies, usage, wrapped_keys};
+use crate::rules::{features, housekeeping, inconsistencies, requests, usage, wrapped_keys};
 
 impl From<RowError> for ApplyError {
     fn from(error: RowError) -> Self {
@@ -154,7 +154,7 @@ fn attempt(
     } else {
         let key =
             (PrincipalId::from_slice(&command.principal_id)?, RequestId::from_slice(&command.request_id)?);
-        if let Some(row) = ctx.get::<Requests>(&key)? {
+        if let Some(row) = requests::first_try(tx, &key, &command.request_fingerprint)?? {
             let result = row.result.unwrap_or_default();
             return Ok((WriteSet::default(), v1::CommandResult { replayed: true, ..result }));
         }
@@ -187,7 +187,11 @@ fn attempt(
         result.position = position;
     }
     if let Some(key) = request {
-        let row = v1::RequestRow { position, result: Some(result.clone()) };
+        let mut fingerprint = command.request_fingerprint.clone();
+        if !fingerprint.is_empty() && !requests::keeps_fingerprints(features::level(tx)?) {
+            fingerprint.clear();
+        }
+        let row = v1::RequestRow { position, result: Some(result.clone()), fingerprint };
         writes.put(Space::State, rows::key_bytes::<Requests>(&key), rows::encode(&row));
         let index = (position, key.0, key.1);
         writes.put(Space::State, rows::key_bytes::<RequestsByPosition>(&index), rows::encode(&()));

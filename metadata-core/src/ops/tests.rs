@@ -18,6 +18,7 @@ fn request(principal: PrincipalId, id: &bytes::Bytes, seen_position: u64, kind: 
         seen_position,
         unix_ms: 1,
         trace_parent: bytes::Bytes::new(),
+        request_fingerprint: bytes::Bytes::new(),
         asked: None,
         facts: None,
         kind: Some(kind),
@@ -52,6 +53,31 @@ fn a_request_runs_once_and_is_answered_the_same() {
     assert!(world.command(refused.clone()).replayed);
     let theirs = v1::Command { principal_id: bob.to_vec().into(), ..refused };
     assert_eq!(code(&world.command(theirs)), Some(ErrorCode::BucketNotFound));
+}
+
+/// Another request under a used id got the first one's success, and did nothing.
+#[test]
+fn another_request_under_a_used_id_is_refused_from_level_9_on() {
+    let mut world = World::at_level(crate::rules::features::RELEASE_0_8);
+    let ann = world.user("ann");
+    let bucket = world.ok(ann, bucket("photos", 3, 0)).created_id;
+    let put = |id: &bytes::Bytes, key: &'static str| v1::Command {
+        request_fingerprint: key.into(),
+        ..request(ann, id, 0, put_inline(&bucket, key, b"x"))
+    };
+    // Members of release 0.8 apply the same log, and do not know the field.
+    let old = fresh();
+    world.command(put(&old, "a"));
+    assert!(world.command(put(&old, "b")).replayed);
+    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: 9 }));
+    assert!(world.command(put(&old, "a")).replayed, "a retry across the upgrade");
+
+    // In one entry, so that no leader could have seen the first one.
+    let id = fresh();
+    let results = world.entry(vec![put(&id, "c"), put(&id, "d"), put(&id, "c")]);
+    assert_eq!(results.iter().map(code).collect::<Vec<_>>(), [None, Some(ErrorCode::InvalidArgument), None]);
+    assert_eq!((results[2].version, results[2].replayed), (results[0].version, true));
+    assert!(world.head(&bucket, "d").is_none());
 }
 
 #[test]

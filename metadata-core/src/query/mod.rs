@@ -31,6 +31,7 @@ pub use crate::rules::links::is_used_up as link_is_used_up;
 pub use crate::rules::published_data::published_data;
 pub use crate::rules::publishing::Waiting;
 pub use crate::rules::replacement::{may_be_replaced, may_return};
+pub use crate::rules::requests::{first_try, keeps_fingerprints, request_id_reused};
 pub use crate::rules::roster::Holder;
 pub use crate::rules::versioning::has_versions;
 pub use crate::rules::wrapped_keys::KeyOf;

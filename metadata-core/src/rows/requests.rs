@@ -21,9 +21,15 @@ mod tests {
         let key = (PrincipalId([1; 16]), RequestId([7; 16]));
         golden::<Requests>(
             key,
-            v1::RequestRow { position: 65536, result: None },
+            v1::RequestRow { position: 65536, result: None, fingerprint: Default::default() },
             "700101010101010101010101010101010107070707070707070707070707070707",
             "0108808004",
+        );
+        golden::<Requests>(
+            key,
+            v1::RequestRow { position: 65536, result: None, fingerprint: vec![9; 2].into() },
+            "700101010101010101010101010101010107070707070707070707070707070707",
+            "01088080041a020909",
         );
         golden::<RequestsByPosition>(
             (65536, key.0, key.1),

@@ -27,6 +27,7 @@ pub(crate) mod purges;
 mod quota;
 pub(crate) mod recovery;
 pub(crate) mod replacement;
+pub(crate) mod requests;
 pub(crate) mod roster;
 pub(crate) mod signing_keys;
 pub(crate) mod tags;

@@ -30,7 +30,7 @@ pub(super) fn hide_request_text(text: &str) -> String {
     hex(&hidden_id(id.as_ref().map_or(text.as_bytes(), |id| &id[..])))
 }
 
-fn hidden_id(id: &[u8]) -> [u8; 16] {
+pub(super) fn hidden_id(id: &[u8]) -> [u8; 16] {
     let mut hasher = blake3::Hasher::new_derive_key("dfs request that makes an API key v1");
     hasher.update(id);
     let mut hidden = [0u8; 16];

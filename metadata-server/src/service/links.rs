@@ -123,7 +123,8 @@ impl Session {
         });
         let result = self.propose(&request.mutation, kind).await?;
         let view = self.local()?;
-        // A request id that was used before gets its first answer, whatever the request is now. So the link can be another's.
+        // An id that was used below feature level 9 gets its first answer, whatever the request is now. So the link can be
+        // another's.
         let maker = &self.principal()?.principal_id;
         let row = query::link(&view, id)?
             .filter(|row| row.principal_id == *maker)

@@ -6,6 +6,7 @@
 //! - [`gateway`]: from a signed request to a ticket.
 //! - [`route`]: runs a call here if this server leads, and otherwise at the leader. `forwarded`: what comes there.
 //! - [`session`]: an admitted call on the leader. The files beside it add one area of operations each.
+//!   `retries`: tells a retry from another request under the same id.
 //! - [`recorded`]: records each operation for the audit log. [`audit`]: reads that log.
 //!   `member_questions`: asks other members for their part of it.
 //! - `user_places`: how much of this server one user can take. `strangers`: how much callers without an account can change.
@@ -58,6 +59,7 @@ mod read;
 mod realms;
 pub mod recovery;
 mod registration;
+mod retries;
 mod s3_keys;
 mod second_cluster;
 mod strangers;

@@ -4,7 +4,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
-use dfs_proto::{About, Describe, codec, v1};
+use dfs_proto::{About, Arguments, Describe, codec, v1};
 use dfs_types::{DfsError, ErrorCode};
 use futures::future::BoxFuture;
 use prost::Message;
@@ -14,7 +14,7 @@ use super::methods::{Method, cluster_methods, metadata_methods, session_methods}
 use super::session::Session;
 
 /// A request message, with the method that it calls and the type of the answer.
-pub trait Operation: Message + Default + Clone + Describe + 'static {
+pub trait Operation: Message + Default + Clone + Arguments + Describe + 'static {
     const METHOD: Method;
     type Response: Message + Default;
 
@@ -41,7 +41,7 @@ cluster_methods!(operations);
 session_methods!(operations);
 
 /// The request of any operation.
-pub(super) trait AnyOperation: Send + Sync {
+pub(super) trait AnyOperation: Arguments + Send + Sync {
     fn method(&self) -> Method;
     /// For the audit log.
     fn about(&self) -> About;

@@ -184,7 +184,9 @@ impl Operations {
         noted: &Arc<Noted>,
     ) -> Result<Bytes, DfsError> {
         let method = request.method();
-        let session = Session::admit(self, call, method, noted).map_err(|error| self.hand_over(error))?;
+        let session =
+            Session::admit(self, call, method, noted).and_then(|session| session.for_request(request));
+        let session = session.map_err(|error| self.hand_over(error))?;
         match tokio::time::timeout_at(call.deadline, request.run(&session)).await {
             // This is done here, because calls that another member passed on come here too.
             Ok(answer) => answer.map_err(|error| self.hand_over(error)),

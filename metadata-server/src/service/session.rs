@@ -13,7 +13,6 @@ use dfs_types::{
 use metadata_core::access::{Action, S3Action, Viewer, list_is_asked_for};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView};
-use metadata_core::rows::{self, requests::Requests};
 use tokio::time::Instant;
 
 use super::call::{Call, Who};
@@ -33,6 +32,8 @@ pub struct Session {
     /// For the audit log.
     pub(super) noted: Arc<Noted>,
     compared: Arc<ComparedTags>,
+    /// Of the request (`retries.rs`). Empty if it changes nothing, and below feature level 9.
+    pub(super) fingerprint: bytes::Bytes,
 }
 
 #[derive(Clone)]
@@ -75,8 +76,15 @@ impl Session {
                 return Err(DfsError::new(ErrorCode::PermissionDenied, "a node may not call this"));
             }
         };
-        let noted = Arc::clone(noted);
-        Ok(Self { operations: operations.clone(), who, deadline: call.deadline, noted, compared })
+        let (noted, fingerprint) = (Arc::clone(noted), bytes::Bytes::new());
+        Ok(Self {
+            operations: operations.clone(),
+            who,
+            deadline: call.deadline,
+            noted,
+            compared,
+            fingerprint,
+        })
     }
 
     pub(super) fn parts(&self) -> &Parts {
@@ -134,8 +142,7 @@ impl Session {
             && let Err(refused) = self.must_take_data()
         {
             // A repeated request gets its first answer, also when nothing can be added now.
-            let request = (self.principal_id()?, request_id);
-            if rows::get::<Requests>(&self.local()?, &request).map_err(DfsError::from)?.is_none() {
+            if self.first_try(request_id)?.is_none() {
                 return Err(refused);
             }
         }
@@ -151,6 +158,7 @@ impl Session {
             principal_id: viewer.row().principal_id.clone(),
             credential_id: if first_key { Default::default() } else { viewer.credential().to_vec().into() },
             request_id: request_id.to_vec().into(),
+            request_fingerprint: self.fingerprint.clone(),
             seen_position: seen,
             unix_ms: self.operations.unix_millis(),
             trace_parent: trace_parent(),
@@ -170,27 +178,6 @@ impl Session {
             Some((member, room)) => Err(space::refusal(&member, &room)),
             None => Ok(()),
         }
-    }
-
-    /// The position at which this request ran, if it was answered before. So a repeated removal does not complain that
-    /// there is nothing to remove.
-    pub(super) fn answered(&self, mutation: &Option<v1::Mutation>) -> Result<Option<u64>, DfsError> {
-        Ok(self.done_row(mutation)?.map(|row| row.position))
-    }
-
-    /// The result of this request, if it has succeeded before.
-    pub(super) fn first_result(
-        &self,
-        mutation: &Option<v1::Mutation>,
-    ) -> Result<Option<v1::CommandResult>, DfsError> {
-        Ok(self.done_row(mutation)?.and_then(|row| row.result))
-    }
-
-    fn done_row(&self, mutation: &Option<v1::Mutation>) -> Result<Option<v1::RequestRow>, DfsError> {
-        let Some(mutation) = mutation else { return Ok(None) };
-        let request = (self.principal_id()?, RequestId::from_slice(&mutation.request_id)?);
-        let row = rows::get::<Requests>(&self.local()?, &request).map_err(DfsError::from)?;
-        Ok(row.filter(|row| row.result.as_ref().is_some_and(|result| result.error.is_none())))
     }
 
     /// Proposes in the cluster's own name.
@@ -368,6 +355,7 @@ impl Operations {
             principal_id: vec![0; 16].into(),
             credential_id: bytes::Bytes::new(),
             request_id: bytes::Bytes::new(),
+            request_fingerprint: bytes::Bytes::new(),
             seen_position: 0,
             unix_ms: self.unix_millis(),
             trace_parent: trace_parent(),

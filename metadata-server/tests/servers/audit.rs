@@ -72,8 +72,7 @@ async fn who_what_from_where_and_under_which_id() {
     let changes = read(&mut admin, "", v1::AuditFilter::default()).await;
     let logged = changes.into_iter().find(|entry| facts(entry).1 == "CreateS3Key").unwrap();
     let copied = v1::Mutation { request_id: logged.record.unwrap().request_id, seen_position: 0 };
-    let other = user.create_s3_key(new_key(Some(copied))).await.unwrap().into_inner();
-    assert_ne!(other.secret_key, made.secret_key);
+    assert_eq!(code(user.create_s3_key(new_key(Some(copied))).await), ErrorCode::InvalidArgument);
 
     let denied = user.read_audit(v1::ReadAuditRequest::default()).await;
     assert_eq!(code(denied), ErrorCode::PermissionDenied);

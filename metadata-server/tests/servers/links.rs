@@ -130,7 +130,7 @@ async fn passwords_and_limits_hold() {
     let own = v1::CreateBucketRequest { mutation: used.clone(), name: "notes".into(), ..Default::default() };
     bob.create_bucket(own).await.unwrap();
     let same = v1::CreateLinkRequest { mutation: used, link_id: link.link_id, ..of("/notes/") };
-    assert_eq!(code(bob.create_link(same).await), ErrorCode::NotFound);
+    assert_eq!(code(bob.create_link(same).await), ErrorCode::InvalidArgument);
     for (password, refusal) in [
         ("", LinkRefusal::NeedsPassword),
         ("Sesame", LinkRefusal::WrongPassword),

@@ -22,6 +22,7 @@ mod program;
 mod published;
 mod quota;
 mod recovery;
+mod request_ids;
 mod request_memory;
 mod rest;
 mod rest_calls;

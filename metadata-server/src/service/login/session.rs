@@ -103,6 +103,7 @@ impl Session {
         let password = Zeroizing::new(std::mem::take(&mut request.password));
         let current = Zeroizing::new(std::mem::take(&mut request.current));
         if let Some(position) = self.answered(&request.mutation)? {
+            self.must_be_same_password(&request.mutation, password).await?;
             return Ok(v1::CommitPosition { position });
         }
         let (user, view) = self.look_to_write(|view| self.credentials_owner(view, &request.user)).await?;
@@ -110,7 +111,7 @@ impl Session {
         let pepper = self.operations.pepper(&view)?;
         let owner = PrincipalId::from_slice(&user.principal_id)?;
         let password_id = self.shown_password(&current, owner, &view).await?;
-        let hash = self.parts().passwords.hash(password, pepper, self.operations.draw16()).await?;
+        let hash = self.parts().passwords.hash(password.clone(), pepper, self.operations.draw16()).await?;
         let kind = Kind::SetPassword(v1::SetPassword {
             credential_id: self.id_of_mutation(&request.mutation, "password")?.to_vec().into(),
             principal_id: user.principal_id,
@@ -118,7 +119,26 @@ impl Session {
             password_id,
         });
         let done = self.propose(&request.mutation, kind).await?;
+        if done.replayed {
+            self.must_be_same_password(&request.mutation, password).await?;
+        }
         Ok(v1::CommitPosition { position: done.position })
+    }
+
+    /// Refuses a repeated request with another password than its first try has set. The fingerprint of a request is a fast
+    /// hash, so it leaves the password out. If that was replaced since, there is nothing to compare.
+    async fn must_be_same_password(
+        &self,
+        mutation: &Option<v1::Mutation>,
+        password: Zeroizing<String>,
+    ) -> Result<(), DfsError> {
+        let view = self.local()?;
+        let id = CredentialId(self.id_of_mutation(mutation, "password")?);
+        let Some(first) = query::credential(&view, id)? else { return Ok(()) };
+        match self.is_password(password, first.password, &view).await? {
+            true => Ok(()),
+            false => Err(query::request_id_reused()),
+        }
     }
 
     /// The id of the caller's password, if `current` is it. Empty if none was shown, or if another user is concerned.
@@ -134,20 +154,29 @@ impl Session {
             return Ok(Bytes::new());
         }
         let present = query::password_of(view, &self.principal()?.name)?.unwrap_or_default();
+        match self.is_password(current.clone(), present.password, view).await? {
+            true => Ok(present.credential_id),
+            false => Err(DfsError::new(ErrorCode::PermissionDenied, "the present password is wrong")),
+        }
+    }
+
+    /// Compares a password with a hash. A caller who guesses has to wait longer each time.
+    async fn is_password(
+        &self,
+        password: Zeroizing<String>,
+        hash: Option<v1::PasswordHash>,
+        view: &StateView,
+    ) -> Result<bool, DfsError> {
         let pepper = self.operations.pepper(view)?;
-        let subjects = Subject::known(concerned);
+        let subjects = Subject::known(self.principal_id()?);
         let attempts = &self.parts().attempts;
         attempts.begin(&subjects, self.operations.now())?;
-        match self.parts().passwords.is_right(current.clone(), pepper, present.password).await {
-            Ok(true) => {
-                attempts.succeeded(&subjects);
-                Ok(present.credential_id)
-            }
-            Ok(false) => Err(DfsError::new(ErrorCode::PermissionDenied, "the present password is wrong")),
-            Err(error) => {
-                attempts.undecided(&subjects);
-                Err(error)
-            }
+        let is_right = self.parts().passwords.is_right(password, pepper, hash).await;
+        match is_right {
+            Ok(true) => attempts.succeeded(&subjects),
+            Ok(false) => {}
+            Err(_) => attempts.undecided(&subjects),
         }
+        is_right
     }
 }
