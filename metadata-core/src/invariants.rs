@@ -31,7 +31,7 @@ use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::inconsistencies::Inconsistencies;
 use crate::rows::inline::Inlines;
 use crate::rows::lifecycles::Lifecycles;
-use crate::rows::links::{Links, LinksByOwner};
+use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::manifests::Manifests;
 use crate::rows::master_key::MasterKeys;
 use crate::rows::meta::{ClusterMeta, Field};
@@ -47,11 +47,11 @@ use crate::rows::purged::{PendingPurges, Purged, PurgedByPosition};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::trash::Trash;
 use crate::rows::uploads::{UploadTombstones, Uploads, UploadsByActivity};
-use crate::rows::usage::{BucketUsage, KeptVersions, OwnerUsage, TooMuchKept};
+use crate::rows::usage::{BucketUsage, KeptVersions, OrphanedUploads, OwnerUsage, TooMuchKept};
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, ChunkKey, Pair, Row, Tail};
 use crate::rules::chunks::{deficit_mark, wanted};
-use crate::rules::features::RELEASE_0_3;
+use crate::rules::features::{RELEASE_0_3, RELEASE_0_9};
 use crate::rules::manifests::{page_target, wanted as wanted_copies, written_target};
 use crate::rules::roster::Roster;
 use crate::rules::uploads::NEVER_IDLE;
@@ -187,6 +187,7 @@ fn credentials(kv: &dyn KvRead) -> Found {
         let owner = PrincipalId::from_slice(&row.principal_id).map_err(|error| error.to_string())?;
         let index = one::<LinksByOwner>(kv, &(owner, id))?;
         hold(index.is_some() && here(&owner)?, || format!("link {id} belongs to nobody"))?;
+        hold(one::<LinkTombstones>(kv, &id)?.is_none(), || format!("link {id} was deleted before"))?;
     }
     let passwords =
         all::<Credentials>(kv)?.into_iter().filter(|(_, row)| row.kind() == CredentialKind::Password);
@@ -546,6 +547,8 @@ fn check_locations(
     Ok(())
 }
 
+type Sums = [v1::Amount; Part::ALL.len()];
+
 /// Counts everything again: what each bucket has, and what the buckets of each user have together.
 fn usage(kv: &dyn KvRead) -> Found {
     let cluster = one::<ClusterMeta>(kv, &Field)?.unwrap_or_default();
@@ -553,7 +556,7 @@ fn usage(kv: &dyn KvRead) -> Found {
         cluster.feature_level >= RELEASE_0_3
             && (cluster.counted_to.is_empty() || rows::key_bytes::<Versions>(key) <= cluster.counted_to)
     };
-    let mut sums: BTreeMap<BucketId, [v1::Amount; 6]> = BTreeMap::new();
+    let mut sums: BTreeMap<BucketId, Sums> = BTreeMap::new();
     let mut add = |bucket: BucketId, part: Part, bytes: u64| {
         let sum = &mut sums.entry(bucket).or_default()[part as usize];
         *sum = v1::Amount { bytes: sum.bytes + bytes, files: sum.files + 1 };
@@ -591,7 +594,25 @@ fn usage(kv: &dyn KvRead) -> Found {
         add(bucket, Part::Published, row.data_bytes);
     }
 
-    let mut of_owners: BTreeMap<PrincipalId, [v1::Amount; 6]> = BTreeMap::new();
+    for (id, _) in all::<Buckets>(kv)? {
+        let to = &cluster.buckets_counted_to;
+        let is_passed = to.is_empty() || rows::key_bytes::<Buckets>(&id) <= *to;
+        // One that was made since the level rose is counted before the counting reaches it.
+        let is_new = one::<BucketUsage>(kv, &id)?.is_some_and(|row| row.buckets.is_some());
+        if cluster.feature_level >= RELEASE_0_9 && (is_passed || is_new) {
+            add(id, Part::Buckets, 0);
+        }
+    }
+
+    let mut of_owners: BTreeMap<PrincipalId, Sums> = BTreeMap::new();
+    for (id, row) in all::<OrphanedUploads>(kv)? {
+        let has = sums.get(&id).copied().unwrap_or_default()[Part::Uploads as usize];
+        let right = has.files > 0 && row.uploads == Some(has) && one::<Buckets>(kv, &id)?.is_none();
+        hold(right, || format!("deleted bucket {id} says it has uploads {:?}, has {has:?}", row.uploads))?;
+        let owner = PrincipalId::from_slice(&row.owner).map_err(|error| error.to_string())?;
+        let sum = &mut of_owners.entry(owner).or_default()[Part::Uploads as usize];
+        *sum = v1::Amount { bytes: sum.bytes + has.bytes, files: sum.files + has.files };
+    }
     let parts = |row: &v1::UsageRow| Part::ALL.map(|part| part.of(row));
     for (id, bucket) in all::<Buckets>(kv)? {
         let has = sums.get(&id).copied().unwrap_or_default();
@@ -611,6 +632,7 @@ fn usage(kv: &dyn KvRead) -> Found {
         hold(right, || format!("version {version} of {file} is listed as kept"))?;
     }
     let mut too_much = Vec::new();
+    let keeps_too_much = |row: &v1::UsageRow| keeps_too_much(row, cluster.feature_level);
     for (id, row) in all::<BucketUsage>(kv)? {
         let right = row != v1::UsageRow::default() && one::<Buckets>(kv, &id)?.is_some();
         hold(right, || format!("usage of bucket {id}, which has none or is gone"))?;
@@ -623,6 +645,8 @@ fn usage(kv: &dyn KvRead) -> Found {
         hold(too_much.contains(&key), || format!("{key:?} does not keep too much"))?;
     }
     hold(said.values().all(|row| *row != v1::UsageRow::default()), || "usage of a user who has none".into())?;
+    let tombstones = said.values().map(|row| row.link_tombstones).sum();
+    same("link tombstones", tombstones, all::<LinkTombstones>(kv)?.len())?;
     let counted = said.iter().filter(|(_, row)| row.begun_multiparts > 0);
     let counted: BTreeMap<_, _> = counted.map(|(id, row)| (id.to_vec(), row.begun_multiparts)).collect();
     hold(counted == begun, || format!("users are said to have begun {counted:?}, have begun {begun:?}"))?;
@@ -630,7 +654,7 @@ fn usage(kv: &dyn KvRead) -> Found {
         let said = parts(&said.remove(&id).unwrap_or_default());
         hold(said == has, || format!("user {id} is said to have {said:?}, has {has:?}"))?;
     }
-    let rest = said.iter().find(|(_, row)| parts(row) != <[v1::Amount; 6]>::default());
+    let rest = said.iter().find(|(_, row)| parts(row) != Sums::default());
     hold(rest.is_none(), || format!("usage of a user without buckets: {rest:?}"))
 }
 

@@ -82,6 +82,8 @@ mod access_list_tests;
 #[cfg(test)]
 mod access_tests;
 #[cfg(test)]
+mod allowance_tests;
+#[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
 mod link_tests;

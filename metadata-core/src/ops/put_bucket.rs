@@ -9,7 +9,7 @@ use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, locks, versioning};
+use crate::rules::{access_lists, locks, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -63,6 +63,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
     ctx.put::<Buckets>(&id, &row);
     ctx.put::<BucketsByName>(&name, &v1::IdRow { id: c.bucket_id.clone() });
     access_lists::for_new_bucket(ctx, id, &row)?;
+    usage::count_bucket(ctx, id)?;
     ctx.count().buckets += 1;
     Ok(v1::CommandResult { created_id: c.bucket_id.clone(), ..Default::default() })
 }

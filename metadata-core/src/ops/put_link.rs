@@ -9,11 +9,10 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::access::{S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
-use crate::rows::links::Links;
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::RELEASE_0_8;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{buckets, credentials, links, versions};
+use crate::rules::{buckets, credentials, links, usage, versions};
 
 pub(super) fn check(c: &v1::PutLink) -> Check {
     forms::id(&c.link_id, "link id")?;
@@ -41,9 +40,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
     }
     let (owner, id) = (ctx.caller, CredentialId::from_slice(&c.link_id)?);
     credentials::must_be_free(ctx, id)?;
-    if ctx.get::<Links>(&id)?.is_some() {
+    if links::is_taken(ctx, id)? {
         return refuse(ErrorCode::AlreadyExists, "the link id is taken");
     }
+    usage::expect_link(ctx, owner)?;
     if !links::has_room(ctx, owner)? {
         return refuse(ErrorCode::LimitExceeded, format!("you have {MAX_LINKS} links: remove some first"));
     }

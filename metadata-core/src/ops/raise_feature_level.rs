@@ -36,6 +36,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RaiseFeatureLevel) -> OpResult {
     if c.level == features::RELEASE_0_3 {
         row.counted_to = usage::first_to_count().into();
     }
+    if c.level == features::RELEASE_0_9 {
+        row.buckets_counted_to = usage::first_bucket_to_count().into();
+    }
     ctx.put::<ClusterMeta>(&Field, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })
 }

@@ -24,6 +24,6 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RemoveLink) -> OpResult {
     if owner != ctx.caller && !ctx.is_admin() {
         return refuse(ErrorCode::NotFound, "there is no such link");
     }
-    links::delete(ctx, owner, id);
+    links::delete(ctx, owner, id)?;
     Ok(v1::CommandResult { count: 1, ..Default::default() })
 }

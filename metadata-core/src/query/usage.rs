@@ -54,9 +54,10 @@ pub fn may_begin_multipart(
     Err(DfsError::new(ErrorCode::QuotaExceeded, message))
 }
 
-/// Whether versions from before feature level 3 are still to be counted.
+/// Whether versions from before feature level 3, or buckets from before level 9, are still to be counted.
 pub fn usage_to_count(kv: &dyn KvRead) -> Result<bool, DfsError> {
-    Ok(rows::get::<ClusterMeta>(kv, &Field)?.is_some_and(|cluster| !cluster.counted_to.is_empty()))
+    let cluster = rows::get::<ClusterMeta>(kv, &Field)?.unwrap_or_default();
+    Ok(!cluster.counted_to.is_empty() || !cluster.buckets_counted_to.is_empty())
 }
 
 /// How many buckets and users are looked at together for what has to go.
@@ -66,7 +67,7 @@ const VERSIONS_OF_EACH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND / ACCOUNTS;
 /// Versions that are kept for a while and for which a quota has no room: the oldest of some buckets and users.
 /// PurgeVersions takes them, and drops no more than it must.
 pub fn versions_without_room(kv: &dyn KvRead) -> Result<Vec<v1::VersionRef>, DfsError> {
-    if usage_to_count(kv)? {
+    if rows::get::<ClusterMeta>(kv, &Field)?.is_some_and(|cluster| !cluster.counted_to.is_empty()) {
         return Ok(Vec::new());
     }
     let mut found = BTreeSet::new();

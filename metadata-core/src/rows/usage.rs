@@ -17,6 +17,9 @@ row!(
     /// (kind of a row of usage, id of its bucket or user): something was deleted there, and now more is kept than the
     /// quota allows. So the oldest goes.
     TooMuchKept: TooMuchKept, (u8, [u8; 16]) => ());
+row!(
+    /// (bucket that was deleted): its open uploads, which still count for its last owner.
+    OrphanedUploads: OrphanedUploads, BucketId => v1::OrphanedUploadsRow);
 
 #[cfg(test)]
 mod tests {
@@ -34,12 +37,27 @@ mod tests {
             multiparts: None,
             published: None,
             begun_multiparts: 0,
+            buckets: None,
+            link_tombstones: 0,
         };
         let value = "010a04080510021202100122020809";
         golden::<BucketUsage>(BucketId([1; 16]), row, "9001010101010101010101010101010101", value);
         golden::<OwnerUsage>(PrincipalId([2; 16]), row, "9102020202020202020202020202020202", value);
         let guest = v1::UsageRow { begun_multiparts: 7, ..Default::default() };
         golden::<OwnerUsage>(PrincipalId([2; 16]), guest, "9102020202020202020202020202020202", "01c00c07");
+        let one = Some(v1::Amount { bytes: 0, files: 1 });
+        golden::<OwnerUsage>(
+            PrincipalId([2; 16]),
+            v1::UsageRow { buckets: one, link_tombstones: 3, ..Default::default() },
+            "9102020202020202020202020202020202",
+            "01e20d021001e80d03",
+        );
+        golden::<OrphanedUploads>(
+            BucketId([1; 16]),
+            v1::OrphanedUploadsRow { owner: vec![2; 16].into(), uploads: one },
+            "9601010101010101010101010101010101",
+            "010a100202020202020202020202020202020212021001",
+        );
         golden::<KeptVersions>(
             (BucketId([1; 16]), (5, FileId([2; 16]), 65536)),
             (),

@@ -4,13 +4,15 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_LINKS};
 use dfs_types::{BucketId, CredentialId, PrincipalId};
 
+use super::features::RELEASE_0_9;
 use super::forms::{self, Check, invalid};
+use super::usage;
 use crate::access::has_expired;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::buckets::Buckets;
 use crate::rows::credentials::Credentials;
-use crate::rows::links::{Links, LinksByOwner};
+use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError};
 
@@ -40,9 +42,20 @@ pub(crate) fn put(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId, row: 
     ctx.put::<LinksByOwner>(&(owner, id), &());
 }
 
-pub(crate) fn delete(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId) {
+/// Whether a link has or had this id. The caller chooses the id, and it follows from the URL.
+pub(crate) fn is_taken(ctx: &Ctx<'_>, id: CredentialId) -> Result<bool, RowError> {
+    Ok(ctx.get::<Links>(&id)?.is_some() || ctx.get::<LinkTombstones>(&id)?.is_some())
+}
+
+/// Leaves a tombstone. Any user who knows the URL could otherwise serve other content to those who still open it.
+pub(crate) fn delete(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId) -> Result<(), RowError> {
     ctx.delete::<Links>(&id);
     ctx.delete::<LinksByOwner>(&(owner, id));
+    if ctx.feature_level()? < RELEASE_0_9 {
+        return Ok(());
+    }
+    ctx.put::<LinkTombstones>(&id, &());
+    usage::count_link_tombstone(ctx, owner)
 }
 
 /// Whether a user may have one more link. Links that are over are deleted only when there is no room without that. Only
@@ -58,7 +71,7 @@ pub(crate) fn has_room(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<bool, Fa
         let has_expired = row.expires_ms != 0 && ctx.clock.cluster_ms >= row.expires_ms;
         let has_ended = has_expired || is_revoked(ctx.kv(), owner, &row)?;
         if has_ended || ctx.get::<Buckets>(&BucketId::from_slice(&row.bucket_id)?)?.is_none() {
-            delete(ctx, owner, id);
+            delete(ctx, owner, id)?;
             has_room = true;
         }
     }
@@ -68,7 +81,7 @@ pub(crate) fn has_room(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<bool, Fa
 /// Deletes all links of a user who is removed.
 pub(crate) fn drop_all(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<(), RowError> {
     for ((_, id), ()) in rows::scan::<LinksByOwner>(ctx.kv(), &owner, None, MAX_LINKS)? {
-        delete(ctx, owner, id);
+        delete(ctx, owner, id)?;
     }
     Ok(())
 }

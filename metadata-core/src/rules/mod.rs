@@ -3,6 +3,7 @@
 //! purge facts, `published.rs` publications, and `published_data.rs` their data.
 
 pub(crate) mod access_lists;
+pub(crate) mod allowances;
 pub(crate) mod audit;
 pub(crate) mod buckets;
 pub(crate) mod chunks;

@@ -7,6 +7,8 @@ use dfs_types::limits::{
 };
 use dfs_types::{ErrorCode, PrincipalId};
 
+use super::allowances;
+use super::features::RELEASE_0_9;
 use super::usage::{Account, Part};
 use crate::access::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
@@ -21,29 +23,41 @@ pub(super) enum Over {
     Files { limit: u64, has: u64, more: u64 },
 }
 
-/// The most bytes and files that this part of an account may have. The number of open uploads is no matter, because one
-/// without bytes takes no room. They may have twice the bytes: clients of release 0.4 that put a file in parts keep the parts
-/// with one upload, and then name the same chunks in the upload that becomes the file.
-pub(super) fn limits(part: Part, row: &v1::UsageRow) -> (u64, u64) {
+/// The most bytes and files that this part of an account may have at this feature level, if it has `has_bytes`. Open uploads
+/// may have twice the bytes: clients of release 0.4 that put a file in parts keep the parts with one upload, and then name the
+/// same chunks in the upload that becomes the file.
+pub(super) fn limits(part: Part, row: &v1::UsageRow, level: u32, has_bytes: u64) -> (u64, u64) {
     let quota = row.quota.unwrap_or_default();
-    let (bytes, files) = (quota.bytes.unwrap_or(u64::MAX), quota.files.unwrap_or(u64::MAX));
+    let allowance = |allowed: u64| if level >= RELEASE_0_9 { allowed } else { u64::MAX };
+    let bytes = quota.bytes.unwrap_or(u64::MAX);
+    let files = quota.files.unwrap_or(allowance(allowances::files(&quota)));
     match part {
-        Part::Uploads => (bytes.saturating_mul(2).min(MAX_ACCOUNT_BYTES), u64::MAX),
+        Part::Uploads => {
+            let most = allowance(allowances::uploads(&quota, has_bytes));
+            (bytes.saturating_mul(2).min(MAX_ACCOUNT_BYTES), most)
+        }
         Part::Stored | Part::Kept | Part::Protected | Part::Multiparts => {
             (bytes.min(MAX_ACCOUNT_BYTES), files)
         }
-        // These are not bytes of files, and a quota does not mean them. But each publication takes room in the state, as a file
-        // does.
+        // These are not bytes of files. But each publication takes room in the state, as a file does.
         Part::Published => {
+            let data = allowance(allowances::published_bytes(&quota));
             let most = files.saturating_mul(MAX_PUBLICATIONS_PER_FILE);
-            (MAX_PUBLISHED_BYTES_OF_OWNER, most.min(MAX_PUBLICATIONS_OF_OWNER))
+            (data.min(MAX_PUBLISHED_BYTES_OF_OWNER), most.min(MAX_PUBLICATIONS_OF_OWNER))
         }
+        Part::Buckets => (u64::MAX, allowance(allowances::buckets(&quota))),
     }
 }
 
 /// None if the amount does not grow, or may be so large.
-pub(super) fn over(part: Part, row: &v1::UsageRow, has: &v1::Amount, then: &v1::Amount) -> Option<Over> {
-    let (most_bytes, most_files) = limits(part, row);
+pub(super) fn over(
+    part: Part,
+    row: &v1::UsageRow,
+    level: u32,
+    has: &v1::Amount,
+    then: &v1::Amount,
+) -> Option<Over> {
+    let (most_bytes, most_files) = limits(part, row, level, then.bytes);
     let exceeded =
         |limit: u64, has: u64, then: u64| (then > has && then > limit).then(|| (limit, has, then - has));
     let bytes = exceeded(most_bytes, has.bytes, then.bytes);
@@ -61,9 +75,10 @@ pub(super) fn check(
     account: Account,
     part: Part,
     row: &v1::UsageRow,
+    level: u32,
     then: &v1::Amount,
 ) -> Result<(), Fault> {
-    let Some(over) = over(part, row, &part.of(row), then) else { return Ok(()) };
+    let Some(over) = over(part, row, level, &part.of(row), then) else { return Ok(()) };
     // Strangers do not learn who the users are.
     if ctx.is_stranger() {
         return refuse(ErrorCode::QuotaExceeded, "the bucket has no room for this");
@@ -83,6 +98,25 @@ pub(super) fn check(
             (format!("user {name}"), format!("--user {name}"), id, looks)
         }
     };
+    // These name no figure of what is stored, so all who may write get them.
+    match (part, over) {
+        (Part::Uploads, Over::Files { .. }) => {
+            let message = format!(
+                "the quota of {who} allows no more open uploads and parts: complete or abort some (`dfsctl upload ls` \
+                 lists multipart uploads, others end after a day), or ask an administrator for more (dfsctl quota set \
+                 {option} --files N)"
+            );
+            return refuse(ErrorCode::QuotaExceeded, message);
+        }
+        (Part::Buckets, Over::Files { limit, .. }) => {
+            let message = format!(
+                "the quota of {who} allows {limit} buckets: delete one, or ask an administrator for more (dfsctl quota \
+                 set {option} --files N)"
+            );
+            return refuse(ErrorCode::QuotaExceeded, message);
+        }
+        _ => {}
+    }
     if !may_know {
         let name = ctx.must_get::<Principals>(&owner)?.name;
         let this = if part == Part::Protected { "to keep what this deletes or replaces" } else { "for this" };
@@ -114,11 +148,39 @@ pub(super) fn check(
         Part::Published => format!(
             "the publications of {who} may have {limit}, have {has}, and this needs {more} more: unpublish something"
         ),
-        Part::Stored | Part::Kept => format!(
+        Part::Stored | Part::Kept | Part::Buckets => format!(
             "{who} may have {limit}, has {has}, and this needs {more} more: delete files, or ask an administrator for \
              more room (dfsctl quota set {option} --{measure} N)"
         ),
     };
+    refuse(ErrorCode::QuotaExceeded, message)
+}
+
+/// Refuses an upload whose chunks are so small that their rows outweigh them, if the account has a quota of bytes.
+pub(super) fn check_chunks(row: &v1::UsageRow, upload: &v1::UploadRow) -> Result<(), Fault> {
+    let most = allowances::chunks(upload.bytes);
+    if row.quota.is_none_or(|quota| quota.bytes.is_none()) || u64::from(upload.chunks) <= most {
+        return Ok(());
+    }
+    let message = format!(
+        "under a quota, {} may be in at most {most} chunks, not {}: send chunks and parts of at least {} bytes",
+        size(upload.bytes),
+        upload.chunks,
+        allowances::BYTES_PER_CHUNK
+    );
+    refuse(ErrorCode::QuotaExceeded, message)
+}
+
+/// Refuses a new share link of a user whose deleted ones have used up their allowance.
+pub(super) fn check_link_tombstones(row: &v1::UsageRow) -> Result<(), Fault> {
+    let most = allowances::link_tombstones(&row.quota.unwrap_or_default());
+    if row.link_tombstones < most {
+        return Ok(());
+    }
+    let message = format!(
+        "the URLs of removed share links stay reserved, and your quota allows {most} of them: ask an administrator for \
+         more (dfsctl quota set --user NAME --files N)"
+    );
     refuse(ErrorCode::QuotaExceeded, message)
 }
 

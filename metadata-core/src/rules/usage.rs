@@ -9,20 +9,21 @@
 //! without content. All of them stay until somebody deletes them.
 //!
 //! From feature level 3 on. Versions that are older are counted in the background (`ops/count_usage.rs`), in the order
-//! of their keys. Until that has ended, no quota holds.
+//! of their keys. Until that has ended, no quota holds. From level 9 on a quota also limits what else the metadata keeps
+//! (`allowances.rs`), and older buckets are counted in the same way.
 
 use std::collections::BTreeMap;
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, FileId, PrincipalId};
 
-use super::features::{RELEASE_0_3, RELEASE_0_5};
-use super::quota::{check, limits, over};
+use super::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_9};
+use super::quota::{check, check_chunks, check_link_tombstones, limits, over};
 use super::{lower, versioning, versions};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::buckets::Buckets;
 use crate::rows::meta::{ClusterMeta, Field};
-use crate::rows::usage::{BucketUsage, OwnerUsage, TooMuchKept};
+use crate::rows::usage::{BucketUsage, OrphanedUploads, OwnerUsage, TooMuchKept};
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Kind, Row, RowError};
 
@@ -36,17 +37,26 @@ pub(crate) enum Part {
     /// The same, deleted or written over by somebody who may not delete older versions. It stays until its keep time is
     /// over. So nobody can delete the history of a bucket by filling it, and who cannot is refused above the quota.
     Protected,
-    /// Open uploads, with the bytes that have arrived.
+    /// Open uploads and parts, with the bytes that have arrived.
     Uploads,
     /// Open multipart uploads, without their parts. They do not expire, so there may be only as many as files.
     Multiparts,
     /// Publications, with the bytes of their data. Every metadata server keeps these.
     Published,
+    /// Buckets. Each counts itself, so its owner has their number.
+    Buckets,
 }
 
 impl Part {
-    pub const ALL: [Part; 6] =
-        [Part::Stored, Part::Kept, Part::Protected, Part::Uploads, Part::Multiparts, Part::Published];
+    pub const ALL: [Part; 7] = [
+        Part::Stored,
+        Part::Kept,
+        Part::Protected,
+        Part::Uploads,
+        Part::Multiparts,
+        Part::Published,
+        Part::Buckets,
+    ];
 
     pub fn of(self, row: &v1::UsageRow) -> v1::Amount {
         let amount = match self {
@@ -56,6 +66,7 @@ impl Part {
             Part::Uploads => row.uploads,
             Part::Multiparts => row.multiparts,
             Part::Published => row.published,
+            Part::Buckets => row.buckets,
         };
         amount.unwrap_or_default()
     }
@@ -69,6 +80,7 @@ impl Part {
             Part::Uploads => &mut row.uploads,
             Part::Multiparts => &mut row.multiparts,
             Part::Published => &mut row.published,
+            Part::Buckets => &mut row.buckets,
         };
         *field = Some(amount).filter(|amount| *amount != v1::Amount::default());
     }
@@ -110,6 +122,8 @@ impl Account {
 pub(crate) struct Accounts {
     /// None: not looked up yet.
     counted: Option<Counted>,
+    /// The feature level, looked up together with `counted`.
+    level: u32,
     rows: BTreeMap<Account, Change>,
     /// Delete markers that this command makes. They may be above a quota.
     delete_markers: u64,
@@ -144,6 +158,11 @@ pub(crate) fn first_to_count() -> Vec<u8> {
     vec![Kind::Version as u8]
 }
 
+/// The same for buckets, after it was raised to level 9.
+pub(crate) fn first_bucket_to_count() -> Vec<u8> {
+    vec![Kind::Bucket as u8]
+}
+
 fn counted(ctx: &mut Ctx<'_>) -> Result<Counted, RowError> {
     if let Some(known) = &ctx.usage.counted {
         return Ok(known.clone());
@@ -155,7 +174,13 @@ fn counted(ctx: &mut Ctx<'_>) -> Result<Counted, RowError> {
         key => Counted::To(key.to_vec()),
     };
     ctx.usage.counted = Some(counted.clone());
+    ctx.usage.level = cluster.feature_level;
     Ok(counted)
+}
+
+fn level(ctx: &mut Ctx<'_>) -> Result<u32, RowError> {
+    counted(ctx)?;
+    Ok(ctx.usage.level)
 }
 
 fn is_counted(ctx: &mut Ctx<'_>, content: &Content) -> Result<bool, RowError> {
@@ -218,6 +243,28 @@ pub(crate) fn count(ctx: &mut Ctx<'_>, part: Part, content: &Content) -> Result<
     each(ctx, content.bucket, |row| part.add(row, one))
 }
 
+/// Counts a bucket for its owner, unless it is counted already.
+pub(crate) fn count_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {
+    if level(ctx)? < RELEASE_0_9 || change(ctx, Account::Bucket(bucket))?.now.buckets.is_some() {
+        return Ok(());
+    }
+    each(ctx, bucket, |row| Part::Buckets.add(row, v1::Amount { bytes: 0, files: 1 }))
+}
+
+/// A share link of this user has left a tombstone. No quota is a reason to refuse that.
+pub(crate) fn count_link_tombstone(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<(), RowError> {
+    change(ctx, Account::Owner(owner))?.now.link_tombstones += 1;
+    Ok(())
+}
+
+/// Refuses a new share link if the quota of this user has no room for its tombstone.
+pub(crate) fn expect_link(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<(), Fault> {
+    if level(ctx)? < RELEASE_0_9 {
+        return Ok(());
+    }
+    check_link_tombstones(&change(ctx, Account::Owner(owner))?.now)
+}
+
 /// The command deletes a current file, and its delete marker is one more version. No quota is a reason to refuse that. So
 /// there can be up to twice as many versions as files are allowed.
 pub(crate) fn allow_delete_marker(ctx: &mut Ctx<'_>) {
@@ -226,16 +273,19 @@ pub(crate) fn allow_delete_marker(ctx: &mut Ctx<'_>) {
 
 /// Whether more is kept for a while than the quota allows. The last version stays, also if it alone is more than that.
 /// So what was deleted last can always be had back.
-pub(crate) fn keeps_too_much(row: &v1::UsageRow) -> bool {
+pub(crate) fn keeps_too_much(row: &v1::UsageRow, level: u32) -> bool {
     let kept = Part::Kept.of(row);
-    kept.files > 1 && over(Part::Kept, row, &v1::Amount::default(), &kept).is_some()
+    kept.files > 1 && over(Part::Kept, row, level, &v1::Amount::default(), &kept).is_some()
 }
 
 /// Whether something that is kept in this bucket has to go, because something else was deleted there or in another
 /// bucket of its owner.
 pub(crate) fn must_make_room(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<bool, RowError> {
+    let level = level(ctx)?;
     for account in accounts_of(ctx, bucket)?.into_iter().flatten() {
-        if ctx.get::<TooMuchKept>(&account.key())?.is_some() && keeps_too_much(&change(ctx, account)?.now) {
+        if ctx.get::<TooMuchKept>(&account.key())?.is_some()
+            && keeps_too_much(&change(ctx, account)?.now, level)
+        {
             return Ok(true);
         }
     }
@@ -288,6 +338,11 @@ pub(crate) fn grow_upload(
     bucket: BucketId,
     upload: &mut v1::UploadRow,
 ) -> Result<(), Fault> {
+    if level(ctx)? >= RELEASE_0_9 {
+        for account in accounts_of(ctx, bucket)?.into_iter().flatten() {
+            check_chunks(&change(ctx, account)?.now, upload)?;
+        }
+    }
     let Some(reserved) = upload.reserved.filter(|reserved| *reserved < upload.bytes) else { return Ok(()) };
     let more = v1::Amount { bytes: upload.bytes - reserved, files: 0 };
     expect(ctx, bucket, &upload.key, upload.bytes, more.bytes)?;
@@ -310,7 +365,27 @@ pub(crate) fn end_upload(
         return each(ctx, bucket, |row| Part::Multiparts.take(row, v1::Amount { bytes: 0, files: 1 }));
     }
     let Some(bytes) = upload.reserved else { return Ok(()) };
-    each(ctx, bucket, |row| Part::Uploads.take(row, v1::Amount { bytes, files: 1 }))
+    let one = v1::Amount { bytes, files: 1 };
+    if ctx.get::<Buckets>(&bucket)?.is_none() {
+        return end_orphaned_upload(ctx, bucket, one);
+    }
+    each(ctx, bucket, |row| Part::Uploads.take(row, one))
+}
+
+/// The same in a bucket that is gone. If it went before feature level 9, its uploads count for no user.
+fn end_orphaned_upload(ctx: &mut Ctx<'_>, bucket: BucketId, one: v1::Amount) -> Result<(), RowError> {
+    let Some(mut row) = ctx.get::<OrphanedUploads>(&bucket)? else { return Ok(()) };
+    let owner = PrincipalId::from_slice(&row.owner)
+        .map_err(|error| RowError::inconsistent_row::<OrphanedUploads>(&bucket, error.to_string()))?;
+    Part::Uploads.take(&mut change(ctx, Account::Owner(owner))?.now, one);
+    let left = row.uploads.get_or_insert_default();
+    lower(&mut left.bytes, one.bytes);
+    lower(&mut left.files, one.files);
+    match left.files {
+        0 => ctx.delete::<OrphanedUploads>(&bucket),
+        _ => ctx.put::<OrphanedUploads>(&bucket, &row),
+    }
+    Ok(())
 }
 
 /// Refuses an upload that would not fit if it were committed now with so many bytes, or of which `more` bytes would not
@@ -319,6 +394,7 @@ fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64)
     if !quotas_hold(ctx)? {
         return Ok(());
     }
+    let level = level(ctx)?;
     for account in accounts_of(ctx, bucket)?.into_iter().flatten() {
         let row = change(ctx, account)?.now;
         if row.quota.is_none() {
@@ -332,21 +408,21 @@ fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64)
             bytes: stored.bytes.saturating_add(bytes).saturating_sub(old_bytes),
             files: (stored.files + 1).saturating_sub(old_files),
         };
-        check(ctx, account, Part::Stored, &row, &then)?;
+        check(ctx, account, Part::Stored, &row, level, &then)?;
         // One that is too large by itself would not fit if all others ended.
-        if bytes > limits(Part::Uploads, &row).0 {
+        if bytes > limits(Part::Uploads, &row, level, 0).0 {
             let then = v1::Amount { bytes: stored.bytes.saturating_add(bytes), ..stored };
-            check(ctx, account, Part::Stored, &row, &then)?;
+            check(ctx, account, Part::Stored, &row, level, &then)?;
         }
         let open = Part::Uploads.of(&row);
         let then = v1::Amount { bytes: open.bytes.saturating_add(more), ..open };
-        check(ctx, account, Part::Uploads, &row, &then)?;
+        check(ctx, account, Part::Uploads, &row, level, &then)?;
         if versions::protects(ctx, bucket)? {
             let then = v1::Amount {
                 bytes: protected.bytes.saturating_add(old_bytes),
                 files: protected.files + old_files,
             };
-            check(ctx, account, Part::Protected, &row, &then)?;
+            check(ctx, account, Part::Protected, &row, level, &then)?;
         }
     }
     Ok(())
@@ -367,9 +443,14 @@ pub(crate) fn change_owner(
     Ok(())
 }
 
-/// The bucket is gone. What is left of its files belongs to nobody, and is about to expire.
+/// The bucket is gone. What is left of its files belongs to nobody, and is about to expire. Its open uploads can stay for a day,
+/// so they still count for its owner, who could otherwise begin any number of them in buckets that come and go.
 pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, bucket: BucketId, owner: PrincipalId) -> Result<(), RowError> {
-    let has = std::mem::take(&mut change(ctx, Account::Bucket(bucket))?.now);
+    let mut has = std::mem::take(&mut change(ctx, Account::Bucket(bucket))?.now);
+    if has.uploads.is_some() && level(ctx)? >= RELEASE_0_9 {
+        let row = v1::OrphanedUploadsRow { owner: owner.to_vec().into(), uploads: has.uploads.take() };
+        ctx.put::<OrphanedUploads>(&bucket, &row);
+    }
     for part in Part::ALL {
         part.take(&mut change(ctx, Account::Owner(owner))?.now, part.of(&has));
     }
@@ -397,6 +478,7 @@ pub(crate) fn settle(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
         if before == now {
             continue;
         }
+        let level = level(ctx)?;
         if by_user && quotas_hold(ctx)? {
             for part in Part::ALL.into_iter().filter(|part| *part != Part::Kept) {
                 // The limits of now and the sums of before.
@@ -405,12 +487,12 @@ pub(crate) fn settle(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
                 if part == Part::Stored {
                     then.files = then.files.saturating_sub(ctx.usage.delete_markers);
                 }
-                check(ctx, account, part, &before, &then)?;
+                check(ctx, account, part, &before, level, &then)?;
             }
         }
         // A lower quota alone deletes nothing.
         let keeps_more = by_user && Part::Kept.of(&now).files > Part::Kept.of(&before).files;
-        match (keeps_too_much(&before), keeps_too_much(&now)) {
+        match (keeps_too_much(&before, level), keeps_too_much(&now, level)) {
             (_, true) if keeps_more => ctx.put::<TooMuchKept>(&account.key(), &()),
             (true, false) => ctx.delete::<TooMuchKept>(&account.key()),
             _ => {}

@@ -116,7 +116,7 @@ sets! {
     OfChunkLook: false, &[], [InvalidName, ChunkNotFound, NotFound, BucketNotFound];
     OfUploadLook: false, &[], [UploadNotFound];
     OfUploadAbort: false, CHANGES, [UploadNotFound];
-    OfBucketCreate: true, CHANGES, [InvalidName, AlreadyExists];
+    OfBucketCreate: true, CHANGES, [InvalidName, AlreadyExists, QuotaExceeded];
     OfBucketChange: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, QuotaExceeded];
     OfBucketDelete: false, CHANGES, [InvalidName, BucketNotFound, BucketNotEmpty];
     OfBucketShare: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, FailedPrecondition, Unimplemented];
@@ -128,7 +128,7 @@ sets! {
     OfKeyLook: false, &[], [PrincipalNotFound];
     OfKeyCreate: true, CHANGES, [InvalidName, PrincipalNotFound, BucketNotFound, AlreadyExists, NotFound, FailedPrecondition];
     OfKeyRevoke: false, CHANGES, [NotFound, FailedPrecondition];
-    OfLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition];
+    OfLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded];
     OfLinkRemove: false, CHANGES, [NotFound, FailedPrecondition];
     /// For callers without a credential.
     OfLogin: true, CHANGES, [FailedPrecondition];

@@ -109,8 +109,10 @@ async fn a_link_opens_one_folder_until_it_is_taken_back() {
     .await;
     assert_eq!((used.uses, used.link_id.clone()), (1, link.link_id.clone()));
 
-    let remove = v1::RemoveLinkRequest { mutation: mutation(), link_id: link.link_id };
+    let remove = v1::RemoveLinkRequest { mutation: mutation(), link_id: link.link_id.clone() };
     ann.remove_link(remove).await.unwrap();
+    let again = v1::CreateLinkRequest { mutation: mutation(), link_id: link.link_id, ..of("/photos/a") };
+    assert_eq!(code(server.admin().create_link(again).await), ErrorCode::AlreadyExists);
     assert_eq!(stat(&mut visitor, "/photos/sub/b").await, Err(ErrorCode::Unauthenticated));
     assert_eq!(open(&server, &secret, "").await.refusal(), LinkRefusal::Unknown);
     server.stop().await;
