@@ -12,7 +12,10 @@ use std::fmt::Write;
 use std::sync::{Arc, OnceLock};
 
 use axum::Router;
-use axum::http::header::CONTENT_TYPE;
+use axum::extract::Request;
+use axum::http::HeaderValue;
+use axum::http::header::{CONNECTION, CONTENT_TYPE, EXPECT};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use dfs_types::{DfsError, ErrorCode};
@@ -189,12 +192,25 @@ fn serve(
     answer: Arc<dyn Fn() -> Response + Send + Sync>,
 ) -> BoxFuture<'static, ()> {
     let routes = Router::new().route("/metrics", get(move || std::future::ready(answer())));
+    let routes = routes.layer(from_fn(close_after_expect));
     Box::pin(async move {
         let stopped = async move { shutdown.wait().await };
         if let Err(error) = axum::serve(listener, routes).with_graceful_shutdown(stopped).await {
             tracing::error!(%error, "metrics are not served any more");
         }
     })
+}
+
+/// This port reads no body, so it sends no `100 Continue`. A response without one must close the connection, as on the ports
+/// that `transport` serves (`transport/src/expectation.rs`).
+async fn close_after_expect(request: Request, next: Next) -> Response {
+    let (expects, version) = (request.headers().contains_key(EXPECT), request.version());
+    let mut response = next.run(request).await;
+    if expects {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        *response.version_mut() = version;
+    }
+    response
 }
 
 /// Registers the help text. A metric without labels also gets its first value, so that it is listed from the start.

@@ -8,7 +8,7 @@
 //!   `dfsctl` and tests turn on.
 //! - [`tls`]: the loaded certificates of this process, replaceable while it runs.
 //! - [`listen`], [`serve`](mod@serve): accepting connections and serving REST and gRPC on them. `unread`: what becomes of a
-//!   body that no handler has read.
+//!   body that no handler has read. `expectation`: the same for a client that waits for `100 Continue`.
 //! - [`body_limits`]: what all request bodies together may take of memory, and each of time. `answers`: the same for answers
 //!   that nobody takes. [`body`]: a look at the frames of a body on its way.
 //! - [`buffers`]: a few large buffers for the connections that move much content.
@@ -28,6 +28,7 @@ pub mod certificate;
 mod connections;
 pub mod dial;
 pub mod error;
+mod expectation;
 mod heads;
 pub mod identity;
 pub mod listen;

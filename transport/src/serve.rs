@@ -14,7 +14,7 @@ use axum::extract::ConnectInfo;
 use axum::response::Response;
 use dfs_types::limits;
 use futures::FutureExt;
-use http::header::{CONNECTION, EXPECT, HOST};
+use http::header::{CONNECTION, HOST};
 use http::{HeaderValue, Request, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Bytes, Incoming};
 use hyper::service::service_fn;
@@ -29,6 +29,7 @@ use crate::answers;
 use crate::body::{NextFrame, Observed};
 use crate::certificate::Revoked;
 use crate::connections::{Connection, OpenRequest};
+use crate::expectation::Expectation;
 use crate::listen::{OnRefusal, TlsListener};
 use crate::stream::PeerStream;
 use crate::unread::Shared;
@@ -252,13 +253,14 @@ async fn answer(
         path if path.starts_with("/s/") => "/s/".to_owned(),
         path => path.to_owned(),
     };
-    let http1 = request.version() < Version::HTTP_2;
+    let version = request.version();
+    let http1 = version < Version::HTTP_2;
     let mut last = false;
     let mut response = if is_refused {
         last = http1;
         only_status(StatusCode::BAD_REQUEST)
     } else {
-        let waits = request.headers().contains_key(EXPECT);
+        let expectation = Expectation::of(&request);
         let (head, body) = request.into_parts();
         let body = counted(body, Arc::clone(open.connection()));
         let (body, rest) = if http1 {
@@ -277,12 +279,14 @@ async fn answer(
             }
         };
         if let Some(rest) = rest {
-            last = !rest.read_rest(waits).await;
+            last = !rest.read_rest(expectation).await;
         }
         response
     };
     if last {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        // Otherwise hyper adds `keep-alive` to that header for a client of HTTP/1.0.
+        *response.version_mut() = version;
     }
     // The request is open until its answer is sent or given up.
     let hold = move |frame: NextFrame<axum::Error>, _: &mut Context<'_>| {

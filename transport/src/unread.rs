@@ -14,6 +14,8 @@ use dfs_types::limits::{MAX_UNREAD_BODY_BYTES, UNREAD_BODY_DEADLINE_MS};
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::time::timeout;
 
+use crate::expectation::Expectation;
+
 /// The body of one request. The handler has one of these, and the connection keeps another.
 pub(crate) struct Shared<B>(Arc<Mutex<Inner<B>>>);
 
@@ -21,22 +23,28 @@ struct Inner<B> {
     body: B,
     /// The handler has asked for content. Some clients wait for that before they send any.
     asked: bool,
+    /// The body has yielded a frame or its end, so hyper has sent any `100 Continue` that it will send.
+    begun: bool,
     ended: bool,
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Shared<B> {
     /// Two handles to the same body.
     pub fn twice(body: B) -> (Self, Self) {
-        let inner = Arc::new(Mutex::new(Inner { body, asked: false, ended: false }));
+        let inner = Arc::new(Mutex::new(Inner { body, asked: false, begun: false, ended: false }));
         (Self(Arc::clone(&inner)), Self(inner))
     }
 
     /// Call this when the handler has answered. Returns whether another request can follow on this connection.
-    /// `waits`: the client sends the body only if it is asked for it.
-    pub async fn read_rest(self, waits: bool) -> bool {
+    pub async fn read_rest(self, expectation: Expectation) -> bool {
+        let waits = match expectation {
+            Expectation::None => false,
+            Expectation::Continue => !self.lock().begun,
+            Expectation::Unmet => return false,
+        };
         let Some(inner) = Arc::into_inner(self.0) else {
-            // The answer still reads the body, for example to send it back.
-            return true;
+            // The answer still reads the body, for example to send it back. No 100 can follow the response's head.
+            return !waits;
         };
         let mut inner = inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         if inner.ended || inner.body.is_end_stream() {
@@ -77,6 +85,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Shared<B> {
         let mut inner = self.lock();
         inner.asked = true;
         let frame = ready!(Pin::new(&mut inner.body).poll_frame(cx));
+        inner.begun = true;
         inner.ended |= frame.is_none();
         Poll::Ready(frame)
     }

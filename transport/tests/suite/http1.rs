@@ -136,11 +136,7 @@ async fn a_request_may_follow_a_body_that_nobody_read() {
         client.write_all(format!("{post}content-length: 4\r\n\r\n").as_bytes()).await.unwrap();
         wait(called.notified()).await;
         client.write_all(b"body").await.unwrap();
-        let mut answer = Vec::new();
-        while !answer.ends_with(b"\r\n\r\n") {
-            answer.push(wait(client.read_u8()).await.unwrap());
-        }
-        assert!(answer.starts_with(b"HTTP/1.1 507 "));
+        assert!(read_head(&mut client).await.starts_with("HTTP/1.1 507 "));
     }
     drop(client);
     // One client waits until it is asked for the body, and the body of the other is too long.
@@ -148,6 +144,64 @@ async fn a_request_may_follow_a_body_that_nobody_read() {
         let answer = ask(serving.address, &format!("{post}{header}\r\n\r\n")).await;
         assert!(answer.starts_with("HTTP/1.1 507 ") && answer.contains("connection: close\r\n"), "{answer}");
     }
+    serving.stop().await;
+}
+
+async fn read_head(client: &mut TcpStream) -> String {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(wait(client.read_u8()).await.unwrap());
+    }
+    String::from_utf8(head).unwrap()
+}
+
+/// An empty PUT got its status without a 100 on a connection that stayed open. botocore reported that status for the following
+/// PUTs, and `aws s3 mv` deleted files that a full quota had refused.
+#[tokio::test]
+async fn a_response_to_expect_follows_a_100_or_closes_the_connection() {
+    let router = Router::new()
+        .route("/reads", post(async |_: Bytes| StatusCode::OK))
+        .route("/refuses", post(async || StatusCode::INSUFFICIENT_STORAGE))
+        .route("/echoes", post(async |body: Body| body));
+    let options = ServeOptions { refused_body: Some(DEADLINE), ..Default::default() };
+    let serving = plain(ListenLimits::default(), router, options).await;
+    const CONTINUE: &str = "expect: 100-Continue";
+    let empty = ("content-length: 0", "");
+    let (short, no_chunks) = (("content-length: 4", "body"), ("transfer-encoding: chunked", "0\r\n\r\n"));
+    let mut wrong = Vec::new();
+    for (target, expect, (framing, body), continues) in [
+        ("/reads HTTP/1.1", CONTINUE, short, true),
+        ("/reads HTTP/1.1", CONTINUE, no_chunks, true),
+        ("/reads HTTP/1.1", CONTINUE, empty, false),
+        ("/reads HTTP/1.1", CONTINUE, ("x-no: length", ""), false),
+        ("/refuses HTTP/1.1", CONTINUE, empty, false),
+        ("/refuses HTTP/1.1", CONTINUE, short, false),
+        ("/refuses HTTP/1.1", CONTINUE, no_chunks, false),
+        ("/missing HTTP/1.1", CONTINUE, empty, false),
+        ("/echoes HTTP/1.1", CONTINUE, short, false),
+        ("/reads HTTP/1.1", "expect: 100-continue, other", short, false),
+        ("/reads HTTP/1.1", "expect: 100-continue\r\nexpect: other", short, false),
+        ("/reads HTTP/1.0\r\nconnection: keep-alive", CONTINUE, short, false),
+    ] {
+        let request = format!("POST {target}\r\nhost: x\r\n{expect}\r\n{framing}\r\n\r\n{body}");
+        let mut client = TcpStream::connect(serving.address).await.unwrap();
+        client.write_all(request.as_bytes()).await.unwrap();
+        let head = read_head(&mut client).await;
+        if continues {
+            assert!(head.starts_with("HTTP/1.1 100 "), "{request}: {head}");
+            assert!(read_head(&mut client).await.starts_with("HTTP/1.1 200 "), "{request}");
+            client.write_all(request.as_bytes()).await.unwrap();
+            assert!(
+                read_head(&mut client).await.starts_with("HTTP/1.1 100 "),
+                "{request}: the connection stays"
+            );
+        } else if head.contains("connection: close\r\n") && !head.contains("keep-alive") {
+            wait(client.read_to_end(&mut Vec::new())).await.unwrap();
+        } else {
+            wrong.push((request, head));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
     serving.stop().await;
 }
 
