@@ -23,6 +23,7 @@ pub mod server;
 pub mod settings;
 pub mod signed;
 pub mod telemetry;
+pub mod virtual_host;
 pub mod web;
 
 use std::sync::Arc;
@@ -49,7 +50,7 @@ pub struct Gateway {
 pub struct Behaviour {
     /// The region that the gateway reports to S3 clients.
     pub region: String,
-    /// Names of this gateway under which a bucket may stand before a dot, as in `photos.s3.example.com`.
+    /// Domains for virtual-hosted-style requests, from [`virtual_host::domains`].
     pub hosts: Vec<String>,
     /// Longer objects that come in one request get no MD5 hash as their ETag, unless the caller sends one. It would take
     /// more time than everything else.

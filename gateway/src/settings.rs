@@ -13,10 +13,10 @@ use server_kit::metrics::Metric;
 use server_kit::{LogSettings, ServerSettings};
 use transport::{Role, Tls};
 
-use crate::Behaviour;
 use crate::server::{Setup, TrustedProxies};
 use crate::web::ipfs;
 use crate::web::ipfs::denylist::Denylist;
+use crate::{Behaviour, virtual_host};
 
 /// A gateway: serves S3 and files over HTTP for a cluster.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
@@ -47,7 +47,7 @@ pub struct Settings {
     /// Region to report to S3 clients [default: us-east-1]
     #[arg(long)]
     pub region: Option<String>,
-    /// Names of this gateway before which a bucket may stand, as in photos.s3.example.com.
+    /// Domains for virtual-hosted-style requests: s3.example.com for BUCKET.s3.example.com.
     #[arg(long, value_delimiter = ',')]
     pub s3_hosts: Vec<String>,
     /// Names of this gateway before which a CID may stand, as in CID.ipfs.example.com.
@@ -149,7 +149,7 @@ impl Settings {
             cache_bytes: self.cache_bytes.unwrap_or_default(),
             behaviour: Behaviour {
                 region: required(self.region.clone(), "region")?,
-                hosts: self.s3_hosts.clone(),
+                hosts: virtual_host::domains(&self.s3_hosts).map_err(|error| error.context("s3_hosts"))?,
                 md5_bytes: self.md5_bytes.unwrap_or_default(),
             },
             ipfs: ipfs::Options {
@@ -230,6 +230,7 @@ mod tests {
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
             ("--id g1 --metadata m1:1 --ipfs-fetch", "bridge"),
             ("--id g1 --metadata m1:1 --ipfs-hosts example.com,https://example.org", "ipfs_hosts"),
+            ("--id g1 --metadata m1:1 --s3-hosts https://s3.example.com", "s3_hosts"),
             ("--id g1 --metadata m1:1 --web-url files.example.com", "web_url"),
             ("--id g1 --metadata m1:1 --plain-http", "plain_http_anywhere"),
             ("--id g1 --metadata m1:1 --trusted-proxies 10.1.0.1,0.0.0.0/0", "trusted_proxies"),

@@ -5,8 +5,7 @@ use dfs_types::{BucketName, DfsError, Key};
 use http::{HeaderMap, Uri};
 
 use super::error::S3Error;
-use crate::percent;
-use crate::signed::host_bucket;
+use crate::{percent, virtual_host};
 
 /// What a path names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +29,7 @@ impl Address {
         let path = percent::decode(uri.path())
             .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
         let path = path.strip_prefix('/').unwrap_or(&path);
-        let (bucket, key) = match host_bucket(headers, hosts) {
+        let (bucket, key) = match virtual_host::bucket(uri, headers, hosts)? {
             Some(bucket) => (bucket, path),
             None => {
                 let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
@@ -85,7 +84,7 @@ mod tests {
             ("127.0.0.1:9000", "/photos/./a//b/", "photos", "./a//b/"),
             ("photos.s3.example.com", "/a%2Fb+%25%C3%A4", "photos", "a/b+%ä"),
             ("Photos.Example.com:9000", "//a", "photos", "/a"),
-            ("my.photos.s3.example.com", "/photos/a", "photos", "a"),
+            ("my.photos.s3.example.com", "/photos/a", "my.photos", "photos/a"),
             ("photos.s3.example.com", "/", "photos", ""),
             ("photos.example.org", "/", "", ""),
             ("[::1]:9000", "/photos/", "photos", ""),

@@ -56,7 +56,9 @@ pub async fn post(
     let key = form.field("key").filter(|key| !key.is_empty());
     let key = key.ok_or_else(|| Fault::malformed("the form has no field with the name key"))?;
     let address = Address::new(address.bucket, key)?;
-    let host = head.headers.remove(HOST);
+    let host = head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    // Ports without TLS are for proxies that have it. The path of a virtual-hosted-style request has no bucket.
+    let bucket_url = format!("https://{host}{}", head.uri.path().trim_end_matches('/'));
     // From here on it is a PUT of the object.
     let path = percent::encode(&format!("/{}/{}", address.bucket, address.key), false);
     head.uri = Uri::try_from(path).map_err(|_| Fault::malformed("the key cannot stand in a URL"))?;
@@ -71,7 +73,7 @@ pub async fn post(
     };
     refused::check(&head.method, &head.headers)?;
     let request = Request::new(gateway, caller, head, address, Vec::new());
-    let wanted = Wanted::of(&form, host.as_ref());
+    let wanted = Wanted::of(&form, bucket_url);
     let file = Incoming::of_form(form, least, most);
     let done = write(&request, file).await?;
     Ok(wanted.answer(&request.address, &done.etag, written(&done)))
@@ -135,12 +137,12 @@ struct Wanted {
     /// The URL to which the browser goes afterwards.
     redirect: Option<String>,
     status: StatusCode,
-    /// The name of this gateway, as the browser knows it.
-    host: String,
+    /// Where the browser has sent the form, without a trailing slash.
+    bucket_url: String,
 }
 
 impl Wanted {
-    fn of(form: &Form, host: Option<&HeaderValue>) -> Self {
+    fn of(form: &Form, bucket_url: String) -> Self {
         let redirect = form.field("success_action_redirect").or_else(|| form.field("redirect"));
         // S3 ignores what it cannot use.
         let redirect = redirect.filter(|url| {
@@ -154,7 +156,7 @@ impl Wanted {
                 Some("201") => StatusCode::CREATED,
                 _ => StatusCode::NO_CONTENT,
             },
-            host: host.and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned(),
+            bucket_url,
         }
     }
 
@@ -168,11 +170,7 @@ impl Wanted {
                 let facts = format!("bucket={}&key={}&etag={}", encode(bucket), encode(key), encode(&tag));
                 (StatusCode::SEE_OTHER, format!("{url}{sign}{facts}"))
             }
-            // Ports without TLS are for proxies that have it.
-            None => {
-                let path = percent::encode(&format!("{bucket}/{key}"), false);
-                (self.status, format!("https://{}/{path}", self.host))
-            }
+            None => (self.status, format!("{}/{}", self.bucket_url, percent::encode(key, false))),
         };
         if status == StatusCode::CREATED {
             let mut document = Writer::new();

@@ -28,7 +28,7 @@ use dfs_client::{Client, DfsError, ErrorCode};
 use dfs_types::PrincipalId;
 use dfs_types::ids::from_hex;
 use http::HeaderMap;
-use http::header::{AUTHORIZATION, HOST};
+use http::header::AUTHORIZATION;
 use http::request::Parts;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -38,7 +38,7 @@ pub use one_call::caller_of_one_call;
 pub use pieces::Chain;
 
 use crate::fault::Fault;
-use crate::{Gateway, percent};
+use crate::{Gateway, percent, virtual_host};
 
 /// The caller of one request, who has proved who it is. Or a stranger, who has the id [`PrincipalId::EVERYONE`].
 pub struct Caller {
@@ -93,7 +93,8 @@ pub async fn caller(gateway: &Gateway, head: &Parts) -> Result<Caller, Fault> {
 
 /// What the metadata service gets to see of a request.
 fn question(gateway: &Gateway, head: &Parts) -> Result<(AdmitRequest, BodySignature), Fault> {
-    let host_bucket = host_bucket(&head.headers, &gateway.behaviour.hosts).unwrap_or_default();
+    let host_bucket =
+        virtual_host::bucket(&head.uri, &head.headers, &gateway.behaviour.hosts)?.unwrap_or_default();
     let (shown, body) = shown(head, &host_bucket)?;
     let request = AdmitRequest { shown: Some(shown), host_bucket, client_address: client_address(head) };
     Ok((request, body))
@@ -166,17 +167,6 @@ pub async fn stranger(gateway: &Gateway, head: &Parts, path: &str) -> Result<Opt
     };
     let answer = gateway.client.admit(request).await?;
     if answer.ticket.is_empty() { Ok(None) } else { Ok(Some(gateway.client.acting_for(&answer.ticket)?)) }
-}
-
-/// The bucket that a request names in its host name, as `photos` in `photos.s3.example.com` if `s3.example.com` is one of
-/// `hosts`. None: it stands in the path. Buckets whose names have dots always stand there, because no certificate would be good
-/// for such a host.
-pub fn host_bucket(headers: &HeaderMap, hosts: &[String]) -> Option<String> {
-    let host = headers.get(HOST)?.to_str().ok()?.to_ascii_lowercase();
-    let host = host.rsplit_once(':').map_or(host.as_str(), |(name, _)| name);
-    let (bucket, rest) = host.split_once('.')?;
-    let is_ours = |name: &str| hosts.iter().any(|known| known == name);
-    (!bucket.is_empty() && is_ours(rest) && !is_ours(host)).then(|| bucket.to_owned())
 }
 
 /// What the request shows. It must be signed in exactly one way or in none, because two could name two users.
@@ -288,24 +278,6 @@ mod tests {
         let expected = "GET\n/photos/a\nx-id=PutObject\nhost:here\nif-match:\"7\"\nx-amz-acl:public-read\n\n\
                         host;if-match;x-amz-acl\nUNSIGNED-PAYLOAD";
         assert_eq!((shown.request.as_ref(), body), (expected.as_bytes(), BodySignature::Nothing));
-    }
-
-    #[test]
-    fn a_bucket_can_stand_in_the_host_name() {
-        let hosts = ["example.com", "s3.example.com", "localhost"].map(str::to_owned);
-        for (host, bucket) in [
-            ("photos.s3.example.com", Some("photos")),
-            ("Photos.Example.com", Some("photos")),
-            ("photos.localhost:9000", Some("photos")),
-            ("s3.example.com", None),
-            (".s3.example.com", None),
-            ("a.photos.s3.example.com", None),
-            ("photos.example.org:443", None),
-            ("127.0.0.1:9000", None),
-        ] {
-            let head = head("/", &[("host", host)]);
-            assert_eq!(host_bucket(&head.headers, &hosts).as_deref(), bucket, "{host}");
-        }
     }
 
     #[test]

@@ -49,15 +49,17 @@ pub fn canonical(text: &[u8], host_bucket: &str) -> Option<Signed> {
 
     let (bucket, key) = match host_bucket {
         "" => split(&path)?,
-        bucket if is_first_label(request.header("host")?, bucket) => (bucket, path.strip_prefix('/')?),
+        bucket if begins_with_labels(request.header("host")?, bucket) => (bucket, path.strip_prefix('/')?),
         _ => return None,
     };
     let (bucket, key) = (bucket.to_owned(), key.to_owned());
     Some(Signed { bucket, key, ..request })
 }
 
-fn is_first_label(host: &str, bucket: &str) -> bool {
-    host.split_once('.').is_some_and(|(label, _)| label.eq_ignore_ascii_case(bucket))
+/// Only the gateway knows its domains, so it says after which label the bucket ends.
+fn begins_with_labels(host: &str, bucket: &str) -> bool {
+    let parts = host.split_at_checked(bucket.len());
+    parts.is_some_and(|(labels, domain)| labels.eq_ignore_ascii_case(bucket) && domain.starts_with('.'))
 }
 
 /// The signature that this secret gives the request. None: it was signed for something else than S3.
@@ -195,8 +197,9 @@ mod tests {
             |request: &str, bucket: &str| read(&shown(request, EMPTY), bucket).map(|(_, signed)| signed);
         assert_eq!(read(good, "").unwrap().key, "a");
         assert_eq!(read(good, "photos").unwrap().key, "photos/a");
+        assert_eq!(read(good, "photos.example").unwrap().bucket, "photos.example");
         // The gateway says that the bucket stands in the host name, and it does not.
-        for bucket in ["phot", "photos.example", "other"] {
+        for bucket in ["phot", "photos.ex", "photos.example.com", "example", "other"] {
             assert_eq!(read(good, bucket), None, "{bucket}");
         }
         for bad in [
