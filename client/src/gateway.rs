@@ -29,7 +29,7 @@ impl Client {
     /// # Errors
     /// `invalid_argument` if the text cannot be a credential. No server is asked.
     pub fn acting_for(&self, credential: &str) -> Result<Self> {
-        Ok(self.showing(Credential::token(credential)?))
+        Ok(self.showing(Credential::token(credential)?, self.is_for_plain_http()))
     }
 
     /// The same client for somebody who has signed this. It goes along with the first call, so nobody has to
@@ -37,7 +37,8 @@ impl Client {
     ///
     /// If the signature is refused, the call fails, and [`admitted`](Self::admitted) says why.
     pub fn acting_for_signer(&self, request: &v1::AdmitRequest) -> Option<Self> {
-        Signed::new(request).map(|signed| self.showing(Credential::Signed(Box::new(signed))))
+        Signed::new(request)
+            .map(|signed| self.showing(Credential::Signed(Box::new(signed)), self.is_for_plain_http()))
     }
 
     /// What the metadata service has answered about something that [went along](Self::acting_for_signer). None if no call was
@@ -46,11 +47,24 @@ impl Client {
         self.inner.rpc.signed().and_then(Signed::answer)
     }
 
-    fn showing(&self, credential: Credential) -> Self {
+    /// The same client for callers who have come without TLS. It acts for nobody. Bucket policies see `aws:SecureTransport`
+    /// as false in its calls, and in those of all clients that are made from it. Only for gateways.
+    pub fn for_plain_http(&self) -> Self {
+        self.showing(Credential::None, true)
+    }
+
+    /// Whether it was made from a client [for callers without TLS](Self::for_plain_http).
+    pub fn is_for_plain_http(&self) -> bool {
+        self.inner.rpc.plain_http
+    }
+
+    fn showing(&self, credential: Credential, plain_http: bool) -> Self {
         let Inner { config, rpc, dials, longest, awake, pace } = &*self.inner;
+        let mut rpc = Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone());
+        rpc.plain_http = plain_http;
         let inner = Inner {
             config: Arc::clone(config),
-            rpc: Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone()),
+            rpc,
             dials: Arc::clone(dials),
             longest: longest.clone(),
             awake: awake.clone(),
@@ -113,7 +127,12 @@ impl Client {
     ) -> Result<Vec<v1::FoundPublished>> {
         let deadline = self.inner.awake.deadline(self.operation());
         let digest = Bytes::copy_from_slice(&digest);
-        let request = v1::FindPublishedRequest { digest, client_address, left_out };
+        let request = v1::FindPublishedRequest {
+            digest,
+            client_address,
+            left_out,
+            plain_http: self.is_for_plain_http(),
+        };
         let mut first = ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request).await?;
         let others = std::mem::take(&mut first.others);
         Ok(std::iter::once(first).chain(others).filter(|found| found.publication != 0).collect())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::{Question, members, v1};
+use dfs_proto::{Question, members, plain_http, v1};
 use dfs_types::ids::hex;
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy, RequestId, SystemClock};
 use futures::StreamExt as _;
@@ -37,6 +37,8 @@ struct Ended {
 /// Makes the calls to the metadata service. Each client has one.
 pub(crate) struct Rpc {
     pub servers: Arc<Servers>,
+    /// Calls are made for a gateway's caller who has come without TLS.
+    pub plain_http: bool,
     credential: Credential,
     longest: Longest,
     awake: Awake,
@@ -44,7 +46,7 @@ pub(crate) struct Rpc {
 
 impl Rpc {
     pub fn new(servers: Arc<Servers>, credential: Credential, longest: Longest, awake: Awake) -> Self {
-        Self { servers, credential, longest, awake }
+        Self { servers, plain_http: false, credential, longest, awake }
     }
 
     /// What calls show now. A session is renewed if it must be.
@@ -294,6 +296,9 @@ impl Rpc {
                 return Ended { place, address, is_silent: true, outcome: Err(Verdict::NotRun(error)) };
             }
         };
+        if self.plain_http {
+            message.metadata_mut().insert(plain_http::HEADER, MetadataValue::from_static("1"));
+        }
         if self.servers.wants_members() {
             message.metadata_mut().insert(members::HEADER, MetadataValue::from_static("wanted"));
         }

@@ -16,6 +16,7 @@ pub mod dates;
 pub mod etag;
 pub mod fault;
 pub mod percent;
+pub mod plain_http;
 pub mod program;
 pub mod publishing;
 pub mod s3;
@@ -29,13 +30,14 @@ pub mod web;
 use std::sync::Arc;
 
 use dfs_client::{Client, Memory};
+use http::request::Parts;
 use tokio::sync::Semaphore;
 
 /// What every request needs. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
-    /// Acts for nobody. [`Client::acting_for`] makes the client of a caller. What it reads is bounded for all callers
-    /// together.
+    /// Acts for nobody. [`Gateway::client_for`] and [`Client::acting_for`] make the client of a caller. What it reads is
+    /// bounded for all callers together.
     pub client: Client,
     /// For content that comes in, of all callers together.
     pub incoming: Memory,
@@ -43,6 +45,13 @@ pub struct Gateway {
     pub unproven: Arc<Semaphore>,
     pub behaviour: Arc<Behaviour>,
     pub cors: cors::Remembered,
+}
+
+impl Gateway {
+    /// The client from which that of this request's caller is made.
+    pub fn client_for(&self, head: &Parts) -> Client {
+        plain_http::client(&self.client, head)
+    }
 }
 
 /// What an operator can change about the answers.

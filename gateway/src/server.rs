@@ -161,9 +161,18 @@ impl Server {
         serving.spawn(look_for_cluster(client, health.clone(), shutdown.clone()));
         serving.spawn(keep_metrics_small(shutdown.clone()));
         for (listener, routes) in [(for_s3, s3_routes), (for_web, web_routes)] {
-            let routes = routes.layer(from_fn_with_state(setup.trusted_proxies.clone(), proxies::middleware));
+            let routes = routes.layer(from_fn_with_state(
+                (setup.trusted_proxies.clone(), !setup.plain_http),
+                proxies::middleware,
+            ));
             let stopping = stopping(shutdown.clone(), health.clone());
             serving.spawn(transport::serve(listener, routes, stopping, options.clone()));
+        }
+        if setup.plain_http && setup.trusted_proxies.is_empty() {
+            tracing::warn!(
+                "bucket policies see aws:SecureTransport as false for every request: add the proxy that ends TLS to \
+                 trusted_proxies, and have it send X-Forwarded-Proto"
+            );
         }
         tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
         Ok(Self { s3, web, health, serving })

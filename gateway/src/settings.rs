@@ -38,7 +38,7 @@ pub struct Settings {
     /// The same at any address. Keys and content can be read and changed by everybody between proxy and gateway.
     #[arg(long)]
     pub plain_http_anywhere: bool,
-    /// Addresses or networks of proxies that say in X-Forwarded-For from where a request came, as in 10.1.0.0/16.
+    /// Addresses or networks of proxies whose X-Forwarded-For and X-Forwarded-Proto are believed, as in 10.1.0.0/16.
     #[arg(long, value_delimiter = ',')]
     pub trusted_proxies: Vec<String>,
     /// Failure domain of this machine, as chunk servers name theirs; copies there are preferred [default: none]

@@ -41,11 +41,11 @@ const CONTENT_BYTES: u64 = 64 * MIB;
 /// What is published. Clones share what they remember.
 #[derive(Clone)]
 pub struct Published {
+    client: Client,
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    client: Client,
     memory: Memory,
     answers: Remembered<Question, Answer>,
     nodes: Remembered<NodeId, Arc<Node>>,
@@ -54,8 +54,9 @@ struct Inner {
     blocks: Semaphore,
 }
 
-/// A digest, and the IP address of the caller who wants the block. The ticket in the answer is for this caller.
-type Question = (Digest, Bytes);
+/// A digest, the IP address of the caller who wants the block, and whether it has come without TLS. The answer and its ticket
+/// are for this caller.
+type Question = (Digest, Bytes, bool);
 
 #[derive(Clone)]
 struct Answer {
@@ -83,7 +84,6 @@ impl Published {
     pub fn new(client: Client) -> Self {
         let memory = client.shared_memory().cloned().unwrap_or_else(|| Memory::new(CONTENT_BYTES));
         let inner = Inner {
-            client,
             memory,
             answers: Remembered::new(ANSWER_BYTES),
             nodes: Remembered::new(NODE_BYTES),
@@ -91,7 +91,12 @@ impl Published {
             questions: Semaphore::new(QUESTIONS),
             blocks: Semaphore::new(BLOCKS),
         };
-        Self { inner: Arc::new(inner) }
+        Self { client, inner: Arc::new(inner) }
+    }
+
+    /// The same [for callers without TLS](Client::for_plain_http).
+    pub fn for_plain_http(&self) -> Self {
+        Self { client: self.client.for_plain_http(), inner: Arc::clone(&self.inner) }
     }
 
     /// What is published under this CID now. `from` is the IP address of the caller: 4 or 16 bytes, or none.
@@ -163,7 +168,7 @@ impl Published {
         from: &Bytes,
         useless: Option<&Arc<FoundPublished>>,
     ) -> Result<Candidates> {
-        let question = (digest, from.clone());
+        let question = (digest, from.clone(), self.client.is_for_plain_http());
         if let Some(found) = self.remembered(&question, useless) {
             return Ok(found);
         }
@@ -186,7 +191,7 @@ impl Published {
     async fn search(&self, digest: Digest, from: &Bytes) -> Result<Candidates> {
         let (mut all, mut left_out) = (Vec::new(), Vec::new());
         for _ in 0..MOST_QUESTIONS {
-            let found = self.inner.client.find_published(digest, from.clone(), left_out.clone()).await?;
+            let found = self.client.find_published(digest, from.clone(), left_out.clone()).await?;
             if found.is_empty() {
                 break;
             }
@@ -269,7 +274,7 @@ impl Published {
     }
 
     pub(crate) fn client(&self) -> &Client {
-        &self.inner.client
+        &self.client
     }
 
     /// Places for blocks of files that are being made.

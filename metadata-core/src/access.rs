@@ -459,7 +459,10 @@ fn act(
         is_allowed |= most.has(action) && rules.allow(viewer, target, called);
         is_known |= most != Actions::NONE && rules.mention(viewer);
         if is_allowed && rules.deny(viewer, target, called) {
-            return Ok(Answer::No(forbidden(bucket, called)));
+            return Ok(Answer::No(rules.explain(viewer, forbidden(bucket, called))));
+        }
+        if !is_allowed && is_known {
+            return Ok(Answer::No(rules.explain(viewer, refusal(viewer, bucket, action))));
         }
     }
     Ok(match (is_allowed, is_known) {
@@ -508,7 +511,7 @@ fn look_at_setting(
             is_known |= most != Actions::NONE && rules.mention(viewer);
             let repairs = called.is_about_policy() && viewer.owns(bucket);
             if is_allowed && !repairs && rules.deny(viewer, target, called) {
-                return Ok(Answer::No(forbidden(bucket, called)));
+                return Ok(Answer::No(rules.explain(viewer, forbidden(bucket, called))));
             }
         }
     }
@@ -531,7 +534,7 @@ pub fn forbidden_by_policy(
     called: S3Action,
 ) -> Result<Option<DfsError>, RowError> {
     let rules = Rules::of(kv, target.bucket)?.filter(|rules| rules.deny(viewer, target, called));
-    Ok(rules.map(|_| forbidden(target.bucket, called)))
+    Ok(rules.map(|rules| rules.explain(viewer, forbidden(target.bucket, called))))
 }
 
 fn forbidden(bucket: &v1::BucketRow, called: S3Action) -> DfsError {

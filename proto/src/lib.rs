@@ -15,6 +15,7 @@ pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
 pub mod members;
+pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
 #[cfg(feature = "grpc")]

@@ -3,7 +3,7 @@
 //!
 //! Proxies write the address of their client at the end of the header `x-forwarded-for`. Everybody else can send this header
 //! too, with any address. So it counts only if the request comes from a proxy that the operator trusts, and only as far as
-//! such proxies have written it.
+//! such proxies have written it. The same holds for `x-forwarded-proto`, which says whether the client has used TLS.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -13,6 +13,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use dfs_types::{DfsError, ErrorCode};
 use http::HeaderMap;
+
+use crate::plain_http::PlainHttp;
 
 /// The networks of the proxies that an operator trusts. Cheap to clone.
 #[derive(Clone, Default, Debug)]
@@ -58,6 +60,10 @@ impl TrustedProxies {
         Ok(Self(networks.iter().map(read).collect::<Result<_, _>>()?))
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     fn have(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.has(address))
     }
@@ -74,6 +80,15 @@ impl TrustedProxies {
         }
         client
     }
+
+    /// Whether the client has used TLS. None: no trusted proxy says it. A proxy may append to what its client has sent, so
+    /// every value must be `https`.
+    fn client_has_tls(&self, peer: IpAddr, headers: &HeaderMap) -> Option<bool> {
+        let lines = headers.get_all("x-forwarded-proto").iter();
+        let mut schemes = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).peekable();
+        (self.have(peer.to_canonical()) && schemes.peek().is_some())
+            .then(|| schemes.all(|scheme| scheme.trim_ascii().eq_ignore_ascii_case(b"https")))
+    }
 }
 
 /// Some proxies write a port too.
@@ -84,9 +99,16 @@ fn read_address(text: &[u8]) -> Option<IpAddr> {
 }
 
 /// Middleware (`axum::middleware::from_fn_with_state`). All that is behind it takes the address of the client for that of the
-/// connection.
-pub async fn middleware(State(proxies): State<TrustedProxies>, mut request: Request, next: Next) -> Response {
+/// connection, and finds [`PlainHttp`] if the client has used no TLS. `port_has_tls` decides unless a trusted proxy says it.
+pub async fn middleware(
+    State((proxies, port_has_tls)): State<(TrustedProxies, bool)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0);
+    if !peer.and_then(|peer| proxies.client_has_tls(peer.ip(), request.headers())).unwrap_or(port_has_tls) {
+        request.extensions_mut().insert(PlainHttp);
+    }
     if let Some(mut address) = peer {
         address.set_ip(proxies.client(address.ip(), request.headers()));
         request.extensions_mut().insert(ConnectInfo(address));
@@ -136,6 +158,29 @@ mod tests {
             }
             let client = proxies.client(peer.parse().unwrap(), &headers);
             assert_eq!(client.to_string(), want, "{peer} {headers:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_says_whether_its_client_has_tls() {
+        let proxies = proxies(&["10.1.0.0/16"]).unwrap();
+        let cases: [(&str, &[&str], Option<bool>); 11] = [
+            ("192.0.2.1", &["https"], None),
+            ("192.0.2.1", &["http"], None),
+            ("10.1.0.1", &[], None),
+            ("10.1.0.1", &["https"], Some(true)),
+            ("::ffff:10.1.0.1", &["HTTPS, https"], Some(true)),
+            ("10.1.0.1", &["http"], Some(false)),
+            ("10.1.0.1", &["https, http"], Some(false)),
+            ("10.1.0.1", &["http,https"], Some(false)),
+            ("10.1.0.1", &["https", "http"], Some(false)),
+            ("10.1.0.1", &["httpsx"], Some(false)),
+            ("10.1.0.1", &[""], Some(false)),
+        ];
+        for (peer, lines, want) in cases {
+            let line = |line: &&str| (HeaderName::from_static("x-forwarded-proto"), line.parse().unwrap());
+            let headers: HeaderMap = lines.iter().map(line).collect();
+            assert_eq!(proxies.client_has_tls(peer.parse().unwrap(), &headers), want, "{peer} {lines:?}");
         }
     }
 

@@ -127,7 +127,10 @@ async fn admit(
     }
     let answer = gateway.client.admit(request).await?;
     let user = Some(proven(head, &answer, is_signed)?);
-    Ok((Caller { client: gateway.client.acting_for(&answer.ticket)?, user, body, _place: None }, answer))
+    Ok((
+        Caller { client: gateway.client_for(head).acting_for(&answer.ticket)?, user, body, _place: None },
+        answer,
+    ))
 }
 
 fn is_signed(request: &AdmitRequest) -> bool {
@@ -166,7 +169,11 @@ pub async fn stranger(gateway: &Gateway, head: &Parts, path: &str) -> Result<Opt
         ..Default::default()
     };
     let answer = gateway.client.admit(request).await?;
-    if answer.ticket.is_empty() { Ok(None) } else { Ok(Some(gateway.client.acting_for(&answer.ticket)?)) }
+    if answer.ticket.is_empty() {
+        Ok(None)
+    } else {
+        Ok(Some(gateway.client_for(head).acting_for(&answer.ticket)?))
+    }
 }
 
 /// What the request shows. It must be signed in exactly one way or in none, because two could name two users.

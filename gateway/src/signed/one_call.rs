@@ -38,7 +38,7 @@ pub async fn caller_of_one_call(
     let (request, signature) = question(gateway, head)?;
     let place = Arc::clone(&gateway.unproven).try_acquire_owned().ok();
     let (body, is_here) = if place.is_some() { at_once(&head.headers, body).await } else { (body, false) };
-    let client = if is_here { gateway.client.acting_for_signer(&request) } else { None };
+    let client = if is_here { gateway.client_for(head).acting_for_signer(&request) } else { None };
     let Some(client) = client else {
         // Others may have the place meanwhile.
         drop(place);

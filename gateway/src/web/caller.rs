@@ -43,7 +43,7 @@ impl Callers {
     /// As [`client`](Self::client).
     pub async fn caller(&self, gateway: &Gateway, head: &Parts) -> Result<(Client, PrincipalId), Fault> {
         let credential = bearer(&head.headers)?;
-        let client = gateway.client.acting_for(credential)?;
+        let client = gateway.client_for(head).acting_for(credential)?;
         let hash = *blake3::hash(credential.as_bytes()).as_bytes();
         let remembered = self.find(&hash);
         let user = match remembered {

@@ -14,9 +14,10 @@ use crate::rules::forms::{self, Check, invalid};
 
 /// Begins the name of a fact about a tag that a file has.
 pub const TAG_FACT: &str = "s3:ExistingObjectTag/";
+pub(super) const SECURE_TRANSPORT: &str = "aws:SecureTransport";
 /// The facts that conditions can name, beside tags. Those that begin with `s3:x-amz-` are headers of the request.
 pub const FACTS: &[&str] = &[
-    "aws:SecureTransport",
+    SECURE_TRANSPORT,
     "aws:SourceIp",
     "s3:prefix",
     "s3:x-amz-acl",
@@ -181,9 +182,9 @@ fn value_of<'a>(fact: &str, viewer: &'a Viewer, target: &Target<'a>, called: S3A
     if fact == "s3:prefix" {
         return matches!(called, S3Action::ListBucket | S3Action::ListBucketVersions).then_some(target.key);
     }
-    if fact == "aws:SecureTransport" {
-        // Clients speak TLS with a server of the cluster, or with a proxy before a gateway.
-        return Some("true");
+    if fact == SECURE_TRANSPORT {
+        // Only gateways have ports without TLS.
+        return Some(if viewer.facts().plain_http { "false" } else { "true" });
     }
     let name = fact.strip_prefix("s3:")?;
     if name == "x-amz-server-side-encryption" && !viewer.facts().by_s3 {

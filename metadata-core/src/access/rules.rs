@@ -3,7 +3,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::{ListedRight, ObjectOwnership};
-use dfs_types::{Actions, PrincipalId};
+use dfs_types::{Actions, DfsError, PrincipalId};
 
 use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, bucket_id, policies};
 use crate::kv::KvRead;
@@ -32,6 +32,18 @@ impl Rules {
     /// Whether the policy forbids this.
     pub(super) fn deny(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
         self.statements().any(|one| one.denies && policies::holds(one, viewer, target, called))
+    }
+
+    /// Adds the way out to a refusal that may be due to a missing TLS. Behind a proxy the caller cannot see that.
+    pub(super) fn explain(&self, viewer: &Viewer, mut refusal: DfsError) -> DfsError {
+        let mut conditions = self.statements().flat_map(|one| &one.conditions);
+        if viewer.facts().plain_http && conditions.any(|one| one.fact == policies::SECURE_TRANSPORT) {
+            refusal.message.push_str(
+                "; aws:SecureTransport is false for this request: use https. A proxy that ends TLS must send \
+                 X-Forwarded-Proto: https and be in the gateway's trusted_proxies",
+            );
+        }
+        refusal
     }
 
     /// Whether anything that allows something names the viewer. Then the viewer may know that the bucket exists.

@@ -13,6 +13,7 @@ use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::meta::{Clock, ClusterMeta, Counters, Field};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, Row, RowError};
+use crate::rules::features;
 use crate::rules::roster::{Holder, Roster};
 use crate::rules::usage::Accounts;
 
@@ -93,7 +94,9 @@ impl<'a> Ctx<'a> {
                 true => CredentialId(caller.0),
                 false => CredentialId::from_slice(&command.credential_id)?,
             };
-            let facts = command.facts.clone().unwrap_or_default();
+            let mut facts = command.facts.clone().unwrap_or_default();
+            // Members of release 0.8 do not know this fact, and all members must decide alike.
+            facts.plain_http = facts.plain_http && features::level(base)? >= features::RELEASE_0_9;
             Some(Viewer::load(base, caller, credential)?.with_facts(facts).checked_by_leader())
         };
         Ok(Self {

@@ -12,7 +12,7 @@ use crate::access::{
     Actions, Answer, EVERYONE, OpenTags, S3Action, Target, Viewer, Wish, access, name_of_tags,
 };
 use crate::query;
-use crate::rules::features::{RELEASE_0_6, RELEASE_0_7};
+use crate::rules::features::{RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9};
 use crate::testing::*;
 
 fn statement(denies: bool, who: PrincipalId, action: &str, resource: &str) -> v1::PolicyStatement {
@@ -230,6 +230,33 @@ fn conditions_about_the_request() {
     assert_eq!(put(&[encrypted, ("x-amz-acl", "public-read")]), Some(ErrorCode::PermissionDenied));
     // Without S3 all content is encrypted, and nobody has to say so.
     case.world.ok(bob, put_inline(&photos, "b", b"x"));
+}
+
+/// `aws:SecureTransport` was true for every request, so a policy that demands TLS never refused one.
+#[test]
+fn a_policy_can_demand_tls() {
+    let plain = v1::RequestFacts { plain_http: true, ..Default::default() };
+    let when = |statement, value| only_if(statement, "aws:SecureTransport", PolicyTest::Equals, value);
+    for (level, applied) in [(RELEASE_0_8, None), (RELEASE_0_9, Some(ErrorCode::PermissionDenied))] {
+        let mut case = Case::at_level(level);
+        let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+        let denies = when(statement(true, EVERYONE, "s3:*", "photos*"), "false");
+        let allows = when(statement(false, bob, "s3:*", "photos*"), "true");
+        for (who, statement) in [(ann, denies), (bob, allows)] {
+            case.world.ok(ann, policy(vec![statement]));
+            assert!(answer(&case, &case.viewer(who), "a", S3Action::GetObject).is_yes());
+            let viewer = case.viewer(who).with_facts(plain.clone());
+            let Answer::No(refusal) = answer(&case, &viewer, "a", S3Action::GetObject) else {
+                panic!("a read without TLS is not refused at level {level}")
+            };
+            assert!(refusal.message.contains("X-Forwarded-Proto"), "{refusal}");
+
+            let put = by_s3(who, &[], put_inline(&photos, "b", b"x"));
+            assert_eq!(code(&case.world.command(put.clone())), None);
+            let put = v1::Command { facts: Some(plain.clone()), ..put };
+            assert_eq!(code(&case.world.command(put)), applied, "level {level}");
+        }
+    }
 }
 
 /// Reads tags that are not sealed: the value of `team`.

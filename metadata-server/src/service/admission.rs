@@ -49,7 +49,9 @@ async fn check_key(State(operations): State<Operations>, mut request: Request, n
         None => (auth::authenticate(&operations, request.headers(), by_gateway, limit).await, None),
     };
     let mut response = match call {
-        Ok(call) => {
+        Ok(mut call) => {
+            call.facts.plain_http =
+                by_gateway && request.headers().contains_key(dfs_proto::plain_http::HEADER);
             transport::admit_user(request.extensions(), call.principal());
             request.extensions_mut().insert(call);
             let mut response = next.run(request).await;

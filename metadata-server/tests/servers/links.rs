@@ -51,6 +51,7 @@ async fn open(server: &TestServer, secret: &LinkSecret, password: &str) -> v1::O
         secret: secret.expose().to_vec().into(),
         password: password.into(),
         client_address: vec![10, 0, 0, 7].into(),
+        ..Default::default()
     };
     // Right after the beginning of a cluster, its key for tickets is still being made.
     eventually("an answer", || async {
@@ -155,6 +156,7 @@ async fn passwords_and_limits_hold() {
         secret: secret.expose().to_vec().into(),
         password: "guess".into(),
         client_address: vec![10, 0, 0, 8].into(),
+        ..Default::default()
     };
     let mut gateway = GatewayClient::new(server.channel(server.tls(Role::Gateway, "g1")));
     let mut refused = None;

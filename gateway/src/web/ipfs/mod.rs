@@ -342,7 +342,8 @@ impl Ipfs {
 
     async fn give(&self, asked: &Asked<'_>, elsewhere: Option<Elsewhere>) -> Result<Response, Problem> {
         let Asked { head, wanted, path, .. } = *asked;
-        let anywhere = Anywhere { published: self.published.clone(), elsewhere, from: client_address(head) };
+        let published = crate::plain_http::published(&self.published, head);
+        let anywhere = Anywhere { published, elsewhere, from: client_address(head) };
         let SharedMemory { content: memory, reserve } = self.memory.clone();
         let source = Source { anywhere, memory, reserve, denylist: Denylist::default() };
         self.denylist.check_block(&path.cid)?;

@@ -112,7 +112,8 @@ async fn find_providers(ipfs: &Ipfs, head: &Parts) -> Result<Response, Problem> 
     if ipfs.denylist.check_block(&cid).is_err() {
         return Ok(answer(Providers { providers: Vec::new() }));
     }
-    let is_here = ipfs.published.find(&cid, client_address(head)).await?.is_some();
+    let published = crate::plain_http::published(&ipfs.published, head);
+    let is_here = published.find(&cid, client_address(head)).await?.is_some();
     let providers = if is_here {
         let bridge = ipfs.of_bridge.record(ipfs.bridge.as_ref()).await;
         of_gateway(&ipfs.public_url(head)).into_iter().chain(bridge).collect()

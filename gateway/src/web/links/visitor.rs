@@ -16,8 +16,8 @@ use http::request::Parts;
 
 use super::pages::ErrorPage;
 use crate::signed::client_address;
-use crate::telemetry;
 use crate::web::strangers::network;
+use crate::{plain_http, telemetry};
 
 /// For connections, all visitors are one user, who makes room for others first.
 const VISITORS: PrincipalId = PrincipalId([0xfd; 16]);
@@ -47,6 +47,7 @@ impl Visitor {
             secret: secret.to_vec().into(),
             password: password(&head.headers),
             client_address: client_address(head),
+            plain_http: plain_http::is_plain(head),
         };
         let mut answer = client.open_link(request.clone()).await?;
         if answer.refusal() == LinkRefusal::Unknown {
@@ -64,7 +65,7 @@ impl Visitor {
         transport::serve_for(&head.extensions, network(head));
         transport::admit_user(&head.extensions, VISITORS);
         Ok(Self {
-            client: client.acting_for(&answer.ticket)?,
+            client: plain_http::client(client, head).acting_for(&answer.ticket)?,
             bucket: answer.bucket,
             key: answer.key,
             is_folder: answer.folder,

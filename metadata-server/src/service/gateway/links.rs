@@ -56,7 +56,11 @@ impl Operations {
         let Some(row) = query::link(view, id)? else { return unknown };
         let maker = PrincipalId::from_slice(&row.principal_id)?;
         // This also finds out whether the link has ended.
-        let facts = v1::RequestFacts { address: request.client_address.clone(), ..Default::default() };
+        let facts = v1::RequestFacts {
+            address: request.client_address.clone(),
+            plain_http: request.plain_http,
+            ..Default::default()
+        };
         let viewer = match Viewer::load(view, maker, id) {
             Ok(viewer) => viewer.with_facts(facts).with_tags(Arc::clone(&self.parts)),
             Err(error) if error.code == ErrorCode::Unauthenticated => return unknown,

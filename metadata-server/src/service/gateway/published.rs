@@ -112,7 +112,12 @@ impl Operations {
             let message = format!("a search can leave out at most {MAX_LEFT_OUT} publications");
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
-        let is_open = |publication, row: &v1::PublicationRow| self.gives(view, publication, row, &address);
+        let facts = v1::RequestFacts {
+            address: address.clone(),
+            plain_http: request.plain_http,
+            ..Default::default()
+        };
+        let is_open = |publication, row: &v1::PublicationRow| self.gives(view, publication, row, &facts);
         let (mut answers, mut failure) = (Vec::new(), None);
         for found in query::find_published(view, &wanted, left_out, is_open)? {
             let publication = found.publication;
@@ -156,17 +161,16 @@ impl Operations {
         }
     }
 
-    /// Whether a stranger with this address may read what was published.
+    /// Whether an anonymous caller with these facts may read what was published.
     fn gives(
         &self,
         view: &StateView,
         publication: u64,
         row: &v1::PublicationRow,
-        address: &Bytes,
+        facts: &v1::RequestFacts,
     ) -> Result<bool, DfsError> {
         let Some(viewer) = reader(view, publication)? else { return Ok(false) };
-        let facts = v1::RequestFacts { address: address.clone(), ..Default::default() };
-        let viewer = viewer.with_facts(facts).with_tags(Arc::clone(&self.parts));
+        let viewer = viewer.with_facts(facts.clone()).with_tags(Arc::clone(&self.parts));
         query::publication_gives(view, &viewer, row)
     }
 
@@ -213,7 +217,7 @@ impl Operations {
         let next = page.last().filter(|_| page.len() == limit).map_or(0, |(publication, _)| *publication);
         let mut roots = Vec::with_capacity(page.len());
         for (publication, row) in page {
-            if self.gives(view, publication, &row, &Bytes::new())? {
+            if self.gives(view, publication, &row, &v1::RequestFacts::default())? {
                 let v1::PublicationRow { root, profile, folder, size, .. } = row;
                 roots.push(v1::PublishedRoot { publication, root, profile, folder, size });
             }
