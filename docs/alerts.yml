@@ -1,10 +1,12 @@
 # Rules for Prometheus. Scrape every server; each series has the label node.
-# Checked against the names that the servers export by the scenario metrics-walk.
+# Checked against the names that the servers export by the scenario metrics-walk. Every rule has a case in
+# chaos/alerts/rules_test.yml, which the scenario alert-rules runs with promtool.
 groups:
   - name: distribute
     rules:
       - alert: DfsNoLeader
-        expr: (sum(fs_raft_is_leader) or vector(0)) < 1
+        # Up to release 0.8, a leader without followers reports fs_raft_is_leader 1.
+        expr: (sum(fs_raft_is_leader unless fs_raft_quorum_age_seconds >= 5) or vector(0)) < 1
         for: 15s
         labels: {severity: critical}
         annotations:
@@ -64,11 +66,20 @@ groups:
           summary: "Puts through {{ $labels.node }} do not reach the next node ({{ $labels.code }})"
           description: Chunks are written with fewer copies, and the missing ones are made later. Look at chunk servers that are suspect or full, and at the network between them.
       - alert: DfsBadChunks
-        expr: increase(fs_storage_faults_total[1h]) > 0
+        # What a server finds while it starts is counted before the first scrape, so it is no increase.
+        expr: >
+          increase(fs_storage_faults_total[1h]) > 0
+          or (fs_storage_faults_total > 0 and ignoring (kind) time() - process_start_time_seconds < 3600)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} found stored chunks {{ $labels.kind }}"
           description: New copies are made from the other ones. Look at the disk of this server.
+      - alert: DfsAbsenceHeld
+        expr: max by (node) (fs_node_absence_held) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Many chunks are missing on {{ $labels.node }}"
+          description: "They are not repaired until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss {{ $labels.node }}`."
       - alert: DfsChunkServerFull
         expr: fs_storage_free_bytes / fs_storage_capacity_bytes < 0.1
         for: 10m
@@ -96,6 +107,18 @@ groups:
         annotations:
           summary: "Security event {{ $labels.event }} on {{ $labels.node }}"
           description: "`dfsctl audit search --events --since 1h` shows who it is about, and docs/operations.md what to do."
+      - alert: DfsCertificateExpiresSoon
+        expr: fs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 30 days"
+          description: Replace it and send SIGHUP, as docs/operations.md says under Keys.
+      - alert: DfsCertificateExpiresThisWeek
+        expr: fs_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 7 days, or has expired"
+          description: Connections fail from then on. Replace it and send SIGHUP, as docs/operations.md says under Keys.
       - alert: DfsAuditNotWritten
         expr: fs_audit_writable < 1
         for: 1m

@@ -107,8 +107,15 @@ pub const METRICS: &[Metric] = &[
     Metric::new("fs_heartbeat_failures_total", Counter, &[], "Heartbeats that no metadata server answered"),
 ];
 
-/// Registers the metrics whose labels are known, so that they are there before anything happens.
+/// Registers the metrics whose labels are known, so that they are there before anything happens. Prometheus sees no increase
+/// in the first sample of a counter, so an alert would miss the first fault.
 pub fn begin() {
+    for damaged in [false, true] {
+        faults(damaged).increment(0);
+    }
+    for code in ErrorCode::ALL {
+        counter!("fs_chunk_forward_failures_total", "code" => code.as_str()).increment(0);
+    }
     for kind in ["forward", "copy"] {
         let _ = histogram!("fs_replication_latency_seconds", "kind" => kind);
     }
@@ -174,8 +181,11 @@ pub fn usage(usage: &Usage) {
 }
 
 pub fn fault_found(damaged: bool) {
-    let kind = if damaged { "corrupt" } else { "missing" };
-    counter!("fs_storage_faults_total", "kind" => kind).increment(1);
+    faults(damaged).increment(1);
+}
+
+fn faults(damaged: bool) -> metrics::Counter {
+    counter!("fs_storage_faults_total", "kind" => if damaged { "corrupt" } else { "missing" })
 }
 
 /// What a start found missing: chunks whose segment is gone, places at which a record should be.

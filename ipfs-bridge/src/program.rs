@@ -16,8 +16,9 @@ pub fn run() -> ExitCode {
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
     let setup = settings.setup()?;
     let tls = settings.load_tls()?;
-    let reloaded = tls.clone();
-    signals.on_reload::<Settings>(settings.basics.certificates()?, move |pem| {
+    let (watched, reloaded) = (tls.clone(), tls.clone());
+    let expiries = move || watched.expiries();
+    signals.on_reload::<Settings>(settings.basics.certificates()?, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
     Server::start(setup, tls, signals.stop).await?.finished().await

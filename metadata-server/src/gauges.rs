@@ -13,11 +13,16 @@ use server_kit::metrics::Kind::Gauge;
 use crate::service::Operations;
 use crate::telemetry::{METRICS, nodes_shown};
 
+/// A leader that has lost its followers keeps its role, and can commit nothing. After so long the metrics stop calling it the
+/// leader. The alert `DfsNoLeader` has the same number.
+const QUORUM_LOST_MS: u64 = 5_000;
+
 /// Gauges of this member's part in the group.
 pub fn member(operations: &Operations) {
     let raft = operations.parts.consensus.metrics_snapshot();
     gauge!("fs_raft_term").set(raft.term as f64);
-    gauge!("fs_raft_is_leader").set(f64::from(u8::from(raft.leading)));
+    let has_quorum = raft.millis_since_quorum.is_some_and(|ms| ms < QUORUM_LOST_MS);
+    gauge!("fs_raft_is_leader").set(f64::from(u8::from(raft.leading && has_quorum)));
     gauge!("fs_raft_last_log_index").set(raft.last_log_index as f64);
     gauge!("fs_raft_applied_index").set(raft.applied_index as f64);
     gauge!("fs_raft_apply_lag_entries").set(raft.last_log_index.saturating_sub(raft.applied_index) as f64);
@@ -61,12 +66,18 @@ fn forget_leader() {
         gauge!("fs_repair_queue_chunks", "class" => class).set(0.0);
     }
     replication_factor(0.0, 0.0);
-    // A former leader must not go on showing how a node once was.
-    for node in std::mem::take(&mut *nodes_shown()) {
+    forget_nodes_except(&BTreeSet::new());
+}
+
+/// Neither a former leader nor a removed node may keep an alert firing with the last state that was shown.
+fn forget_nodes_except(kept: &BTreeSet<&str>) {
+    let mut shown = nodes_shown();
+    for node in shown.iter().filter(|node| !kept.contains(node.as_str())) {
         for metric in ["fs_node_health_status", "fs_node_absent_chunks", "fs_node_absence_held"] {
             gauge!(metric, "node" => node.clone()).set(f64::NAN);
         }
     }
+    shown.retain(|node| kept.contains(node.as_str()));
 }
 
 fn replication_factor(actual: f64, target: f64) {
@@ -107,14 +118,17 @@ pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
     operations.parts.registry.counted(redundancy);
     let mut by_state: BTreeMap<&str, u64> =
         ["up", "suspect", "down", "draining", "removed"].map(|state| (state, 0)).into();
+    let mut present = BTreeSet::new();
     for node in &nodes {
         let state = node.row.state();
         *by_state.entry(state_word(state)).or_default() += 1;
         if state != NodeState::Removed {
+            present.insert(node.row.node_id.as_str());
             nodes_shown().insert(node.row.node_id.clone());
             gauge!("fs_node_health_status", "node" => node.row.node_id.clone()).set(health(state));
         }
     }
+    forget_nodes_except(&present);
     for (state, count) in by_state {
         gauge!("fs_nodes", "state" => state).set(count as f64);
     }

@@ -16,8 +16,9 @@ pub fn run() -> ExitCode {
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
     let setup = settings.setup()?;
     let (tls, keyring) = settings.load_keys()?;
-    let reloaded = tls.clone();
-    signals.on_reload::<Settings>(settings.certificates()?, move |pem| {
+    let (watched, reloaded) = (tls.clone(), tls.clone());
+    let expiries = move || watched.expiries();
+    signals.on_reload::<Settings>(settings.certificates()?, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
     loop {

@@ -95,7 +95,12 @@ pub const METRICS: &[Metric] = &[
         "Bytes that both databases wrote into tables and blob files: flush (for the first time) and compaction (again)",
     ),
     Metric::new("fs_raft_term", Gauge, &[], "Term"),
-    Metric::new("fs_raft_is_leader", Gauge, &[], "1: this member leads and a majority has confirmed it"),
+    Metric::new(
+        "fs_raft_is_leader",
+        Gauge,
+        &[],
+        "1: this member leads, and a majority has answered it in the last 5 seconds",
+    ),
     Metric::new("fs_raft_last_log_index", Gauge, &[], "Index of the last entry in the log"),
     Metric::new("fs_raft_applied_index", Gauge, &[], "Index of the last entry applied to the state"),
     Metric::new("fs_raft_apply_lag_entries", Gauge, &[], "Entries in the log that are not applied"),
@@ -200,6 +205,15 @@ pub const METRICS: &[Metric] = &[
     ),
     Metric::new("fs_nodes", Gauge, &["state"], "Leader: chunk servers by state"),
 ];
+
+/// Registers the series that the alert `DfsErrors` reads. Prometheus sees no increase in the first sample of a counter.
+pub fn begin(methods: impl Iterator<Item = &'static str>) {
+    for method in methods {
+        for code in [ErrorCode::Internal, ErrorCode::Io, ErrorCode::Integrity] {
+            counter!("fs_operations_total", "method" => method, "code" => code.as_str()).increment(0);
+        }
+    }
+}
 
 /// Counts one operation by its name and code, and logs it.
 pub fn operation(method: &'static str, error: Option<&DfsError>, started: Instant) {

@@ -8,6 +8,7 @@ pub mod build;
 pub mod certificates;
 pub mod config;
 pub mod credentials;
+pub mod expiry;
 pub mod fair_shares;
 pub mod grpc_health;
 pub mod grpc_methods;

@@ -18,7 +18,7 @@ use axum::http::header::{CONNECTION, CONTENT_TYPE, EXPECT};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{Clock as _, DfsError, ErrorCode, SystemClock};
 use futures::future::BoxFuture;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
@@ -85,6 +85,12 @@ pub const COMMON: &[Metric] = &[
         "Always 1. The labels say from what the server was built",
     ),
     Metric::new(
+        "fs_certificate_expiry_timestamp_seconds",
+        Gauge,
+        &["certificate"],
+        "When a certificate in use expires, in seconds since 1970: `server` (this server's own) and `ca` (its issuer)",
+    ),
+    Metric::new(
         "fs_node_health_status",
         Gauge,
         &["node"],
@@ -113,6 +119,7 @@ pub const COMMON: &[Metric] = &[
     Metric::new("process_resident_memory_bytes", Gauge, &[], "Resident memory of the process"),
     Metric::new("process_cpu_seconds_total", Counter, &[], "User and system CPU time of the process"),
     Metric::new("process_open_fds", Gauge, &[], "Open files, sockets among them"),
+    Metric::new("process_start_time_seconds", Gauge, &[], "When the process started, in seconds since 1970"),
 ];
 
 static INSTALLED: OnceLock<Result<Metrics, MetricsError>> = OnceLock::new();
@@ -122,6 +129,7 @@ static INSTALLED: OnceLock<Result<Metrics, MetricsError>> = OnceLock::new();
 pub struct Metrics {
     handle: PrometheusHandle,
     node: Arc<str>,
+    started_unix_ms: u64,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -150,7 +158,7 @@ pub fn install(node: &str, table: &[Metric]) -> Result<Metrics, MetricsError> {
         for metric in COMMON.iter().chain(table) {
             describe(metric);
         }
-        Ok(Metrics { handle, node: node.into() })
+        Ok(Metrics { handle, node: node.into(), started_unix_ms: SystemClock::new().unix_millis() })
     };
     INSTALLED.get_or_init(install).clone()
 }
@@ -265,7 +273,7 @@ impl Metrics {
     pub fn render(&self) -> String {
         self.handle.run_upkeep();
         let mut text = self.handle.render();
-        process_figures(&self.node, &mut text);
+        process_figures(&self.node, self.started_unix_ms, &mut text);
         text
     }
 
@@ -281,11 +289,12 @@ impl Metrics {
 }
 
 /// Figures of `/proc/self`; those that cannot be read are left out.
-fn process_figures(node: &str, text: &mut String) {
+fn process_figures(node: &str, started_unix_ms: u64, text: &mut String) {
     let mut put = |name: &str, kind: &str, value: f64| {
         // Writing to a String cannot fail.
         let _ = writeln!(text, "# TYPE {name} {kind}\n{name}{{node=\"{node}\"}} {value}");
     };
+    put("process_start_time_seconds", "gauge", (started_unix_ms / 1000) as f64);
     if let Some(bytes) = resident_bytes() {
         put("process_resident_memory_bytes", "gauge", bytes as f64);
     }

@@ -18,6 +18,7 @@ use serde::de::DeserializeOwned;
 use crate::certificates::{CertificateFiles, Pem};
 use crate::config::report::Report;
 use crate::config::{self, Action};
+use crate::expiry::{Expiries, ExpiryMonitor};
 use crate::logging::LogLevel;
 use crate::metrics::{self, Metric};
 use crate::probe::{self, Probe};
@@ -64,21 +65,25 @@ pub struct ProgramSignals {
 }
 
 impl ProgramSignals {
-    /// Listens to SIGHUP from here on. Each time, `replace` gets what the files of certificates have then.
+    /// Listens to SIGHUP from here on. Each time, `replace` gets what the files of certificates have then. `expiries` says
+    /// when those in use expire, which is [reported](crate::expiry) from here on.
     ///
     /// # Errors
     /// `io` when the system refuses the signal.
     pub fn on_reload<S: ServerSettings>(
         &self,
         certificates: CertificateFiles,
+        expiries: impl Fn() -> Expiries + Send + Sync + 'static,
         mut replace: impl FnMut(&Pem) -> Result<(), DfsError> + Send + 'static,
     ) -> Result<(), DfsError> {
         let (level, started_with) = (self.level.clone(), self.started_with.clone());
+        let monitor = ExpiryMonitor::start(self.stop.clone(), expiries);
         shutdown::on_hangup(&self.stop, move || {
             match certificates.read().and_then(|pem| replace(&pem)) {
                 Ok(()) => tracing::info!("certificates reread"),
                 Err(error) => tracing::error!(error = %error.message, "the old certificates stay"),
             }
+            monitor.report();
             if let Err(error) = reread::<S>(&level, &started_with) {
                 tracing::error!(error = %error.message, "the old settings stay");
             }

@@ -134,6 +134,21 @@ impl Tls {
         self.current().own.as_ref().and_then(|own| Certificate::of(&own.chain[0]))
     }
 
+    /// When the certificates that this server depends on expire, in milliseconds since 1970: `server` is the first to expire in
+    /// its own chain, and `ca` its issuer. Empty for a client.
+    pub fn expiries(&self) -> Vec<(&'static str, u64)> {
+        let loaded = self.current();
+        let Some(own) = &loaded.own else { return Vec::new() };
+        let expiry = |der: &CertificateDer<'_>| Certificate::of(der).map(|found| found.expires_unix_ms);
+        // The file can also have an outgoing CA, or an older certificate of this one. Neither matters to this server.
+        let roots = certificates(&loaded.ca_pem).unwrap_or_default();
+        let issuers = roots.iter().filter(|root| own.chain.iter().any(|issued| names_issuer(issued, root)));
+        [("server", own.chain.iter().filter_map(expiry).min()), ("ca", issuers.filter_map(expiry).max())]
+            .into_iter()
+            .filter_map(|(name, expiry)| Some((name, expiry?)))
+            .collect()
+    }
+
     /// The trusted certificates as they were given, PEM.
     pub fn ca_pem(&self) -> Vec<u8> {
         self.current().ca_pem.clone()
@@ -287,6 +302,13 @@ pub(crate) fn identity_of(certificate: &CertificateDer<'_>) -> Option<Identity> 
     let mut ours = uris(certificate).into_iter().filter(|uri| uri.starts_with("dfs:"));
     let (first, second) = (ours.next()?, ours.next());
     if second.is_some() { None } else { first.parse().ok() }
+}
+
+fn names_issuer(issued: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> bool {
+    match (x509_parser::parse_x509_certificate(issued), x509_parser::parse_x509_certificate(issuer)) {
+        (Ok((_, issued)), Ok((_, issuer))) => issued.issuer().as_raw() == issuer.subject().as_raw(),
+        _ => false,
+    }
 }
 
 fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {

@@ -8,19 +8,29 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use chunk_format::record::RECORD_HEADER_BYTES;
+use dfs_types::{Clock, DfsError, NodeId, SystemClock};
 use serde_json::{Value, json};
+use transport::{Authority, Identity, Role};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
-use crate::content;
 use crate::faults::needs;
 use crate::wait::{throughout, until};
+use crate::{content, disks};
 
 pub const ALERTS_WALK: Scenario = Scenario {
     name: "alerts-walk",
     about: "A real Prometheus with our rules is silent while the cluster is healthy, and reports a dead \
-            member and a dead node.",
+            member, a dead node, and a leader whose followers are both dead.",
     run: alerts_walk,
+};
+
+pub const ALERTS_OF_SERVERS: Scenario = Scenario {
+    name: "alerts-of-servers",
+    about: "A real Prometheus reports certificates that expire soon, the first damaged chunk after a start, and a node \
+            that lacks many chunks. Each alert but that of the chunk ends when the operator has acted.",
+    run: alerts_of_servers,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -78,6 +88,15 @@ impl Prometheus {
         let said = self.query("ALERTS")?;
         let names = said.split("alertname=\"").skip(1).filter_map(|rest| rest.split('"').next());
         Ok(names.filter(|name| !OF_THE_DISK.contains(name)).map(str::to_owned).collect())
+    }
+
+    /// Waits until a query gives so many series.
+    fn has(&self, query: &str, series: usize) -> Result<()> {
+        until(&format!("{series} series of {query}"), PATIENCE, || {
+            let found = self.query(query)?;
+            ensure!(found.matches("=>").count() == series, "{found}");
+            Ok(())
+        })
     }
 
     /// Waits until exactly these alerts fire. Others may fire before.
@@ -152,11 +171,7 @@ fn alerts_walk(context: &Context) -> Result<()> {
     cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://alerts/")])?;
 
     let prometheus = Prometheus::start(&cluster)?;
-    until("six servers to be scraped", PATIENCE, || {
-        let up = prometheus.query("count(up == 1)")?;
-        ensure!(up.contains("=> 6 "), "{up}");
-        Ok(())
-    })?;
+    prometheus.has("up == 1", 6)?;
     // An answer that is late for one scrape can begin an alert, which ends with the next one before anybody hears of it. So
     // this waits for a time in which none begins.
     let silence = || {
@@ -182,5 +197,97 @@ fn alerts_walk(context: &Context) -> Result<()> {
     cluster.kill_and_wait("n1")?;
     prometheus.says(&["DfsChunksUnderTarget", "DfsServerNotReady"])?;
     cluster.start_process("n1")?;
-    silence()
+    silence()?;
+
+    // The leader keeps its role, although it can commit nothing.
+    let leader = cluster.leader()?;
+    let followers: Vec<String> = members.into_iter().filter(|name| *name != leader).collect();
+    cluster.kill_these(&followers)?;
+    // One late scrape makes the alert pending too, so the leader itself has to say it.
+    prometheus.has(
+        &format!("ALERTS{{alertname='DfsNoLeader'}} and on () fs_raft_is_leader{{node='{leader}'}} == 0"),
+        1,
+    )
+}
+
+fn alerts_of_servers(context: &Context) -> Result<()> {
+    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).set("DFS_BACKGROUND_MS", 100))?;
+    cluster.dfsctl(["bucket", "create", "alerts"])?;
+    let (data, empty) = (cluster.process("n2")?.data_dir, cluster.scratch().join("empty"));
+    cluster.stop_process("n2")?;
+    disks::copy_tree(&data, &empty)?;
+    cluster.start_process("n2")?;
+    let source = cluster.scratch().join("file");
+    content::write_file(&source, context.seed, "file", 9 << 20)?;
+    cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://alerts/")])?;
+    disks::three_copies(&cluster)?;
+    let prometheus = Prometheus::start(&cluster)?;
+    prometheus.has("up == 1", 4)?;
+    let firing =
+        |alert: &str, node: &str| format!("ALERTS{{alertname='{alert}',alertstate='firing',node='{node}'}}");
+
+    // The scrub finds it right after the start, usually before the first scrape.
+    cluster.stop_process("n1")?;
+    let records = disks::data_records(&cluster.process("n1")?.data_dir)?;
+    let record = records.first().context("n1 has no chunk")?;
+    disks::flip(&record.file, record.offset + RECORD_HEADER_BYTES as u64)?;
+    cluster.start_process("n1")?;
+    prometheus.has(&firing("DfsBadChunks", "n1"), 1)?;
+
+    cluster.stop_process("n2")?;
+    std::fs::remove_dir_all(&data)?;
+    disks::copy_tree(&empty, &data)?;
+    cluster.start_process("n2")?;
+    prometheus.has(&firing("DfsAbsenceHeld", "n2"), 1)?;
+    cluster.dfsctl(["node", "confirm-loss", "n2"])?;
+    prometheus.has(&firing("DfsAbsenceHeld", "n2"), 0)?;
+
+    prometheus.has("fs_certificate_expiry_timestamp_seconds - time() > 1000 * 86400", 2 * 4)?;
+    for (id, role, days) in [("m1", Role::MetadataServer, 20), ("n3", Role::ChunkServer, 3)] {
+        reissue(&cluster, id, role, days)?;
+    }
+    for id in ["m1", "n3"] {
+        prometheus.has(&firing("DfsCertificateExpiresSoon", id), 1)?;
+        until(&format!("{id} to log that its certificate expires"), PATIENCE, || {
+            ensure!(
+                std::fs::read_to_string(cluster.process(id)?.log)?.contains("a certificate expires soon")
+            );
+            Ok(())
+        })?;
+    }
+    prometheus.has(&firing("DfsCertificateExpiresThisWeek", "n3"), 1)?;
+    prometheus.has(&firing("DfsCertificateExpiresThisWeek", "m1"), 0)?;
+    reissue(&cluster, "n3", Role::ChunkServer, SERVER_DAYS)?;
+    prometheus.has(&firing("DfsCertificateExpiresSoon", "n3"), 0)
+}
+
+/// How long the certificate of a server lasts.
+const SERVER_DAYS: u64 = 1825;
+
+/// A wall clock that is so many days behind.
+struct DaysAgo(u64);
+
+impl Clock for DaysAgo {
+    fn monotonic_millis(&self) -> u64 {
+        0
+    }
+
+    fn unix_millis(&self) -> u64 {
+        SystemClock::new().unix_millis() - self.0 * 86_400_000
+    }
+}
+
+/// Makes a running server use a new certificate, which expires in about so many days.
+fn reissue(cluster: &Cluster, id: &str, role: Role, days: u64) -> Result<()> {
+    let (ca, key) = (
+        std::fs::read_to_string(cluster.ca()?)?,
+        std::fs::read_to_string(cluster.data_dir().join("ca.key"))?,
+    );
+    let authority = Authority::load(&ca, &key).map_err(DfsError::from)?;
+    let identity = Identity::new(authority.cluster(), role, NodeId::new(id)?);
+    let issued = authority.issue(&identity, &[], &DaysAgo(SERVER_DAYS - days)).map_err(DfsError::from)?;
+    let folder = cluster.data_dir().join(id);
+    std::fs::write(folder.join("cert.pem"), issued.cert_pem)?;
+    std::fs::write(folder.join("key.pem"), issued.key_pem)?;
+    cluster.hang_up(id)
 }

@@ -148,16 +148,22 @@ fn walk(context: &Context) -> Result<()> {
         .filter(|(role, name)| !exported[*role].contains(*name))
         .map(|(role, name)| format!("{role}: {name}"))
         .collect();
-    // Metrics about errors and metrics with labels exist only after something happened.
-    let allowed = [
-        "fs_chunk_forward_failures_total",
-        "fs_storage_faults_total",
-        "fs_node_absent_chunks",
-        "fs_node_absence_held",
-    ];
+    // These exist only after the first inventory of a node.
+    let allowed = ["fs_node_absent_chunks", "fs_node_absence_held"];
     let missing: Vec<_> =
         never.iter().filter(|line| !allowed.iter().any(|name| line.ends_with(name))).collect();
     ensure!(missing.is_empty(), "never exported: {missing:?}");
+
+    // Prometheus sees no increase in the first sample of a series, so those that alerts read exist before the first fault.
+    for (id, series) in [
+        ("n1", "fs_storage_faults_total{node=\"n1\",kind=\"corrupt\"}"),
+        ("n1", "fs_storage_faults_total{node=\"n1\",kind=\"missing\"}"),
+        ("n1", "fs_chunk_forward_failures_total{node=\"n1\",code=\"io\"}"),
+        ("m1", "fs_operations_total{node=\"m1\",method=\"Stat\",code=\"internal\"}"),
+    ] {
+        let found = Scrape::of(&cluster, &cluster.process(id)?)?.value(series);
+        ensure!(found == Some(0.0), "{series} is {found:?}");
+    }
 
     let known: BTreeSet<&String> = tables.values().flat_map(BTreeMap::keys).collect();
     for document in ["alerts.yml", "grafana-dashboard.json"] {

@@ -8,6 +8,7 @@ use crate::faults::needs::{ALLOW_SKIP, FORMER_PROGRAMS, Missing};
 
 mod abuse;
 mod abuse_starts;
+mod alert_rules;
 mod alerts;
 mod audit;
 mod clocks;
@@ -108,7 +109,9 @@ pub struct Scenario {
 pub const SCENARIOS: &[Scenario] = &[
     abuse::ABUSE,
     abuse_starts::ABUSE_STARTS,
+    alert_rules::ALERT_RULES,
     alerts::ALERTS_WALK,
+    alerts::ALERTS_OF_SERVERS,
     audit::AUDIT_JOINS,
     combined::COMBINED,
     command_line::COMMAND_LINE,

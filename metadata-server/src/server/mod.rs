@@ -103,6 +103,7 @@ impl Server {
         tls.must_be(Role::MetadataServer, setup.name.as_str())?;
         let metrics = server_kit::metrics::install(setup.name.as_str(), crate::telemetry::METRICS)
             .map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
+        crate::telemetry::begin(crate::service::Method::ALL.iter().map(|method| method.as_str()));
         let cluster = tls.cluster();
         let pool = ChannelPool::new(Dialer::new(tls.clone()));
         let limits = ListenLimits {

@@ -256,6 +256,20 @@ fn an_expired_certificate_is_refused() {
 }
 
 #[test]
+fn a_server_knows_when_its_certificate_and_its_issuer_expire() {
+    let ours = transport::Authority::create(ClusterId([1; 16]), &Behind).unwrap();
+    let unrelated = transport::Authority::create(ClusterId([2; 16]), &bench::clock()).unwrap();
+    let issued = ours.issue(&bench::identity(1, Role::MetadataServer, "m1"), &[], &bench::clock()).unwrap();
+    let trusted = format!("{}{}", unrelated.cert_pem(), ours.cert_pem());
+    let tls =
+        transport::Tls::server(trusted.as_bytes(), issued.cert_pem.as_bytes(), issued.key_pem.as_bytes());
+    let now = bench::clock().unix_millis();
+    let days_left = |(name, expiry): (&'static str, u64)| (name, (expiry - now).div_ceil(86_400_000));
+    let found: Vec<_> = tls.unwrap().expiries().into_iter().map(days_left).collect();
+    assert_eq!(found, [("server", 5 * 365), ("ca", 4 * 365)]);
+}
+
+#[test]
 fn an_authority_reads_back_what_it_wrote() {
     let cluster = Cluster::new(7);
     let again = transport::Authority::load(&cluster.ca_pem(), &cluster.ca_key()).unwrap();
