@@ -2,6 +2,7 @@
 //! another gateway would need, so any number of them run side by side. `OVERVIEW.md` beside this crate explains it.
 //!
 //! - [`signed`]: who calls, and whether the body is what was signed.
+//! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
 //! - [`cors`]: which web pages may use a bucket in a browser.

@@ -46,6 +46,7 @@ mod older_disks;
 mod openapi;
 mod partitions;
 mod paused;
+mod plain_gateway;
 mod power;
 mod printed;
 mod quotas;
@@ -166,6 +167,7 @@ pub const SCENARIOS: &[Scenario] = &[
     metadata_disk::METADATA_DISK_FULL,
     metrics::WALK,
     paused::PAUSED_LEADER,
+    plain_gateway::PLAIN_GATEWAY,
     quotas::QUOTA_EDGE,
     reads::READS_SPREAD,
     recovery::LOST_MAJORITY,
