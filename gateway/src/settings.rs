@@ -149,7 +149,7 @@ impl Settings {
             cache_bytes: self.cache_bytes.unwrap_or_default(),
             behaviour: Behaviour {
                 region: required(self.region.clone(), "region")?,
-                hosts: virtual_host::domains(&self.s3_hosts).map_err(|error| error.context("s3_hosts"))?,
+                hosts: virtual_host::domains(&self.s3_hosts),
                 md5_bytes: self.md5_bytes.unwrap_or_default(),
             },
             ipfs: ipfs::Options {
@@ -230,7 +230,6 @@ mod tests {
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
             ("--id g1 --metadata m1:1 --ipfs-fetch", "bridge"),
             ("--id g1 --metadata m1:1 --ipfs-hosts example.com,https://example.org", "ipfs_hosts"),
-            ("--id g1 --metadata m1:1 --s3-hosts https://s3.example.com", "s3_hosts"),
             ("--id g1 --metadata m1:1 --web-url files.example.com", "web_url"),
             ("--id g1 --metadata m1:1 --plain-http", "plain_http_anywhere"),
             ("--id g1 --metadata m1:1 --trusted-proxies 10.1.0.1,0.0.0.0/0", "trusted_proxies"),

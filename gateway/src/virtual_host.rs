@@ -3,27 +3,27 @@
 //! A host name below such a domain is never read as path-style, whatever it looks like. The first segment of its key would be
 //! taken for the bucket, and the object would land in another one.
 
-use dfs_types::{DfsError, ErrorCode};
 use http::header::HOST;
 use http::uri::Authority;
 use http::{HeaderMap, Uri};
 
 use crate::fault::Fault;
 
-/// The entries of `s3_hosts` in the form in which host names are compared with them. Empty ones are dropped.
-///
-/// # Errors
-/// `invalid_argument` for an entry that no host name can match, such as a URL or a wildcard.
-pub fn domains(entries: &[String]) -> Result<Vec<String>, DfsError> {
+/// The entries of `s3_hosts` in the form in which host names are compared with them. An entry that no host name can match,
+/// such as a URL or a wildcard, is dropped with a warning: released gateways start with such settings.
+pub fn domains(entries: &[String]) -> Vec<String> {
     let read = |entry: &str| {
         if entry.parse::<Authority>().is_ok() && !entry.contains(['*', '@']) && !entry.starts_with(['.', ':'])
         {
-            return Ok(normalized(entry.as_bytes()));
+            return Some(normalized(entry.as_bytes()));
         }
-        let message = format!("{entry:?} is not a domain: write s3.example.com for BUCKET.s3.example.com");
-        Err(DfsError::new(ErrorCode::InvalidArgument, message))
+        tracing::warn!(
+            ?entry,
+            "ignoring an entry of s3_hosts that is not a domain: write s3.example.com for BUCKET.s3.example.com"
+        );
+        None
     };
-    entries.iter().map(|entry| entry.trim()).filter(|entry| !entry.is_empty()).map(read).collect()
+    entries.iter().map(|entry| entry.trim()).filter(|entry| !entry.is_empty()).filter_map(read).collect()
 }
 
 /// The bucket in a request's host name, which may be an invalid name. None: the request is path-style.
@@ -61,13 +61,13 @@ mod tests {
 
     use super::*;
 
-    fn configured(entries: &[&str]) -> Result<Vec<String>, DfsError> {
+    fn configured(entries: &[&str]) -> Vec<String> {
         domains(&entries.iter().map(|entry| (*entry).to_owned()).collect::<Vec<_>>())
     }
 
     fn find(target: &str, host: &str, entries: &[&str]) -> Result<Option<String>, Fault> {
         let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_bytes(host.as_bytes()).unwrap())]);
-        bucket(&target.parse().unwrap(), &headers, &configured(entries).unwrap())
+        bucket(&target.parse().unwrap(), &headers, &configured(entries))
     }
 
     /// `PUT http://a.b.s3.localhost/logs/x` stored `x` in the bucket `logs`.
@@ -116,9 +116,9 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_can_match_no_host_is_refused() {
+    fn an_entry_that_can_match_no_host_is_dropped() {
         for entry in ["https://s3.test", "*.s3.test", ".s3.test", "s3.test/", "a b", "me@s3.test", ":9000"] {
-            assert!(configured(&[entry]).is_err(), "{entry}");
+            assert_eq!(configured(&[entry, "s3.test"]), ["s3.test"], "{entry}");
         }
     }
 }
