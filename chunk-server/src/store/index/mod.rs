@@ -9,6 +9,7 @@
 
 pub mod layered;
 pub mod memory;
+mod orphans;
 pub mod rocks;
 pub mod rows;
 

@@ -1,15 +1,16 @@
 //! The index in RocksDB. It uses little memory, so that a chunk server stays under 300 MiB in all. The log is synced only for
 //! durable batches; others may be lost in a crash.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
+use rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, IteratorMode,
     Options, ReadOptions, WriteBatch, WriteOptions,
 };
 
+use super::orphans::{Listing, Manifest, table_number};
 use super::{Index, IndexBatch, IndexError, IndexRow};
 
 const BLOCK_CACHE_BYTES: usize = 16 << 20;
@@ -30,12 +31,13 @@ impl RocksIndex {
     /// # Errors
     /// `Damaged` if files are missing or wrong. `Disk` for errors that may be gone the next time.
     pub fn open(path: &Path) -> Result<Self, IndexError> {
-        // No table may be compacted away before the tables were compared with the manifest.
-        let mut options = options();
-        options.set_disable_auto_compactions(true);
-        let index = Self::open_by(path, options, |options| DB::open(options, path))?;
-        index.db.set_options(&[("disable_auto_compactions", "false")]).map_err(failed)?;
-        Ok(index)
+        // A writable open deletes the tables that the manifest does not name, and with them the evidence of damage.
+        if !Listing::of(path).tables.is_empty() {
+            drop(Self::open_to_read(path)?);
+        }
+        must_have_its_root(path)?;
+        let options = options();
+        Ok(Self { db: DB::open(&options, path).map_err(failed)?, options })
     }
 
     /// Opens what is there and writes nothing.
@@ -43,48 +45,32 @@ impl RocksIndex {
     /// # Errors
     /// As for `open`; `Damaged` also if there is no index.
     pub fn open_to_read(path: &Path) -> Result<Self, IndexError> {
-        Self::open_by(path, options(), |options| DB::open_for_read_only(options, path, false))
-    }
-
-    fn open_by(
-        path: &Path,
-        options: Options,
-        open: impl FnOnce(&Options) -> Result<DB, rocksdb::Error>,
-    ) -> Result<Self, IndexError> {
-        if lost_its_root(path) {
-            // RocksDB would make a new database and replay what logs are left into it.
-            return Err(IndexError::Damaged("there are files, and CURRENT is not among them".to_owned()));
-        }
-        let tables = tables(path);
-        let db = open(&options).map_err(failed)?;
-        let known: BTreeSet<String> =
-            db.live_files().map_err(failed)?.into_iter().map(|file| file.name).collect();
-        if let Some(stray) = tables.iter().find(|name| !known.contains(&format!("/{name}"))) {
-            return Err(IndexError::Damaged(format!("the table {stray} is in no manifest")));
-        }
+        must_have_its_root(path)?;
+        let options = options();
+        let db = DB::open_for_read_only(&options, path, false).map_err(failed)?;
+        let live = db.live_files().map_err(failed)?;
+        let manifest = Manifest {
+            tables: live.iter().filter_map(|file| table_number(file.name.trim_start_matches('/'))).collect(),
+            oldest_wal: db.property_int_value(MIN_LOG_NUMBER_TO_KEEP).map_err(failed)?.unwrap_or(0),
+        };
+        Listing::of(path).agrees_with(&manifest).map_err(IndexError::Damaged)?;
         Ok(Self { db, options })
     }
 }
 
-/// The tables in the directory. If the manifest does not name one of them, either the process was killed while it made the
-/// table, or the manifest has lost its end. In the second case rows are missing, and RocksDB does not notice. The two cases
-/// look the same, so both count as damage.
-fn tables(path: &Path) -> Vec<String> {
-    let Ok(entries) = std::fs::read_dir(path) else { return Vec::new() };
-    let names = entries.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned());
-    names.filter(|name| name.ends_with(".sst")).collect()
-}
-
-/// Whether a database was here and the file everything begins with is gone.
-fn lost_its_root(path: &Path) -> bool {
-    let Ok(entries) = std::fs::read_dir(path) else { return false };
+/// Without the file CURRENT, RocksDB would make a new database and replay what logs are left into it.
+fn must_have_its_root(path: &Path) -> Result<(), IndexError> {
+    let Ok(entries) = std::fs::read_dir(path) else { return Ok(()) };
     let (mut files, mut root) = (false, false);
     for name in entries.flatten().map(|entry| entry.file_name()) {
         let name = name.to_string_lossy();
         root |= name == "CURRENT";
         files |= name.starts_with("MANIFEST-") || name.ends_with(".sst") || name.ends_with(".log");
     }
-    files && !root
+    if files && !root {
+        return Err(IndexError::Damaged("there are files, and CURRENT is not among them".to_owned()));
+    }
+    Ok(())
 }
 
 fn options() -> Options {
@@ -223,6 +209,97 @@ mod tests {
             let error = RocksIndex::open(folder.path()).err();
             assert!(matches!(error, Some(IndexError::Damaged(_))), "{content:?}: {error:?}");
         }
+    }
+
+    /// The files of an index, by name.
+    type Image = std::collections::BTreeMap<String, Vec<u8>>;
+
+    fn image(path: &Path) -> Image {
+        let entries = std::fs::read_dir(path).unwrap().map(Result::unwrap);
+        // RocksDB deletes obsolete files in the background.
+        let read = |entry: std::fs::DirEntry| {
+            Some((entry.file_name().into_string().unwrap(), std::fs::read(entry.path()).ok()?))
+        };
+        entries.filter_map(read).collect()
+    }
+
+    fn unpack(image: &Image) -> tempfile::TempDir {
+        let folder = tempfile::tempdir().unwrap();
+        image.iter().for_each(|(name, bytes)| std::fs::write(folder.path().join(name), bytes).unwrap());
+        folder
+    }
+
+    /// The index after each step of a history of flushes, compactions and restarts, with the number of its rows.
+    fn history() -> Vec<(Image, usize)> {
+        let folder = tempfile::tempdir().unwrap();
+        let mut index = RocksIndex::open(folder.path()).unwrap();
+        let (mut rows, mut images) = (0u8, Vec::new());
+        for step in "wfwrrwrcwfwfcwr".chars() {
+            match step {
+                'w' => {
+                    rows += 1;
+                    let mut batch = IndexBatch::default();
+                    // The second key makes tables overlap, so that a compaction has to rewrite them.
+                    batch.put(vec![rows], vec![rows]);
+                    batch.put(vec![0], vec![rows]);
+                    index.write(&batch, true).unwrap();
+                }
+                'f' => index.db.flush().unwrap(),
+                'c' => index.db.compact_range::<&[u8], &[u8]>(None, None),
+                _ => {
+                    drop(index);
+                    index = RocksIndex::open(folder.path()).unwrap();
+                }
+            }
+            index.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+            images.push((image(folder.path()), usize::from(rows)));
+        }
+        images
+    }
+
+    fn rows(index: &RocksIndex) -> usize {
+        index.scan(&[1], &[255], 255).unwrap().len()
+    }
+
+    /// A crash leaves the half-written output of a flush or a compaction, or inputs that were not deleted yet.
+    #[test]
+    fn orphan_tables_of_a_crash_are_no_damage() {
+        let history = history();
+        let is_table = |(name, _): &(String, Vec<u8>)| name.ends_with(".sst");
+        let mut earlier = Image::new();
+        for (step, (image, count)) in history.iter().enumerate() {
+            let next = history.get(step + 1).map(|(next, _)| next.clone()).unwrap_or_default();
+            let outputs: Image = next.into_iter().filter(is_table).collect();
+            let torn = Image::from([("000900.sst".into(), vec![7; 100]), ("000901.sst".into(), Vec::new())]);
+            for orphans in [outputs, torn, earlier.clone()] {
+                let folder = unpack(&orphans.into_iter().chain(image.clone()).collect());
+                for open in [RocksIndex::open_to_read, RocksIndex::open, RocksIndex::open] {
+                    let index = open(folder.path()).unwrap_or_else(|error| panic!("step {step}: {error}"));
+                    assert_eq!(rows(&index), *count, "step {step}");
+                }
+            }
+            earlier.extend(image.clone().into_iter().filter(is_table));
+        }
+    }
+
+    /// RocksDB takes a manifest without its last edits for whole, and deletes the tables that these named.
+    #[test]
+    fn a_truncated_manifest_is_damage_unless_no_row_is_lost() {
+        let mut noticed = 0;
+        for (step, (image, count)) in history().into_iter().enumerate() {
+            let name = String::from_utf8_lossy(&image["CURRENT"]).trim().to_owned();
+            let folder = unpack(&image);
+            // No edit is shorter than this step.
+            for length in (0..image[&name].len()).rev().step_by(9) {
+                std::fs::write(folder.path().join(&name), &image[&name][..length]).unwrap();
+                match RocksIndex::open_to_read(folder.path()) {
+                    Ok(index) => assert_eq!(rows(&index), count, "step {step}, cut to {length}"),
+                    Err(IndexError::Damaged(why)) => noticed += usize::from(why.contains("truncated")),
+                    Err(error) => panic!("step {step}, cut to {length}: {error}"),
+                }
+            }
+        }
+        assert!(noticed > 0, "RocksDB found all of them by itself");
     }
 
     #[test]

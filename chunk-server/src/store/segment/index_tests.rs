@@ -162,6 +162,20 @@ fn whatever_happens_to_a_file_of_the_index() {
     }
 }
 
+/// The output of a compaction that a crash had cut off forced a scan of all segments.
+#[test]
+fn an_orphan_table_forces_no_rebuild() {
+    let world = World::new();
+    let (copy, opened) = world.after(|index| {
+        let (_, table) = files(index).into_iter().find(|(name, _)| name.ends_with(".sst")).unwrap();
+        fs::copy(table, index.join("000099.sst")).unwrap();
+    });
+    let (store, report) = opened.unwrap();
+    assert!(!report.rebuilt && report.index_damaged.is_none(), "{report:?}");
+    world.check("an orphan table", &store);
+    assert!(!copy.path().join("index/000099.sst").exists());
+}
+
 /// `segments` may be a mount of its own. When it was not mounted, all chunks were reported as lost, and copied again.
 #[test]
 fn a_segments_folder_that_is_not_mounted_loses_no_chunk() {
