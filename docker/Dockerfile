@@ -80,7 +80,7 @@ ENTRYPOINT ["metadata-server"]
 FROM base AS chunk-server
 COPY --from=binaries /out/chunk-server /usr/local/bin/chunk-server
 # A container that lost its volume is not formatted again: the cluster refuses while it has chunks on that volume.
-ENV DFS_DATA_DIR=/data DFS_FORMAT_EMPTY=true DFS_LISTEN=0.0.0.0:3001 DFS_LOG_FORMAT=json \
+ENV DFS_DATA_DIR=/data DFS_LISTEN=0.0.0.0:3001 DFS_LOG_FORMAT=json \
     DFS_CA=/etc/dfs/ca.pem DFS_CERT=/etc/dfs/cert.pem DFS_KEY=/etc/dfs/key.pem
 EXPOSE 3001
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["chunk-server", "--probe", "health"]

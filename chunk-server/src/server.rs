@@ -64,8 +64,9 @@ const WORKERS_DEADLINE: Duration = Duration::from_secs(2);
 pub struct Setup {
     pub node: NodeId,
     pub data_dir: PathBuf,
-    /// The operator wants a new node if the data directory is empty.
-    pub format_empty: bool,
+    /// Whether to format an empty data directory. None: unless a recovery is open or `fstab` shows a missing mount.
+    pub format_empty: Option<bool>,
+    pub fstab: PathBuf,
     pub listen: String,
     /// If none is given, the address that the server listens on.
     pub advertise: Option<String>,
@@ -174,6 +175,7 @@ impl ChunkServer {
             data_dir,
             formatted,
             format_empty: setup.format_empty,
+            fstab: setup.fstab,
             metadata,
             advertise: setup.advertise.unwrap_or_else(|| address.to_string()),
             domain: setup.domain,

@@ -30,10 +30,11 @@ pub struct Settings {
     /// Where chunks are kept; one process at a time.
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
-    /// Format the data directory if it is empty, because this is a new node. May stay set: the cluster does not
-    /// allow it while it has chunks on another data directory of this node.
-    #[arg(long)]
-    pub format_empty: bool,
+    /// Whether to format an empty data directory; never while the cluster has chunks on another one of this node
+    /// [default: yes, except during a recovery or beneath an fstab entry that is not mounted]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    pub format_empty: Option<bool>,
     /// IP:PORT to listen on; port 0 picks a free one [default: 0.0.0.0:3001]
     #[arg(long)]
     pub listen: Option<String>,
@@ -97,7 +98,7 @@ impl Default for Settings {
         Self {
             id: None,
             data_dir: None,
-            format_empty: false,
+            format_empty: None,
             listen: Some("0.0.0.0:3001".to_owned()),
             advertise: None,
             domain: None,
@@ -172,6 +173,7 @@ impl Settings {
             node,
             data_dir: required(self.data_dir.clone(), "data_dir")?,
             format_empty: self.format_empty,
+            fstab: PathBuf::from("/etc/fstab"),
             listen,
             advertise: self.advertise.clone(),
             domain,
@@ -256,6 +258,28 @@ mod tests {
         assert_eq!((setup.domain.as_str(), setup.listen.as_str()), ("n1", "0.0.0.0:3001"));
         assert_eq!(setup.metadata, ["m1:1", "m2:2"]);
         assert_eq!(setup.pace.scrub_idle, Duration::from_millis(5));
+    }
+
+    #[test]
+    fn format_empty_is_true_false_or_not_set_in_every_layer() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (in_file, variable, flag, expected) in [
+            ("", "", "", None),
+            ("", "", "--format-empty", Some(true)),
+            ("", "", "--format-empty=false", Some(false)),
+            ("", "1", "", Some(true)),
+            ("", "no", "", Some(false)),
+            ("format_empty = false", "", "", Some(false)),
+            ("format_empty = true", "false", "", Some(false)),
+            ("format_empty = false", "0", "--format-empty", Some(true)),
+        ] {
+            std::fs::write(file.path(), in_file).unwrap();
+            let line = format!("chunk-server {flag} --config {}", file.path().display());
+            let environment = |name: &str| (name == "DFS_FORMAT_EMPTY").then(|| variable.into());
+            let arguments = line.split_whitespace().map(Into::into);
+            let settings = server_kit::config::load_from::<Settings, Settings>(arguments, &environment);
+            assert_eq!(settings.unwrap().format_empty, expected, "{in_file:?} {variable:?} {flag:?}");
+        }
     }
 
     #[test]

@@ -33,7 +33,7 @@
 //! [`basics`] has one.
 //!
 //! A flag that is absent (`None`, `false`, an empty list) leaves the layers below it alone; so flags
-//! must not have clap default values. A key of the file that is not a setting is refused, with the
+//! must not have clap default values. An `Option<bool>` can be given as `false`. A key of the file that is not a setting is refused, with the
 //! nearest name that is one.
 
 pub mod basics;
@@ -171,7 +171,11 @@ where
     let given = F::from_arg_matches(&matches)?;
     let layer = |error: serde_json::Error| ConfigError::Value(error.to_string());
     let defaults = serde_json::to_value(S::default()).map_err(layer)?;
-    let given = without_absent(serde_json::to_value(&given).map_err(layer)?);
+    let given = serde_json::to_value(&given).map_err(layer)?;
+    let given = without_absent(given, &|name| {
+        matches.try_contains_id(name).unwrap_or(false)
+            && matches.value_source(name) == Some(ValueSource::CommandLine)
+    });
     let known = known_keys(&flags, &defaults);
 
     let mut figment = Figment::from(Serialized::defaults(&defaults));
@@ -326,10 +330,11 @@ fn wrong_key<S: DeserializeOwned>(defaults: &Value, file: &toml::Table) -> Optio
     file.iter().find(|(name, value)| !can_read(name, value)).map(|(name, _)| name.clone())
 }
 
-/// Leaves out the flags that were not on the command line.
-fn without_absent(value: Value) -> Value {
-    let absent = |value: &Value| match value {
-        Value::Null | Value::Bool(false) => true,
+/// Leaves out the flags that were not on the command line. `false` is a value only where it `was_given`.
+fn without_absent(value: Value, was_given: &dyn Fn(&str) -> bool) -> Value {
+    let absent = |name: &str, value: &Value| match value {
+        Value::Null => true,
+        Value::Bool(false) => !was_given(name),
         Value::Array(items) => items.is_empty(),
         _ => false,
     };
@@ -337,8 +342,8 @@ fn without_absent(value: Value) -> Value {
         Value::Object(fields) => Value::Object(
             fields
                 .into_iter()
-                .map(|(name, value)| (name, without_absent(value)))
-                .filter(|(_, value)| !absent(value))
+                .map(|(name, value)| (name, without_absent(value, was_given)))
+                .filter(|(name, value)| !absent(name, value))
                 .collect(),
         ),
         other => other,

@@ -5,6 +5,7 @@
 //! servers and this node may start in any order.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use transport::Tls;
 use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
-use super::revoked;
+use super::{mounts, revoked};
 use crate::blocking::BlockingPool;
 use crate::peers::{Peers, within};
 use crate::store::Usage;
@@ -49,8 +50,9 @@ pub struct Membership {
     pub data_dir: Arc<Mutex<DataDir>>,
     /// Whether the data directory is formatted.
     pub formatted: watch::Sender<bool>,
-    /// The operator wants a new node if the data directory is empty.
-    pub format_empty: bool,
+    /// Whether to format an empty data directory. None: unless a recovery is open or `fstab` shows a missing mount.
+    pub format_empty: Option<bool>,
+    pub fstab: PathBuf,
     pub metadata: MetadataServers,
     /// host:port under which others reach this node.
     pub advertise: String,
@@ -157,13 +159,25 @@ impl Heartbeats {
 
     /// Asks the cluster whether a node with an empty data directory is new, and formats the directory if it is.
     async fn format(&mut self, address: &str) -> Result<Duration, DfsError> {
-        let Membership { node, peers, data_dir, advertise, domain, format_empty, .. } = &self.membership;
+        let Membership { node, peers, data_dir, advertise, domain, format_empty, fstab, .. } =
+            &self.membership;
+        let empty = match *format_empty {
+            Some(format) => EmptyDirectory { format, ..Default::default() },
+            None => {
+                let path = data_dir.lock().expect("no panic while the identity is held").path().to_owned();
+                let fstab = fstab.clone();
+                let unmounted =
+                    self.membership.pool.run(move || mounts::unmounted_above(&path, &fstab)).await?;
+                let unmounted = unmounted.map(|path| path.display().to_string()).unwrap_or_default();
+                EmptyDirectory { format: false, by_default: true, unmounted }
+            }
+        };
         let request = RegisterNodeRequest {
             node_id: node.id.to_string(),
             address: advertise.clone(),
             domain: domain.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            empty_directory: Some(EmptyDirectory { format: *format_empty }),
+            empty_directory: Some(empty),
             ..Default::default()
         };
         let mut client = peers.cluster(address)?;

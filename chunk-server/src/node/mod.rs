@@ -6,6 +6,7 @@ pub mod faults;
 pub mod heartbeat;
 pub mod identity;
 pub mod metadata_servers;
+mod mounts;
 pub mod refusals;
 pub mod revoked;
 

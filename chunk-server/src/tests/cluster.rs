@@ -43,6 +43,9 @@ pub struct TestCluster {
     authority: Authority,
     pub metadata: FakeMetadata,
     pub metadata_address: String,
+    /// Settings of the nodes that start from now on.
+    pub format_empty: Option<bool>,
+    pub fstab: std::path::PathBuf,
 }
 
 pub struct TestNode {
@@ -75,7 +78,14 @@ impl TestCluster {
     pub fn without_metadata(metadata_address: String) -> Self {
         let id = ClusterId([5; 16]);
         let authority = Authority::create(id, &SystemClock::new()).unwrap();
-        Self { id, authority, metadata: FakeMetadata::new(id), metadata_address }
+        Self {
+            id,
+            authority,
+            metadata: FakeMetadata::new(id),
+            metadata_address,
+            format_empty: None,
+            fstab: "/dev/null".into(),
+        }
     }
 
     pub async fn start_metadata(&self) -> SocketAddr {
@@ -140,7 +150,8 @@ impl TestCluster {
         let setup = Setup {
             node: NodeId::new(id).unwrap(),
             data_dir: dir.path().to_owned(),
-            format_empty: true,
+            format_empty: self.format_empty,
+            fstab: self.fstab.clone(),
             listen: "127.0.0.1:0".to_owned(),
             advertise: None,
             domain: format!("rack-{id}"),

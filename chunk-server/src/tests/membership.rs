@@ -244,6 +244,28 @@ async fn an_empty_data_directory_is_formatted_only_when_the_cluster_agrees() {
     assert_eq!(told.incarnation, n1.incarnation.to_vec());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_an_empty_directory_tells_its_setting_and_a_missing_mount() {
+    let mut cluster = TestCluster::start().await;
+    let fstab = tempfile::NamedTempFile::new().unwrap();
+    cluster.fstab = fstab.path().to_owned();
+    for (id, setting, in_fstab, expected) in [
+        ("n1", None, false, (false, true, false)),
+        ("n2", None, true, (false, true, true)),
+        ("n3", Some(true), true, (true, false, false)),
+        ("n4", Some(false), false, (false, false, false)),
+    ] {
+        let dir = server_kit::test_folder::TestFolder::create();
+        let entry = format!("/dev/sdb {} ext4 nofail", dir.path().display());
+        std::fs::write(fstab.path(), if in_fstab { entry.as_str() } else { "" }).unwrap();
+        cluster.format_empty = setting;
+        let store = std::sync::Arc::new(crate::store::memory::MemoryStore::new(1 << 30));
+        let _node = cluster.node_in(id, dir, store).await;
+        let told = cluster.metadata.until(|told| told.empty_directories.get(id).cloned()).await;
+        assert_eq!((told.format, told.by_default, !told.unmounted.is_empty()), expected, "{id}");
+    }
+}
+
 /// The disk is mounted while the server waits for it: the server ends, so that its supervisor starts it on the disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_waited_for_its_disk_ends_when_it_is_mounted() {

@@ -41,6 +41,8 @@ pub struct Told {
     pub forgotten: Vec<String>,
     /// How often nodes with an empty data directory asked whether they may format it.
     pub asked_to_format: usize,
+    /// What each of them said last.
+    pub empty_directories: BTreeMap<String, dfs_proto::v1::EmptyDirectory>,
     /// Whether such nodes are refused.
     pub refuses_empty: bool,
     /// Whether it says that every data directory belongs to another cluster.
@@ -137,10 +139,11 @@ impl Cluster for FakeMetadata {
         let certificate =
             request.extensions().get::<Certificate>().expect("the caller has shown one").fingerprint;
         let request = request.into_inner();
-        if request.empty_directory.is_some() {
+        if let Some(empty) = &request.empty_directory {
             let mut refused = false;
             self.tell(|told| {
                 told.asked_to_format += 1;
+                told.empty_directories.insert(request.node_id.clone(), empty.clone());
                 refused = told.refuses_empty;
             });
             return match refused {

@@ -19,6 +19,8 @@ use crate::node_registry::heartbeats::LivenessTimes;
 
 /// Faults taken from one heartbeat.
 const MAX_FAULTS: usize = 256;
+/// Of a path that a node names, so much is shown to operators.
+const MAX_MOUNT_POINT_CHARS: usize = 255;
 /// How long a node may take to answer at the address that it seems to have left. The server that registers waits meanwhile.
 const OLD_ADDRESS_LIMIT: Duration = Duration::from_secs(1);
 
@@ -40,6 +42,33 @@ fn founding_to_note(kv: &dyn KvRead) -> Result<bytes::Bytes, DfsError> {
         0 => Ok(bytes::Bytes::new()),
         _ => Ok(cluster_row(kv)?.shared_realm_id),
     }
+}
+
+/// Why a node on which the cluster lists no chunks has to wait with its empty data directory: the end of a sentence.
+fn why_not_format(empty: &v1::EmptyDirectory, given_up: bool, in_recovery: bool) -> Option<String> {
+    if empty.format {
+        return None;
+    }
+    if !empty.unmounted.is_empty() {
+        let point: String = empty.unmounted.chars().take(MAX_MOUNT_POINT_CHARS).collect();
+        return Some(format!(
+            ", and {point:?} of its /etc/fstab is not mounted: mount it and start the server again; to use the \
+             directory without that disk, start the server with --format-empty"
+        ));
+    }
+    let reason = match (empty.by_default, in_recovery) {
+        _ if given_up => return None,
+        (true, false) => return None,
+        // The recovered state does not know what the node stored after it.
+        (true, true) => {
+            ", and until `dfsctl cluster end-recovery` the cluster cannot tell whether it has chunks"
+        }
+        (false, _) => "",
+    };
+    Some(format!(
+        "{reason}: if its disk is not mounted, mount it and start the server again; if it is new, start the server \
+         with --format-empty"
+    ))
 }
 
 impl Session {
@@ -80,7 +109,7 @@ impl Session {
             format!(
                 "node {node} was removed from the cluster with `dfsctl node remove`, and this is its old data directory: \
                  stop this server. To use it again, run `dfsctl node allow {node}`, and start it with an empty data \
-                 directory and --format-empty"
+                 directory"
             ),
         ))
     }
@@ -99,14 +128,10 @@ impl Session {
             query::may_return(&known.row, cluster_row(&view)?.feature_level)?;
             query::may_be_replaced(&known.row, known.incarnation.chunks)?;
         }
-        if !empty.format && !known.is_some_and(|known| known.row.given_up) {
-            return Err(DfsError::new(
-                ErrorCode::NodeConflict,
-                format!(
-                    "the data directory of node {node} is empty: if its disk is not mounted, mount it and start the \
-                     server again; if it is new, start the server with --format-empty"
-                ),
-            ));
+        let given_up = known.is_some_and(|known| known.row.given_up);
+        if let Some(why) = why_not_format(empty, given_up, query::open_recovery(&view)?.is_some()) {
+            let message = format!("the data directory of node {node} is empty{why}");
+            return Err(DfsError::new(ErrorCode::NodeConflict, message));
         }
         let cluster_id = self.parts().cluster.to_vec().into();
         Ok(v1::RegisterNodeResponse { cluster_id, position: view.position().0, ..Default::default() })
@@ -329,5 +354,35 @@ impl Session {
             members: self.parts().consensus.addresses(),
             founding_id: founding_to_note(&view)?,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_formats_except_in_a_recovery_or_without_the_disk() {
+        let set = |format| v1::EmptyDirectory { format, ..Default::default() };
+        let default = |unmounted: &str| v1::EmptyDirectory {
+            by_default: true,
+            unmounted: unmounted.into(),
+            ..set(false)
+        };
+        for (empty, given_up, in_recovery, waits_for) in [
+            (default(""), false, false, None),
+            (default(""), false, true, Some("end-recovery")),
+            (default(""), true, true, None),
+            (default("/srv"), false, false, Some("/srv")),
+            (default("/srv"), true, false, Some("/srv")),
+            (set(true), false, true, None),
+            (set(false), false, false, Some("--format-empty")),
+            (set(false), true, false, None),
+        ] {
+            let why = why_not_format(&empty, given_up, in_recovery);
+            let case = format!("{empty:?} {given_up} {in_recovery}: {why:?}");
+            assert_eq!(why.is_some(), waits_for.is_some(), "{case}");
+            assert!(why.unwrap_or_default().contains(waits_for.unwrap_or_default()), "{case}");
+        }
     }
 }

@@ -108,27 +108,32 @@ async fn an_empty_disk_takes_no_place_without_an_operators_word() {
 async fn an_empty_data_directory_is_formatted_for_a_new_node_only() {
     let server = with_disks(&["n1", "n2", "n3", "n4"]).await;
     stored_file(&server, "/data/a", b"content", &["n1", "n2", "n3"]).await;
-    let ask = |name: &'static str, format: bool| {
+    let ask = |name: &'static str, format: Option<bool>| {
         let mut client = server.as_server(Role::ChunkServer, name);
         let request = v1::RegisterNodeRequest {
             node_id: name.into(),
             address: format!("{name}.test:3001"),
-            empty_directory: Some(v1::EmptyDirectory { format }),
+            empty_directory: Some(v1::EmptyDirectory {
+                format: format == Some(true),
+                by_default: format.is_none(),
+                ..Default::default()
+            }),
             ..Default::default()
         };
         async move { client.register_node(request).await.map(drop).map_err(|status| status.message().to_owned()) }
     };
-    for format in [false, true] {
+    for format in [None, Some(false), Some(true)] {
         assert!(ask("n1", format).await.unwrap_err().contains("dfsctl node replace n1"));
     }
     for name in ["n4", "n5"] {
-        assert!(ask(name, false).await.unwrap_err().contains("--format-empty"));
+        assert!(ask(name, Some(false)).await.unwrap_err().contains("--format-empty"));
     }
     let list = server.admin().list_nodes(v1::ListNodesRequest {}).await.unwrap().into_inner().nodes;
     let waiting: Vec<_> = list.iter().filter(|node| !node.waits_for.is_empty()).collect();
     assert_eq!(waiting.iter().map(|node| node.node_id.as_str()).collect::<Vec<_>>(), ["n1", "n4", "n5"]);
     for name in ["n4", "n5"] {
-        ask(name, true).await.unwrap();
+        ask(name, Some(true)).await.unwrap();
+        ask(name, None).await.unwrap();
     }
     server.stop().await;
 }

@@ -288,7 +288,7 @@ async fn a_node_is_drained_resumed_and_removed() {
     let refused = server.start_node(again.clone(), 1 << 39).await.unwrap_err();
     assert!(refused.message().contains("`dfsctl node allow n2`"), "{refused}");
     let empty = v1::RegisterNodeRequest {
-        empty_directory: Some(v1::EmptyDirectory { format: true }),
+        empty_directory: Some(v1::EmptyDirectory { format: true, ..Default::default() }),
         incarnation: Default::default(),
         ..again.clone()
     };
