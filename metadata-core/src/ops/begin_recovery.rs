@@ -13,6 +13,9 @@
 //!    (`purge_orphans.rs`, `purge_chunks.rs`). What was written in the lost time has no row here and
 //!    looks like an orphan, but a newer backup or the disk of a lost member may still turn up and account for it.
 //!
+//! A backup is restored into new servers, whose own audit logs begin at record 1. So the ends that it has noted for the logs
+//! of the lost servers are dropped: the new logs would seem to be forgeries of them.
+//!
 //! Delete tickets that were pending in the older state are still delivered. They carry their old positions, so a
 //! node keeps whatever was stored or touched after them, in the lost time or since.
 
@@ -20,9 +23,15 @@ use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
 use crate::rights::Operation;
+use crate::rows;
+use crate::rows::audit_ends::AuditEnds;
 use crate::rows::meta::{AppliedMeta, Clock, Field};
 use crate::rows::recovery::Recovery;
+use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::Check;
+
+/// There is one row for each name that a member ever had.
+const MAX_AUDIT_ENDS: usize = 65_536;
 
 pub(super) fn check(_: &v1::BeginRecovery) -> Check {
     Ok(())
@@ -43,6 +52,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginRecovery) -> OpResult {
         ended: false,
     };
     ctx.put::<Recovery>(&Field, &row);
+    if c.from_backup && ctx.feature_level()? >= RELEASE_0_9 {
+        for (member, _) in rows::scan_each::<AuditEnds>(ctx.kv(), &(), None, MAX_AUDIT_ENDS)? {
+            ctx.delete::<AuditEnds>(&member);
+        }
+    }
     ctx.clock.epoch_floor = ctx.position;
     let clock = ctx.clock;
     ctx.put::<Clock>(&Field, &clock);
@@ -151,6 +165,26 @@ mod tests {
         let position = query::open_recovery(&world.kv).unwrap().unwrap().position;
         world.ok(world.admin, Kind::EndRecovery(v1::EndRecovery { position }));
         assert_eq!(world.ok(CLUSTER, trim).count, 1);
+    }
+
+    /// `dfsctl audit verify` compared the logs of the new servers with those of the lost ones, and reported tampering.
+    #[test]
+    fn a_restore_drops_the_noted_ends_of_the_lost_audit_logs() {
+        for (level, from_backup, kept) in
+            [(RELEASE_0_9, true, false), (RELEASE_0_9, false, true), (8, true, true)]
+        {
+            let mut world = World::at_level(level);
+            let end = Some(v1::AuditEnd { next: 5, hash: vec![7; 32].into() });
+            let noted =
+                |member: &str| v1::MemberAudit { member: member.into(), end: end.clone(), since: None };
+            let audits = vec![noted("m1"), noted("m2")];
+            world.ok(CLUSTER, Kind::Tick(v1::Tick { millis: 1, audits, ..Default::default() }));
+            world.ok(CLUSTER, Kind::BeginRecovery(v1::BeginRecovery { from_backup }));
+            for member in ["m1", "m2"] {
+                let end = query::audit_end(&world.kv, member).unwrap();
+                assert_eq!(end.is_some(), kept, "level {level}, from a backup: {from_backup}");
+            }
+        }
     }
 
     #[test]
