@@ -69,6 +69,16 @@ impl Context {
         self.client_with(|config| config.asks_leader = true).await
     }
 
+    /// The same with the API key in this file, in place of the configured key or session.
+    pub async fn client_with_key(&self, file: &Path) -> Result<Client, CliError> {
+        let key = std::fs::read_to_string(file).map(zeroize::Zeroizing::new);
+        let key = key.map_err(|error| CliError::io(format!("reading {}", file.display()), error))?;
+        self.client_with(|config| {
+            (config.api_key, config.session_file) = (key.trim().to_owned().into(), None)
+        })
+        .await
+    }
+
     async fn client_with(&self, change: impl FnOnce(&mut Config)) -> Result<Client, CliError> {
         let file = self.config_file()?;
         let mut config = self.read_config(&file)?;

@@ -14,7 +14,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
-    let setup = settings.setup()?;
+    let mut setup = settings.setup()?;
     let (tls, keyring) = settings.load_keys()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());
     let expiries = move || watched.expiries();
@@ -22,8 +22,9 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
     loop {
-        let (setup, tls, keyring) = (setup.clone(), tls.clone(), keyring.clone());
-        let server = Server::start(setup, tls, keyring, Doors::default(), signals.stop.clone()).await?;
+        let (tls, keyring) = (tls.clone(), keyring.clone());
+        let server =
+            Server::start(setup.clone(), tls, keyring, Doors::default(), signals.stop.clone()).await?;
         let again = server.again();
         let ended = server.finished().await;
         if !again.is_wanted() || signals.stop.is_triggered() {
@@ -32,6 +33,7 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
         if let Err(error) = ended {
             tracing::error!(%error, "the server ended");
         }
+        setup.rejoin = again.rejoin();
         tracing::info!("starting again on replaced files");
     }
 }

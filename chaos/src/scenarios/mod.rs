@@ -172,6 +172,7 @@ pub const SCENARIOS: &[Scenario] = &[
     reads::READS_SPREAD,
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,
+    recovery::RESTORE_WITH_REPLACED_KEY,
     rest::WALK,
     rolling::ROLLING_RESTART,
     rot::FLIPPED_BYTES,

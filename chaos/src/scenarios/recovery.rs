@@ -1,6 +1,7 @@
 //! Recovery after a disaster: most metadata members are lost for good, or all of them, and there is a backup.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -30,6 +31,13 @@ pub const BACKUP_AND_RESTORE: Scenario = Scenario {
     about: "All metadata members are lost after a backup. Its files can be read after a restore, and newer \
             chunks are kept until an operator lets them go.",
     run: backup_and_restore,
+};
+
+pub const RESTORE_WITH_REPLACED_KEY: Scenario = Scenario {
+    name: "restore-with-replaced-key",
+    about: "A backup in which the first admin key is revoked is restored, with that key and with its successor. All \
+            members are back, and the audit log is sound until a record is changed.",
+    run: restore_with_replaced_key,
 };
 
 /// Kills all metadata servers except `left` and deletes their data.
@@ -134,6 +142,77 @@ fn counter(cluster: &Cluster, name: &str) -> Result<u64> {
     status[name].as_u64().with_context(|| format!("no {name} in {status}"))
 }
 
+/// Starts all metadata servers again without their data.
+fn replace_all_members(cluster: &Cluster) -> Result<()> {
+    let names = cluster.names("metadata-server")?;
+    cluster.kill_these(&names)?;
+    for name in &names {
+        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
+    }
+    cluster.start_all(&names).with_context(|| cluster.log_tails(12))
+}
+
+fn restore_with_replaced_key(_: &Context) -> Result<()> {
+    let cluster = Cluster::start(&ClusterOptions::default().chunk_servers(1).set("DFS_TICK_MS", 100))?;
+    let path = |name: &str| cluster.scratch().join(name).display().to_string();
+    let (folder, key, config, first_key) =
+        (path("backup"), path("new.key"), path("new.toml"), path("first.key"));
+    std::fs::write(&first_key, cluster.admin_key()?)?;
+    cluster.dfsctl(["bucket", "create", "kept"])?;
+    let first = cluster.json(["apikey", "ls"])?["api_keys"][0]["credential_id"].clone();
+    cluster.dfsctl(["apikey", "create", "successor", "--key-file", &key])?;
+    std::fs::write(&config, cluster.config_of_user(Path::new(&key))?)?;
+    let successor = |arguments: &[&str]| cluster.json([&["--config", &config], arguments].concat());
+    successor(&["apikey", "revoke", first.as_str().context("the id of the first key")?])?;
+    // The state notes how far the audit log of a member goes a second after its first record.
+    std::thread::sleep(Duration::from_secs(2));
+    successor(&["cluster", "backup", &folder])?;
+
+    for with_first_key in [true, false] {
+        replace_all_members(&cluster)?;
+        let restored = if with_first_key {
+            cluster.json(["cluster", "restore", &folder])
+        } else {
+            let refused = cluster.command(["--config", &config, "cluster", "restore", &folder]).output()?;
+            ensure!(String::from_utf8_lossy(&refused.stderr).contains("--admin-key-file"), "{refused:?}");
+            successor(&["cluster", "restore", &folder, "--admin-key-file", &first_key])
+        };
+        let restored = restored.with_context(|| cluster.log_tails(12))?;
+        ensure!(restored["members"] == 3, "{restored}");
+        let listed = successor(&["cluster", "members", "ls"])?;
+        let members = listed["members"].as_array().context("members")?;
+        ensure!(
+            members
+                .iter()
+                .filter(|member| member["role"] == "leader" || member["role"] == "voter")
+                .count()
+                == 3,
+            "{listed}"
+        );
+        successor(&["bucket", "show", "kept"])?;
+        let revoked = cluster.command(["bucket", "ls"]).output()?;
+        ensure!(revoked.status.code() == Some(5), "the revoked key after the restore: {revoked:?}");
+        successor(&["audit", "verify"]).context("after the restore")?;
+    }
+
+    // The leader has recorded the calls above. Whichever member that is, its first block is changed.
+    for name in cluster.names("metadata-server")? {
+        let first = cluster.process(&name)?.data_dir.join("audit/00000000000000000001.log");
+        let Ok(file) = std::fs::OpenOptions::new().read(true).write(true).open(first) else { continue };
+        let (mut length, mut byte) = ([0; 4], [0]);
+        if file.read_exact_at(&mut length, 0).is_ok() {
+            let last = 3 + u64::from(u32::from_be_bytes(length));
+            file.read_exact_at(&mut byte, last)?;
+            file.write_all_at(&[byte[0] ^ 1], last)?;
+        }
+    }
+    until("the changed record to be found", PATIENCE, || {
+        let verified = cluster.command(["--config", &config, "audit", "verify"]).output()?;
+        ensure!(verified.status.code() == Some(7), "{verified:?}");
+        Ok(())
+    })
+}
+
 fn backup_and_restore(context: &Context) -> Result<()> {
     let gates = tempfile::tempdir()?;
     let gate = gates.path().join("tickets");
@@ -181,12 +260,7 @@ fn backup_and_restore(context: &Context) -> Result<()> {
         Ok(())
     })?;
     cluster.no_deficits(PATIENCE)?;
-    let names = cluster.names("metadata-server")?;
-    cluster.kill_these(&names)?;
-    for name in &names {
-        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
-    }
-    cluster.start_all(&names).with_context(|| cluster.log_tails(12))?;
+    replace_all_members(&cluster)?;
     // The next run of cron once replaced the only backup by one of the new, empty servers.
     let refused = cluster.command([Path::new("cluster"), Path::new("backup"), &folder]).output()?;
     ensure!(refused.status.code() == Some(4), "a backup of new servers over the last one: {refused:?}");

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use dfs_client::{Client, v1};
+use dfs_client::{Client, DfsError, ErrorCode, v1};
 use serde_json::json;
 
 use crate::{CliError, Context, Exit, format, table};
@@ -133,7 +133,12 @@ fn may_be_missing(best: &Left) -> String {
     )
 }
 
-pub(super) async fn until_it_leads(
+/// Whether the cluster answered, and does not take the caller for an administrator.
+pub(super) fn is_denied(error: &DfsError) -> bool {
+    matches!(error.code, ErrorCode::Unauthenticated | ErrorCode::PermissionDenied)
+}
+
+async fn until_it_leads(
     client: &Client,
     name: &str,
     position: u64,
@@ -143,6 +148,12 @@ pub(super) async fn until_it_leads(
         let error = match client.status().await {
             Ok(status) if status.position >= position => return Ok(status),
             Ok(_) => None,
+            Err(error) if is_denied(&error) => {
+                return Err(CliError::from(error).with_hint(format!(
+                    "{name} is recovered, and its log has revoked your API key: with a valid one, add the other servers \
+                     (`dfsctl cluster members add`)"
+                )));
+            }
             Err(error) => Some(error),
         };
         if Instant::now() > deadline {

@@ -1,9 +1,13 @@
 //! `dfsctl cluster restore`: brings a backup of the metadata into new metadata servers. As always, these form an empty
-//! cluster first. Then all but the leader are removed, the leader takes the backup, and the others are added again.
+//! cluster first. Then all but the leader are removed, the leader takes the backup, and adds the others again.
+//!
+//! Two sets of API keys count: before the restore only the key with which the new servers were started, afterwards only
+//! those of the backup. So the end of the restore is observed at `/ready`, which needs no key.
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use dfs_client::{Client, Config, DfsError, Progress, v1};
 use dfs_proto::v1::snapshot_part::Part;
@@ -13,17 +17,20 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use transport::{Dialer, Role, Tls};
+use transport::{Dialer, Expect, Role, Tls};
 
 use super::backup_folder::BackupFolder;
 use super::backup_list::Backup;
 use super::join;
-use super::recover::until_it_leads;
+use super::recover::is_denied;
 use crate::progress::Bar;
 use crate::{CliError, Context, Exit, format};
 
 /// Messages between the disk and the network.
 const PARTS_IN_FLIGHT: usize = 8;
+/// How long a server may be unready without a restore at work.
+const READY_LIMIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
 
 /// Restore a backup of the metadata into new metadata servers, after all of them were lost
 ///
@@ -35,12 +42,15 @@ const PARTS_IN_FLIGHT: usize = 8;
 pub(crate) struct RestoreArgs {
     /// Folder of the backup
     dir: PathBuf,
+    /// The admin key with which the new metadata servers were started, if your own API key is another one
+    #[arg(long, value_name = "FILE")]
+    admin_key_file: Option<PathBuf>,
 }
 
 pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliError> {
-    let client = context.client().await?;
+    let own = context.client().await?;
     let (folder, backup) = BackupFolder::whole(&args.dir)?;
-    let status = client.status().await?;
+    let (client, status) = admitted(&own, args.admin_key_file.as_deref(), context).await?;
     let cluster = format::id(&status.cluster_id);
     if cluster != backup.cluster_id {
         let message = format!("the backup is of cluster {}, the servers are of {cluster}", backup.cluster_id);
@@ -62,35 +72,110 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
         for (name, _) in &members {
             client.remove_member(name).await?;
         }
-        let position = fill(&client, &status.leader, folder, &backup, context).await?;
-        (position, [members, outside].concat())
+        let others = [members, outside].concat();
+        (fill(&client, &status.leader, &others, folder, &backup, context).await?, others)
     } else {
         context
             .output
             .note("an earlier run has restored the backup; now the other metadata servers are added");
         (status.position, outside)
     };
-    for (name, address) in &others {
-        join::take_in(&client, name, address, context.output).await?;
-    }
-    let now = client.status().await?;
+    let (files, members, keys) = match add_missing(&own, &others, context).await {
+        Ok(now) => (now.files, now.members.len(), ""),
+        Err(error) if error.exit == Exit::Denied => {
+            for (name, address) in &others {
+                until_ready(own.config(), name, address, context).await?;
+            }
+            let keys = " Yours is not an administrator's among them: name one of those as api_key_file in dfsctl.toml.";
+            (backup.user_files, others.len() + 1, keys)
+        }
+        Err(error) => return Err(error),
+    };
     let value = json!({
         "taken": backup.taken,
-        "files": now.files,
+        "files": files,
         "position": position,
-        "members": now.members.len(),
+        "members": members,
     });
     context.output.result(&value, || {
         format!(
-            "the cluster is as it was at {}, with {} files and {} metadata servers. It also has the API keys of that time.\n\n\
+            "the cluster is as it was at {}, with {files} files and {members} metadata servers. It also has the API keys of that time.{keys}\n\n\
              Chunk servers are being looked through; `dfsctl cluster status` says on how many that is done. Then\n\
              `dfsctl cluster fsck` lists files whose content was deleted after the backup. What was written after it is\n\
              kept on the chunk servers until you say `dfsctl cluster end-recovery`: wait with that while a newer backup may turn up.",
             backup.taken,
-            now.files,
-            now.members.len(),
         )
     })
+}
+
+/// A client that the servers accept as they are now, and their status.
+async fn admitted(
+    own: &Client,
+    admin_key_file: Option<&Path>,
+    context: &Context,
+) -> Result<(Client, v1::ClusterStatusResponse), CliError> {
+    let (client, status) = match (own.status().await, admin_key_file) {
+        (Err(error), Some(file)) if is_denied(&error) => {
+            let client = context.client_with_key(file).await?;
+            let status = client.status().await;
+            (client, status)
+        }
+        (status, _) => (own.clone(), status),
+    };
+    match status {
+        Ok(status) => Ok((client, status)),
+        Err(error) if is_denied(&error) => Err(CliError::from(error).with_hint(
+            "new metadata servers know only the key with which they were started: name it with --admin-key-file. \
+             Servers that have taken the backup know only the keys that were valid when it was made",
+        )),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Adds those that the restored server has not added, or says why it could not.
+async fn add_missing(
+    client: &Client,
+    others: &[Server],
+    context: &Context,
+) -> Result<v1::ClusterStatusResponse, CliError> {
+    for (name, address) in others {
+        join::take_in(client, name, address, context.output).await?;
+    }
+    Ok(client.status().await?)
+}
+
+/// Waits for `/ready` of a server, and beyond [`READY_LIMIT`] for as long as it says that it adds members.
+async fn until_ready(config: &Config, name: &str, address: &str, context: &Context) -> Result<(), CliError> {
+    let (dialer, expect) = (dialer(config)?, Expect::server(Role::MetadataServer, name.parse()?));
+    let (mut deadline, mut said) = (Instant::now() + READY_LIMIT, String::new());
+    loop {
+        let why = match transport::probe(&dialer, address, &expect, "/ready").await {
+            Ok(answer) if answer.status == Some(200) => return Ok(()),
+            Ok(answer) => answer.body,
+            Err(error) => error.to_string(),
+        };
+        let body: serde_json::Value = serde_json::from_str(&why).unwrap_or_default();
+        if let Some(adding) = body["reasons"]["restore"].as_str() {
+            deadline = Instant::now() + READY_LIMIT;
+            if said != adding {
+                context.output.note(format!("{name} has the backup: {adding}"));
+                adding.clone_into(&mut said);
+            }
+        } else if Instant::now() > deadline {
+            let message = format!(
+                "the backup is restored, but {name} is not ready after {} s: {why}",
+                READY_LIMIT.as_secs()
+            );
+            return Err(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }.with_hint(format!(
+                "start {name} if it does not run. Then repeat the command, with an API key that was valid when the backup was made"
+            )));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn dialer(config: &Config) -> Result<Dialer, DfsError> {
+    Ok(Dialer::new(Tls::client(&config.ca_pem, Some(config.cluster_id))?))
 }
 
 /// Name and address of a metadata server.
@@ -103,8 +188,7 @@ fn server(member: &v1::Member) -> Server {
 /// The metadata servers of the configuration that run and are not members: a restore that was interrupted had
 /// removed them.
 async fn outside(config: &Config, status: &v1::ClusterStatusResponse) -> Result<Vec<Server>, CliError> {
-    let dialer = Dialer::new(Tls::client(&config.ca_pem, Some(config.cluster_id)).map_err(DfsError::from)?);
-    let dialer = &dialer;
+    let dialer = &dialer(config)?;
     let asked = config.metadata.iter().map(|address| async move {
         let identity = dialer.identity_at(address, Role::MetadataServer).await.ok()?;
         Some((identity.id.to_string(), address.clone()))
@@ -114,11 +198,12 @@ async fn outside(config: &Config, status: &v1::ClusterStatusResponse) -> Result<
     Ok(running.filter(|(name, _)| !is_member(name)).collect())
 }
 
-/// Gives the backup to `leader`, the only member, and waits until it leads again. Returns the first position of the new
-/// history.
+/// Gives the backup to `leader`, the only member, and waits until it has added the `others`. Returns the first position
+/// of the new history.
 async fn fill(
     client: &Client,
     leader: &str,
+    others: &[Server],
     folder: BackupFolder,
     backup: &Backup,
     context: &Context,
@@ -126,9 +211,15 @@ async fn fill(
     let address = address_of(client, leader).await?;
     let progress = Progress::with_total(backup.bytes());
     let bar = Bar::follow(context.output, &progress, None);
-    let restored = client.restore(&address, backup.bytes(), parts(folder, backup, progress.clone())).await?;
+    let parts = parts(folder, backup, others, progress.clone());
+    let restored = client.restore(&address, backup.bytes(), parts).await.map_err(|error| match others {
+        [] => CliError::from(error),
+        _ => CliError::from(error).with_hint(format!(
+            "{leader} is the only member for now: repeat the command, which also adds the other servers again"
+        )),
+    })?;
     drop(bar);
-    until_it_leads(client, leader, restored.position).await?;
+    until_ready(client.config(), leader, &address, context).await?;
     Ok(restored.position)
 }
 
@@ -146,13 +237,17 @@ async fn address_of(client: &Client, name: &str) -> Result<String, CliError> {
 fn parts(
     folder: BackupFolder,
     backup: &Backup,
+    others: &[Server],
     progress: Progress,
 ) -> impl Stream<Item = v1::SnapshotPart> + Send + 'static {
     let (sender, receiver) = mpsc::channel(PARTS_IN_FLIGHT);
+    let rejoin =
+        others.iter().cloned().map(|(name, address)| v1::RejoiningMember { name, address }).collect();
+    let head = v1::SnapshotHead { total_bytes: backup.bytes(), rejoin, ..Default::default() };
     let backup = backup.clone();
     tokio::task::spawn_blocking(move || {
         // If a file cannot be read, the stream ends early, and the server refuses the incomplete backup.
-        if let Err(error) = read_parts(&folder, &backup, &progress, &sender) {
+        if let Err(error) = read_parts(head, &folder, &backup, &progress, &sender) {
             tracing::error!(%error, "reading the backup");
         }
     });
@@ -160,6 +255,7 @@ fn parts(
 }
 
 fn read_parts(
+    head: v1::SnapshotHead,
     folder: &BackupFolder,
     backup: &Backup,
     progress: &Progress,
@@ -169,7 +265,7 @@ fn read_parts(
         let gone = |_| io::Error::other("the server takes no more");
         parts.blocking_send(v1::SnapshotPart { part: Some(part) }).map_err(gone)
     };
-    send(Part::Head(v1::SnapshotHead { total_bytes: backup.bytes(), ..Default::default() }))?;
+    send(Part::Head(head))?;
     for file in &backup.files {
         let blake3 = blake3::Hash::from_hex(&file.blake3).map_err(io::Error::other)?;
         send(Part::File(v1::SnapshotFile {

@@ -29,6 +29,8 @@ pub struct Setup {
     pub admin_key_file: Option<PathBuf>,
     /// Name -> address; empty: wait to be added to a cluster.
     pub initial_members: BTreeMap<String, String>,
+    /// No setting: the members to add, when the server starts again on a restored backup.
+    pub rejoin: Vec<dfs_proto::v1::RejoiningMember>,
     pub metrics_listen: Option<String>,
     pub strangers_per_address: usize,
     pub space: SpaceSettings,
@@ -148,6 +150,7 @@ impl Settings {
             advertise,
             admin_key_file: self.admin_key_file.clone(),
             initial_members: self.members(&name)?,
+            rejoin: Vec::new(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
             audit: self.audit()?,

@@ -8,6 +8,7 @@
 //! takes no new connections; calls have ten seconds to finish; the leader's workers stop; the databases close. If
 //! [`StartAgain`] asked for the end, the program then starts another server on the same directory.
 
+mod rejoin;
 mod router;
 mod tasks;
 
@@ -159,6 +160,7 @@ impl Server {
             env!("CARGO_PKG_VERSION"),
             &[CLUSTER],
         );
+        let rejoining = rejoin::begin(setup.rejoin, consensus.clone(), health.clone(), shutdown.clone());
         let mut serving_metrics = None;
         if let Some(listen) = &setup.metrics_listen {
             let task = serve_metrics(listen, operations.clone(), metrics.clone(), shutdown.clone()).await?;
@@ -177,6 +179,7 @@ impl Server {
         tasks.spawn(leave(asked.clone(), shutdown.clone(), consensus.clone(), health.clone()));
         tasks.spawn(watch_readiness(operations.clone(), health.clone(), shutdown.clone()));
         tasks.spawn(reread_master_keys(operations.clone(), shutdown.clone()));
+        tasks.spawn(rejoining);
         tasks.spawn(space::watch(space, shutdown.clone()));
         tasks.spawn(keep(operations.clone(), shutdown.clone()));
         tell_about_events(&operations, setup.audit.webhook, events);

@@ -11,8 +11,8 @@ use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::recovery_server::{Recovery, RecoveryServer};
 use dfs_proto::v1::snapshot_part::Part;
 use dfs_types::ids::hex;
-use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_STATE_FILES};
-use dfs_types::{DfsError, ErrorCode, Position};
+use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_ADDRESS_BYTES, MAX_STATE_FILES};
+use dfs_types::{DfsError, ErrorCode, NodeId, Position};
 use http::Extensions;
 use metadata_core::apply::{ENTRY_FORMAT, LATEST_FEATURE_LEVEL};
 use metadata_core::kv::KvRead;
@@ -28,6 +28,9 @@ use super::session::cluster_row;
 use super::{Call, Operations, auth};
 use crate::raft::{PARTS_IN_FLIGHT, Recovered, StateCopy, Survey, next_part as next};
 use crate::start_again::StartAgain;
+
+/// Far more members than a Raft group has.
+const MAX_REJOINING: usize = 64;
 
 #[derive(Clone)]
 pub struct RecoveryService {
@@ -113,6 +116,7 @@ impl RecoveryService {
         let Some(Part::Head(head)) = first else {
             return Err(DfsError::new(ErrorCode::InvalidArgument, "a backup begins with its head"));
         };
+        check_rejoin(&head.rejoin)?;
         let (keyring, cluster) = (parts.keyring.clone(), parts.cluster);
         let now = parts.clock.unix_millis();
         let accept = move |kv: &dyn KvRead| {
@@ -140,7 +144,7 @@ impl RecoveryService {
         to_the_end(async move {
             // Somebody may have written while the backup came.
             let restored = consensus.restore(received, accept, must_be_new, now).await?;
-            again.now();
+            again.and_add(head.rejoin);
             Ok(restored)
         })
         .await
@@ -155,6 +159,16 @@ impl RecoveryService {
         self.again.now();
         Ok(recovered)
     }
+}
+
+fn check_rejoin(members: &[v1::RejoiningMember]) -> Result<(), DfsError> {
+    if members.len() > MAX_REJOINING || members.iter().any(|one| one.address.len() > MAX_ADDRESS_BYTES) {
+        let why = format!(
+            "a restore adds at most {MAX_REJOINING} members, each with an address of at most {MAX_ADDRESS_BYTES} bytes"
+        );
+        return Err(DfsError::new(ErrorCode::InvalidArgument, why));
+    }
+    members.iter().try_for_each(|one| NodeId::new(one.name.as_str()).map(drop))
 }
 
 /// Refuses to replace a state that has buckets.

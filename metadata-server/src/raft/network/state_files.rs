@@ -55,6 +55,7 @@ pub async fn send(
         .map_err(Failed::new)?
         .map_err(Failed::new)?;
     let head = SnapshotHead {
+        rejoin: Vec::new(),
         target_raft_id: target.to_be_bytes().to_vec().into(),
         vote: encode(&vote).into(),
         meta: encode(&snapshot.meta).into(),
