@@ -46,7 +46,7 @@ pub trait ServerSettings:
         cores
     }
 
-    /// All that can be found wrong without touching the data directory or the network: values,
+    /// All that can be found wrong without the network, and without changing the data directory: values,
     /// files of keys and certificates.
     fn check(&self) -> Result<(), DfsError>;
 

@@ -15,6 +15,7 @@ use transport::{Role, Tls};
 
 pub use self::setup::Setup;
 use crate::keyring::Keyring;
+use crate::service::needed_keys;
 
 /// There are twice as many threads for async work as cores, but at most this many more than cores.
 const MAX_EXTRA_THREADS: usize = 8;
@@ -248,8 +249,12 @@ impl ServerSettings for Settings {
 
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
-        let (tls, _) = self.load_keys()?;
-        Ok(tls.must_be(Role::MetadataServer, setup.name.as_str())?)
+        let (tls, keyring) = self.load_keys()?;
+        tls.must_be(Role::MetadataServer, setup.name.as_str())?;
+        if let Some(warning) = needed_keys::check(&setup.data_dir, &keyring)? {
+            eprintln!("warning: {warning}");
+        }
+        Ok(())
     }
 
     async fn ask(&self, path: &str) -> Result<(Option<u16>, String), DfsError> {

@@ -47,5 +47,7 @@ pub use own_state::Unreadable;
 pub use recovery::backup::{ReceivedBackup, StateCopy};
 pub use recovery::lost_majority::{Recovered, Survey, Surveyed};
 pub use start::StartError;
+pub(crate) use storage::files::replace as replace_file;
+pub(crate) use storage::identity::DirectoryLock;
 pub use storage::machine::{Machine, MetadataMachine};
 pub use storage::open::OpenError;

@@ -42,7 +42,7 @@ use crate::raft::{Consensus, RaftSettings};
 use crate::service::audit::{TickNotes, keep};
 use crate::service::login::{Attempts, Passwords};
 use crate::service::node_control::{NodeControl, RemoteNodes};
-use crate::service::{NodeKeyCache, Operations, Parts, UserPlaces};
+use crate::service::{NodeKeyCache, Operations, Parts, UserPlaces, needed_keys};
 use crate::space::{self, Space};
 use crate::start_again::StartAgain;
 
@@ -179,6 +179,7 @@ impl Server {
         tasks.spawn(leave(asked.clone(), shutdown.clone(), consensus.clone(), health.clone()));
         tasks.spawn(watch_readiness(operations.clone(), health.clone(), shutdown.clone()));
         tasks.spawn(reread_master_keys(operations.clone(), shutdown.clone()));
+        tasks.spawn(needed_keys::record(operations.clone(), setup.data_dir, shutdown.clone()));
         tasks.spawn(rejoining);
         tasks.spawn(space::watch(space, shutdown.clone()));
         tasks.spawn(keep(operations.clone(), shutdown.clone()));

@@ -9,6 +9,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::query;
 
 use super::Operations;
+use super::needed_keys::KeyRequirement;
 use super::session::{Session, cluster_row};
 use crate::raft::Unreadable;
 
@@ -30,6 +31,21 @@ impl Operations {
         let Some(NeededKeys { ids, wraps: (generation, id) }) = needed else { return Ok(false) };
         self.parts.keyring.follow(ids, (generation, &id))?;
         Ok(true)
+    }
+
+    /// What this server would ask of its master key file at a start.
+    pub(crate) fn key_requirement(&self) -> Result<KeyRequirement, Unreadable> {
+        self.parts.consensus.own_state(|view| {
+            let Some(NeededKeys { ids, wraps: (generation, id) }) = needed_keys(view)? else {
+                return Ok(KeyRequirement::default());
+            };
+            Ok(KeyRequirement {
+                key_ids: ids.iter().map(|id| id.to_vec()).collect(),
+                generation,
+                key_id: id.to_vec(),
+                has_peers: self.parts.consensus.addresses().len() > 1,
+            })
+        })
     }
 
     /// Reads the master key file again.

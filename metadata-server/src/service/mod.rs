@@ -20,6 +20,7 @@ pub mod gateway;
 pub mod grpc;
 pub mod login;
 pub mod methods;
+pub mod needed_keys;
 pub mod node_control;
 pub mod recorded;
 pub mod request_memory;

@@ -145,6 +145,34 @@ fn a_check_touches_nothing_and_finds_what_would_keep_it_from_starting() {
     assert!(!place.path("data").exists());
 }
 
+/// The check passed every well-formed master key file, and the server ended at its next start.
+#[test]
+fn a_check_refuses_a_master_key_that_the_state_was_not_made_with() {
+    let place = Place::new();
+    let admin = ApiKey { id: CredentialId([0xad; 16]), secret: Secret::new([0x5e; 32]) };
+    place.write("admin.key", &admin.to_text());
+    let mut command = place.command();
+    command.arg("--admin-key-file").arg(place.path("admin.key"));
+    command.args(["--initial-members", "m1=127.0.0.1:0", "--founding-pause-ms", "0"]);
+    let mut server = Running(command.spawn().unwrap());
+    wait_for_line(&place.path("log"), "\"cluster made\"");
+    server.signal(Signal::TERM);
+    assert!(server.0.wait().unwrap().success());
+    let (right, wrong) = ("ab".repeat(32), "cd".repeat(32));
+    for (keys, refusal) in [
+        (format!("1:{wrong}"), Some("lacks the key")),
+        (format!("2:{wrong}"), Some("lacks the key")),
+        (format!("2:{right}"), Some("it was generation 1")),
+        (format!("1:{right}\n2:{wrong}"), None),
+    ] {
+        place.write("master.key", &keys);
+        let out = place.run(&["--check-config"]);
+        let said = text(&out.stderr);
+        assert_eq!(out.status.code(), Some(if refusal.is_some() { 2 } else { 0 }), "{keys}: {said}");
+        assert!(refusal.map_or(said.is_empty(), |words| said.contains(words)), "{keys}: {said}");
+    }
+}
+
 #[test]
 fn a_misspelt_variable_is_reported() {
     let place = Place::new();

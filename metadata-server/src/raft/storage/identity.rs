@@ -91,6 +91,12 @@ pub struct DirectoryLock {
 }
 
 impl DirectoryLock {
+    /// Whether a server runs on this directory. Creates nothing.
+    pub fn is_held(dir: &Path) -> bool {
+        let probe = |file: File| flock(&file, FlockOperation::NonBlockingLockShared);
+        File::open(dir.join("LOCK")).is_ok_and(|file| probe(file) == Err(rustix::io::Errno::WOULDBLOCK))
+    }
+
     /// None if another process holds the lock. The receiver yields None when the lock is released.
     pub fn take(dir: &Path) -> io::Result<Option<(Self, mpsc::Receiver<()>)>> {
         let file = OpenOptions::new().create(true).truncate(false).write(true).open(dir.join("LOCK"))?;
