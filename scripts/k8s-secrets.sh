@@ -57,5 +57,11 @@ tls metadata-tls metadata
 tls chunk-tls chunk
 shared_tls gateway-tls gateway
 shared_tls bridge-tls bridge
-secret dfs cluster-keys master.key "$folder/metadata-0/master.key" admin.key "$folder/metadata-0/admin.key"
+# `dfsctl key add` and `dfsctl key prune` change the authority's file, so the copy of a server may be the retired key.
+newest() { sed -n 's/^[[:space:]]*\([0-9][0-9]*\):.*/\1/p' "$1" | sort -n | tail -n 1; }
+master=$folder/metadata-0/master.key
+if [ -f "$folder/authority/master.key" ] && [ "$(newest "$folder/authority/master.key")" -ge "$(newest "$master")" ]; then
+  master=$folder/authority/master.key
+fi
+secret dfs cluster-keys master.key "$master" admin.key "$folder/metadata-0/admin.key"
 secret dfs-client dfsctl ca.pem "$folder/client/ca.pem" admin.key "$folder/client/admin.key" dfsctl.toml "$folder/client/dfsctl.toml"

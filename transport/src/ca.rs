@@ -10,6 +10,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
+use x509_parser::extensions::GeneralName;
 
 use crate::error::{TransportError, credentials};
 use crate::identity::{Identity, authority_uri};
@@ -18,6 +19,7 @@ use crate::tls::{certificates, clusters_of_authorities};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const AUTHORITY_DAYS: u32 = 3650;
 const SERVER_DAYS: u32 = 1825;
+const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The authority of one cluster. Holds its private key: no Debug, no Clone.
 pub struct Authority {
@@ -101,6 +103,27 @@ impl Authority {
     }
 }
 
+/// The `names` with which [`Authority::issue`] made this certificate, without those that every certificate has.
+///
+/// # Errors
+/// If it is no certificate.
+pub fn host_names(cert_pem: &[u8]) -> Result<Vec<String>, TransportError> {
+    let chain = certificates(cert_pem)?;
+    let (_, parsed) =
+        x509_parser::parse_x509_certificate(&chain[0]).map_err(|e| credentials("certificate", e))?;
+    let names = parsed.subject_alternative_name().map_err(|e| credentials("certificate", e))?;
+    let host = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(text) => Some((*text).to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+            Some(v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()?.to_string())
+        }
+        _ => None,
+    };
+    let hosts = names.iter().flat_map(|names| &names.value.general_names).filter_map(host);
+    Ok(hosts.filter(|host| !LOOPBACK.contains(&host.as_str())).collect())
+}
+
 fn authority_params(cluster: ClusterId) -> Result<CertificateParams, TransportError> {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, format!("dfs cluster {cluster}"));
@@ -111,7 +134,7 @@ fn authority_params(cluster: ClusterId) -> Result<CertificateParams, TransportEr
 }
 
 fn alternative_names(identity: &Identity, names: &[String]) -> Result<Vec<SanType>, TransportError> {
-    let mut texts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
+    let mut texts = LOOPBACK.map(str::to_owned).to_vec();
     for name in names {
         if !texts.contains(name) {
             texts.push(name.clone());

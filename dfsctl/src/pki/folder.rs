@@ -87,8 +87,12 @@ impl Folder {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(io)
     }
 
+    /// A file that its group could read stays so, because its server may run as a member of that group.
     pub fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), CliError> {
-        let mode = if self.group_read { private_file::OWNER_AND_GROUP } else { private_file::OWNER };
+        let shared = fs::metadata(path)
+            .is_ok_and(|old| old.permissions().mode() & 0o777 == private_file::OWNER_AND_GROUP);
+        let mode =
+            if self.group_read || shared { private_file::OWNER_AND_GROUP } else { private_file::OWNER };
         private_file::replace(path, bytes, mode)
     }
 

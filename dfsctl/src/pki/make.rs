@@ -1,15 +1,17 @@
 //! Makes the authority, keys and certificates. `dfsctl dev` uses it too.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use chunk_format::keys::{master_line, random_secret};
 use dfs_types::ids::hex;
 use dfs_types::{ClusterId, Entropy, OsEntropy, PrincipalId, SystemClock};
 use transport::ca::Authority;
-use transport::{Identity, Tls, TransportError};
+use transport::{Certificate, Identity, Role, Tls, TransportError};
 use zeroize::Zeroizing;
 
 use super::folder::{Folder, read};
+use super::master_key;
 use super::names::ServerName;
 use crate::{CliError, Exit};
 
@@ -78,42 +80,83 @@ pub(super) fn client(folder: &Folder, authority: &Authority, servers: &[ServerNa
     folder.write(&config, text.as_bytes())
 }
 
-/// Refuses a server whose certificate exists, unless it may be kept or replaced.
-pub(super) fn check_absent(folder: &Folder, server: &ServerName, existing: Existing) -> Result<(), CliError> {
+/// Changes to the names of a certificate, beside the server's host and the names of the certificate that it replaces.
+#[derive(Default)]
+pub(super) struct HostNames<'a> {
+    pub also: &'a [String],
+    pub without: &'a [String],
+}
+
+/// What is in a server's folder now.
+pub(super) struct Contents {
+    /// The names of the certificate, if it was made now.
+    pub new_names: Option<Vec<String>>,
+    /// The newest generation in `master.key`, for a metadata server.
+    pub master_generation: Option<u32>,
+}
+
+/// Refuses a server whose certificate exists, unless it may be kept or replaced, and one whose folder is of another role.
+pub(super) fn check_folder(folder: &Folder, server: &ServerName, existing: Existing) -> Result<(), CliError> {
     let dir = folder.server(server.id.as_str());
     if existing == Existing::Refuse && dir.join("cert.pem").exists() {
         return Err(is_there(&dir, "`dfsctl pki issue --renew` replaces it"));
     }
-    Ok(())
+    let certified = previous(&dir).map(|(identity, _)| identity.role);
+    let role = certified.or_else(|| dir.join("master.key").exists().then_some(Role::MetadataServer));
+    let Some(role) = role.filter(|role| *role != server.role) else { return Ok(()) };
+    let flag = match role {
+        Role::MetadataServer => "--metadata",
+        Role::ChunkServer => "--chunk-server",
+        Role::Gateway => "--gateway",
+    };
+    let message = format!("{} is a {role}, not a {}", server.id, server.role);
+    Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
+        .with_hint(format!("name it with {flag}; to change its role, move {} away first", dir.display())))
 }
 
-/// A server's folder. Returns whether its certificate was made now.
+/// The identity and the host names of the certificate in `dir`. None if there is no readable one.
+fn previous(dir: &Path) -> Option<(Identity, Vec<String>)> {
+    let pem = std::fs::read(dir.join("cert.pem")).ok()?;
+    Some((Certificate::read(&pem).ok()?.0, transport::ca::host_names(&pem).ok()?))
+}
+
+fn same_host(a: &str, b: &str) -> bool {
+    a.eq_ignore_ascii_case(b) || a.parse::<IpAddr>().is_ok_and(|a| b.parse() == Ok(a))
+}
+
+/// A server's folder.
 pub(super) fn server(
     folder: &Folder,
     authority: &Authority,
     server: &ServerName,
-    also: &[String],
+    hosts: &HostNames<'_>,
     existing: Existing,
-) -> Result<bool, CliError> {
+) -> Result<Contents, CliError> {
     let dir = folder.server(server.id.as_str());
     let (cert, key) = (dir.join("cert.pem"), dir.join("key.pem"));
     let identity = Identity::new(authority.cluster(), server.role, server.id.clone());
     folder.make(&dir)?;
     folder.copy("ca.pem", &dir)?;
+    let mut master_generation = None;
     if server.is_metadata() {
-        folder.copy("master.key", &dir)?;
+        master_generation = Some(master_key::hand_out(folder, &dir)?);
         folder.copy("admin.key", &dir)?;
     }
     if existing == Existing::Keep && cert.exists() && key.exists() {
         check_pair(authority, &cert, &key, &identity)?;
-        return Ok(false);
+        return Ok(Contents { new_names: None, master_generation });
     }
+    let kept = previous(&dir).filter(|(old, _)| *old == identity).map(|(_, names)| names).unwrap_or_default();
     let mut names = vec![server.host.clone()];
-    names.extend_from_slice(also);
+    for name in kept.iter().chain(hosts.also) {
+        if !names.iter().chain(hosts.without).any(|other| same_host(name, other)) {
+            names.push(name.clone());
+        }
+    }
     let issued = authority.issue(&identity, &names, &SystemClock::new()).map_err(failed)?;
     folder.write(&key, Zeroizing::new(issued.key_pem).as_bytes())?;
     folder.write(&cert, issued.cert_pem.as_bytes())?;
-    Ok(true)
+    Ok(Contents { new_names: Some(names), master_generation })
 }
 
 /// Whether the pair that is there is this authority's for this server.
@@ -184,7 +227,12 @@ mod tests {
         let all = servers(&["m1=m1.example:7000"], &["n1=n1.example"]);
         client(&folder, &authority, &all).unwrap();
         for one in &all {
-            assert!(server(&folder, &authority, one, &["10.0.0.9".into()], Existing::Refuse).unwrap());
+            assert!(
+                server(&folder, &authority, one, &HostNames::default(), Existing::Refuse)
+                    .unwrap()
+                    .new_names
+                    .is_some()
+            );
         }
         let names = |mode: u32, texts: &[&str]| {
             texts.iter().map(|text| ((*text).to_owned(), mode)).collect::<Vec<_>>()
@@ -227,24 +275,44 @@ mod tests {
 
         let all = servers(&[], &["n1=n1.example"]);
         let cert = folder.server("n1").join("cert.pem");
-        assert!(server(&folder, &first, &all[0], &[], Existing::Keep).unwrap());
+        assert!(
+            server(&folder, &first, &all[0], &HostNames::default(), Existing::Keep)
+                .unwrap()
+                .new_names
+                .is_some()
+        );
         let made = read(&cert).unwrap();
-        assert!(!server(&folder, &first, &all[0], &[], Existing::Keep).unwrap());
-        assert!(check_absent(&folder, &all[0], Existing::Refuse).is_err());
+        assert!(
+            server(&folder, &first, &all[0], &HostNames::default(), Existing::Keep)
+                .unwrap()
+                .new_names
+                .is_none()
+        );
+        assert!(check_folder(&folder, &all[0], Existing::Refuse).is_err());
         assert_eq!(read(&cert).unwrap(), made);
-        assert!(server(&folder, &first, &all[0], &[], Existing::Renew).unwrap());
+        assert!(
+            server(&folder, &first, &all[0], &HostNames::default(), Existing::Renew)
+                .unwrap()
+                .new_names
+                .is_some()
+        );
         assert_ne!(read(&cert).unwrap(), made);
 
         // If a crash came before the certificate was written, the key alone does not count as a pair.
         std::fs::remove_file(&cert).unwrap();
-        check_absent(&folder, &all[0], Existing::Refuse).unwrap();
-        assert!(server(&folder, &first, &all[0], &[], Existing::Keep).unwrap());
+        check_folder(&folder, &all[0], Existing::Refuse).unwrap();
+        assert!(
+            server(&folder, &first, &all[0], &HostNames::default(), Existing::Keep)
+                .unwrap()
+                .new_names
+                .is_some()
+        );
 
         // It is an error if the pair is for another role, or if the two files do not belong together.
         let other = servers(&["n1=n1.example"], &[]);
-        assert!(server(&folder, &first, &other[0], &[], Existing::Keep).is_err());
+        assert!(server(&folder, &first, &other[0], &HostNames::default(), Existing::Keep).is_err());
         std::fs::write(&cert, "none").unwrap();
-        assert!(server(&folder, &first, &all[0], &[], Existing::Keep).is_err());
+        assert!(server(&folder, &first, &all[0], &HostNames::default(), Existing::Keep).is_err());
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! `dfsctl pki`: makes the secrets with which a cluster on several machines, in containers or in Kubernetes begins: its
 //! authority, a certificate for each server, the master key, and the key of the first admin.
 //!
-//! Each server gets a folder with only what it may know (see [`folder`]). Only `issue --renew` overwrites files. No
-//! server is asked.
+//! Each server gets a folder with only what it may know (see [`folder`]). Only `issue --renew` replaces
+//! certificates, and an outdated copy of the master key is replaced whenever its server is named. No server is asked.
 
 mod folder;
 mod make;
+mod master_key;
 mod names;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 
@@ -61,9 +64,12 @@ struct InitArgs {
 struct IssueArgs {
     #[command(flatten)]
     servers: ServerArgs,
-    /// Replace existing certificates and private keys
+    /// Replace existing certificates and private keys. Each keeps its role and its host names
     #[arg(long)]
     renew: bool,
+    /// A host name or IP address that the renewed certificates shall lose
+    #[arg(long, value_name = "HOST", value_delimiter = ',', requires = "renew")]
+    without: Vec<String>,
 }
 
 #[derive(clap::Args, Debug)]
@@ -114,6 +120,11 @@ struct Issued {
     folder: PathBuf,
     /// Whether the certificate was made now. Otherwise it existed.
     made: bool,
+    /// The host names of a certificate that was made now.
+    #[serde(skip)]
+    names: Vec<String>,
+    #[serde(skip)]
+    master_generation: Option<u32>,
 }
 
 /// Runs the command.
@@ -140,7 +151,8 @@ fn init(args: InitArgs) -> Result<Report, CliError> {
     };
     make::client(&folder, &authority, &servers)?;
     let existing = if args.keep { make::Existing::Keep } else { make::Existing::Refuse };
-    report(&folder, &authority, &servers, &args.servers.also, existing)
+    let hosts = make::HostNames { also: &args.servers.also, ..Default::default() };
+    report(&folder, &authority, &servers, &hosts, existing)
 }
 
 fn issue(args: IssueArgs) -> Result<Report, CliError> {
@@ -153,7 +165,11 @@ fn issue(args: IssueArgs) -> Result<Report, CliError> {
     let folder = Folder::new(&args.servers.dir, args.servers.group_read)?;
     let authority = folder.authority()?.ok_or_else(|| make::no_authority(&folder))?;
     let existing = if args.renew { make::Existing::Renew } else { make::Existing::Refuse };
-    let report = report(&folder, &authority, &servers, &args.servers.also, existing)?;
+    if servers.iter().any(ServerName::is_metadata) {
+        master_key::check_authority(&folder)?;
+    }
+    let hosts = make::HostNames { also: &args.servers.also, without: &args.without };
+    let report = report(&folder, &authority, &servers, &hosts, existing)?;
     let new = servers.iter().filter(|server| server.is_metadata() && !args.renew);
     let then = new.map(|server| format!("dfsctl cluster members add {} {}", server.id, server.address()));
     // With initial members, these servers would form a cluster of their own.
@@ -164,21 +180,23 @@ fn report(
     folder: &Folder,
     authority: &transport::ca::Authority,
     servers: &[ServerName],
-    also: &[String],
+    hosts: &make::HostNames<'_>,
     existing: make::Existing,
 ) -> Result<Report, CliError> {
     // All names are checked before anything is made.
     for server in servers {
-        make::check_absent(folder, server, existing)?;
+        make::check_folder(folder, server, existing)?;
     }
     let mut issued = Vec::new();
     for server in servers {
-        let made = make::server(folder, authority, server, also, existing)?;
+        let contents = make::server(folder, authority, server, hosts, existing)?;
         issued.push(Issued {
             role: server.role.as_str(),
             id: server.id.to_string(),
             folder: folder.server(server.id.as_str()),
-            made,
+            made: contents.new_names.is_some(),
+            names: contents.new_names.unwrap_or_default(),
+            master_generation: contents.master_generation,
         });
     }
     let members = servers.iter().filter(|server| server.is_metadata());
@@ -196,6 +214,18 @@ fn text(report: &Report) -> String {
     for server in &report.servers {
         let what = if server.made { "made" } else { "kept" };
         lines.push(format!("{what}  {:<15}  {:<12}  {}", server.role, server.id, server.folder.display()));
+        if server.made {
+            lines.push(format!("      for {}", server.names.join(", ")));
+        }
+    }
+    // The key may have been rotated in a file that is not in this folder.
+    let generation = report.servers.iter().filter_map(|server| server.master_generation).min();
+    if let Some(generation) = generation.filter(|_| report.initial_members.is_empty()) {
+        lines.push(format!(
+            "master.key goes up to generation {generation}. If `dfsctl key status` shows a newer one, put the cluster's file \
+             into {} and repeat this with --renew.",
+            report.dir.join("authority").display()
+        ));
     }
     if !report.initial_members.is_empty() {
         lines.push(format!("--initial-members {}", report.initial_members));

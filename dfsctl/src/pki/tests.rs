@@ -1,0 +1,107 @@
+//! `dfsctl pki issue --renew` on a folder that has a history.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use clap::Parser as _;
+
+use super::*;
+use crate::Exit;
+
+#[derive(clap::Parser)]
+struct Line {
+    #[command(subcommand)]
+    command: PkiCommand,
+}
+
+struct Pki(tempfile::TempDir);
+
+impl Pki {
+    fn new(options: &str) -> Self {
+        let pki = Self(tempfile::tempdir().unwrap());
+        pki.run(&format!(
+            "init --metadata m1=m1.example,m2=m2.example --chunk-server n1=n1.example {options}"
+        ))
+        .unwrap();
+        pki
+    }
+
+    fn run(&self, line: &str) -> Result<(), CliError> {
+        let words = ["pki"].into_iter().chain(line.split_whitespace()).chain(self.0.path().to_str());
+        match Line::parse_from(words).command {
+            PkiCommand::Init(args) => init(args).map(drop),
+            PkiCommand::Issue(args) => issue(args).map(drop),
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn names(&self, server: &str) -> Vec<String> {
+        transport::ca::host_names(self.read(&format!("{server}/cert.pem")).as_bytes()).unwrap()
+    }
+}
+
+fn key(generation: u32) -> String {
+    format!("{generation}:{}\n", format!("{generation:02}").repeat(32))
+}
+
+/// The folder kept the retired key, and its server ended at its next start.
+#[test]
+fn a_rotated_master_key_is_handed_out() {
+    for line in ["issue --renew --metadata m1=m1.example", "init --keep --metadata m1=m1.example"] {
+        let pki = Pki::new("");
+        for keys in [pki.read("authority/master.key") + &key(2), key(2), key(4)] {
+            fs::write(pki.path("authority/master.key"), &keys).unwrap();
+            pki.run(line).unwrap();
+            assert_eq!(pki.read("m1/master.key"), keys, "{line}");
+        }
+    }
+}
+
+#[test]
+fn a_master_key_that_the_authority_lacks_is_neither_overwritten_nor_passed_over() {
+    for keys in [key(2), key(1)] {
+        let pki = Pki::new("");
+        fs::write(pki.path("m2/master.key"), &keys).unwrap();
+        for line in
+            ["issue --renew --metadata m1=h", "issue --renew --metadata m2=h", "issue --metadata m3=h"]
+        {
+            assert!(pki.run(line).unwrap_err().message.contains("m2/master.key"), "{line}");
+        }
+        pki.run("init --keep --metadata m2=h").unwrap();
+        assert_eq!(pki.read("m2/master.key"), keys);
+    }
+}
+
+#[test]
+fn a_renewed_certificate_keeps_its_names_and_its_mode() {
+    let pki = Pki::new("--also api.example,10.0.0.9,fd00::9 --group-read");
+    pki.run("issue --renew --chunk-server n1=n1.example").unwrap();
+    assert_eq!(pki.names("n1"), ["n1.example", "api.example", "10.0.0.9", "fd00::9"]);
+    assert_eq!(fs::metadata(pki.path("n1/key.pem")).unwrap().permissions().mode() & 0o777, 0o640);
+    pki.run("issue --renew --chunk-server n1=moved.example --also b.example,10.0.0.9 --without N1.example,fd00:0::9").unwrap();
+    assert_eq!(pki.names("n1"), ["moved.example", "api.example", "10.0.0.9", "b.example"]);
+}
+
+#[test]
+fn a_renewal_changes_no_role() {
+    let pki = Pki::new("");
+    let before = [pki.read("m1/cert.pem"), pki.read("n1/cert.pem")];
+    fs::write(pki.path("m2/cert.pem"), "damaged").unwrap();
+    for servers in ["--metadata m1=h,n1=h", "--gateway n1=h", "--chunk-server m1=h", "--chunk-server m2=h"] {
+        assert_eq!(
+            pki.run(&format!("issue --renew {servers}")).unwrap_err().exit,
+            Exit::Conflict,
+            "{servers}"
+        );
+    }
+    assert_eq!([pki.read("m1/cert.pem"), pki.read("n1/cert.pem")], before);
+    assert!(!pki.path("n1/master.key").exists());
+    pki.run("issue --renew --metadata m2=m2.example").unwrap();
+}
