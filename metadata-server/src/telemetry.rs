@@ -105,6 +105,18 @@ pub const METRICS: &[Metric] = &[
     Metric::new("fs_raft_applied_index", Gauge, &[], "Index of the last entry applied to the state"),
     Metric::new("fs_raft_apply_lag_entries", Gauge, &[], "Entries in the log that are not applied"),
     Metric::new("fs_raft_snapshot_index", Gauge, &[], "Last index of the latest snapshot"),
+    Metric::new(
+        "fs_raft_snapshot_pending_bytes",
+        Gauge,
+        &[],
+        "Bytes that this member still lacks of the snapshot that it is receiving",
+    ),
+    Metric::new(
+        "fs_raft_snapshot_sent_bytes_total",
+        Counter,
+        &[],
+        "Bytes of snapshots sent to other members",
+    ),
     Metric::new("fs_raft_voters", Gauge, &[], "Voters of the membership in force"),
     Metric::new(
         "fs_raft_replication_lag_entries",
@@ -308,6 +320,10 @@ pub fn appended(sizes: &[usize], took: Duration) {
 
 pub fn applied(took: Duration) {
     histogram!("fs_raft_apply_duration_seconds").record(took);
+}
+
+pub fn snapshot_sent(bytes: usize) {
+    counter!("fs_raft_snapshot_sent_bytes_total").increment(bytes as u64);
 }
 
 pub fn disk(free: u64, reserve: u64, ballast: u64) {

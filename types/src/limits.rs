@@ -182,8 +182,18 @@ pub const RECOVERY_TIME_BEGINS_UNIX_MS: u64 = 1_767_225_600_000;
 /// At least so far above the highest index that is known of the lost part.
 pub const RECOVERY_LEAST_GAP_ENTRIES: u64 = 1 << 18;
 
-/// Files of the metadata's state, in a backup.
-pub const MAX_STATE_FILES: usize = 65_536;
+/// Files of the metadata's state, in a snapshot or a backup. 10^9 small files make about 250,000.
+pub const MAX_STATE_FILES: usize = 1 << 24;
+/// Files that a request for a backup can name as present: by their hashes, and by prefixes of so many bytes.
+pub const MAX_BACKUP_HASHES: usize = 65_536;
+pub const MAX_BACKUP_PREFIXES: usize = 500_000;
+pub const BACKUP_PREFIX_BYTES: usize = 8;
+/// The block cache of a metadata server: its default and its bounds.
+pub const BLOCK_CACHE_BYTES: u64 = 128 * MIB;
+pub const MIN_BLOCK_CACHE_BYTES: u64 = 8 * MIB;
+pub const MAX_BLOCK_CACHE_BYTES: u64 = 1024 * GIB;
+/// The default for how much log a metadata server keeps for members that catch up.
+pub const LOG_RETENTION_BYTES: u64 = 4 * GIB;
 
 // Lists.
 pub const MAX_LIST_ENTRIES: u32 = 1000;
@@ -204,7 +214,7 @@ pub const MAX_INCONSISTENT_ROWS_LISTED: usize = 100;
 pub const MAX_GRPC_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// The fields of one message, with each element of its lists. Decoded, an element takes up to 100 bytes, also if it is
 /// empty and takes two in the message.
-pub const MAX_MESSAGE_FIELDS: usize = 2 * MAX_STATE_FILES;
+pub const MAX_MESSAGE_FIELDS: usize = 2 * MAX_BACKUP_HASHES;
 pub const DATA_MESSAGE_BYTES: usize = 256 * 1024;
 pub const MAX_STREAMS_PER_CONNECTION: u32 = 64;
 pub const MAX_HTTP_BODY_BYTES: usize = 4 * 1024 * 1024;
@@ -635,8 +645,9 @@ const _: () =
     assert!(FULL_FREE_BYTES * 2 <= CRITICAL_FREE_BYTES && CRITICAL_FREE_BYTES * 4 <= DEFAULT_RESERVE_BYTES);
 const _: () = assert!(DEFAULT_BALLAST_BYTES <= MAX_BALLAST_BYTES);
 const _: () = assert!(MAX_ENTRY_BYTES * MAX_ENTRIES_IN_FLIGHT * 2 <= FULL_FREE_BYTES as usize);
-// The hashes of all files fit one message.
-const _: () = assert!(MAX_STATE_FILES * 40 <= MAX_GRPC_MESSAGE_BYTES);
+// A request for a backup fits one message.
+const _: () = assert!(MAX_BACKUP_HASHES * 40 <= MAX_GRPC_MESSAGE_BYTES);
+const _: () = assert!(MAX_BACKUP_PREFIXES * BACKUP_PREFIX_BYTES + 64 <= MAX_GRPC_MESSAGE_BYTES);
 // A page has four fields and its receipts for each chunk.
 const _: () = assert!(MAX_PAGE_CHUNKS * (4 + MAX_RECEIPTS_PER_CHUNK) * 2 <= MAX_MESSAGE_FIELDS);
 const _: () = assert!(DISK_LOOK_MS * 4 <= DISK_REPORT_LIFETIME_MS);

@@ -54,7 +54,8 @@ fn load(cluster: &Cluster, stop: &AtomicBool) -> Result<u64> {
 
 fn snapshot_install_killed(context: &Context) -> Result<()> {
     let options = ClusterOptions::default().set("DFS_SNAPSHOT_ENTRIES", 100).set("DFS_KEEP_ENTRIES", 20);
-    let cluster = Cluster::start(&options)?;
+    // Otherwise the log would be kept for the member from its first return on, and it would need one snapshot only.
+    let cluster = Cluster::start(&options.set("DFS_LOG_RETENTION_BYTES", 0))?;
     let ledger = Ledger::new(&cluster, context.seed)?;
     ledger.put_some("before")?;
     cluster.dfsctl(["bucket", "create", "load"])?;

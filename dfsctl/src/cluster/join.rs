@@ -6,7 +6,6 @@ use dfs_client::{Client, DfsError, ErrorCode, v1};
 use crate::{CliError, Exit, Output, format};
 
 /// A member that gets nothing new while it is asked for so often has a problem. Each time takes about ten seconds.
-/// Before a member gets anything, the leader reads through all that it is going to send.
 const TRIES: u32 = 60;
 
 /// Returns once `name` votes. `address` may be empty for a name that is a member already.
@@ -75,9 +74,15 @@ async fn until_it_votes(
         }
         in_vain += 1;
         say(match has.transfer {
+            Some(of) if of.received_bytes == 0 => {
+                format!("{name} waits for the state, of which {} rows are verified", of.verified_rows)
+            }
             Some(of) => {
                 let (received, total) = (format::size(of.received_bytes), format::size(of.total_bytes));
                 format!("{name} has received {received} of {total} of the state")
+            }
+            None if learner.reachable && has.entries == 0 => {
+                format!("{name} receives nothing now; the leader's log says why")
             }
             None if learner.reachable => {
                 format!("{name} has the state, and the log up to entry {}", has.entries)
@@ -94,7 +99,8 @@ mod tests {
     use super::*;
 
     fn learner(received_bytes: u64) -> v1::ListMembersResponse {
-        let state_transfer = Some(v1::StateTransfer { received_bytes, total_bytes: 100 });
+        let state_transfer =
+            Some(v1::StateTransfer { received_bytes, total_bytes: 100, ..Default::default() });
         let member = v1::Member { name: "m4".into(), reachable: true, state_transfer, ..Default::default() };
         let old = v1::Member { reachable: false, state_transfer: None, ..member.clone() };
         v1::ListMembersResponse { members: vec![old, member], position: 1 }

@@ -70,6 +70,14 @@ pub struct Settings {
     /// server has some room left. 0: no such file. Default: 64 MiB, or a sixteenth of a smaller disk
     #[arg(long, value_name = "BYTES")]
     pub ballast_bytes: Option<u64>,
+    /// Memory for blocks of the metadata's tables. Raise it with the number of files, so that indexes and filters stay
+    /// in memory. Default: 128 MiB
+    #[arg(long, value_name = "BYTES")]
+    pub block_cache_bytes: Option<u64>,
+    /// How much of the log is kept for a member that catches up. It must hold what is written while a snapshot is sent;
+    /// 0: none. Default: 4 GiB
+    #[arg(long, value_name = "BYTES")]
+    pub log_retention_bytes: Option<u64>,
     /// Bytes a second that repair and other background work may move to and from one chunk server; 0: no limit.
     /// Default: 64 MiB
     #[arg(long, value_name = "BYTES")]
@@ -175,6 +183,8 @@ impl Default for Settings {
             strangers_per_address: Some(limits::STRANGERS_PER_ADDRESS),
             reserve_bytes: None,
             ballast_bytes: None,
+            block_cache_bytes: Some(limits::BLOCK_CACHE_BYTES),
+            log_retention_bytes: Some(limits::LOG_RETENTION_BYTES),
             audit_bytes: None,
             alarms: Vec::new(),
             webhook: None,

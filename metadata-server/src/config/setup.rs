@@ -36,6 +36,8 @@ pub struct Setup {
     pub space: SpaceSettings,
     pub audit: AuditSettings,
     pub compression: Compression,
+    pub block_cache_bytes: usize,
+    pub log_retention_bytes: u64,
     pub heartbeat: Duration,
     pub election_min: Duration,
     pub election_max: Duration,
@@ -129,6 +131,11 @@ impl Settings {
             self.ballast_bytes.is_none_or(|bytes| bytes <= limits::MAX_BALLAST_BYTES),
             "ballast_bytes must be at most 16 GiB",
         )?;
+        let block_cache_bytes = self.block_cache_bytes.unwrap_or(limits::BLOCK_CACHE_BYTES);
+        ensure(
+            (limits::MIN_BLOCK_CACHE_BYTES..=limits::MAX_BLOCK_CACHE_BYTES).contains(&block_cache_bytes),
+            "block_cache_bytes must be 8 MiB to 1 TiB",
+        )?;
         ensure(timing.background_ms >= 10, "background_ms must be at least 10")?;
         let strangers_per_address = self.strangers_per_address.unwrap_or(limits::STRANGERS_PER_ADDRESS);
         ensure(
@@ -156,6 +163,8 @@ impl Settings {
             audit: self.audit()?,
             space: SpaceSettings { reserve_bytes: self.reserve_bytes, ballast_bytes: self.ballast_bytes },
             compression: self.compression()?,
+            block_cache_bytes: usize::try_from(block_cache_bytes).unwrap_or(usize::MAX),
+            log_retention_bytes: self.log_retention_bytes.unwrap_or(limits::LOG_RETENTION_BYTES),
             heartbeat: Duration::from_millis(heartbeat),
             election_min: Duration::from_millis(election_min),
             election_max: Duration::from_millis(election_max),
@@ -238,6 +247,14 @@ mod tests {
         let line = ["metadata-server", "--config", file].map(Into::into);
         let settings = server_kit::config::load_from::<Settings, Settings>(line, &|_| None).unwrap();
         assert_eq!(settings.setup().unwrap().initial_members.len(), 3);
+    }
+
+    #[test]
+    fn the_block_cache_can_be_set_within_bounds() {
+        let cache =
+            |bytes| settings(|s| s.block_cache_bytes = Some(bytes)).map(|setup| setup.block_cache_bytes);
+        assert_eq!(cache(64 * limits::GIB).unwrap(), 64 << 30);
+        assert!(cache(0).is_err() && cache(u64::MAX).is_err());
     }
 
     #[test]

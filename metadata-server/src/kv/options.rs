@@ -1,5 +1,5 @@
-//! How both databases are tuned: small write buffers and one shared block cache. Together they stay below 300 MiB,
-//! whatever their size on disk.
+//! How both databases are tuned: small write buffers and one shared block cache. With the default cache they stay below
+//! 300 MiB together, whatever their size on disk.
 
 use metadata_core::kv::Space;
 use rocksdb::statistics::{StatsLevel, Ticker};

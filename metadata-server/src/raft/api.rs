@@ -78,6 +78,8 @@ pub struct RaftMetricsSnapshot {
     pub last_log_index: u64,
     pub applied_index: u64,
     pub snapshot_index: u64,
+    /// What this member still lacks of a snapshot that it receives.
+    pub snapshot_pending_bytes: u64,
     pub purged_index: u64,
     pub voters: u64,
     /// Leader only: how long ago a majority last answered.
@@ -107,6 +109,8 @@ pub struct RaftSettings {
     pub snapshot_entries: u64,
     /// Entries kept behind a snapshot for followers that are only a little late.
     pub keep_entries: u64,
+    /// Bytes of older entries kept for members that catch up.
+    pub log_retention_bytes: u64,
     /// The room on the disk of `data_dir`. The caller has to run [`crate::space::watch`] on it.
     pub space: Arc<Space>,
     /// Only to tell the other members which master keys are here. None in tests without keys.
@@ -131,9 +135,10 @@ impl RaftSettings {
             election_min: Duration::from_millis(limits::ELECTION_MIN_MS),
             election_max: Duration::from_millis(limits::ELECTION_MAX_MS),
             compression: Compression::default(),
-            block_cache_bytes: 128 << 20,
+            block_cache_bytes: limits::BLOCK_CACHE_BYTES as usize,
             snapshot_entries: 8192,
             keep_entries: 2048,
+            log_retention_bytes: limits::LOG_RETENTION_BYTES,
             space: Arc::new(Space::unwatched()),
             keyring: None,
             erase_delay: Duration::from_millis(limits::ERASE_DELAY_MS),

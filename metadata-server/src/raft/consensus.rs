@@ -263,6 +263,7 @@ impl Consensus {
     pub fn metrics_snapshot(&self) -> RaftMetricsSnapshot {
         let metrics = self.metrics();
         let index = |id: Option<super::types::LogId>| id.map_or(0, |id| id.index);
+        let arriving = self.inner.local.state.arriving.progress().unwrap_or_default();
         RaftMetricsSnapshot {
             raft_id: metrics.id,
             term: metrics.current_term,
@@ -272,6 +273,7 @@ impl Consensus {
             // After damage this is less than Raft believes.
             applied_index: index(self.inner.local.state.progress().borrow().applied),
             snapshot_index: index(metrics.snapshot),
+            snapshot_pending_bytes: arriving.total_bytes.saturating_sub(arriving.received_bytes),
             purged_index: index(metrics.purged),
             voters: metrics.membership_config.membership().voter_ids().count() as u64,
             millis_since_quorum: metrics.millis_since_quorum_ack,

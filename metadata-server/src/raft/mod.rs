@@ -10,6 +10,7 @@
 //! - [`proposer`] (many commands in one entry) and [`reader`] (reads that are up to date)
 //! - [`storage`]: the log, the state, and opening them after a crash
 //! - [`network`]: calls to the other members, and theirs
+//! - [`transfer`]: snapshots on their way to a member; [`retention`]: keeps the log for it
 //! - [`members`]: who the members are, who may lead, and who has lost something
 //! - [`recovery`]: a new group out of an old state, and backups
 //! - [`lone_state`]: a state alone, for measurements
@@ -28,10 +29,12 @@ mod own_state;
 mod proposer;
 mod reader;
 mod recovery;
+mod retention;
 mod start;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod types;
 
 pub use crate::kv::StateView;

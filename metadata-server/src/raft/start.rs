@@ -31,11 +31,12 @@ use super::network::peers::Peers;
 use super::network::service::Local;
 use super::proposer::Proposer;
 use super::reader::Reader;
+use super::retention::Retention;
 use super::storage::machine::{Machine, MetadataMachine};
 use super::storage::open::{OpenError, Opened, found_damage, mark_lost, open};
 use super::storage::state_machine::StateMachine;
+use super::transfer::sender::Stores;
 use super::types::Raft;
-use crate::kv::StoreOptions;
 
 /// Consensus could not start.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +56,8 @@ fn config(settings: &RaftSettings) -> Result<Arc<Config>, StartError> {
         election_timeout_min: settings.election_min.as_millis() as u64,
         election_timeout_max: settings.election_max.as_millis() as u64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries),
-        max_in_snapshot_log_to_keep: settings.keep_entries,
+        // `retention` purges the log.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // The gate in `elections` switches it on when it is time.
         enable_elect: false,
         ..Config::default()
@@ -70,7 +72,7 @@ fn config(settings: &RaftSettings) -> Result<Arc<Config>, StartError> {
 async fn open_and_replay(
     settings: &RaftSettings,
     machine: Arc<dyn Machine>,
-    network: impl Fn(&StoreOptions) -> Network,
+    network: impl Fn(&Opened) -> Network,
 ) -> Result<(Opened, Raft), StartError> {
     let config = config(settings)?;
     let mut blank = false;
@@ -81,7 +83,7 @@ async fn open_and_replay(
             .map_err(|panic| StartError::Raft(panic.to_string()))??;
         let state_machine = StateMachine::new(Arc::clone(&opened.state), Arc::clone(&settings.space));
         let raft_id = opened.identity.raft_id;
-        let (config, network) = (Arc::clone(&config), network(&opened.options));
+        let (config, network) = (Arc::clone(&config), network(&opened));
         let error = match Raft::new(raft_id, config, network, opened.log.clone(), state_machine).await {
             Ok(raft) => return Ok((opened, raft)),
             Err(error) => StartError::Raft(error.to_string()),
@@ -160,11 +162,11 @@ impl Consensus {
         let peers = Peers::new(pool);
         let others = Arc::new(AcknowledgedByOthers::open(settings.data_dir.clone()));
         let (order, leaving) = (Order::default(), Leaving::default());
-        let network = |options: &StoreOptions| Network {
+        let network = |opened: &Opened| Network {
             peers: peers.clone(),
             order: order.clone(),
             others: Arc::clone(&others),
-            options: options.clone(),
+            stores: Stores { log: opened.log.clone(), state: Arc::clone(&opened.state) },
         };
         let (opened, raft) = open_and_replay(&settings, machine, network).await?;
         let raft_id = opened.identity.raft_id;
@@ -212,6 +214,7 @@ impl Consensus {
             )),
             begin(watch_lead(raft.clone(), Arc::clone(&state), leads, Arc::clone(&membership))),
             begin(tidy(raft.clone(), log.clone(), Arc::clone(&state), peers.clone())),
+            begin(Retention::new(raft.clone(), greeter.clone(), &settings).run()),
             begin(erase::run(raft.clone(), log.clone(), Arc::clone(&state), settings.erase_delay)),
             begin(stop_when_lost(raft.clone(), lost.subscribe())),
             begin(damage::give_up(

@@ -317,6 +317,8 @@ fn raft_settings(
     settings.election_min = setup.election_min;
     settings.election_max = setup.election_max;
     settings.compression = setup.compression;
+    settings.block_cache_bytes = setup.block_cache_bytes;
+    settings.log_retention_bytes = setup.log_retention_bytes;
     settings.space = Arc::clone(space);
     settings.keyring = Some(keyring.clone());
     settings.erase_delay = Duration::from_millis(setup.erase_delay_ms);

@@ -11,7 +11,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::recovery_server::{Recovery, RecoveryServer};
 use dfs_proto::v1::snapshot_part::Part;
 use dfs_types::ids::hex;
-use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_ADDRESS_BYTES, MAX_STATE_FILES};
+use dfs_types::limits::{BACKUP_PREFIX_BYTES, DEFAULT_DEADLINE_MS, MAX_ADDRESS_BYTES};
 use dfs_types::{DfsError, ErrorCode, NodeId, Position};
 use http::Extensions;
 use metadata_core::apply::{ENTRY_FORMAT, LATEST_FEATURE_LEVEL};
@@ -71,9 +71,6 @@ impl RecoveryService {
 
     /// A copy of the state, and facts about it.
     async fn copy_for(&self, request: &v1::BackupRequest) -> Result<(StateCopy, v1::BackupHead), DfsError> {
-        if request.have.len() > MAX_STATE_FILES {
-            return Err(DfsError::new(ErrorCode::LimitExceeded, "too many files are there already"));
-        }
         let parts = &self.operations.parts;
         let deadline = Instant::now() + Duration::from_millis(DEFAULT_DEADLINE_MS);
         let least = Position(request.min_position);
@@ -271,14 +268,16 @@ impl Recovery for RecoveryService {
         let one = Arc::clone(&self.backups).try_acquire_owned().map_err(|_| busy())?;
         let request = request.into_inner();
         let (copy, head) = self.copy_for(&request).await.map_err(|error| to_status(&error))?;
-        let have: HashSet<Vec<u8>> = request.have.iter().map(|hash| hash.to_vec()).collect();
         let (parts, stream) = mpsc::channel(PARTS_IN_FLIGHT);
         let head = v1::BackupPart { part: Some(v1::backup_part::Part::Head(head)) };
         // The channel has room for it.
         drop(parts.try_send(Ok(head)));
         tokio::task::spawn_blocking(move || {
             let _one = one;
-            if let Err(error) = copy.send(&have, &parts) {
+            let prefixes = request.have_prefixes.chunks_exact(BACKUP_PREFIX_BYTES);
+            let present: HashSet<&[u8]> = request.have.iter().map(|hash| &hash[..]).chain(prefixes).collect();
+            let have = |hash: &[u8]| present.contains(hash) || present.contains(&hash[..BACKUP_PREFIX_BYTES]);
+            if let Err(error) = copy.send(have, &parts) {
                 tracing::warn!(%error, "a backup ended early");
                 let error = DfsError::new(ErrorCode::Io, error.to_string());
                 drop(parts.try_send(Err(to_status(&error))));

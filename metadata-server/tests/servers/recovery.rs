@@ -99,6 +99,33 @@ async fn calls_for_recovery_are_read_only_from_admins_and_within_bounds() {
     server.stop().await;
 }
 
+/// A backup folder with more than 65,536 files could not be brought up to date.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_leaves_out_files_that_are_named_among_250_000() {
+    let server = TestServer::start().await;
+    let backup = async |request: v1::BackupRequest| {
+        // The first backup ends a moment after its last part.
+        let begin = || async { client(&server, &server.admin_key).backup(request.clone()).await.ok() };
+        let mut parts = eventually("a backup begins", begin).await.into_inner();
+        let mut files = Vec::new();
+        while let Some(part) = parts.message().await.unwrap() {
+            if let Some(backup_part::Part::File(file)) = part.part {
+                files.push(file);
+            }
+        }
+        files
+    };
+    let first = backup(v1::BackupRequest::default()).await;
+    let mut prefixes: Vec<u8> = (0..250_000u64).flat_map(u64::to_be_bytes).collect();
+    prefixes.extend(first.iter().flat_map(|file| &file.blake3[..8]));
+    let second = backup(v1::BackupRequest { have_prefixes: prefixes.into(), ..Default::default() }).await;
+    for file in &second {
+        assert_eq!(file.omitted, first.iter().any(|known| known.blake3 == file.blake3), "{}", file.name);
+    }
+    assert!(second.iter().any(|file| file.omitted));
+    server.stop().await;
+}
+
 /// A backup takes minutes to arrive. What was written into the new cluster meanwhile was acknowledged, and then gone.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_does_not_replace_what_was_written_while_it_came() {

@@ -10,7 +10,7 @@
 //!
 //! 1. wait until no view sees the old rows;
 //! 2. write the tables again that can have wrapped keys; they are few and small;
-//! 3. make a new snapshot, with which the old one goes;
+//! 3. make a new snapshot, with which the old one goes, and remove those that are in transfer;
 //! 4. cut the log up to the position in question, and write what is left of it again;
 //! 5. note in the state's database how far it was erased. The leader asks for that with Hello.
 //!
@@ -147,6 +147,10 @@ async fn erase(raft: &Raft, log: &LogStore, state: &Arc<StateStore>, upto: Posit
         }
         sleep(LOOK_AGAIN).await;
     }
+
+    let store = Arc::clone(state);
+    blocking(move || store.exports.remove(|_| true).and_then(|()| store.clear_staging(u64::MAX)).map_err(io))
+        .await?;
 
     let last = upto.log_index();
     let began = Instant::now();

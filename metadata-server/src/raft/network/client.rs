@@ -17,20 +17,16 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
 use openraft::{OptionalSend, Snapshot};
 use serde::{Deserialize, Serialize};
-use tokio_util::sync::CancellationToken;
 use tonic::Request;
 
 use super::peers::{Peer, Peers};
-use super::state_files;
 use crate::raft::members::hand_off::Order;
 use crate::raft::members::rollback_guard::{Acknowledged, AcknowledgedByOthers};
-use crate::raft::storage::snapshot::SnapshotHandle;
+use crate::raft::transfer::sender::{SnapshotSender, Stores};
 use crate::raft::types::{
     AppendRequest, AppendResponse, LogId, Node, SnapshotResponse, TypeConfig, Vote, VoteRequest,
     VoteResponse, decode, encode,
 };
-
-use crate::kv::{StateDb, StoreOptions};
 
 /// Time between two attempts to reach a peer.
 const BACKOFF: Duration = Duration::from_millis(200);
@@ -74,17 +70,17 @@ pub struct Network {
     pub peers: Peers,
     pub order: Order,
     pub others: Arc<AcknowledgedByOthers>,
-    /// For reading through a snapshot before it is sent.
-    pub options: StoreOptions,
+    pub stores: Stores,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Client {
-        let (peers, options, others) = (self.peers.clone(), self.options.clone(), Arc::clone(&self.others));
+        let (peers, others) = (self.peers.clone(), Arc::clone(&self.others));
+        let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
         let (peer, order) = (self.peers.peer(target), self.order.clone());
-        Client { peers, order, others, options, peer, target, node: node.clone() }
+        Client { peers, order, others, snapshots, peer, target, node: node.clone() }
     }
 }
 
@@ -93,7 +89,7 @@ pub struct Client {
     peers: Peers,
     order: Order,
     others: Arc<AcknowledgedByOthers>,
-    options: StoreOptions,
+    snapshots: SnapshotSender,
     peer: Arc<Peer>,
     target: u64,
     node: Node,
@@ -153,20 +149,6 @@ impl Client {
     }
 }
 
-/// Compares every checksum in a snapshot of this member's state, because damage on this disk must not become the only
-/// state of another member. A large state takes minutes, so this ends when the caller stops waiting.
-pub async fn verify(snapshot: &SnapshotHandle, options: &StoreOptions) -> Result<(), Failed> {
-    let (snapshot, options) = (snapshot.clone(), options.clone());
-    let given_up = CancellationToken::new();
-    let _waiting = given_up.clone().drop_guard();
-    let looked = move || {
-        let read = StateDb::open_read_only(snapshot.path(), &options)
-            .and_then(|db| db.verify(|| given_up.is_cancelled()));
-        read.inspect_err(|error| options.damage.note(error))
-    };
-    tokio::task::spawn_blocking(looked).await.map_err(Failed::new)?.map_err(Failed::new)
-}
-
 impl RaftNetwork<TypeConfig> for Client {
     async fn append_entries(
         &mut self,
@@ -182,7 +164,7 @@ impl RaftNetwork<TypeConfig> for Client {
         _: InstallSnapshotRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, Node, RaftError<u64, InstallSnapshotError>>> {
-        Err(RPCError::Unreachable(Unreachable::new(&Failed::new("snapshots go by InstallSnapshot streams"))))
+        Err(RPCError::Unreachable(Unreachable::new(&Failed::new("snapshots go as files"))))
     }
 
     async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, CallError> {
@@ -196,24 +178,20 @@ impl RaftNetwork<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError<TypeConfig, Fatal<u64>>> {
-        let send = async {
+        let upto = snapshot.meta.last_log_id;
+        // Its files are not sent, and must not stay on the disk for as long as a transfer takes.
+        drop(snapshot);
+        let mut sender = self.snapshots.clone();
+        let attempt = async {
             self.usable()?;
-            verify(&snapshot.snapshot, &self.options).await?;
-            let client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-            state_files::send(client, self.target, vote, &snapshot).await
+            sender.attempt(&mut *self, vote, upto.ok_or_else(|| Failed::new("the snapshot is empty"))?).await
         };
-        tokio::select! {
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send => match sent {
-                Ok(response) => {
-                    if response.vote == vote {
-                        self.peer.acknowledge(vote, snapshot.meta.last_log_id);
-                    }
-                    Ok(response)
-                }
-                Err(error) => Err(StreamingError::Unreachable(Unreachable::new(&error))),
-            },
-        }
+        let sent = tokio::select! {
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            sent = attempt => sent,
+        };
+        self.snapshots = sender;
+        sent.map(SnapshotResponse::new).map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
     }
 
     fn backoff(&self) -> Backoff {

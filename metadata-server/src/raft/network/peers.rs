@@ -55,11 +55,21 @@ impl Peers {
     /// A client over the channel shared by all calls to the member. Does not connect yet.
     pub fn client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
         let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
-        let channel = self.pool.get(address, &expect)?;
-        Ok(RaftClient::new(channel)
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+        Ok(client_over(self.pool.get(address, &expect)?))
     }
+
+    /// A client with a connection of its own, for a snapshot. On the shared one many calls are cancelled, and h2 closes a
+    /// connection after too many resets.
+    pub fn dedicated_client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
+        let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
+        Ok(client_over(self.pool.dialer().channel(address, expect)?))
+    }
+}
+
+fn client_over(channel: Channel) -> RaftClient<Channel> {
+    RaftClient::new(channel)
+        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
 }
 
 impl Peer {

@@ -14,13 +14,14 @@ use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use openraft::Snapshot;
 use openraft::error::RaftError;
 use serde::Serialize;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use transport::{Identity, Role, require_peer};
 
 use super::client::{Append, AskVote};
 use super::hello::Greeter;
-use super::state_files;
+use super::state_files::{self, Received};
 use crate::kv::Compression;
 use crate::raft::api::ForwardHandler;
 use crate::raft::members::elections::{Heard, leader_is_well};
@@ -31,7 +32,8 @@ use crate::raft::members::rollback_guard::Acknowledged;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::open::mark_lost;
 use crate::raft::storage::state_store::StateStore;
-use crate::raft::types::{AppendResponse, Raft, Vote, decode, encode};
+use crate::raft::transfer::{fetch, source};
+use crate::raft::types::{AppendResponse, Raft, SnapshotResponse, Vote, decode, encode};
 use crate::space::Space;
 
 /// What the service needs of this member.
@@ -132,6 +134,34 @@ impl Local {
         Err(Status::data_loss(why))
     }
 
+    fn admit_snapshot(&self, target: u64) -> Result<SemaphorePermit<'_>, Status> {
+        self.is_meant(&target.to_be_bytes())?;
+        if self.space.is_full() {
+            return Err(Status::resource_exhausted("the disk of this member is full"));
+        }
+        self.receiving
+            .try_acquire()
+            .map_err(|_| Status::resource_exhausted("another snapshot is being received"))
+    }
+
+    async fn install(&self, received: Received) -> Result<SnapshotResponse, Status> {
+        // A transfer can take hours.
+        self.is_meant(&self.raft_id.to_be_bytes())?;
+        let applied = self.state.progress().borrow().applied;
+        if received.meta.last_log_id > applied
+            && let (Some(new), Some(old)) = (received.meta.last_log_id, applied)
+            && new.index <= old.index
+        {
+            // openraft 0.9 would install it and then stop, so this is refused before openraft hears of it.
+            return Err(Status::data_loss(format!("snapshot {new} contradicts applied entry {old}")));
+        }
+        let snapshot = Snapshot { meta: received.meta, snapshot: Box::new(received.handle) };
+        let installed = self.raft.install_full_snapshot(received.vote, snapshot).await;
+        let response = installed.map_err(|error| Status::unavailable(error.to_string()))?;
+        self.heard.now();
+        Ok(response)
+    }
+
     /// What this member remembers of another one. For a member of a group from before a recovery it answers more than
     /// that member can have, so that it gives up its raft id.
     fn remembered(&self, raft_id: u64) -> Option<Acknowledged> {
@@ -194,34 +224,53 @@ impl RaftRpc for RaftService {
         request: Request<Streaming<v1::SnapshotPart>>,
     ) -> Result<Response<v1::RaftMessage>, Status> {
         member(&request)?;
-        self.local.is_meant(&self.local.raft_id.to_be_bytes())?;
-        if self.local.space.is_full() {
-            return Err(Status::resource_exhausted("the disk of this member is full"));
+        let local = &self.local;
+        let _one = local.admit_snapshot(local.raft_id)?;
+        let (state, room) = (Arc::clone(&local.state), local.space.room());
+        let received = state_files::receive(state, local.raft_id, room, request.into_inner()).await?;
+        Ok(answer(local.raft_id, &local.install(received).await?))
+    }
+
+    async fn fetch_snapshot(
+        &self,
+        request: Request<v1::FetchSnapshotRequest>,
+    ) -> Result<Response<v1::FetchSnapshotResponse>, Status> {
+        member(&request)?;
+        let request = request.into_inner();
+        let _one = self.local.admit_snapshot(request.target_raft_id)?;
+        let vote: Vote =
+            decode(&request.vote).map_err(|error| Status::invalid_argument(format!("vote: {error}")))?;
+        let Some((meta, handle)) = fetch::fetch(&self.local, request).await? else {
+            return Ok(Response::new(v1::FetchSnapshotResponse { installed: false }));
+        };
+        if self.local.install(Received { vote, meta, handle }).await?.vote != vote {
+            return Err(Status::failed_precondition("this member follows a later leader"));
         }
-        let _one = self
-            .local
-            .receiving
-            .try_acquire()
-            .map_err(|_| Status::resource_exhausted("another snapshot is being received"))?;
         let state = Arc::clone(&self.local.state);
-        let received = state_files::receive(state, self.local.raft_id, request.into_inner()).await?;
-        let applied = self.local.state.progress().borrow().applied;
-        if received.meta.last_log_id > applied
-            && let (Some(new), Some(old)) = (received.meta.last_log_id, applied)
-            && new.index <= old.index
-        {
-            // openraft 0.9 would install it and then stop, so this is refused before openraft hears of it.
-            return Err(Status::data_loss(format!("snapshot {new} contradicts applied entry {old}")));
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || state.clear_staging(u64::MAX)).await {
+            tracing::warn!(%error, "cannot remove the staged files of a snapshot");
         }
-        let snapshot = Snapshot { meta: received.meta, snapshot: Box::new(received.handle) };
-        let response = self
-            .local
-            .raft
-            .install_full_snapshot(received.vote, snapshot)
-            .await
-            .map_err(|error| Status::unavailable(error.to_string()))?;
-        self.local.heard.now();
-        Ok(answer(self.local.raft_id, &response))
+        Ok(Response::new(v1::FetchSnapshotResponse { installed: true }))
+    }
+
+    async fn list_snapshot(
+        &self,
+        request: Request<v1::ListSnapshotRequest>,
+    ) -> Result<Response<v1::ListSnapshotResponse>, Status> {
+        member(&request)?;
+        let request = request.into_inner();
+        self.local.is_meant(&request.export.unwrap_or_default().source_raft_id.to_be_bytes())?;
+        source::list(&self.local.state.exports, request).await.map(Response::new)
+    }
+
+    async fn read_snapshot(
+        &self,
+        request: Request<v1::ReadSnapshotRequest>,
+    ) -> Result<Response<BoxStream<v1::ReadSnapshotResponse>>, Status> {
+        member(&request)?;
+        let request = request.into_inner();
+        self.local.is_meant(&request.export.unwrap_or_default().source_raft_id.to_be_bytes())?;
+        source::read(&self.local.state.exports, request).await.map(Response::new)
     }
 
     async fn forward(

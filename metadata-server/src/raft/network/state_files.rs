@@ -1,22 +1,18 @@
-//! The files of a state on their way to another member or into a backup: each file's name, length and BLAKE3, then its
-//! content.
+//! All files of a state in one stream: each file's name, length and BLAKE3, then its content. A restore comes this way, and so
+//! do snapshots from and to members that cannot fetch them (`raft/transfer/`).
 //!
 //! The receiver writes into a folder of its own, and checks and syncs everything before openraft hears of it. If a
 //! transfer breaks off, nothing of it counts.
 
-use std::collections::HashSet;
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use dfs_proto::v1::raft_client::RaftClient;
 use dfs_proto::v1::snapshot_part::Part;
-use dfs_proto::v1::{SnapshotFile, SnapshotHead, SnapshotPart};
-use dfs_types::limits::{DATA_MESSAGE_BYTES, MAX_STATE_FILES};
-use openraft::Snapshot;
+use dfs_proto::v1::{DiskRoom, SnapshotHead, SnapshotPart};
+use dfs_types::limits::MAX_STATE_FILES;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,10 +20,14 @@ use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
 use super::client::Failed;
+use crate::raft::storage::exports::Export;
 use crate::raft::storage::files;
 use crate::raft::storage::snapshot::SnapshotHandle;
+use crate::raft::storage::staging::FileWriter;
 use crate::raft::storage::state_store::StateStore;
-use crate::raft::types::{SnapshotMeta, SnapshotResponse, TypeConfig, Vote, decode, encode};
+use crate::raft::transfer::must_fit;
+use crate::raft::transfer::source::FileReader;
+use crate::raft::types::{SnapshotMeta, Vote, decode, encode};
 
 /// Messages that wait between disk and network.
 pub const PARTS_IN_FLIGHT: usize = 8;
@@ -41,102 +41,50 @@ fn deadline(bytes: u64) -> Duration {
     STALL * 3 + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
-/// Sends `snapshot` to raft id `target` and waits until it is installed there.
+/// Sends `export` to its reader and waits until it is installed there.
 pub async fn send(
     mut client: RaftClient<Channel>,
-    target: u64,
+    state: &Arc<StateStore>,
     vote: Vote,
-    snapshot: &Snapshot<TypeConfig>,
-) -> Result<SnapshotResponse, Failed> {
-    let handle = (*snapshot.snapshot).clone();
-    let listed = handle.clone();
-    let (_, total_bytes) = tokio::task::spawn_blocking(move || list(listed.path()))
-        .await
-        .map_err(Failed::new)?
-        .map_err(Failed::new)?;
+    export: Arc<Export>,
+) -> Result<(), Failed> {
+    let manifest = loop {
+        if let Some(manifest) = export.manifest(STALL).await.map_err(Failed)? {
+            break manifest;
+        }
+    };
+    let (state, path) = (Arc::clone(state), export.path().to_owned());
+    let applied = tokio::task::spawn_blocking(move || state.inspect(&path)).await.map_err(Failed::new)?;
+    let (last_log_id, last_membership) = applied.map_err(Failed::new)?;
+    let snapshot_id = format!("{:016x}-{}", export.reader, export.index);
+    let total_bytes = export.total_bytes;
     let head = SnapshotHead {
         rejoin: Vec::new(),
-        target_raft_id: target.to_be_bytes().to_vec().into(),
+        target_raft_id: export.reader.to_be_bytes().to_vec().into(),
         vote: encode(&vote).into(),
-        meta: encode(&snapshot.meta).into(),
+        meta: encode(&SnapshotMeta { last_log_id, last_membership, snapshot_id }).into(),
         total_bytes,
     };
     let (parts, stream) = mpsc::channel(PARTS_IN_FLIGHT);
-    let reader = tokio::task::spawn_blocking(move || {
-        // If the receiver has ended, its status says why.
-        let send = |part| parts.blocking_send(SnapshotPart { part: Some(part) }).is_ok();
-        if !send(Part::Head(head)) {
-            return Ok(());
+    // If this ends early, the receiver refuses what it has got.
+    tokio::task::spawn_blocking(move || {
+        let send = |part| parts.blocking_send(SnapshotPart { part: Some(part) }).ok();
+        send(Part::Head(head))?;
+        for file in manifest.iter() {
+            send(Part::File(file.clone()))?;
+            let mut reader = FileReader::new(Arc::clone(&export), file.clone(), 0);
+            while let Some(data) = reader.read().ok()? {
+                send(Part::Data(data))?;
+            }
         }
-        read_files(handle.path(), &HashSet::new(), |piece| {
-            send(match piece {
-                Piece::File { name, length, blake3, .. } => Part::File(SnapshotFile { name, length, blake3 }),
-                Piece::Content(bytes) => Part::Data(bytes),
-            })
-        })
+        Some(())
     });
     let mut request = Request::new(ReceiverStream::new(stream));
     request.set_timeout(deadline(total_bytes));
     let answered = timeout(deadline(total_bytes), client.install_snapshot(request)).await;
-    let answer = answered.map_err(|_| Failed::new("the snapshot took too long"))?.map_err(Failed::new)?;
-    reader.await.map_err(Failed::new)?.map_err(Failed::new)?;
-    decode(&answer.into_inner().payload).map_err(Failed::new)
-}
-
-/// Files of a checkpoint in order of name, and the sum of their lengths.
-pub fn list(dir: &Path) -> io::Result<(Vec<(String, PathBuf)>, u64)> {
-    let mut names = Vec::new();
-    let mut total = 0;
-    for file in fs::read_dir(dir)? {
-        let file = file?;
-        let name =
-            file.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
-        total += file.metadata()?.len();
-        names.push((name, file.path()));
-    }
-    names.sort();
-    Ok((names, total))
-}
-
-/// A file of a state on its way: first what it is, then its content in order.
-pub enum Piece {
-    File {
-        name: String,
-        length: u64,
-        blake3: Bytes,
-        /// The receiver has this file already, so its content does not follow.
-        omitted: bool,
-    },
-    Content(Bytes),
-}
-
-/// Reads the files of a checkpoint in order of name, leaving out the content of those whose BLAKE3 is in `have`. Ends
-/// early when `send` answers that nobody takes them. Blocks.
-pub fn read_files(
-    dir: &Path,
-    have: &HashSet<Vec<u8>>,
-    mut send: impl FnMut(Piece) -> bool,
-) -> io::Result<()> {
-    for (name, path) in list(dir)?.0 {
-        let mut hasher = blake3::Hasher::new();
-        let length = io::copy(&mut File::open(&path)?, &mut hasher)?;
-        let blake3 = hasher.finalize().as_bytes().to_vec();
-        let omitted = have.contains(&blake3);
-        if !send(Piece::File { name, length, blake3: blake3.into(), omitted }) {
-            return Ok(());
-        }
-        let mut left = if omitted { 0 } else { length };
-        let mut file = File::open(&path)?;
-        while left > 0 {
-            let mut data = vec![0; left.min(DATA_MESSAGE_BYTES as u64) as usize];
-            file.read_exact(&mut data)?;
-            left -= data.len() as u64;
-            if !send(Piece::Content(data.into())) {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
+    let answer = answered.map_err(|_| Failed::new("the snapshot took too long"))?;
+    // If the member has a higher vote, the next heartbeat says so too.
+    answer.map(drop).map_err(|status| Failed::new(status.message()))
 }
 
 /// A snapshot that has arrived, complete and durable.
@@ -147,10 +95,11 @@ pub struct Received {
     pub handle: SnapshotHandle,
 }
 
-/// Takes a snapshot meant for `raft_id`.
+/// Takes a snapshot meant for `raft_id`, if it fits into `room`.
 pub async fn receive(
     store: Arc<StateStore>,
     raft_id: u64,
+    room: Option<DiskRoom>,
     mut stream: Streaming<SnapshotPart>,
 ) -> Result<Received, Status> {
     let Some(Part::Head(head)) = next(&mut stream).await? else {
@@ -162,6 +111,7 @@ pub async fn receive(
     let wrong = |error| Status::invalid_argument(format!("head: {error}"));
     let vote: Vote = decode(&head.vote).map_err(wrong)?;
     let meta: SnapshotMeta = decode(&head.meta).map_err(wrong)?;
+    must_fit(head.total_bytes, room).map_err(Status::resource_exhausted)?;
     let handle = receive_files(&store, head.total_bytes, &mut stream).await?;
     let received = handle.clone();
     let (last_log_id, last_membership) = tokio::task::spawn_blocking(move || store.inspect(received.path()))
@@ -191,7 +141,7 @@ pub async fn receive_files(
     let feed = async {
         while let Some(part) = next(stream).await? {
             if let Part::Data(data) = &part {
-                transfer.add(data.len());
+                transfer.add(data.len() as u64);
             }
             // If the writer has ended, it has failed, and its error is the answer.
             if parts.send(part).await.is_err() {
@@ -222,12 +172,12 @@ pub async fn next(stream: &mut Streaming<SnapshotPart>) -> Result<Option<Part>, 
 /// Writes the files as their parts arrive. Everything is checked and synced when it returns.
 fn write_files(dir: &Path, total: u64, mut parts: mpsc::Receiver<Part>) -> io::Result<()> {
     let invalid = |why: &str| io::Error::new(io::ErrorKind::InvalidData, why.to_owned());
-    let mut open: Option<Incoming> = None;
+    let mut open: Option<FileWriter> = None;
     let (mut bytes, mut count) = (0u64, 0);
     loop {
         let part = parts.blocking_recv();
         if let Some(Part::Data(data)) = &part {
-            open.as_mut().ok_or_else(|| invalid("bytes without a file"))?.take(data)?;
+            open.as_mut().ok_or_else(|| invalid("bytes without a file"))?.write(data)?;
             continue;
         }
         if let Some(file) = open.take() {
@@ -240,7 +190,12 @@ fn write_files(dir: &Path, total: u64, mut parts: mpsc::Receiver<Part>) -> io::R
                 if bytes > total || count > MAX_STATE_FILES {
                     return Err(invalid("more than the head announced"));
                 }
-                open = Some(Incoming::start(dir, file)?);
+                check_name(&file.name)?;
+                let path = dir.join(&file.name);
+                if path.try_exists()? {
+                    return Err(invalid("a file comes twice"));
+                }
+                open = Some(FileWriter::open(path.clone(), path, &file)?);
             }
             None if bytes == total => return files::sync_dir(dir),
             None => return Err(invalid("it ended early")),
@@ -249,45 +204,22 @@ fn write_files(dir: &Path, total: u64, mut parts: mpsc::Receiver<Part>) -> io::R
     }
 }
 
-struct Incoming {
-    file: File,
-    name: String,
-    left: u64,
-    expected: Bytes,
-    hasher: blake3::Hasher,
-}
-
-impl Incoming {
-    fn start(dir: &Path, head: SnapshotFile) -> io::Result<Self> {
-        let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'.' || b == b'-' || b == b'_';
-        let name = head.name;
-        if name.is_empty() || name.len() > MAX_NAME_BYTES || name.starts_with('.') || !name.bytes().all(plain)
-        {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "not the name of a snapshot's file"));
-        }
-        let file = File::create_new(dir.join(&name))?;
-        Ok(Self { file, name, left: head.length, expected: head.blake3, hasher: blake3::Hasher::new() })
+/// Refuses a name that could lead out of the snapshot's folder.
+pub fn check_name(name: &str) -> io::Result<()> {
+    let plain = |b: u8| b.is_ascii_alphanumeric() || b == b'.' || b == b'-' || b == b'_';
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || name.starts_with('.') || !name.bytes().all(plain) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "not the name of a snapshot's file"));
     }
-
-    fn take(&mut self, data: &[u8]) -> io::Result<()> {
-        self.left = self.left.checked_sub(data.len() as u64).ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("{} is too long", self.name))
-        })?;
-        self.hasher.update(data);
-        self.file.write_all(data)
-    }
-
-    fn finish(self) -> io::Result<()> {
-        if self.left > 0 || *self.hasher.finalize().as_bytes() != *self.expected {
-            let why = format!("{} is short or damaged", self.name);
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-        }
-        self.file.sync_all()
-    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
+    use bytes::Bytes;
+    use dfs_proto::v1::SnapshotFile;
+
     use super::*;
 
     fn file(name: &str, content: &[u8]) -> Part {
@@ -314,6 +246,18 @@ mod tests {
         written.unwrap();
         assert_eq!(fs::read(dir.path().join("a.sst")).unwrap(), b"hello");
         assert!(dir.path().join("CURRENT").exists());
+    }
+
+    /// Such a state could be neither restored nor given to a new member.
+    #[test]
+    fn more_than_65536_files_arrive() {
+        // So many fsyncs take minutes on a disk.
+        let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let (sender, receiver) = mpsc::channel(65_537);
+        (0..65_537).for_each(|number| sender.try_send(file(&format!("{number}.sst"), b"")).unwrap());
+        drop(sender);
+        write_files(dir.path(), 0, receiver).unwrap();
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 65_537);
     }
 
     #[test]

@@ -4,27 +4,28 @@
 //! so it takes little room, and it is removed with its handle. Every block is read and checked before the first byte
 //! is sent. The files are sent as they lie on the disk, so what is sealed there is sealed in the backup too.
 
-use std::collections::HashSet;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::sync::Arc;
 
 use dfs_proto::v1;
 use dfs_proto::v1::backup_part::Part;
 use dfs_proto::v1::{BackupFile, BackupPart, SnapshotPart};
-use dfs_types::limits::MAX_STATE_FILES;
+use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, Position};
 use metadata_core::kv::KvRead;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::lost_majority::Recovered;
 use super::new_group::{Founder, NewGroup, NewGroupError};
-use crate::kv::StoreOptions;
+use crate::kv::{StateDb, StoreOptions};
 use crate::raft::members::hand_off::FOR_GOOD;
-use crate::raft::network::client::verify;
 use crate::raft::network::service::Local;
-use crate::raft::network::state_files::{Piece, STALL, list, read_files, receive_files};
+use crate::raft::network::state_files::{STALL, receive_files};
+use crate::raft::storage::files;
 use crate::raft::storage::snapshot::SnapshotHandle;
 
 /// A copy of the state at one moment.
@@ -53,24 +54,34 @@ pub async fn copy(
     let state = Arc::clone(&local.state);
     let made = tokio::task::spawn_blocking(move || {
         let (meta, handle) = state.checkpoint()?;
-        let (files, total_bytes) = list(handle.path())?;
-        Ok::<_, crate::raft::storage::state_store::StateError>((meta, handle, files.len(), total_bytes))
+        let (_, total_bytes) = files::list(handle.path())?;
+        Ok::<_, crate::raft::storage::state_store::StateError>((meta, handle, total_bytes))
     });
-    let (meta, handle, files, total_bytes) =
+    let (meta, handle, total_bytes) =
         made.await.map_err(|panic| failed(&panic))?.map_err(|error| failed(&error))?;
-    if files > MAX_STATE_FILES {
-        return Err(DfsError::new(ErrorCode::LimitExceeded, format!("the state has {files} files")));
-    }
     verify(&handle, options).await.map_err(|error| failed(&error))?;
     let position = meta.last_log_id.map_or(Position::ZERO, |id| Position::new(id.index, u16::MAX));
     Ok(StateCopy { handle, position, total_bytes })
 }
 
+/// Compares every checksum. A large state takes minutes, so this ends when the caller stops waiting.
+async fn verify(copy: &SnapshotHandle, options: &StoreOptions) -> io::Result<()> {
+    let (copy, options) = (copy.clone(), options.clone());
+    let given_up = CancellationToken::new();
+    let _waiting = given_up.clone().drop_guard();
+    let looked = move || {
+        let read = StateDb::open_read_only(copy.path(), &options)
+            .and_then(|db| db.verify(|| given_up.is_cancelled()));
+        read.inspect_err(|error| options.damage.note(error))
+    };
+    tokio::task::spawn_blocking(looked).await?.map_err(io::Error::other)
+}
+
 impl StateCopy {
-    /// Sends every file, without the content of those whose hash is in `have`. Ends early if nobody takes them. Blocks.
+    /// Sends every file, without the content of those whose hash `have` knows. Ends early if nobody takes them. Blocks.
     pub fn send(
         &self,
-        have: &HashSet<Vec<u8>>,
+        have: impl Fn(&[u8]) -> bool,
         parts: &mpsc::Sender<Result<BackupPart, Status>>,
     ) -> io::Result<()> {
         let runtime = tokio::runtime::Handle::current();
@@ -79,14 +90,24 @@ impl StateCopy {
             let sent = parts.send(Ok(BackupPart { part: Some(part) }));
             matches!(runtime.block_on(async { timeout(STALL, sent).await }), Ok(Ok(())))
         };
-        read_files(self.handle.path(), have, |piece| {
-            send(match piece {
-                Piece::File { name, length, blake3, omitted } => {
-                    Part::File(BackupFile { name, length, blake3, omitted })
+        for (name, path) in files::list(self.handle.path())?.0 {
+            let (length, hash) = files::hash(&path)?;
+            let (blake3, omitted) = (hash.as_bytes().to_vec().into(), have(hash.as_bytes()));
+            if !send(Part::File(BackupFile { name, length, blake3, omitted })) {
+                return Ok(());
+            }
+            let mut left = if omitted { 0 } else { length };
+            let mut file = File::open(&path)?;
+            while left > 0 {
+                let mut data = vec![0; left.min(DATA_MESSAGE_BYTES as u64) as usize];
+                file.read_exact(&mut data)?;
+                left -= data.len() as u64;
+                if !send(Part::Data(data.into())) {
+                    return Ok(());
                 }
-                Piece::Content(bytes) => Part::Data(bytes),
-            })
-        })
+            }
+        }
+        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 pub fn sync_dir(path: &Path) -> io::Result<()> {
@@ -27,7 +27,7 @@ pub fn write_aside(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     file.sync_all()
 }
 
-pub fn aside(dir: &Path, name: &str) -> std::path::PathBuf {
+pub fn aside(dir: &Path, name: &str) -> PathBuf {
     dir.join(format!("{name}.new"))
 }
 
@@ -39,6 +39,62 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Removes a file or a directory. It need not exist.
+pub fn remove_entry(path: &Path) -> io::Result<()> {
+    if path.is_file() { fs::remove_file(path) } else { remove_tree(path) }
+}
+
+/// Makes sure that the directory `dir` exists and has nothing but, at most, `kept`.
+pub fn empty_except(dir: &Path, kept: &str) -> io::Result<()> {
+    fs::create_dir_all(dir)?;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_name() != kept {
+            remove_entry(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Names and paths in order of name, and the sum of the lengths.
+pub type Listing = (Vec<(String, PathBuf)>, u64);
+
+/// What is in `dir`. A file that is deleted meanwhile counts as empty.
+pub fn list(dir: &Path) -> io::Result<Listing> {
+    let mut names = Vec::new();
+    let mut total = 0;
+    for file in fs::read_dir(dir)? {
+        let file = file?;
+        let name =
+            file.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
+        match file.metadata() {
+            Ok(metadata) => total += metadata.len(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        names.push((name, file.path()));
+    }
+    names.sort();
+    Ok((names, total))
+}
+
+/// The same for a directory that need not exist.
+pub fn list_if_present(dir: &Path) -> io::Result<Listing> {
+    if dir.try_exists()? { list(dir) } else { Ok(Listing::default()) }
+}
+
+/// The length and the BLAKE3 of a file.
+pub fn hash(path: &Path) -> io::Result<(u64, blake3::Hash)> {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update_reader(File::open(path)?)?;
+    Ok((hasher.count(), hasher.finalize()))
+}
+
+/// Whether this is a table or a blob file, which RocksDB never changes.
+pub fn is_immutable(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "sst" || extension == "blob")
+}
+
 /// Copies a checkpoint into the new directory `to`. Tables and blobs never change, so they become hard links; all other
 /// files are copied. The files are durable when it returns, but the entry of `to` in its parent directory is not.
 pub fn clone_checkpoint(from: &Path, to: &Path) -> io::Result<()> {
@@ -46,8 +102,7 @@ pub fn clone_checkpoint(from: &Path, to: &Path) -> io::Result<()> {
     for file in fs::read_dir(from)? {
         let file = file?;
         let target = to.join(file.file_name());
-        let immutable = Path::new(&file.file_name()).extension().is_some_and(|e| e == "sst" || e == "blob");
-        if !immutable || fs::hard_link(file.path(), &target).is_err() {
+        if !is_immutable(&target) || fs::hard_link(file.path(), &target).is_err() {
             fs::copy(file.path(), &target)?;
         }
         File::open(&target)?.sync_all()?;

@@ -2,7 +2,8 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::TryLockError;
 
 use metadata_core::kv::WriteSet;
 
@@ -35,6 +36,24 @@ impl StateStore {
         let path = self.incoming.join(self.fresh().to_string());
         fs::create_dir(&path)?;
         Ok(SnapshotHandle::new(path))
+    }
+
+    /// Removes what was fetched of a snapshot up to entry `index`, unless it is being fetched now. Blocks.
+    pub fn clear_staging(&self, index: u64) -> io::Result<()> {
+        match self.staging.try_lock() {
+            Ok(mut staging) => staging.clear_up_to(index),
+            Err(TryLockError::Poisoned(staging)) => staging.into_inner().clear_up_to(index),
+            Err(TryLockError::WouldBlock) => Ok(()),
+        }
+    }
+
+    /// The folder of the database that counts now.
+    pub fn path(&self) -> PathBuf {
+        self.db().path().to_owned()
+    }
+
+    pub fn raft_id(&self) -> u64 {
+        self.raft_id
     }
 
     /// A snapshot of this moment. What it has applied is read out of the snapshot itself.

@@ -105,6 +105,12 @@ impl LogStore {
         rewrite_tables(db, entries(db), None, None).map_err(io::Error::other)
     }
 
+    /// About how much room the entries between two indexes take in tables; the write buffers do not count. Blocks.
+    pub fn bytes_between(&self, from: u64, to: u64) -> u64 {
+        let (db, from, to) = (&self.log.db, from.to_be_bytes(), to.to_be_bytes());
+        db.get_approximate_sizes_cf(entries(db), &[rocksdb::Range::new(&from, &to)]).iter().sum()
+    }
+
     pub fn appended_bytes(&self) -> u64 {
         self.log.appended.load(Ordering::Relaxed)
     }

@@ -1,5 +1,6 @@
 //! What a member keeps on its disk: the log with its witness, the state, and snapshots of it.
 
+pub mod exports;
 pub mod files;
 pub mod identity;
 pub mod install;
@@ -10,6 +11,7 @@ pub mod open;
 pub mod raw_log;
 pub mod snapshot;
 pub mod spans;
+pub mod staging;
 pub mod state_machine;
 pub mod state_rows;
 pub mod state_store;

@@ -43,7 +43,7 @@ impl Arriving {
 
     /// A snapshot of so many bytes is on its way until the guard is dropped.
     pub fn begin(&self, total_bytes: u64) -> Transfer<'_> {
-        *self.lock() = Some(v1::StateTransfer { received_bytes: 0, total_bytes });
+        *self.lock() = Some(v1::StateTransfer { total_bytes, ..Default::default() });
         Transfer(self)
     }
 }
@@ -51,9 +51,16 @@ impl Arriving {
 pub struct Transfer<'a>(&'a Arriving);
 
 impl Transfer<'_> {
-    pub fn add(&self, bytes: usize) {
+    pub fn add(&self, bytes: u64) {
         if let Some(progress) = self.0.lock().as_mut() {
-            progress.received_bytes += bytes as u64;
+            progress.received_bytes += bytes;
+        }
+    }
+
+    /// The source has verified so many rows.
+    pub fn verified(&self, rows: u64) {
+        if let Some(progress) = self.0.lock().as_mut() {
+            progress.verified_rows = rows;
         }
     }
 }

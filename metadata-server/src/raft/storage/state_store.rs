@@ -5,7 +5,9 @@
 //! state/CURRENT        "dfs-state 1\ndb-7\n": the database that counts
 //! state/db-7/          it
 //! snapshots/N/         checkpoints, hard links of tables; nothing here counts after a restart
-//! incoming/N/          snapshots being received
+//! snapshots/exports/   checkpoints that other members fetch (`exports.rs`)
+//! incoming/N/          a snapshot that is about to be installed
+//! incoming/staging/    what has been fetched of one (`staging.rs`)
 //! ```
 //! Crash promise: installing makes the new database complete and durable beside the old one, then
 //! replaces CURRENT by a rename: at any moment one of the two counts, whole. Applied writes, the id
@@ -25,11 +27,13 @@ use metadata_core::kv::{KvError, WriteSet};
 use metadata_core::query::ToErase;
 use tokio::sync::watch;
 
+use super::exports::{self, Exports};
 use super::files;
 use super::identity::DirectoryLock;
 use super::log_store::PurgeGate;
 use super::machine::Machine;
 use super::snapshot::Arriving;
+use super::staging::{self, Staging};
 use super::state_rows::{
     APPLIED, ERASED, Fence, RAFT_ID, applied_state, apply_entry, fence, former_members, row,
 };
@@ -88,6 +92,9 @@ pub struct StateStore {
     next: AtomicU64,
     /// The snapshot that is being received.
     pub arriving: Arriving,
+    /// Locked for as long as files are fetched.
+    pub staging: Mutex<Staging>,
+    pub exports: Exports,
     #[cfg(test)]
     pub crash_at: std::sync::Mutex<Option<super::install::InstallStep>>,
     // The log holds this store, and the database has the lock too, because views keep it open. So all databases are closed
@@ -120,7 +127,7 @@ impl StateStore {
         Self::open(root, options, raft_id, machine, lock)
     }
 
-    /// Opens the state that CURRENT names and removes all others, and all snapshots.
+    /// Opens the state that CURRENT names and removes all others, and all snapshots that are not in transfer.
     pub fn open(
         root: &Path,
         options: &StoreOptions,
@@ -153,10 +160,9 @@ impl StateStore {
             }
         }
         let (snapshots, incoming) = (root.join("snapshots"), root.join("incoming"));
-        for scratch in [&snapshots, &incoming] {
-            files::remove_tree(scratch)?;
-            fs::create_dir(scratch)?;
-        }
+        files::empty_except(&snapshots, exports::FOLDER)?;
+        files::empty_except(&incoming, staging::FOLDER)?;
+        let (exports, staging) = (Exports::open(&snapshots, options)?, Staging::open(&incoming)?);
         if !dir.join(&name).try_exists()? {
             return Err(StateError::Damaged(format!("state/{name} is missing")));
         }
@@ -177,6 +183,8 @@ impl StateStore {
             latest: Mutex::default(),
             next: AtomicU64::new(number + 1),
             arriving: Arriving::default(),
+            staging: Mutex::new(staging),
+            exports,
             #[cfg(test)]
             crash_at: std::sync::Mutex::default(),
             lock,

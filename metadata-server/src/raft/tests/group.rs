@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
 use dfs_proto::v1;
-use dfs_types::limits::CLUSTER_CALL_COUNTS_MS;
+use dfs_types::limits::{CLUSTER_CALL_COUNTS_MS, LOG_RETENTION_BYTES};
 use dfs_types::{ClusterId, NodeId, SystemClock};
 use futures::future::join_all;
 use server_kit::test_folder::TestFolder;
@@ -73,6 +73,8 @@ pub(super) struct Group {
     /// For members that start from now on.
     pub(super) cluster_call_counts_for: Duration,
     pub(super) founding_pause: Duration,
+    pub(super) log_retention_bytes: u64,
+    pub(super) reserve_bytes: u64,
 }
 
 impl Group {
@@ -86,6 +88,8 @@ impl Group {
             rooms: BTreeMap::new(),
             cluster_call_counts_for: Duration::from_millis(CLUSTER_CALL_COUNTS_MS),
             founding_pause: Duration::ZERO,
+            log_retention_bytes: LOG_RETENTION_BYTES,
+            reserve_bytes: 0,
         }
     }
 
@@ -105,7 +109,7 @@ impl Group {
 
     pub(super) async fn start(&mut self, name: &str) {
         let place = &self.places[name];
-        let (room, space) = Room::new();
+        let (room, space) = Room::new(self.reserve_bytes);
         self.rooms.insert(name.into(), (room, Arc::clone(&space)));
         let settings = RaftSettings {
             space,
@@ -116,6 +120,7 @@ impl Group {
             block_cache_bytes: 4 << 20,
             snapshot_entries: 1_000_000,
             keep_entries: 0,
+            log_retention_bytes: self.log_retention_bytes,
             cluster_call_counts_for: self.cluster_call_counts_for,
             founding_pause: self.founding_pause,
             ..RaftSettings::new(&place.name, &place.address, CLUSTER, place.dir.path())
@@ -177,7 +182,11 @@ impl Group {
 
     /// A group that has formed.
     pub(super) async fn formed(names: &[&str]) -> Self {
-        let mut group = Self::new();
+        Self::new().form(names).await
+    }
+
+    pub(super) async fn form(self, names: &[&str]) -> Self {
+        let mut group = self;
         for name in names {
             group.prepare(name);
         }

@@ -13,6 +13,7 @@ use axum::response::Response;
 use dfs_types::limits::GIB;
 use transport::PeerIdentity;
 
+use super::transfer::Tap;
 use crate::space::{Disk, Space, SpaceSettings, Volume};
 
 /// How many bytes a request may have to get from one member to another. Clones share it.
@@ -23,6 +24,7 @@ pub(super) struct Losses {
     pub(super) orders: Arc<AtomicBool>,
     /// For so many milliseconds a snapshot is on its way.
     pub(super) snapshot_ms: Arc<AtomicU64>,
+    pub(super) tap: Tap,
 }
 
 impl Losses {
@@ -48,7 +50,11 @@ pub(super) async fn pass(
     request: Request,
     next: Next,
 ) -> Response {
-    if request.uri().path().ends_with("/InstallSnapshot") {
+    let request = match losses.tap.pass(&to, request).await {
+        Ok(request) => request,
+        Err(response) => return response,
+    };
+    if request.uri().path().ends_with("/ListSnapshot") {
         // If the sender gives up meanwhile, this ends.
         tokio::time::sleep(Duration::from_millis(losses.snapshot_ms.load(Ordering::Relaxed))).await;
     }
@@ -70,9 +76,9 @@ pub(super) async fn pass(
 pub(super) struct Room(Arc<AtomicU64>);
 
 impl Room {
-    pub(super) fn new() -> (Self, Arc<Space>) {
+    pub(super) fn new(reserve_bytes: u64) -> (Self, Arc<Space>) {
         let room = Self(Arc::new(AtomicU64::new(GIB)));
-        let settings = SpaceSettings { reserve_bytes: Some(0), ballast_bytes: Some(0) };
+        let settings = SpaceSettings { reserve_bytes: Some(reserve_bytes), ballast_bytes: Some(0) };
         (room.clone(), Arc::new(Space::on(Box::new(room), settings)))
     }
 

@@ -12,3 +12,4 @@ mod membership;
 mod recovery;
 mod stuck;
 mod toy;
+mod transfer;

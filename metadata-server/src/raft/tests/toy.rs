@@ -28,6 +28,11 @@ pub fn bulky(millis: u64, bytes: usize) -> v1::Command {
     v1::Command { request_id: vec![7; bytes].into(), ..tick(millis) }
 }
 
+/// A tick that leaves a row of `bytes` in the state.
+pub fn stored(bytes: usize) -> v1::Command {
+    v1::Command { principal_id: vec![7; bytes].into(), ..tick(1) }
+}
+
 fn read_total(kv: &dyn KvRead) -> Result<u64, KvError> {
     let bytes = kv.get(Space::State, b"total")?;
     Ok(bytes.map_or(0, |bytes| u64::from_be_bytes(bytes.as_ref().try_into().unwrap())))
@@ -97,6 +102,13 @@ impl Machine for Toy {
                     let sum = read_total(&overlay).map_err(|error| error.to_string())? + tick.millis;
                     overlay.put(Space::State, b"total".to_vec(), Bytes::copy_from_slice(&sum.to_be_bytes()));
                     result.count = sum;
+                    if !command.principal_id.is_empty() {
+                        overlay.put(
+                            Space::Inline,
+                            position.to_be_bytes().to_vec(),
+                            command.principal_id.clone(),
+                        );
+                    }
                 }
                 _ => {
                     result.error = Some((&DfsError::new(ErrorCode::FailedPrecondition, "not a tick")).into());
