@@ -11,6 +11,7 @@ mod abuse_starts;
 mod alert_rules;
 mod alerts;
 mod audit;
+mod catch_up;
 mod clocks;
 mod combined;
 mod command_line;
@@ -139,6 +140,7 @@ pub const SCENARIOS: &[Scenario] = &[
     kills::SPARE_TAKES_OVER,
     members::MEMBERS_CHANGE,
     members::WIPED_MEMBER,
+    catch_up::WIPED_MEMBER_CATCHES_UP,
     members::CUT_LOG,
     damaged::ALL_COPIES_DAMAGED,
     index::FLIPPED_INDEX,
@@ -261,6 +263,7 @@ pub const BUSY: &[&str] = &[
     "silent-peer",
     "small-files",
     "snapshot-install-killed",
+    "wiped-member-catches-up",
 ];
 
 /// Runs one scenario, printing its seed so that a failure can be run again.
