@@ -24,6 +24,12 @@
 //! # Memory
 //! One transfer holds at most [`Config::memory_bytes`] (256 MiB) of file content.
 //!
+//! # Compatibility
+//! Build option structs ([`PutOptions`], [`BucketOptions`], [`Listing`], [`Condition`] and the other `*Options`) and the
+//! messages of [`v1`] with `..Default::default()`, and destructure them with `..`: a release may add fields to them. Other
+//! public structs, such as [`Policy`], gain no field. [`ErrorCode`] and the enums of [`v1`] may gain variants, so give a
+//! `match` on them a `_` arm.
+//!
 //! # Errors
 //! Every method fails with [`DfsError`], which has a code for programs and a sentence for people. `unknown_outcome`
 //! means that nobody knows whether the change was made. Look first, then decide.
@@ -61,7 +67,7 @@ pub use options::{
     PutOptions,
 };
 pub use progress::{Progress, ProgressSnapshot};
-pub use put::{Memory, PutChunk, PutResult, Source, Tap, Writer};
+pub use put::{Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};
 pub use session::Session;
 
 /// The result of every method of the SDK.

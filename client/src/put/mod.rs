@@ -12,6 +12,7 @@
 mod calls;
 mod chunk;
 mod memory;
+mod multipart;
 mod pages;
 mod part;
 mod pipeline;
@@ -33,6 +34,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncRead;
 
 pub use memory::Memory;
+pub use multipart::{Multipart, Part};
 pub use single::PutChunk;
 pub(crate) use source::blocking;
 pub use tap::Tap;

@@ -8,7 +8,16 @@ use dfs_types::{DfsPath, UploadId};
 use super::calls;
 use super::memory::Memory;
 use super::source::{Again, Chunks};
-use crate::{Client, Result, Source};
+use super::writer::{StoredChunk, Writer};
+use crate::{Client, Progress, Result, Source};
+
+/// The multipart upload that a part belongs to, and the budget and counters that the part uses.
+pub(super) struct PartTarget {
+    pub path: DfsPath,
+    pub upload: UploadId,
+    pub memory: Memory,
+    pub progress: Progress,
+}
 
 impl Client {
     /// Puts a part of a multipart upload, whose path this is. Parts have numbers from 1 to 10,000, and become the file in this
@@ -37,28 +46,44 @@ impl Client {
         number: u32,
         source: impl Into<Source>,
     ) -> Result<v1::ChosenPart> {
-        let source = source.into();
+        let target = PartTarget {
+            path: path.parse()?,
+            upload: of,
+            memory: Memory::new(self.memory_bytes),
+            progress: Progress::default(),
+        };
+        Ok(self.send_part(&target, number, source.into()).await?.0)
+    }
+
+    /// The same, and it also returns the chunks of the part.
+    pub(super) async fn send_part(
+        &self,
+        target: &PartTarget,
+        number: u32,
+        source: Source,
+    ) -> Result<(v1::ChosenPart, Vec<StoredChunk>)> {
         let bytes = match &source {
             Source::Bytes(bytes) => Some(bytes.clone()),
             Source::File(_) | Source::Reader(_) => None,
         };
-        let path: DfsPath = path.parse()?;
-        let memory = Memory::new(self.memory_bytes);
         let mut chunks = Chunks::open(source).await?;
         let again = match (chunks.stamp.clone(), bytes) {
             (Some(stamp), _) => Again::File(stamp),
             (None, Some(bytes)) => Again::Bytes(bytes),
             (None, None) => Again::Never,
         };
-        let begun = calls::begin_part(self, &path, of, chunks.expected.unwrap_or(0)).await?;
-        let mut writer = self.writer(begun, again);
-        while let Some(piece) = chunks.next(&memory).await? {
-            writer.send(piece.plain, Some(piece.plain_hash), piece.permit).await?;
-        }
-        // A part of the hash has the form of an ETag of S3, so S3 tools can list and choose the part too.
-        let digest = Bytes::copy_from_slice(&chunks.content_hash()[..16]);
-        let etag = v1::EntityTag { digest: digest.clone(), parts: 1 };
-        writer.keep_as_part(number, etag, None).await?;
-        Ok(v1::ChosenPart { number, digest })
+        let begun =
+            calls::begin_part(self, &target.path, target.upload, chunks.expected.unwrap_or(0)).await?;
+        let mut writer = self.writer(begun, again, target.progress.clone());
+        let stored = writer.send_all(&mut chunks, &target.memory).await?;
+        Ok((keep(writer, number, &chunks.content_hash()).await?, stored))
     }
+}
+
+/// Makes what was written the part with this number, named after `hash`.
+pub(super) async fn keep(writer: Writer, number: u32, hash: &[u8; 32]) -> Result<v1::ChosenPart> {
+    // Half of the hash has the form of an ETag of S3, so S3 tools can list and choose the part too.
+    let digest = Bytes::copy_from_slice(&hash[..16]);
+    writer.keep_as_part(number, v1::EntityTag { digest: digest.clone(), parts: 1 }, None).await?;
+    Ok(v1::ChosenPart { number, digest })
 }

@@ -5,6 +5,7 @@
 //! So no bytes are left if the leader asks for a chunk again because all nodes that took it were formatted meanwhile. The
 //! put then fails, and has to be made again, unless the source can be read again (`part.rs`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use bytes::BytesMut;
 use chunk_format::seal::{plain_hash, sealed_length};
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_VERSION_BYTES, TRASH_PERIOD_MS};
-use dfs_types::{DfsError, DfsPath, ErrorCode, UploadId};
+use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, Secret, UploadId};
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -23,8 +24,9 @@ use tracing::Instrument;
 use super::PutResult;
 use super::calls::{self, Content};
 use super::chunk::{self, Before, DoneChunk, Upload};
+use super::memory::Memory;
 use super::pages::Pages;
-use super::source::{Again, Piece, blocking};
+use super::source::{Again, Chunks, Piece, blocking};
 use crate::options::{Policy, PutOptions};
 use crate::progress::Progress;
 use crate::{Client, Result};
@@ -43,6 +45,16 @@ pub struct Writer {
     chunks: u32,
     bytes: u64,
     ended: bool,
+    /// The durable chunks by index, while [`Self::send_all`] runs.
+    stored: Option<BTreeMap<u32, StoredChunk>>,
+}
+
+/// A chunk that an upload references, with what another upload needs to reference it too. Not `Debug`: it holds a secret.
+#[derive(Clone)]
+pub(super) struct StoredChunk {
+    id: ChunkId,
+    size: u64,
+    secret: Secret<32>,
 }
 
 impl Client {
@@ -53,7 +65,11 @@ impl Client {
     /// As [`Client::put`].
     pub async fn write(&self, path: &str, expected: u64, policy: Option<Policy>) -> Result<Writer> {
         let path: DfsPath = path.parse()?;
-        Ok(self.writer(calls::begin(self, &path, None, expected, policy).await?, Again::Never))
+        Ok(self.writer(
+            calls::begin(self, &path, None, expected, policy).await?,
+            Again::Never,
+            Progress::default(),
+        ))
     }
 
     /// Begins to write a part of a multipart upload, whose path this is.
@@ -62,15 +78,19 @@ impl Client {
     /// `upload_not_found` if it was completed or aborted; else as [`Client::put`].
     pub async fn write_part(&self, path: &str, of: UploadId, expected: u64) -> Result<Writer> {
         let path: DfsPath = path.parse()?;
-        Ok(self.writer(calls::begin_part(self, &path, of, expected).await?, Again::Never))
+        Ok(self.writer(
+            calls::begin_part(self, &path, of, expected).await?,
+            Again::Never,
+            Progress::default(),
+        ))
     }
 
     /// `again`: from where chunks can be read again.
-    pub(super) fn writer(&self, begun: calls::Begun, again: Again) -> Writer {
-        let upload = Arc::new(Upload::new(self, begun, Progress::default()));
+    pub(super) fn writer(&self, begun: calls::Begun, again: Again, progress: Progress) -> Writer {
+        let upload = Arc::new(Upload::new(self, begun, progress));
         let pages = Pages::new(Arc::clone(&upload), again, self.memory_bytes);
         let (appended, sending) = (Instant::now(), JoinSet::new());
-        Writer { upload, pages, appended, sending, chunks: 0, bytes: 0, ended: false }
+        Writer { upload, pages, appended, sending, chunks: 0, bytes: 0, ended: false, stored: None }
     }
 }
 
@@ -91,7 +111,7 @@ impl Writer {
 
     /// The same for a chunk whose hash may be known already. This and [`finish`](Self::finish) are boxed, so that they are
     /// compiled here, and not again in each program that uses this library.
-    pub(super) fn send(
+    fn send(
         &mut self,
         plain: BytesMut,
         hash: Option<[u8; 32]>,
@@ -136,6 +156,29 @@ impl Writer {
         })
     }
 
+    /// Adds a chunk that another upload references, without sending it.
+    pub(super) async fn reference(&mut self, chunk: &StoredChunk) -> Result<()> {
+        let StoredChunk { id, size, secret } = chunk.clone();
+        let (index, offset) = (self.chunks, self.bytes);
+        self.chunks += 1;
+        self.bytes += size;
+        self.pages.add(DoneChunk { index, id, offset, size, secret, receipts: Vec::new(), held: None }).await
+    }
+
+    /// Sends all of a source, and returns its chunks once they are durable and in pages.
+    pub(super) async fn send_all(
+        &mut self,
+        chunks: &mut Chunks,
+        memory: &Memory,
+    ) -> Result<Vec<StoredChunk>> {
+        self.stored = Some(BTreeMap::new());
+        while let Some(piece) = chunks.next(memory).await? {
+            self.send(piece.plain, Some(piece.plain_hash), piece.permit).await?;
+        }
+        self.finish().await?;
+        Ok(self.stored.take().unwrap_or_default().into_values().collect())
+    }
+
     async fn collect(&mut self) -> Result<()> {
         match self.sending.join_next().await {
             Some(done) => self.add(done).await,
@@ -148,6 +191,12 @@ impl Writer {
         done: std::result::Result<Result<DoneChunk>, tokio::task::JoinError>,
     ) -> Result<()> {
         let done = done.map_err(|_| DfsError::new(ErrorCode::Internal, "a chunk's task died"))??;
+        if let Some(stored) = &mut self.stored {
+            stored.insert(
+                done.index,
+                StoredChunk { id: done.id, size: done.size, secret: done.secret.clone() },
+            );
+        }
         self.pages.add(done).await?;
         if self.appended.elapsed() > LONGEST_WAIT {
             self.pages.append_ready().await?;

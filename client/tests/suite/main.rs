@@ -1,4 +1,7 @@
 //! The SDK against the fake cluster. They are one program, which is linked once.
 
 mod gateway;
+mod multipart;
+mod released_0d2b0de1;
+mod released_2bbd186;
 mod transfer;

@@ -12,7 +12,7 @@ use futures::TryStreamExt;
 
 const MIB: usize = 1 << 20;
 
-fn data(length: usize, seed: u8) -> Vec<u8> {
+pub fn data(length: usize, seed: u8) -> Vec<u8> {
     let mut bytes = vec![0; length];
     blake3::Hasher::new_keyed(&[seed; 32]).finalize_xof().fill(&mut bytes);
     bytes

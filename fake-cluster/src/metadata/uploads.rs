@@ -212,6 +212,9 @@ impl Shared {
     ) -> Result<Response<CompleteMultipartResponse>, Status> {
         let request = request.into_inner();
         let mut world = self.enter()?;
+        if request.parts.is_empty() || !request.parts.is_sorted_by(|a, b| a.number < b.number) {
+            return Err(error(ErrorCode::InvalidArgument));
+        }
         let mut whole = world.metadata.uploads.remove(request.upload_id.as_ref());
         let whole = whole.as_mut().ok_or_else(|| error(ErrorCode::UploadNotFound))?;
         let mut chunks = Vec::new();
@@ -225,8 +228,17 @@ impl Shared {
         let (content_hash, given) = (Bytes::new(), FileInfo::default());
         let made = Version { version, size, chunks, inline: None, content_hash, given };
         world.metadata.files.insert(whole.path.clone(), made);
-        let position = version;
-        Ok(Response::new(CompleteMultipartResponse { version, size, position, ..Default::default() }))
+        let CommitUploadResponse { file_id, copies, target, position, .. } = committed(&world, version);
+        let done = CompleteMultipartResponse {
+            version,
+            file_id,
+            size,
+            copies,
+            target,
+            position,
+            ..Default::default()
+        };
+        Ok(Response::new(done))
     }
 
     pub async fn abort_upload(
