@@ -16,7 +16,7 @@ use dfs_client::{
 };
 use dfs_types::ClusterId;
 use dfs_types::error::ChunkNeed;
-use futures::stream::BoxStream;
+use futures::stream::Empty;
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::Streaming;
 use transport::Tls;
@@ -93,7 +93,7 @@ async fn calls(client: &Client) -> Result<()> {
     let _: v1::CommitPosition = client.remove_principal(any::<&str>()).await?;
     let _: v1::NodeInfo = client.replace_node(any::<&str>()).await?;
     let _: v1::RestoreResponse =
-        client.restore(any::<&str>(), any::<u64>(), any::<BoxStream<'static, v1::SnapshotPart>>()).await?;
+        client.restore(any::<&str>(), any::<u64>(), any::<Empty<v1::SnapshotPart>>()).await?;
     let _: v1::CommitPosition = client.revoke_api_key(any::<&[u8]>()).await?;
     let _: v1::CommitPosition = client.revoke_certificate(any::<&v1::ServerCertificate>()).await?;
     let _: v1::MasterKeyInfo = client.rotate_master_key(any::<u32>(), any::<&[u8]>()).await?;
