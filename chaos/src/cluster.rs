@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use dfs_client::Config;
 use dfs_types::limits::{ELECTION_MAX_MS, ELECTION_MIN_MS};
+use metadata_core::apply::LATEST_FEATURE_LEVEL;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::Value;
@@ -264,6 +265,21 @@ impl Cluster {
             }
             Ok(())
         })
+    }
+
+    /// Raises the feature level, one step at a time, to the highest that this build knows.
+    pub fn raise_feature_level(&self) -> Result<()> {
+        let level =
+            || self.json(["cluster", "feature-level"])?["feature_level"].as_u64().context("feature_level");
+        for next in level()? + 1..=u64::from(LATEST_FEATURE_LEVEL) {
+            until(&format!("feature level {next}"), Duration::from_secs(30), || {
+                if level()? < next {
+                    self.dfsctl(["cluster", "feature-level", "raise"])?;
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
     }
 
     /// Waits until every chunk has its copies.

@@ -53,6 +53,7 @@ mod printed;
 mod quotas;
 mod reads;
 mod recovery;
+mod released;
 mod rest;
 mod rolled_back;
 mod rolling;
@@ -175,6 +176,10 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,
+    released::DATA,
+    released::INTERFACE,
+    released::MULTIPART,
+    released::PROTO,
     rest::WALK,
     rolling::ROLLING_RESTART,
     rot::FLIPPED_BYTES,
@@ -259,6 +264,7 @@ pub const BUSY: &[&str] = &[
     "power-loss",
     "quota-edge",
     "reads-spread",
+    "released-data",
     "s3-tools",
     "silent-peer",
     "small-files",

@@ -1,0 +1,185 @@
+"""What a release writes into its recorded data directories, and the commands that read all of it back."""
+
+import hashlib
+import json
+import re
+from typing import Any
+
+import responses
+from programs import Programs
+
+CURL = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--cacert", "ca.pem"]
+JSON = ["dfsctl", "--output", "json"]
+# Exit codes of dfsctl, and that of curl for an HTTP error.
+NOT_FOUND, DENIED, HTTP_ERROR = 3, 5, 22
+
+
+def content(label: str, length: int) -> bytes:
+    return hashlib.shake_128(label.encode()).digest(length)
+
+
+class Contents:
+    def __init__(self, programs: Programs) -> None:
+        self.programs = programs
+        self.dfsctl = programs.dfsctl
+        # Each command, and the content or the exit code that it must give.
+        self.reads: list[tuple[list[str], bytes | int]] = []
+
+    def show(self, *words: str, code: int = 0) -> None:
+        self.reads.append(([*JSON, *words], code))
+
+    def expect(self, address: str, data: bytes, *options: str) -> None:
+        self.reads.append((["dfsctl", "cat", *options, address], data))
+        self.show("stat", *options, address)
+
+    def put(self, address: str, data: bytes, *options: str) -> str:
+        """Returns the option that names the new version."""
+        return f"--version={self.dfsctl('put', *options, '-', address, stdin=data)['version']}"
+
+    def file(self, address: str, length: int, *options: str) -> bytes:
+        data = content(address, length)
+        self.put(address, data, *options)
+        self.expect(address, data)
+        return data
+
+    def config_of(self, key: str) -> str:
+        """Writes a dfsctl.toml with the key in KEY.key, and returns the option that names it."""
+        admin = (self.programs.cluster / "dfsctl.toml").read_text()
+        (self.programs.cluster / f"{key}.toml").write_text(admin.replace("admin.key", f"{key}.key"))
+        return f"--config={key}.toml"
+
+    def in_chunks(self, path: str, chunks: list[bytes]) -> None:
+        """A file of several short chunks, over REST. A put would cut it at 4 MiB, too much for the repository."""
+        plan, piece = self.programs.cluster / "upload.tmp", self.programs.cluster / "chunk.tmp"
+        begin = {"path": path, "size": sum(map(len, chunks))}
+        upload = self.dfsctl("curl", "-d", json.dumps(begin), "/init_upload")
+        plan.write_text(json.dumps(upload))
+        sent = []
+        for index, chunk in enumerate(chunks):
+            piece.write_bytes(chunk)
+            sent.append(self.dfsctl("chunk", "put", f"--plan={plan}", f"--index={index}", str(piece)))
+        self.dfsctl("curl", "-d", json.dumps({"upload_id": upload["upload_id"], "chunks": sent}), "/commit_upload")
+        self.expect(f"dfs:/{path}", b"".join(chunks))
+
+    def files(self) -> None:
+        """What every release can store."""
+        buckets = {"files": [], "single": ["--copies=1"], "shared": ["--realm=shared"], "unique": ["--realm=none"]}
+        for bucket, options in buckets.items():
+            self.dfsctl("bucket", "create", bucket, *options)
+            self.file(f"dfs://{bucket}/smallest-chunk", 16_385)
+            self.show("ls", "-r", f"dfs://{bucket}/")
+        self.file("dfs://files/empty", 0)
+        self.file("dfs://files/deep/er/größe 日本.txt", 1, "--content-type=text/plain", "--meta=colour=red")
+        self.file("dfs://files/largest-inline", 16_384)
+        data = self.file("dfs://files/two-blocks", 66_000)
+        self.put("dfs://files/deduplicated", data, "--copies=2")
+        self.expect("dfs://files/deduplicated", data)
+        self.dfsctl("cp", "dfs://files/two-blocks", "dfs://files/copy")
+        self.dfsctl("mv", "dfs://files/copy", "dfs://files/renamed")
+        self.expect("dfs://files/renamed", data)
+        self.show("stat", "dfs://files/copy", code=NOT_FOUND)
+        self.in_chunks("/files/chunks", [content(str(index % 4), 500 + index % 4) for index in range(6)])
+
+        self.expect("dfs://files/changed", data, self.put("dfs://files/changed", data))
+        self.file("dfs://files/changed", 20)
+        self.show("stat", "--versions", "dfs://files/changed")
+        self.expect("dfs://files/deleted", b"kept", self.put("dfs://files/deleted", b"kept"))
+        self.dfsctl("rm", "dfs://files/deleted")
+        self.show("stat", "dfs://files/deleted", code=NOT_FOUND)
+        self.show("stat", "--deleted", "dfs://files/deleted")
+        self.put("dfs://files/purged", content("purged", 16_400))
+        self.dfsctl("rm", "--purge", "dfs://files/purged")
+        self.show("stat", "--deleted", "dfs://files/purged", code=NOT_FOUND)
+        self.dfsctl("bucket", "create", "removed")
+        self.dfsctl("bucket", "rm", "removed")
+        self.dfsctl("curl", "-d", json.dumps({"path": "/files/never-committed", "size": 20_000}), "/init_upload")
+
+        self.dfsctl("user", "add", "ann", "--key-file=ann.key")
+        ann = self.config_of("ann")
+        self.dfsctl(ann, "bucket", "create", "anns")
+        self.put("dfs://anns/note", b"of ann", ann)
+        self.expect("dfs://anns/note", b"of ann", ann)
+        self.show(ann, "stat", "dfs://single/smallest-chunk", code=NOT_FOUND)
+        self.show("bucket", "ls")
+        self.show("user", "ls")
+
+    def access(self) -> None:
+        """Groups, keys, passwords, quotas and a rotated master key."""
+        (self.programs.cluster / "password").write_text("a password for tests only\n")
+        self.dfsctl("user", "password", "ann", "--password-file=password")
+        self.show("login", "ann", "--password-file=password")
+        self.dfsctl("group", "add", "editors")
+        self.dfsctl("group", "join", "editors", "ann")
+        self.dfsctl("bucket", "share", "files", "editors", "--write")
+        self.expect("dfs://files/empty", b"", "--config=ann.toml")
+        self.dfsctl("quota", "set", "--user=ann", "--bytes=1G", "--files=99")
+        for key in ["reader", "revoked"]:
+            self.dfsctl("apikey", "create", key, "--bucket=files", "--read", f"--key-file={key}.key")
+        self.dfsctl("apikey", "revoke", "revoked")
+        self.expect("dfs://files/empty", b"", self.config_of("reader"))
+        self.show(self.config_of("revoked"), "ls", code=DENIED)
+        self.dfsctl("key", "add")
+        self.dfsctl("key", "rotate")
+        for words in ["group ls", "apikey ls", "s3key ls", "quota show --user=ann"]:
+            self.show(*words.split())
+
+    def through_gateway(self, gateway: Any) -> None:
+        """Versioning, Object Lock, bucket rules, multipart uploads, share links and published files."""
+        self.dfsctl("bucket", "create", "locked", "--lock=on")
+        self.expect("dfs://locked/a", b"first", self.put("dfs://locked/a", b"first"))
+        self.file("dfs://locked/a", 30)
+        self.dfsctl("lock", "dfs://locked/a", "--hold=on")
+        self.dfsctl("tag", "dfs://locked/a", "colour=red")
+        self.dfsctl("tag", "dfs://locked/", "team=blue")
+        self.dfsctl("bucket", "lifecycle", "locked", "--set=old", "--past=90", "--keep=3")
+        self.dfsctl("bucket", "cors", "locked", "--set=app", "--origin=https://app.example.com")
+        for words in ["tag dfs://locked/", "bucket lifecycle locked", "bucket cors locked", "bucket policy files"]:
+            self.show(*words.split())
+
+        keys = dict(re.findall(r"(AWS_\w+)='?([^'\s]+)", (self.programs.cluster / "s3.env").read_text()))
+        signed = [*CURL, "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        signed += ["--user", f"{keys['AWS_ACCESS_KEY_ID']}:{keys['AWS_SECRET_ACCESS_KEY']}"]
+        s3, web = (f"https://{gateway[name]}" for name in ["address", "web_address"])
+
+        def send(method: str, target: str, body: bytes = b"") -> str:
+            options = ["--include", "-X", method, "-H", "content-type:", "--data-binary", "@-"]
+            return self.programs.output(*signed, *options, f"{s3}/{target}", stdin=body).decode()
+
+        for key in ["open", "completed"]:
+            upload = re.findall(r"<UploadId>(.*?)<", send("POST", f"files/{key}?uploads="))[0]
+            part = send("PUT", f"files/{key}?partNumber=3&uploadId={upload}", content(key, 900))
+        etag = re.findall(r'(?i)etag: ("\w+")', part)[0]
+        chosen = f"<Part><PartNumber>3</PartNumber><ETag>{etag}</ETag></Part>"
+        body = f"<CompleteMultipartUpload>{chosen}</CompleteMultipartUpload>"
+        send("POST", f"files/completed?uploadId={upload}", body.encode())
+        self.reads.append(([*signed, f"{s3}/files/completed"], content("completed", 900)))
+        self.show("upload", "ls", "--long", "dfs://files/")
+        public = {
+            "Effect": "Allow",
+            "Principal": "*",
+            "Action": "s3:GetObject",
+            "Resource": "arn:aws:s3:::files/completed",
+        }
+        send("PUT", "files?policy=", json.dumps({"Version": "2012-10-17", "Statement": [public]}).encode())
+        self.reads.append(([*CURL, f"{s3}/files/completed"], content("completed", 900)))
+        self.reads.append(([*CURL, f"{s3}/files/empty"], HTTP_ERROR))
+
+        address = "dfs://files/two-blocks"
+        link = self.dfsctl("share", address, "--expires=never")["url"]
+        self.reads.append(([*CURL, f"{link}/two-blocks"], content(address, 66_000)))
+        self.show("share", "ls")
+        cid = self.dfsctl("publish", address)["cid"]
+        self.reads.append(([*CURL, f"{web}/ipfs/{cid}"], content(address, 66_000)))
+        self.show("publications", "dfs://files/")
+
+    def responses(self) -> list[dict[str, Any]]:
+        """Runs all reads, and checks them against what was written."""
+        entries = []
+        for command, wanted in self.reads:
+            got = responses.response(self.programs, command)
+            error = got.pop("error", "")
+            expected = {"exit": wanted} if isinstance(wanted, int) else {"sha256": hashlib.sha256(wanted).hexdigest()}
+            if wrong := list(responses.differences(expected, got)):
+                raise RuntimeError(f"{command}: {wrong} {error}")
+            entries.append({"command": command, "response": got})
+        return entries
