@@ -1,26 +1,12 @@
 #!/usr/bin/env bash
 # Tests the upgrade of a running cluster with the real programs of a former release: scripts/upgrade.sh [COMMIT]. The
-# scripts of that commit build them, and the build cache keeps them. Without COMMIT it is the last commit of the release
-# before this one.
+# scripts of that commit build them, and the build cache keeps them. Without COMMIT it starts from each release that
+# chaos/released/ records, one after the other.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 
 repository() { git -C "$here" "$@"; }
-
-# The commits of a release begin where its version or its feature level first stands in the code, whichever comes first.
-former_release() {
-  local version level begun
-  version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$here/Cargo.toml" | head -n 1)
-  level=RELEASE_$(cut -d. -f1,2 <<<"$version" | tr . _)
-  begun=$(
-    repository log -m --first-parent --format=%H -G"^version = \"$version\"" -- Cargo.toml | tail -n 1
-    repository log -m --first-parent --format=%H -S"$level:" -- metadata-core/src/rules/features.rs | tail -n 1
-  )
-  # One of them comes after the other, so the older one is what both have in common.
-  # shellcheck disable=SC2086
-  [ -z "$begun" ] || echo "$(repository merge-base --octopus $begun)^"
-}
 
 # In a subshell, because the servers of the test would keep the lock.
 build() (
@@ -49,10 +35,17 @@ build() (
   mv "$work/clone/bin" "$programs"
 )
 
-commit=$(repository rev-parse --verify --quiet "${1:-$(former_release)}^{commit}") ||
-  die "this copy has no such commit: a former release can only be built where the whole history is"
-stage "The former release: $(repository log -1 --format='%h, %cs, %s' "$commit")"
-programs=$cache/releases/$(repository rev-parse --short=12 "$commit")
-[ -d "$programs" ] || build
-export CHAOS_FORMER_PROGRAMS=$programs
-exec "$here/scripts/test.sh" upgrade
+releases=("$@")
+if [ $# -eq 0 ]; then
+  for recorded in "$here"/chaos/released/*/proto; do releases+=("$(basename "$(dirname "$recorded")")"); done
+fi
+failed=()
+for release in "${releases[@]}"; do
+  commit=$(repository rev-parse --verify --quiet "$release^{commit}") ||
+    die "this copy has no commit $release: a former release can only be built where the whole history is"
+  stage "The former release: $(repository log -1 --format='%h, %cs, %s' "$commit")"
+  programs=$cache/releases/$(repository rev-parse --short=12 "$commit")
+  [ -d "$programs" ] || build
+  CHAOS_FORMER_PROGRAMS=$programs "$here/scripts/test.sh" upgrade || failed+=("$release")
+done
+[ ${#failed[@]} -eq 0 ] || die "the upgrade failed from: ${failed[*]}"

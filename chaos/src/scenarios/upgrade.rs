@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use metadata_core::apply::LATEST_FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use super::{Context, Scenario};
@@ -73,8 +72,13 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     if !early {
         bench.raise()?;
     }
-    bench.publish()?;
     bench.check_old_files(&old)?;
+    // Only now, because a gateway adds a key to dfsctl.toml that the dfsctl of a release without gateways refuses.
+    if cluster.role("gateway")?.is_empty() {
+        checked("dev up", cluster.up_command(&ClusterOptions::default().gateways(1)).output()?)?;
+        bench.through_gateways("first-gateway")?;
+    }
+    bench.publish()?;
 
     cluster.no_deficits(Duration::from_secs(60))?;
     cluster.dfsctl(["cluster", "fsck"])?;
@@ -250,16 +254,7 @@ impl Bench<'_> {
     }
 
     fn raise(&self) -> Result<()> {
-        self.under_load("raise", || {
-            until("the highest feature level", SEEN, || {
-                let shown = self.cluster.json(["cluster", "feature-level"])?;
-                if shown["feature_level"] == LATEST_FEATURE_LEVEL {
-                    return Ok(());
-                }
-                self.cluster.dfsctl(["cluster", "feature-level", "raise"])?;
-                bail!("it was raised by one: {shown}")
-            })
-        })
+        self.under_load("raise", || self.cluster.raise_feature_level())
     }
 
     /// Puts a file through each gateway and gets it back, as curl does. Older releases have no gateways.
@@ -279,7 +274,7 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// What came with this release works: an old file is published, and everybody gets it by its CID.
+    /// What the oldest release lacked works: an old file is published, and everybody gets it by its CID.
     fn publish(&self) -> Result<()> {
         let (name, length) = OLD_FILES[3];
         let published = self.cluster.json(["publish", &address(name)])?;
