@@ -9,6 +9,7 @@
 //! - [`start`]: opens the data directory and starts everything; [`background`]: what runs beside Raft
 //! - [`proposer`] (many commands in one entry) and [`reader`] (reads that are up to date)
 //! - [`storage`]: the log, the state, and opening them after a crash
+//! - [`format`](mod@format): the bytes of what is stored and sent
 //! - [`network`]: calls to the other members, and theirs
 //! - [`transfer`]: snapshots on their way to a member; [`retention`]: keeps the log for it
 //! - [`members`]: who the members are, who may lead, and who has lost something
@@ -22,6 +23,7 @@ mod background;
 mod consensus;
 mod ending;
 mod for_operators;
+mod format;
 mod lone_state;
 mod members;
 mod network;

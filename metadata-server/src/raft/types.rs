@@ -1,5 +1,5 @@
-//! The types that openraft works with, and how they are encoded: a version byte, then postcard. Log entries contain a
-//! `v1::Entry` in its protobuf encoding, which openraft does not look into.
+//! The types that openraft works with. Log entries contain a `v1::Entry` in its protobuf encoding, which openraft does
+//! not look into. How all of them are stored and sent is in `format/`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -7,9 +7,10 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use dfs_proto::v1;
 use prost::Message;
-use serde::de::{DeserializeOwned, Error as _, Visitor};
+use serde::de::{Error as _, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use super::format::{CodecError, Frozen, decode, encode};
 use super::storage::snapshot::SnapshotHandle;
 
 openraft::declare_raft_types!(
@@ -112,68 +113,5 @@ impl<'de> Deserialize<'de> for Results {
         let encoded = Vec::<Vec<u8>>::deserialize(deserializer)?;
         let decode = |bytes: &Vec<u8>| v1::CommandResult::decode(bytes.as_slice()).map_err(D::Error::custom);
         encoded.iter().map(decode).collect::<Result<_, _>>().map(Self)
-    }
-}
-
-/// The only encoding there is of what this module stores and sends.
-const FORMAT: u8 = 1;
-
-/// Bytes that cannot be decoded.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CodecError {
-    #[error("empty")]
-    Empty,
-    #[error("format {0}, this build knows 1: upgrade this server")]
-    Format(u8),
-    #[error("damaged: {0}")]
-    Damaged(String),
-}
-
-pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![FORMAT]).expect("our types serialize")
-}
-
-/// Every byte must be used.
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    match bytes.split_first() {
-        None => Err(CodecError::Empty),
-        Some((&FORMAT, rest)) => match postcard::take_from_bytes(rest) {
-            Ok((value, [])) => Ok(value),
-            Ok((_, left)) => Err(CodecError::Damaged(format!("{} bytes too many", left.len()))),
-            Err(error) => Err(CodecError::Damaged(error.to_string())),
-        },
-        Some((format, _)) => Err(CodecError::Format(*format)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use openraft::{EntryPayload, LeaderId};
-
-    #[test]
-    fn an_entry_keeps_its_bytes_and_golden_form() {
-        let data = EntryData { bytes: Bytes::from_static(b"abc"), reached_log: None };
-        let entry =
-            Entry { log_id: LogId::new(LeaderId::new(3, 9), 300), payload: EntryPayload::Normal(data) };
-        let bytes = encode(&entry);
-        // version, term, node id, index (varints), variant, length, bytes: stored for ever.
-        assert_eq!(bytes, [1, 3, 9, 0xac, 2, 1, 3, b'a', b'b', b'c']);
-        assert_eq!(decode::<Entry>(&bytes).unwrap(), entry);
-    }
-
-    #[test]
-    fn damage_is_an_error() {
-        assert_eq!(decode::<u64>(&[]), Err(CodecError::Empty));
-        assert_eq!(decode::<u64>(&[2, 1]), Err(CodecError::Format(2)));
-        assert!(matches!(decode::<u64>(&[1, 1, 1]), Err(CodecError::Damaged(_))));
-        assert!(matches!(decode::<Entry>(&[1, 3, 9]), Err(CodecError::Damaged(_))));
-    }
-
-    #[test]
-    fn results_round_trip() {
-        let results =
-            Results(vec![v1::CommandResult { position: 7, ..Default::default() }, Default::default()]);
-        assert_eq!(decode::<Results>(&encode(&results)).unwrap(), results);
     }
 }

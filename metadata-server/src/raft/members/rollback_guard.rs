@@ -16,7 +16,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::raft::storage::files;
@@ -29,7 +28,7 @@ pub const FILE: &str = "marks";
 const CHECK_BYTES: usize = 32;
 
 /// What a member had, durably.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Acknowledged {
     pub vote: Option<Vote>,
     /// Committed, and in its log.

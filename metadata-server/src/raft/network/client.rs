@@ -16,7 +16,6 @@ use openraft::error::{
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
 use openraft::{OptionalSend, Snapshot};
-use serde::{Deserialize, Serialize};
 use tonic::Request;
 
 use super::peers::{Peer, Peers};
@@ -32,7 +31,6 @@ use crate::raft::types::{
 const BACKOFF: Duration = Duration::from_millis(200);
 
 /// AppendEntries, and what the follower acknowledged before.
-#[derive(Serialize, Deserialize)]
 pub struct Append {
     /// What the target acknowledged to this leader before.
     pub acknowledged: Option<LogId>,
@@ -41,7 +39,6 @@ pub struct Append {
 
 /// A request for a vote, with what the candidate remembers of the voter, and the vote of the leader that
 /// asked it to take over.
-#[derive(Serialize, Deserialize)]
 pub struct AskVote {
     pub remembered: Option<Acknowledged>,
     pub handed_by: Option<Vote>,

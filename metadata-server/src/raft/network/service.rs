@@ -13,7 +13,6 @@ use dfs_types::ClusterId;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use openraft::Snapshot;
 use openraft::error::RaftError;
-use serde::Serialize;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -33,7 +32,7 @@ use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::open::mark_lost;
 use crate::raft::storage::state_store::StateStore;
 use crate::raft::transfer::{fetch, source};
-use crate::raft::types::{AppendResponse, Raft, SnapshotResponse, Vote, decode, encode};
+use crate::raft::types::{AppendResponse, Frozen, Raft, SnapshotResponse, Vote, decode, encode};
 use crate::space::Space;
 
 /// What the service needs of this member.
@@ -83,7 +82,7 @@ fn member<T>(request: &Request<T>) -> Result<&Identity, Status> {
     require_peer(request.extensions(), Role::MetadataServer).map_err(|error| to_status(&error))
 }
 
-fn answer(raft_id: u64, payload: &impl Serialize) -> Response<v1::RaftMessage> {
+fn answer(raft_id: u64, payload: &impl Frozen) -> Response<v1::RaftMessage> {
     let target_raft_id = raft_id.to_be_bytes().to_vec().into();
     Response::new(v1::RaftMessage { target_raft_id, payload: encode(payload).into() })
 }
@@ -93,7 +92,7 @@ fn stopped<E: std::error::Error>(error: RaftError<u64, E>) -> Status {
 }
 
 impl Local {
-    fn take<T: serde::de::DeserializeOwned>(&self, request: Request<v1::RaftMessage>) -> Result<T, Status> {
+    fn take<T: Frozen>(&self, request: Request<v1::RaftMessage>) -> Result<T, Status> {
         member(&request)?;
         let message = request.into_inner();
         self.is_meant(&message.target_raft_id)?;

@@ -9,7 +9,6 @@ use std::path::Path;
 
 use dfs_types::{ClusterId, Entropy, OsEntropy};
 use rustix::fs::{FlockOperation, flock};
-use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::files;
@@ -20,7 +19,7 @@ const MAGIC: &[u8; 8] = b"dfs-meta";
 const CHECK_BYTES: usize = 16;
 
 /// The member that a formatted directory belongs to.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
     pub name: String,
     pub cluster: [u8; 16],

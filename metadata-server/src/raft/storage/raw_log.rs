@@ -5,7 +5,7 @@ use std::path::Path;
 use rocksdb::{ColumnFamily, DB, ReadOptions, WriteBatch, WriteOptions};
 
 use crate::kv::{Damage, StoreOptions, log_options};
-use crate::raft::types::{Entry, LogId, Vote, decode, encode};
+use crate::raft::types::{Entry, Frozen, LogId, Vote, decode, encode};
 
 const IDENTITY: &[u8] = b"identity";
 pub(super) const VOTE: &[u8] = b"vote";
@@ -67,7 +67,7 @@ impl RawLog {
         self.row(IDENTITY)
     }
 
-    fn row<T: serde::de::DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, LogError> {
+    fn row<T: Frozen>(&self, key: &[u8]) -> Result<Option<T>, LogError> {
         let Some(bytes) = self.db.get(key)? else { return Ok(None) };
         decode(&bytes)
             .map(Some)

@@ -8,13 +8,12 @@ use dfs_types::limits::MAX_FORMER_MEMBERS;
 use metadata_core::kv::{KvError, KvRead, WriteSet};
 use openraft::{EntryPayload, Membership};
 use prost::Message;
-use serde::{Deserialize, Serialize};
 
 use super::machine::Machine;
 use super::spans;
 use super::state_store::StateError;
 use crate::kv::StateDb;
-use crate::raft::types::{Entry, LogId, Node, Results, StoredMembership, decode, encode};
+use crate::raft::types::{Entry, Frozen, LogId, Node, Results, StoredMembership, decode, encode};
 
 pub(super) const APPLIED: &[u8] = b"applied";
 const MEMBERSHIP: &[u8] = b"membership";
@@ -26,10 +25,7 @@ const FORMER: &[u8] = b"former";
 /// Up to which position old keys were erased, and by which raft id (`members/erase.rs`).
 pub(super) const ERASED: &[u8] = b"erased";
 
-pub(super) fn row<T: serde::de::DeserializeOwned>(
-    bytes: Option<Vec<u8>>,
-    what: &str,
-) -> Result<Option<T>, KvError> {
+pub(super) fn row<T: Frozen>(bytes: Option<Vec<u8>>, what: &str) -> Result<Option<T>, KvError> {
     let Some(bytes) = bytes else { return Ok(None) };
     decode(&bytes).map(Some).map_err(|error| KvError::new(format!("Raft's row {what} is {error}"), true))
 }
@@ -74,7 +70,7 @@ pub fn found(
 }
 
 /// Raft ids that must never vote or lead again, and from which log id on the state went on without them.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fence {
     pub since: Option<LogId>,
     pub raft_ids: BTreeSet<u64>,

@@ -17,8 +17,6 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::raft::types::{LogId, Vote, decode, encode};
 
 const MAGIC: &[u8; 8] = b"dfs-slot";
@@ -29,7 +27,7 @@ const CHECK_BYTES: usize = 16;
 pub const LAZY_GAP: Duration = Duration::from_millis(20);
 
 /// What is durable in the log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Witness {
     pub raft_id: u64,
     pub vote: Option<Vote>,
