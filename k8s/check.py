@@ -99,6 +99,8 @@ class Checker:
         self.apart(place, spec)
         self.want(spec.get("podManagementPolicy") == "Parallel", place,
                   "members wait for each other: one after the other they never get ready")
+        self.want(spec.get("updateStrategy") == {"type": "OnDelete"}, place,
+                  "a rolling update would stop a pod while one with a lower number is not ready")
         retention = spec.get("persistentVolumeClaimRetentionPolicy", {})
         self.want(retention == {"whenDeleted": "Retain", "whenScaled": "Retain"}, place,
                   "volumes would be deleted with it")
@@ -395,6 +397,7 @@ def breakages(documents):
         "plain probe": lambda d: container(d)["livenessProbe"]["httpGet"].pop("scheme"),
         "no startup probe": lambda d: container(d).pop("startupProbe"),
         "one after the other": lambda d: stateful_set(d).update(podManagementPolicy="OrderedReady"),
+        "rolling update": lambda d: stateful_set(d, "metadata").update(updateStrategy={"type": "RollingUpdate"}),
         "volumes deleted": lambda d: stateful_set(d).pop("persistentVolumeClaimRetentionPolicy"),
         "four members": lambda d: stateful_set(d, "metadata").update(replicas=4),
         "unready names": lambda d: [s["spec"].pop("publishNotReadyAddresses", None) for s in d if s["kind"] == "Service"],

@@ -58,6 +58,8 @@ check() {
   # Makes sure that the validator does find a mistake.
   sed 's/ podManagementPolicy:/ podManagmentPolicy:/' "$work/small.yaml" > "$work/broken.yaml"
   ! "$tools/bin/kubernetes-validate" --strict -k "${versions[0]}" "$work/broken.yaml" >/dev/null 2>&1 || die "the validator accepts a misspelt field"
+  stage "scripts/k8s-rollout.sh"
+  k8s/rollout-test.sh
   stage "rules of our own"
   for name in metadata-server chunk-server gateway ipfs-bridge; do
     [ -x "$bin/$name" ] || die "$bin/$name is missing: IPFS=1 make build"

@@ -28,7 +28,8 @@ spec:
   serviceName: chunk
   replicas: 3
   podManagementPolicy: Parallel
-  updateStrategy: { type: RollingUpdate }
+  # scripts/k8s-rollout.sh replaces the pods, for the reason given in metadata.yaml.
+  updateStrategy: { type: OnDelete }
   # Longer than it takes until a restarted node counts as up.
   minReadySeconds: 20
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }

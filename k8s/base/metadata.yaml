@@ -40,8 +40,9 @@ spec:
   replicas: 3
   # All pods start at once, because none is ready before a majority runs.
   podManagementPolicy: Parallel
-  # Pods are updated one at a time. Each must be ready before the next one stops.
-  updateStrategy: { type: RollingUpdate }
+  # With Parallel, a RollingUpdate stops a pod while one with a lower number is down or lags, and the majority is gone.
+  # scripts/k8s-rollout.sh replaces a pod only while all others are ready.
+  updateStrategy: { type: OnDelete }
   minReadySeconds: 10
   # Volumes are kept, because their data cannot be made again.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }

@@ -661,7 +661,7 @@ spec:
           defaultMode: 256
           secretName: chunk-tls
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim
@@ -834,7 +834,7 @@ spec:
           defaultMode: 256
           secretName: cluster-keys
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim

@@ -465,7 +465,7 @@ spec:
           defaultMode: 256
           secretName: chunk-tls
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim
@@ -638,7 +638,7 @@ spec:
           defaultMode: 256
           secretName: cluster-keys
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim

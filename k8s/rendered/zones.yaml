@@ -462,7 +462,7 @@ spec:
           defaultMode: 256
           secretName: chunk-tls
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim
@@ -633,7 +633,7 @@ spec:
           defaultMode: 256
           secretName: cluster-keys
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   volumeClaimTemplates:
   - apiVersion: v1
     kind: PersistentVolumeClaim
