@@ -5,18 +5,26 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use dfs_types::limits::NODE_SUSPECT_MS;
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Process, checked};
 use crate::content;
 use crate::net::{Net, Trouble, both_ways};
-use crate::wait::until;
+use crate::wait::{throughout, until};
 
 pub const LARGE_PACKETS_VANISH: Scenario = Scenario {
     name: "large-packets-vanish",
     about: "Packets above 1,000 bytes vanish between the leader and its followers. Another member takes over, \
             and later commands do not wait for the old leader.",
     run: large_packets_vanish,
+};
+
+pub const NODES_FOLLOW_THE_LEADER: Scenario = Scenario {
+    name: "nodes-follow-the-leader",
+    about: "The leader that all chunk servers report to loses large packets to its followers, and later one \
+            loses all packets. The chunk servers find each successor, and no put fails there.",
+    run: nodes_follow_the_leader,
 };
 
 /// The metadata servers keep a file of this size themselves, so each put is one large message to the followers.
@@ -84,6 +92,66 @@ fn large_packets_vanish(context: &Context) -> Result<()> {
         content::check_reader(&back[..], context.seed, "source", LENGTH).with_context(|| name.clone())?;
     }
     Ok(())
+}
+
+/// A replaced leader that hears nothing of its successor must not keep the chunk servers' heartbeats. The successor would
+/// refuse puts with "0 are up".
+fn nodes_follow_the_leader(context: &Context) -> Result<()> {
+    let (cluster, net) = Net::start(&ClusterOptions::default(), context.seed)?;
+    cluster.dfsctl(["bucket", "create", "large"])?;
+    let (source, mut puts) = (cluster.scratch().join("source"), 0);
+    let nodes = cluster.names("chunk-server")?;
+    let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
+    let troubles =
+        [Trouble { largest: Some(1000), ..Trouble::default() }, Trouble { cut: true, ..Trouble::default() }];
+    for trouble in troubles {
+        let leader = cluster.leader()?;
+        let followers: Vec<String> =
+            cluster.names("metadata-server")?.into_iter().filter(|id| *id != leader).collect();
+        let followers: Vec<&str> = followers.iter().map(String::as_str).collect();
+        let detour = net.cut(&nodes, &followers);
+        // The first one may have been on its way.
+        next_heartbeats(&cluster)?;
+        next_heartbeats(&cluster)?;
+        drop(detour);
+
+        let config = asks_first(&cluster, followers[0])?;
+        let mut put = |length: u64| -> Result<()> {
+            puts += 1;
+            let target = format!("dfs://large/{puts}");
+            content::write_file(&source, context.seed, &target, length)?;
+            let mut command = cluster.command([Path::new("put"), &source, Path::new(&target)]);
+            command.env("DFSCTL_CONFIG", &config);
+            checked(&target, command.env("XDG_STATE_HOME", cluster.scratch().join("state")).output()?)
+                .map(drop)
+        };
+        let fault = net.trouble(both_ways(&[&leader], &followers), trouble);
+        // Only another leader can commit this.
+        until("another member to take over", PATIENCE, || put(LENGTH))
+            .with_context(|| cluster.log_tails(12))?;
+        let until_suspect = Duration::from_millis(NODE_SUSPECT_MS + 2_000);
+        throughout("puts of chunks", until_suspect, || put(100_000))
+            .with_context(|| cluster.log_tails(12))?;
+        put(100_000).with_context(|| cluster.log_tails(12))?;
+        drop(fault);
+        cluster.all_ready(PATIENCE)?;
+    }
+    Ok(())
+}
+
+/// Waits until the leader has heard every chunk server once more.
+fn next_heartbeats(cluster: &Cluster) -> Result<()> {
+    let heard = || -> Result<Vec<String>> {
+        let listed = cluster.json(["node", "ls"])?;
+        let nodes = listed["nodes"].as_array().context("nodes")?;
+        Ok(nodes.iter().map(|node| node["last_heartbeat"].to_string()).collect())
+    };
+    let before = heard()?;
+    until("a heartbeat of every chunk server", PATIENCE, || {
+        let now = heard()?;
+        ensure!(now.iter().zip(&before).all(|(now, before)| now != before), "{now:?}");
+        Ok(())
+    })
 }
 
 /// A configuration of `dfsctl` that names this metadata server first.

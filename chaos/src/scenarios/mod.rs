@@ -162,6 +162,7 @@ pub const SCENARIOS: &[Scenario] = &[
     partitions::FIVE_VOTERS,
     partitions::ISOLATED_MEMBER_RETURNS,
     large_packets::LARGE_PACKETS_VANISH,
+    large_packets::NODES_FOLLOW_THE_LEADER,
     partitions::LEADER_CUT_OFF,
     partitions::ONE_WAY_PARTITION,
     nodes::ORPHANS_COLLECTED,

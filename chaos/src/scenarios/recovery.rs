@@ -182,10 +182,7 @@ fn restore_with_replaced_key(_: &Context) -> Result<()> {
         let listed = successor(&["cluster", "members", "ls"])?;
         let members = listed["members"].as_array().context("members")?;
         ensure!(
-            members
-                .iter()
-                .filter(|member| member["role"] == "leader" || member["role"] == "voter")
-                .count()
+            members.iter().filter(|member| member["role"] == "leader" || member["role"] == "voter").count()
                 == 3,
             "{listed}"
         );

@@ -40,6 +40,9 @@ fn changed_state(now: NodeState, verdict: Verdict, heard: bool) -> Option<NodeSt
 pub async fn step(operations: &Operations, _timing: Timing) -> Result<Next, DfsError> {
     let nodes = query::nodes(&operations.parts.consensus.local_view()?)?;
     let (registry, times) = (&operations.parts.registry, operations.parts.liveness);
+    if !operations.parts.consensus.leader_is_well() {
+        registry.restart_listening(operations.now());
+    }
     for found in nodes {
         let row = found.row;
         let node = NodeId::new(row.node_id.as_str())?;

@@ -75,8 +75,12 @@ impl NodeRegistry {
         true
     }
 
-    /// What the silence of a node says now. Silence is counted from the beginning of this
-    /// leadership at the earliest.
+    /// This leader has no quorum and refuses heartbeats, so silence up to now says nothing about a node.
+    pub fn restart_listening(&self, now: MonotonicMillis) {
+        self.lock().listening_since = now;
+    }
+
+    /// What the silence of a node says now. Silence counts only while this leader has been listening.
     pub fn verdict(
         &self,
         node: &NodeId,
@@ -87,7 +91,7 @@ impl NodeRegistry {
         let known = self.lock();
         let life = known.lives.get(node).filter(|life| life.incarnation == incarnation);
         let heard = life.and_then(|life| life.heard).unwrap_or(0);
-        let silent = now.saturating_sub(heard.max(known.leading_since));
+        let silent = now.saturating_sub(heard.max(known.listening_since));
         if silent >= times.down_ms {
             Verdict::Down
         } else if silent >= times.suspect_ms {
@@ -97,10 +101,11 @@ impl NodeRegistry {
         }
     }
 
-    /// Whether this leader has heard this incarnation.
+    /// Whether this leader has heard this incarnation since it began to listen.
     pub fn was_heard(&self, node: &NodeId, incarnation: Incarnation) -> bool {
         let known = self.lock();
-        known.lives.get(node).is_some_and(|life| life.incarnation == incarnation && life.heard.is_some())
+        let life = known.lives.get(node).filter(|life| life.incarnation == incarnation);
+        life.and_then(|life| life.heard).is_some_and(|heard| heard >= known.listening_since)
     }
 
     /// Whether the node answers, as far as this leader can tell: heard in time, or up by the state and

@@ -63,7 +63,8 @@ pub struct NodeLife {
 pub(super) struct Known {
     /// The term of the leadership in which this was heard; 0: none yet.
     term: u64,
-    pub(super) leading_since: MonotonicMillis,
+    /// The beginning of this leadership, or the last time at which it had no quorum.
+    pub(super) listening_since: MonotonicMillis,
     pub(super) lives: BTreeMap<NodeId, NodeLife>,
     pub(super) faults: BTreeSet<(NodeId, ChunkKey)>,
     pub(super) walk_wishes: BTreeSet<NodeId>,
@@ -108,7 +109,7 @@ impl NodeRegistry {
             };
             (known.node, life)
         });
-        *known = Known { term, leading_since: now, lives: lives.collect(), ..Known::default() };
+        *known = Known { term, listening_since: now, lives: lives.collect(), ..Known::default() };
     }
 
     pub fn life(&self, node: &NodeId) -> Option<NodeLife> {

@@ -31,6 +31,18 @@ fn silence_becomes_suspicion_becomes_death() {
 }
 
 #[test]
+fn silence_without_a_quorum_neither_condemns_nor_revives_a_node() {
+    let node = NodeId::new("n1").unwrap();
+    let registry = registry_with(&node, 1_000_000);
+    registry.restart_listening(1_060_000);
+    assert_eq!(registry.verdict(&node, INCARNATION, TIMES, 1_064_999), Verdict::Up);
+    assert_eq!(registry.verdict(&node, INCARNATION, TIMES, 1_065_000), Verdict::Suspect);
+    assert!(!registry.was_heard(&node, INCARNATION));
+    assert!(registry.heard(&node, &v1::HeartbeatRequest::default(), INCARNATION, (1_061_000, 0)));
+    assert!(registry.was_heard(&node, INCARNATION));
+}
+
+#[test]
 fn a_new_leader_judges_nobody_before_one_interval() {
     let node = NodeId::new("n1").unwrap();
     let registry = NodeRegistry::default();

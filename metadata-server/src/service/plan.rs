@@ -15,8 +15,9 @@ use metadata_core::placement::{Candidate, place};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
 
-use super::grants::{GrantFor, NodeTable};
+use super::grants::{GrantFor, NodeAt, NodeTable};
 use super::session::Session;
+use crate::node_registry::heartbeats::Verdict;
 use crate::raft::StateView;
 
 /// Most nodes a caller may exclude.
@@ -149,7 +150,7 @@ impl Session {
     ///
     /// # Errors
     /// `not_enough_nodes`, with the number of nodes of each kind. `unavailable` if there would be enough nodes, and some of
-    /// them are still opening their stores, as after a power loss: then waiting helps.
+    /// them are still opening their stores, as after a power loss, or have not found a new leader yet: then waiting helps.
     pub(super) fn choose(
         &self,
         table: &NodeTable,
@@ -196,6 +197,16 @@ impl Session {
                 ),
             ));
         }
+        let awaited = table.iter().filter(|at| !exclude.contains(&at.node) && self.is_awaited(at)).count();
+        if roomy.len() < min_ack && roomy.len() + opening + awaited >= min_ack {
+            return Err(DfsError::new(
+                ErrorCode::Unavailable,
+                format!(
+                    "{min_ack} nodes must have the chunk before a commit: {live} are up, and the leader waits to hear \
+                     from {awaited} more: try again"
+                ),
+            ));
+        }
         let excluded = roomy.iter().filter(|candidate| exclude.contains(&candidate.node)).count();
         Err(DfsError::new(
             ErrorCode::NotEnoughNodes,
@@ -206,6 +217,16 @@ impl Session {
                 roomy.len(),
             ),
         ))
+    }
+
+    /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,
+    /// or it has just been heard again.
+    fn is_awaited(&self, at: &NodeAt) -> bool {
+        let (registry, times, now) = (&self.parts().registry, self.parts().liveness, self.operations.now());
+        !at.takes_chunks()
+            && matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Suspect)
+            && (at.alive || !registry.was_heard(&at.node, at.incarnation))
+            && registry.verdict(&at.node, at.incarnation, times, now) != Verdict::Down
     }
 
     /// One grant per node for the bytes planned there.

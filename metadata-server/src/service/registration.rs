@@ -327,6 +327,12 @@ impl Session {
         &self,
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, DfsError> {
+        // A leader that is cut off from the other members does not learn that it was replaced. If it kept its nodes, its
+        // successor would hear none of them.
+        if !self.parts().consensus.leader_is_well() {
+            let why = format!("{} has lost its quorum: ask another metadata server", self.parts().name);
+            return Err(DfsError::new(ErrorCode::Unavailable, why));
+        }
         let node = NodeId::new(request.node_id.as_str())?;
         let incarnation = Incarnation::from_slice(&request.incarnation)?;
         let now = (self.operations.now(), self.parts().clock.unix_millis());

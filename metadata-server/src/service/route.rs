@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::raft_client::RaftClient;
-use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
+use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, NODE_SUSPECT_MS};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::future::BoxFuture;
 use server_kit::request_id;
@@ -34,6 +34,9 @@ const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// The least time for one hop, if the call has so much left. When it is over, another leader is looked for.
 const LEAST_HOP_TIME: Duration = Duration::from_millis(4_000);
+/// How long a node's heartbeat waits for a leader. The node has to try the other members before a leader that only they
+/// reach takes it for suspect.
+const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(NODE_SUSPECT_MS / 5);
 
 /// What one hop may take when so much of the call's time is left. A patient caller gives a slow leader more time, and there is
 /// still some for another try.
@@ -101,6 +104,10 @@ impl Operations {
         lost: &mut bool,
     ) -> Result<Bytes, DfsError> {
         let mut tries = Tries::new();
+        let last_try = match request.method() {
+            Method::Heartbeat => call.deadline.min(Instant::now() + HEARTBEAT_PATIENCE),
+            _ => call.deadline,
+        };
         let mut encoded: Option<Bytes> = None;
         loop {
             let answer = if self.leads() {
@@ -128,7 +135,7 @@ impl Operations {
             } else {
                 Err(self.no_leader()?)
             };
-            if !tries.again(answer.as_ref().err(), call.deadline).await {
+            if !tries.again(answer.as_ref().err(), last_try).await {
                 return answer;
             }
         }

@@ -7,6 +7,7 @@ mod certificates;
 mod describe;
 mod disks;
 mod gateway;
+mod heartbeats;
 mod inconsistent;
 mod links;
 mod listed_copies;
