@@ -165,6 +165,7 @@ impl Consensus {
         let network = |opened: &Opened| Network {
             peers: peers.clone(),
             order: order.clone(),
+            leaving: leaving.clone(),
             others: Arc::clone(&others),
             stores: Stores { log: opened.log.clone(), state: Arc::clone(&opened.state) },
         };

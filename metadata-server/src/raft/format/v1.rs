@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::Frozen;
 use crate::raft::members::rollback_guard::Acknowledged;
 
-use crate::raft::network::client::{Append, AskVote};
+use crate::raft::network::append::Append;
+use crate::raft::network::client::AskVote;
 use crate::raft::storage::identity::Identity;
 use crate::raft::storage::state_rows::Fence;
 use crate::raft::storage::witness::Witness;

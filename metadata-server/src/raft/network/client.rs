@@ -1,9 +1,4 @@
-//! openraft's calls to other members. Each has the deadline that openraft gives it.
-//!
-//! An answer that contradicts what the peer acknowledged before is not given to openraft, because openraft 0.9 has
-//! only a debug assertion against it, and would compute nonsense in a release build. Instead the peer is quarantined.
-//! Each AppendEntries also tells the follower what it acknowledged, so that it can stop itself before it votes (see
-//! `service.rs`).
+//! openraft's calls to other members. AppendEntries is in `append.rs`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -18,24 +13,18 @@ use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
 use openraft::{OptionalSend, Snapshot};
 use tonic::Request;
 
+use super::append::{Appender, Follower};
 use super::peers::{Peer, Peers};
-use crate::raft::members::hand_off::Order;
+use crate::raft::members::hand_off::{Leaving, Order};
 use crate::raft::members::rollback_guard::{Acknowledged, AcknowledgedByOthers};
 use crate::raft::transfer::sender::{SnapshotSender, Stores};
 use crate::raft::types::{
-    AppendRequest, AppendResponse, LogId, Node, SnapshotResponse, TypeConfig, Vote, VoteRequest,
-    VoteResponse, decode, encode,
+    AppendRequest, AppendResponse, Node, SnapshotResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
+    decode, encode,
 };
 
 /// Time between two attempts to reach a peer.
 const BACKOFF: Duration = Duration::from_millis(200);
-
-/// AppendEntries, and what the follower acknowledged before.
-pub struct Append {
-    /// What the target acknowledged to this leader before.
-    pub acknowledged: Option<LogId>,
-    pub request: AppendRequest,
-}
 
 /// A request for a vote, with what the candidate remembers of the voter, and the vote of the leader that
 /// asked it to take over.
@@ -56,6 +45,14 @@ impl Failed {
     }
 }
 
+/// A call to the raft id `target`.
+pub fn message(target: u64, payload: Vec<u8>, deadline: Duration) -> Request<v1::RaftMessage> {
+    let target_raft_id = target.to_be_bytes().to_vec().into();
+    let mut request = Request::new(v1::RaftMessage { target_raft_id, payload: payload.into() });
+    request.set_timeout(deadline);
+    request
+}
+
 type CallError = RPCError<u64, Node, RaftError<u64>>;
 
 fn unreachable(error: Failed) -> CallError {
@@ -66,6 +63,7 @@ fn unreachable(error: Failed) -> CallError {
 pub struct Network {
     pub peers: Peers,
     pub order: Order,
+    pub leaving: Leaving,
     pub others: Arc<AcknowledgedByOthers>,
     pub stores: Stores,
 }
@@ -77,12 +75,15 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         let (peers, others) = (self.peers.clone(), Arc::clone(&self.others));
         let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
         let (peer, order) = (self.peers.peer(target), self.order.clone());
-        Client { peers, order, others, snapshots, peer, target, node: node.clone() }
+        let follower = Follower { peers: peers.clone(), peer: Arc::clone(&peer), target, node: node.clone() };
+        let appender = Appender::new(follower, self.leaving.clone());
+        Client { appender, peers, order, others, snapshots, peer, target, node: node.clone() }
     }
 }
 
 /// Calls to one raft id.
 pub struct Client {
+    appender: Appender,
     peers: Peers,
     order: Order,
     others: Arc<AcknowledgedByOthers>,
@@ -93,13 +94,6 @@ pub struct Client {
 }
 
 impl Client {
-    fn message(&self, payload: Vec<u8>, deadline: Duration) -> Request<v1::RaftMessage> {
-        let target_raft_id = self.target.to_be_bytes().to_vec().into();
-        let mut request = Request::new(v1::RaftMessage { target_raft_id, payload: payload.into() });
-        request.set_timeout(deadline);
-        request
-    }
-
     fn usable(&self) -> Result<(), Failed> {
         match self.peer.is_quarantined() {
             true => Err(Failed::new("quarantined: it lost entries it had acknowledged")),
@@ -107,39 +101,16 @@ impl Client {
         }
     }
 
-    async fn append(&self, request: AppendRequest, deadline: Duration) -> Result<AppendResponse, Failed> {
+    async fn append(&mut self, request: AppendRequest, deadline: Duration) -> Result<AppendResponse, Failed> {
         self.usable()?;
-        let (vote, before) = (request.vote, request.prev_log_id);
-        let upto = request.entries.last().map(|entry| entry.log_id).or(before);
-        let append = Append { acknowledged: self.peer.acknowledged(vote), request };
-        let message = self.message(encode(&append), deadline);
-        let mut client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-        let answer = client.append_entries(message).await.map_err(Failed::new)?.into_inner();
-        let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
-        match &response {
-            AppendResponse::Success => self.peer.acknowledge(vote, upto),
-            AppendResponse::PartialSuccess(upto) => self.peer.acknowledge(vote, *upto),
-            AppendResponse::Conflict if before.is_some() && self.peer.acknowledged(vote) >= before => {
-                if self.peer.quarantine() {
-                    tracing::error!(
-                        member = self.node.name,
-                        raft_id = self.target,
-                        acknowledged = ?self.peer.acknowledged(vote),
-                        "a member lost entries it had acknowledged: quarantined; wipe it and add it again"
-                    );
-                }
-                return Err(Failed::new("lost entries it had acknowledged"));
-            }
-            AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
-        }
-        Ok(response)
+        self.appender.append(request, deadline).await
     }
 
     async fn ask_vote(&self, request: VoteRequest, deadline: Duration) -> Result<VoteResponse, Failed> {
         self.usable()?;
         let handed_by = self.order.for_request(&request);
         let ask = AskVote { remembered: self.others.of(self.target), handed_by, request };
-        let message = self.message(encode(&ask), deadline);
+        let message = message(self.target, encode(&ask), deadline);
         let mut client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
         let answer = client.vote(message).await.map_err(Failed::new)?.into_inner();
         decode(&answer.payload).map_err(Failed::new)

@@ -1,5 +1,6 @@
 //! The way between members: calls to the others, the service that takes theirs, and files of a state on their way.
 
+pub mod append;
 pub mod client;
 pub mod hello;
 pub mod peers;

@@ -1,4 +1,4 @@
-//! The other members as this one knows them: one shared channel to each, what each acknowledged to this leader, and
+//! The other members as this one knows them: the channels to each, what each acknowledged to this leader, and
 //! which of them lost what they had acknowledged and are quarantined.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,8 @@ use crate::raft::types::{LogId, Vote};
 #[derive(Clone)]
 pub struct Peers {
     pool: ChannelPool,
+    /// Only for AppendEntries with entries (`append.rs`).
+    entries: ChannelPool,
     peers: Arc<Mutex<BTreeMap<u64, Arc<Peer>>>>,
 }
 
@@ -33,7 +35,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Peers {
     pub fn new(pool: ChannelPool) -> Self {
-        Self { pool, peers: Arc::default() }
+        Self { entries: ChannelPool::new(pool.dialer().clone()), pool, peers: Arc::default() }
     }
 
     pub fn peer(&self, raft_id: u64) -> Arc<Peer> {
@@ -52,10 +54,19 @@ impl Peers {
         }
     }
 
-    /// A client over the channel shared by all calls to the member. Does not connect yet.
+    /// A client over the channel that short calls to the member share. Does not connect yet.
     pub fn client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
+        Self::client_from(&self.pool, name, address)
+    }
+
+    /// A client over the channel that carries log entries to the member.
+    pub fn entries_client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
+        Self::client_from(&self.entries, name, address)
+    }
+
+    fn client_from(pool: &ChannelPool, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
         let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
-        Ok(client_over(self.pool.get(address, &expect)?))
+        Ok(client_over(pool.get(address, &expect)?))
     }
 
     /// A client with a connection of its own, for a snapshot. On the shared one many calls are cancelled, and h2 closes a

@@ -18,7 +18,8 @@ use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use transport::{Identity, Role, require_peer};
 
-use super::client::{Append, AskVote};
+use super::append::Append;
+use super::client::AskVote;
 use super::hello::Greeter;
 use super::state_files::{self, Received};
 use crate::kv::Compression;

@@ -1,4 +1,4 @@
-//! Faults of a group in one process: a network that loses large messages, and disks that fill up.
+//! Faults of a group in one process: a network that loses large messages or is slow, and disks that fill up.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,6 +20,8 @@ use crate::space::{Disk, Space, SpaceSettings, Volume};
 #[derive(Clone, Default)]
 pub(super) struct Losses {
     links: Arc<Mutex<BTreeMap<(String, String), usize>>>,
+    /// By the member that receives.
+    slow: Arc<Mutex<BTreeMap<String, SlowLink>>>,
     /// Orders to take over the lead vanish too.
     pub(super) orders: Arc<AtomicBool>,
     /// For so many milliseconds a snapshot is on its way.
@@ -27,7 +29,28 @@ pub(super) struct Losses {
     pub(super) tap: Tap,
 }
 
+/// An AppendEntries arrives only if its sender waits until it has crossed this.
+#[derive(Clone, Copy)]
+pub(super) struct SlowLink {
+    pub(super) bytes_per_second: u64,
+    pub(super) delay: Duration,
+}
+
+impl SlowLink {
+    async fn carry(self, request: Request) -> Request {
+        let (head, body) = request.into_parts();
+        let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
+        let sending = Duration::from_micros(body.len() as u64 * 1_000_000 / self.bytes_per_second);
+        tokio::time::sleep(self.delay + sending).await;
+        Request::from_parts(head, Body::from(body))
+    }
+}
+
 impl Losses {
+    pub(super) fn slow_down(&self, to: &str, link: SlowLink) {
+        self.slow.lock().unwrap().insert(to.into(), link);
+    }
+
     /// Requests above `largest` bytes vanish between the two members.
     pub(super) fn lose(&self, one: &str, other: &str, largest: usize) {
         let mut links = self.links.lock().unwrap();
@@ -58,6 +81,11 @@ pub(super) async fn pass(
         // If the sender gives up meanwhile, this ends.
         tokio::time::sleep(Duration::from_millis(losses.snapshot_ms.load(Ordering::Relaxed))).await;
     }
+    let slow = losses.slow.lock().unwrap().get(&to).copied();
+    let request = match slow.filter(|_| request.uri().path().ends_with("/AppendEntries")) {
+        Some(link) => link.carry(request).await,
+        None => request,
+    };
     let from = request.extensions().get::<PeerIdentity>().and_then(|peer| peer.0.as_ref());
     let Some(largest) = from.and_then(|from| losses.on(from.id.as_str(), &to)) else {
         return next.run(request).await;

@@ -10,6 +10,7 @@ mod install;
 mod lossy;
 mod membership;
 mod recovery;
+mod slow_link;
 mod stuck;
 mod toy;
 mod transfer;

@@ -1,0 +1,47 @@
+//! Followers behind links on which an AppendEntries takes longer than a heartbeat interval.
+
+use std::time::Duration;
+
+use super::group::Group;
+use super::lossy::SlowLink;
+use super::toy::bulky;
+
+/// The link to one follower is slow while `count` commands of `bytes` are committed, and stays slow.
+async fn a_follower_catches_up(link: SlowLink, count: u64, bytes: usize) {
+    let group = Group::three_with_total(5).await;
+    let follower = group.follower().await;
+    group.losses.slow_down(&follower, link);
+    for _ in 0..count {
+        group.propose(bulky(1, bytes)).await;
+    }
+    group.agree().await;
+    assert_eq!(group.read_total().await, 5 + count);
+    group.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backlog_crosses_a_slow_link() {
+    a_follower_catches_up(SlowLink { bytes_per_second: 3_000_000, delay: Duration::ZERO }, 20, 200_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_entry_that_takes_longer_than_an_election_timeout_arrives() {
+    a_follower_catches_up(SlowLink { bytes_per_second: 90_000, delay: Duration::ZERO }, 1, 200_000).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn entries_cross_a_link_whose_latency_exceeds_the_heartbeat_interval() {
+    let link = SlowLink { bytes_per_second: 100_000_000, delay: Duration::from_millis(150) };
+    a_follower_catches_up(link, 3, 100).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_whose_links_are_all_slow_commits() {
+    let group = Group::three_with_total(5).await;
+    for name in group.running.keys() {
+        group.losses.slow_down(name, SlowLink { bytes_per_second: 1_000_000, delay: Duration::ZERO });
+    }
+    assert_eq!(group.propose(bulky(1, 200_000)).await.count, 6);
+    group.agree().await;
+    group.end().await;
+}
