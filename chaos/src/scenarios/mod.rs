@@ -64,6 +64,7 @@ mod sdk;
 mod secrecy;
 mod share_links;
 mod slow_clients;
+mod slow_follower;
 mod snapshots;
 mod start_order;
 mod store_once;
@@ -165,6 +166,7 @@ pub const SCENARIOS: &[Scenario] = &[
     large_packets::NODES_FOLLOW_THE_LEADER,
     partitions::LEADER_CUT_OFF,
     partitions::ONE_WAY_PARTITION,
+    slow_follower::SLOW_FOLLOWER,
     nodes::ORPHANS_COLLECTED,
     nodes::DRAIN_AND_REMOVE,
     nodes::REMOVE_DEAD_NODE,

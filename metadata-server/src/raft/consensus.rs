@@ -196,6 +196,16 @@ impl Consensus {
         elections::leader_is_well(&self.metrics(), &local.heard, local.election_min)
     }
 
+    /// Whether this member leads, or has applied what the leader had committed a few seconds ago. To be polled.
+    pub fn is_caught_up(&self) -> bool {
+        let (local, now) = (&self.inner.local, Instant::now());
+        if self.inner.leadership.borrow().leading && self.leader_is_well() {
+            local.catch_up.leads(now);
+        }
+        let applied = local.state.progress().borrow().applied;
+        local.catch_up.is_caught_up(applied, now)
+    }
+
     /// Returns as soon as this server knows that the member does not lead any more.
     pub async fn replaced(&self, leader: &Member) {
         let mut metrics = self.inner.local.raft.metrics();

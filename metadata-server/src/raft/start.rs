@@ -12,6 +12,7 @@ use super::api::{Leadership, RaftSettings};
 use super::background::{stop_when_lost, tidy, watch_lead};
 use super::consensus::{Consensus, Inner};
 use super::ending::CLOSE_LIMIT;
+use super::members::catch_up::CatchUp;
 use super::members::damage;
 use super::members::disk_rooms::DiskRooms;
 use super::members::elections::{self, Heard};
@@ -241,6 +242,7 @@ impl Consensus {
             log,
             state,
             heard,
+            catch_up: CatchUp::default(),
             greeter,
             lost,
             receiving: Semaphore::new(1),

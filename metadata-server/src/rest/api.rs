@@ -49,7 +49,7 @@ fn health() {}
 
 /// May the server be sent requests?
 ///
-/// No credential needed. 503 while it starts, drains, or has no leader; `reasons` says which.
+/// No credential needed. 503 while it starts, drains, has no leader, or lags behind the leader; `reasons` says which.
 #[utoipa::path(get, path = "/ready", tag = "server", operation_id = "ready", security(()),
     responses((status = 200, description = "Ready.", body = docs::HealthAnswer), (status = 503, description = "Not ready.", body = docs::HealthAnswer), docs::OfOpen))]
 #[allow(dead_code)]

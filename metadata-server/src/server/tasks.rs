@@ -69,9 +69,11 @@ pub(super) async fn watch_readiness(
         };
         operations.follow_revoked_certificates();
         operations.note_own_certificate();
+        let is_caught_up = operations.parts.consensus.is_caught_up();
         match (there_is_a_cluster, operations.parts.consensus.leader_is_well()) {
             (Err(why), _) => health.not_ready(CLUSTER, why),
-            (Ok(true), true) => health.ready(CLUSTER),
+            (Ok(true), true) if is_caught_up => health.ready(CLUSTER),
+            (Ok(true), true) => health.not_ready(CLUSTER, "catching up with the leader"),
             (Ok(true), false) => match operations.parts.consensus.way_back() {
                 Some(command) => {
                     health

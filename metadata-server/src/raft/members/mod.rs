@@ -1,6 +1,7 @@
 //! Who the members are, who of them may lead, and how a member finds out that it has lost something.
 
 pub mod agreement;
+pub mod catch_up;
 pub mod damage;
 pub mod disk_rooms;
 pub mod elections;

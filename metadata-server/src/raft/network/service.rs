@@ -24,6 +24,7 @@ use super::hello::Greeter;
 use super::state_files::{self, Received};
 use crate::kv::Compression;
 use crate::raft::api::ForwardHandler;
+use crate::raft::members::catch_up::CatchUp;
 use crate::raft::members::elections::{Heard, leader_is_well};
 use crate::raft::members::hand_off::{self, Leaving, Order};
 use crate::raft::members::membership::Membership;
@@ -53,6 +54,7 @@ pub struct Local {
     pub log: LogStore,
     pub state: Arc<StateStore>,
     pub heard: Heard,
+    pub catch_up: CatchUp,
     pub greeter: Greeter,
     /// Why this member must end, once it knows.
     pub lost: watch::Sender<Option<String>>,
@@ -198,8 +200,10 @@ impl RaftRpc for RaftService {
             // The leader goes on with the others, and its heartbeats are still answered.
             return Err(Status::resource_exhausted("the disk of this member is full"));
         }
+        let (leader, committed) = (append.request.vote, append.request.leader_commit);
         let response = self.local.raft.append_entries(append.request).await.map_err(stopped)?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
+            self.local.catch_up.heard(leader, committed, tokio::time::Instant::now());
             self.local.heard.now();
         }
         Ok(answer(self.local.raft_id, &response))

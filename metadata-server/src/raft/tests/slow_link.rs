@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::group::Group;
+use tokio::time::{sleep, timeout};
+
+use super::group::{Group, PATIENCE};
 use super::lossy::SlowLink;
 use super::toy::bulky;
 
@@ -43,5 +45,30 @@ async fn a_group_whose_links_are_all_slow_commits() {
     }
     assert_eq!(group.propose(bulky(1, 200_000)).await.count, 6);
     group.agree().await;
+    group.end().await;
+}
+
+async fn until(what: &str, holds: impl Fn() -> bool) {
+    let polling = async {
+        while !holds() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(PATIENCE, polling).await.expect(what);
+}
+
+/// Hearing the leader was enough for `/ready`, however much of the log a member lacked.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_hears_the_leader_and_lacks_entries_has_not_caught_up() {
+    let mut group = Group::three_with_total(5).await;
+    let (leader, late) = (group.leader().await, group.follower().await);
+    group.kill(&late).await;
+    group.propose(bulky(1, 3000)).await;
+    group.losses.lose(&leader, &late, 1000);
+    group.start(&late).await;
+    until("it hears the leader", || group.at(&late).leader_is_well()).await;
+    assert!(!group.at(&late).is_caught_up());
+    group.losses.heal();
+    until("all catch up", || group.running.values().all(|member| member.consensus.is_caught_up())).await;
     group.end().await;
 }
