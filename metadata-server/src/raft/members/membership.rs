@@ -328,7 +328,13 @@ impl Membership {
         let raft_id = if name == self.greeter.name {
             self.greeter.raft_id
         } else {
-            let answer = self.greeter.ask(name, address).await?;
+            let mut answer = self.greeter.ask(name, address).await;
+            if answer.is_err() {
+                // A shared channel may report the failure of an attempt to connect from before the server started.
+                self.greeter.peers.renew(name, address);
+                answer = self.greeter.ask(name, address).await;
+            }
+            let answer = answer?;
             if answer.feature_level < feature_level {
                 return Err(DfsError::new(
                     ErrorCode::FailedPrecondition,
