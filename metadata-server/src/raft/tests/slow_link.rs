@@ -17,6 +17,9 @@ async fn a_follower_catches_up(link: SlowLink, count: u64, bytes: usize) {
         group.propose(bulky(1, bytes)).await;
     }
     group.agree().await;
+    // One request may get through by luck. Replication goes on only if the responses reach the leader too.
+    let leader = group.at(&group.leader().await);
+    until("all is acknowledged", || leader.replication_lag().get(&follower) == Some(&0)).await;
     assert_eq!(group.read_total().await, 5 + count);
     group.end().await;
 }
@@ -33,7 +36,7 @@ async fn an_entry_that_takes_longer_than_an_election_timeout_arrives() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_cross_a_link_whose_latency_exceeds_the_heartbeat_interval() {
-    let link = SlowLink { bytes_per_second: 100_000_000, delay: Duration::from_millis(150) };
+    let link = SlowLink { bytes_per_second: 100_000_000, delay: Duration::from_millis(300) };
     a_follower_catches_up(link, 3, 100).await;
 }
 
