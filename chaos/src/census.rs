@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -22,10 +22,11 @@ use metadata_core::query;
 use metadata_core::rows;
 use metadata_core::rows::chunks::Chunks;
 use metadata_core::rows::purged::PendingPurges;
-use metadata_server::kv::{Compression, StateDb, StoreOptions};
+use metadata_server::kv::StateDb;
 
 use crate::cluster::Cluster;
 use crate::disks;
+use crate::stopped_state::open_state;
 use crate::wait::until;
 
 /// What was counted. If anything is wrong, there is an error instead.
@@ -90,22 +91,11 @@ struct State {
 fn states(cluster: &Cluster) -> Result<Vec<State>> {
     let mut states = Vec::new();
     for process in cluster.role("metadata-server")? {
-        let path = current_state(&process.data_dir)?;
-        let db = StateDb::open_read_only(&path, &StoreOptions::new(Compression::None, 4 << 20))
-            .with_context(|| path.display().to_string())?;
+        let db = open_state(&process.data_dir)?;
         states.push(State { name: process.id, applied: query::applied(&db)?, db });
     }
     states.sort_by_key(|state| state.applied);
     Ok(states)
-}
-
-/// The database that `state/CURRENT` names.
-fn current_state(data_dir: &Path) -> Result<PathBuf> {
-    let pointer = std::fs::read_to_string(data_dir.join("state/CURRENT"))?;
-    match pointer.lines().nth(1) {
-        Some(name) if !name.is_empty() => Ok(data_dir.join("state").join(name)),
-        _ => bail!("state/CURRENT says {pointer:?}"),
-    }
 }
 
 /// Checks every state, and compares states of the same position. Returns how many states were compared.

@@ -37,6 +37,7 @@ mod revocation;
 pub mod scenarios;
 mod scrape;
 mod shapes;
+mod stopped_state;
 mod stored_keys;
 mod stranger;
 pub mod wait;

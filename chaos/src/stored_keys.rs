@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use dfs_types::{BucketId, FileId, Incarnation, OsEntropy, RealmId, Secret, UploadId};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -15,7 +15,8 @@ use metadata_core::rows::uploads::Uploads;
 use metadata_core::rows::versions::Versions;
 use metadata_core::rows::{self, Pair, Row};
 use metadata_server::keyring::Keyring;
-use metadata_server::kv::{Compression, StateDb, StoreOptions};
+
+use crate::stopped_state::open_state;
 
 /// The name here for the secret of an upload that shares no content with others.
 pub const OWN_REALM: &str = "the secret of an upload's own realm";
@@ -32,12 +33,6 @@ fn all<R: Row>(kv: &dyn KvRead) -> Result<Vec<Pair<R>>> {
     let found = rows::scan::<R>(kv, &(), None, MOST_ROWS)?;
     ensure!(found.len() < MOST_ROWS, "more rows than this looks at");
     Ok(found)
-}
-
-/// The state of a stopped metadata server.
-pub fn open_state(data_dir: &Path) -> Result<StateDb> {
-    let options = StoreOptions::new(Compression::None, 4 << 20);
-    Ok(StateDb::open_read_only(&current_state(data_dir)?, &options)?)
 }
 
 /// All keys that a master key wraps in the state of a stopped metadata server. They stay wrapped.
@@ -113,13 +108,4 @@ pub fn stored_keys(data_dir: &Path, master_key_file: &Path) -> Result<Vec<Stored
         }
     }
     Ok(keys)
-}
-
-/// The database that `state/CURRENT` names.
-fn current_state(data_dir: &Path) -> Result<std::path::PathBuf> {
-    let pointer = std::fs::read_to_string(data_dir.join("state/CURRENT"))?;
-    match pointer.lines().nth(1) {
-        Some(name) if !name.is_empty() => Ok(data_dir.join("state").join(name)),
-        _ => bail!("state/CURRENT says {pointer:?}"),
-    }
 }

@@ -17,7 +17,7 @@ use transport::{Authority, Identity, Role};
 use super::nothing_changes;
 use super::world::{Counted, World};
 use crate::cluster::checked;
-use crate::stored_keys::open_state;
+use crate::stopped_state::open_state;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::Case;
 use super::ask::Ask;
 use super::world::{OK, PASSWORD, Who, World, text};
-use crate::stored_keys::open_state;
+use crate::stopped_state::open_state;
 
 const HOUR_MS: u64 = 3_600_000;
 const PATIENCE: Duration = Duration::from_secs(60);

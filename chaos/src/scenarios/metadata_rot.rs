@@ -29,11 +29,10 @@ pub const FLIPPED_METADATA: Scenario = Scenario {
 type Place = (&'static str, &'static str, &'static str);
 
 /// Each is damaged once.
-const PLACES: [Place; 9] = [
+const PLACES: [Place; 8] = [
     ("log", "0", ".log"),
     ("log", "0", ".sst"),
     ("log", "MANIFEST", ""),
-    ("state", "0", ".log"),
     ("state", "0", ".sst"),
     ("state", "MANIFEST", ""),
     ("state", "0", ".blob"),
@@ -57,7 +56,7 @@ fn flips(seed: u64, places: &[(u64, Place)]) -> Result<()> {
     let cluster = Cluster::start(&ClusterOptions::default().set("DFS_SNAPSHOT_ENTRIES", 200))?;
     let ledger = Ledger::new(&cluster, seed)?;
     ledger.put(6)?;
-    // At its start a member writes its log into tables.
+    // A member flushes its state when it stops, and its log when it starts.
     for member in cluster.names("metadata-server")? {
         cluster.stop_process(&member)?;
         cluster.start_process(&member)?;

@@ -1,5 +1,7 @@
 //! RocksDB behind metadata_core's key-value door, with bounded memory.
 
+#[cfg(test)]
+mod crash_tests;
 mod damage;
 mod deleted_content;
 mod fronts;

@@ -169,16 +169,12 @@ fn most_open_files(limit: u64) -> i32 {
     (limit / 8).clamp(64, 16_384) as i32
 }
 
-/// The state database. Its WAL is synced only before old entries are removed from the Raft log. The column families
-/// stay consistent with each other after a power loss, because they share one WAL, because recovery stops at the
-/// first damage for all of them, and because a flush of one family first syncs the older WALs.
+/// The state database. It is written without a WAL (`StateDb::commit`): an unsynced one can have holes after a power loss,
+/// and recovery does not notice them. The WAL that an older release left is read and flushed when the database is opened.
 pub(super) fn state_options(options: &StoreOptions, create: bool) -> Options {
     let mut db = database(options, create);
     db.set_db_write_buffer_size(64 * MIB);
-    db.set_max_total_wal_size(128 * MIB as u64);
-    // Each flush syncs the WAL of all that it flushes, which is 40 MiB of small files.
-    db.set_wal_bytes_per_sync(if options.trial.without_even_writes { 0 } else { MIB as u64 });
-    // All families are flushed together, so that old WALs can be deleted sooner and checkpoints are simpler.
+    // Without a WAL, only this keeps the families consistent with each other after a crash.
     db.set_atomic_flush(true);
     db
 }

@@ -1,8 +1,7 @@
 //! The state database: two key spaces and a small space for Raft's own rows, written together.
 //!
-//! After a crash a batch is either there in all spaces or in none. After a power loss the newest batches may be
-//! missing, but never a batch that is older than one that is there. [`StateDb::make_durable`] makes everything
-//! durable that was written before.
+//! It has no WAL, because the Raft log is one. All spaces are flushed atomically, so after a crash or a power loss the
+//! database is exactly as it was after some batch. [`StateDb::make_durable`] flushes, and so does closing it.
 
 use std::any::Any;
 use std::ffi::CStr;
@@ -17,7 +16,7 @@ use metadata_core::kv::{KvError, KvPair, KvRead, Space, WriteSet};
 use metadata_core::rows::successor;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    ColumnFamily, DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, Snapshot, WriteBatch,
+    ColumnFamily, DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch,
     WriteOptions,
 };
 
@@ -173,7 +172,9 @@ impl StateDb {
         let _writing = self.fronts.writing(writes);
         let _writing_rare = self.rare_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
-        self.db.write_opt(batch, &WriteOptions::default()).map_err(|error| self.failed(error))?;
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        self.db.write_opt(batch, &options).map_err(|error| self.failed(error))?;
         crate::telemetry::state_written(writes.len(), bytes);
         Ok(())
     }
@@ -219,9 +220,18 @@ impl StateDb {
         self.db.get(key).map_err(|error| self.failed(error))
     }
 
+    /// One of Raft's own rows as it was at the last flush, which is what a crash would leave.
+    pub fn flushed_row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::Persisted);
+        self.db.get_opt(key, &options).map_err(|error| self.failed(error))
+    }
+
     /// Returns when everything that was committed before would survive a power loss.
     pub fn make_durable(&self) -> Result<(), KvError> {
-        self.db.flush_wal(true).map_err(|error| self.failed(error))
+        // A flush is atomic only over the families that it is given.
+        let all = ["default", family(Space::State), family(Space::Inline)].map(|name| self.cf(name));
+        self.db.flush_cfs_opt(&all, &FlushOptions::default()).map_err(|error| self.failed(error))
     }
 
     /// The number of the newest write.
@@ -236,11 +246,9 @@ impl StateDb {
         Ok(found.filter(|number| *number > 0))
     }
 
-    /// Writes all tables with rows in these ranges again, without what was replaced or deleted there. Also begins a new
-    /// WAL, so that the old one is deleted.
+    /// Writes all tables with rows in these ranges again, without what was replaced or deleted there.
     pub fn rewrite(&self, ranges: &[(Vec<u8>, Vec<u8>)]) -> Result<(), KvError> {
-        let all = ["default", family(Space::State), family(Space::Inline)].map(|name| self.cf(name));
-        self.db.flush_cfs_opt(&all, &FlushOptions::default()).map_err(|error| self.failed(error))?;
+        self.make_durable()?;
         for (from, to) in ranges {
             rewrite_tables(&self.db, self.cf(family(Space::State)), Some(from), Some(to))?;
         }
@@ -254,8 +262,8 @@ impl StateDb {
         }
     }
 
-    /// Copies the present state to `path`, which must not exist. The copy consists of hard links to files that never
-    /// change.
+    /// Flushes, and copies the present state to `path`, which must not exist. The copy consists of hard links to files that
+    /// never change.
     pub fn checkpoint(&self, path: &Path) -> Result<(), KvError> {
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))

@@ -359,7 +359,7 @@ fn rows_that_nearly_every_call_reads_are_looked_up_once() {
     let db = StateDb::open(&path, &options(), true).unwrap();
     db.commit(&set(&[(Space::State, &key, Some(b"v"))]), &[]).unwrap();
     drop(db);
-    // This opening writes the row from the log into a table.
+    // Closing has flushed the row into a table.
     let options = options();
     let db = Arc::new(StateDb::open(&path, &options, false).unwrap());
     let blocks_after_a_call = || {
@@ -382,7 +382,7 @@ fn a_file_that_is_gone_is_damage() {
     let db = StateDb::open(&path, &options(), true).unwrap();
     db.commit(&set(&[(Space::Inline, b"i", Some(&[7; 4000]))]), &[]).unwrap();
     drop(db);
-    // This opening writes the row from the log into a blob file.
+    // Closing has flushed the row into a blob file.
     let options = options();
     let db = StateDb::open(&path, &options, false).unwrap();
     let files = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path());
@@ -402,7 +402,7 @@ fn a_flipped_byte_of_a_table_is_corruption_and_nothing_else() {
     let path = dir.path().join("db");
     let lz4 = || StoreOptions::new(Compression::Lz4, 4 << 20);
     for round in 0..2u8 {
-        // The next opening writes what the log before it had into tables.
+        // Closing flushes into tables.
         let db = StateDb::open(&path, &lz4(), true).unwrap();
         let text = vec![b'x' + round; 300];
         db.commit(
@@ -431,7 +431,7 @@ fn a_flipped_byte_of_a_table_is_corruption_and_nothing_else() {
     }
 }
 
-/// What was replaced or deleted stays in tables and in the WAL until they are merged. For keys that is too long.
+/// What was replaced or deleted stays in tables until they are merged. For keys that is too long.
 #[test]
 fn a_database_that_is_written_again_has_nothing_old_in_its_files() {
     let dir = tempfile::tempdir().unwrap();

@@ -56,3 +56,5 @@ pub(crate) use storage::files::replace as replace_file;
 pub(crate) use storage::identity::DirectoryLock;
 pub use storage::machine::{Machine, MetadataMachine};
 pub use storage::open::OpenError;
+pub use storage::state_store::current_database;
+pub use storage::stopped::state_of_stopped_member;

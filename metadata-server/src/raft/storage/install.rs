@@ -9,7 +9,7 @@ use metadata_core::kv::WriteSet;
 
 use super::files;
 use super::snapshot::SnapshotHandle;
-use super::state_rows::{RAFT_ID, applied_state};
+use super::state_rows::{RAFT_ID, applied_state, flushed_state};
 use super::state_store::{POINTER, POINTER_HEAD, StateError, StateStore};
 use crate::kv::StateDb;
 use crate::raft::types::{LogId, SnapshotMeta, StoredMembership, encode};
@@ -83,7 +83,12 @@ impl StateStore {
         match self.checkpoint() {
             Err(error) if self.options.damage.is_found() => {
                 tracing::error!(%error, "the state is damaged and cannot be copied, so no other member can get it from here");
-                let (last_log_id, last_membership) = self.applied_state()?;
+                // Raft cuts the log up to the snapshot, and would stop if that needed a flush that fails.
+                let db = self.db();
+                let (last_log_id, last_membership) = match db.make_durable() {
+                    Ok(()) => applied_state(&db)?,
+                    Err(_) => flushed_state(&db)?,
+                };
                 let number = self.fresh();
                 let snapshot_id = format!("{:016x}-none-{number}", self.raft_id);
                 let nothing = SnapshotHandle::new(self.snapshots.join(number.to_string()));

@@ -19,14 +19,12 @@ use rocksdb::{DB, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
 use super::log_cache::Cache;
-use super::raw_log::{Bounds, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
+use super::raw_log::{Bounds, COMMITTED, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
 use super::witness::WitnessFile;
 use crate::kv::{Damage, rewrite_tables};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
 use crate::space::Space;
 use crate::telemetry;
-
-const COMMITTED: &[u8] = b"committed";
 
 /// Bytes of entries in one AppendEntries, unless a single entry is larger.
 const REPLICATION_BYTES: usize = 1 << 20;

@@ -15,4 +15,5 @@ pub mod staging;
 pub mod state_machine;
 pub mod state_rows;
 pub mod state_store;
+pub mod stopped;
 pub mod witness;

@@ -9,6 +9,7 @@ use crate::raft::types::{Entry, Frozen, LogId, Vote, decode, encode};
 
 const IDENTITY: &[u8] = b"identity";
 pub(super) const VOTE: &[u8] = b"vote";
+pub(super) const COMMITTED: &[u8] = b"committed";
 const PURGED: &[u8] = b"purged";
 
 /// What is durable in the log, kept in memory.
@@ -61,6 +62,18 @@ impl RawLog {
     pub fn open(path: &Path, options: &StoreOptions) -> Result<Self, LogError> {
         let (db, families) = log_options(options, false);
         Ok(Self { db: DB::open_cf_descriptors(&db, path, families)?, damage: options.damage.clone() })
+    }
+
+    /// Opens the log of a member that does not run, and writes nothing.
+    pub fn open_read_only(path: &Path, options: &StoreOptions) -> Result<Self, LogError> {
+        let (db, families) = log_options(options, false);
+        let db = DB::open_cf_descriptors_read_only(&db, path, families, false)?;
+        Ok(Self { db, damage: Damage::default() })
+    }
+
+    /// The last entry that is known here to be committed.
+    pub fn committed(&self) -> Result<Option<LogId>, LogError> {
+        Ok(self.row(COMMITTED)?.min(self.bounds()?.last))
     }
 
     pub fn raft_id(&self) -> Result<Option<u64>, LogError> {
@@ -123,8 +136,12 @@ impl RawLog {
     }
 
     pub fn entry_id(&self, index: u64) -> Result<Option<LogId>, LogError> {
+        Ok(self.entry(index)?.map(|entry| entry.log_id))
+    }
+
+    pub fn entry(&self, index: u64) -> Result<Option<Entry>, LogError> {
         match self.db.get_cf(entries(&self.db), index.to_be_bytes())? {
-            Some(bytes) => read_entry(&bytes).map(|entry| Some(entry.log_id)).map_err(LogError::Damaged),
+            Some(bytes) => read_entry(&bytes).map(Some).map_err(LogError::Damaged),
             None => Ok(None),
         }
     }

@@ -35,6 +35,12 @@ pub fn applied_state(db: &StateDb) -> Result<(Option<LogId>, StoredMembership), 
     Ok((row(db.row(APPLIED)?, "applied")?, row(db.row(MEMBERSHIP)?, "membership")?.unwrap_or_default()))
 }
 
+/// The same as of the last flush.
+pub(super) fn flushed_state(db: &StateDb) -> Result<(Option<LogId>, StoredMembership), KvError> {
+    let membership = row(db.flushed_row(MEMBERSHIP)?, "membership")?.unwrap_or_default();
+    Ok((row(db.flushed_row(APPLIED)?, "applied")?, membership))
+}
+
 pub(super) fn former_members(db: &StateDb) -> Result<BTreeMap<String, String>, KvError> {
     Ok(row(db.row(FORMER)?, "former")?.unwrap_or_default())
 }

@@ -35,7 +35,7 @@ use super::machine::Machine;
 use super::snapshot::Arriving;
 use super::staging::{self, Staging};
 use super::state_rows::{
-    APPLIED, ERASED, Fence, RAFT_ID, applied_state, apply_entry, fence, former_members, row,
+    APPLIED, ERASED, Fence, RAFT_ID, applied_state, apply_entry, fence, flushed_state, former_members, row,
 };
 use crate::kv::{DatabaseCounters, StateDb, StateView, StoreOptions};
 use crate::raft::types::{Entry, LogId, Results, StoredMembership, encode};
@@ -108,6 +108,28 @@ pub fn point_at_first(dir: &Path) -> io::Result<()> {
     files::replace(dir, POINTER, format!("{POINTER_HEAD}{FIRST}\n").as_bytes())
 }
 
+/// The number of the database in the folder `dir` that counts.
+fn current_number(dir: &Path) -> Result<u64, StateError> {
+    let pointer = fs::read_to_string(dir.join(POINTER)).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound | io::ErrorKind::InvalidData => {
+            StateError::Damaged(format!("state/CURRENT: {error}"))
+        }
+        _ => StateError::Io(error),
+    })?;
+    pointer
+        .strip_prefix(POINTER_HEAD)
+        .and_then(|rest| rest.strip_suffix('\n'))
+        .and_then(|name| name.strip_prefix("db-"))
+        .and_then(|number| number.parse::<u64>().ok())
+        .ok_or_else(|| StateError::Damaged("state/CURRENT is damaged".into()))
+}
+
+/// The database that counts in this data directory.
+pub fn current_database(data_dir: &Path) -> Result<PathBuf, StateError> {
+    let dir = data_dir.join("state");
+    Ok(dir.join(format!("db-{}", current_number(&dir)?)))
+}
+
 impl StateStore {
     /// Makes an empty state in `root` that belongs to `raft_id`.
     pub fn create(
@@ -136,18 +158,7 @@ impl StateStore {
         lock: Arc<DirectoryLock>,
     ) -> Result<Arc<Self>, StateError> {
         let dir = root.join("state");
-        let pointer = fs::read_to_string(dir.join(POINTER)).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound | io::ErrorKind::InvalidData => {
-                StateError::Damaged(format!("state/CURRENT: {error}"))
-            }
-            _ => StateError::Io(error),
-        })?;
-        let number = pointer
-            .strip_prefix(POINTER_HEAD)
-            .and_then(|rest| rest.strip_suffix('\n'))
-            .and_then(|name| name.strip_prefix("db-"))
-            .and_then(|number| number.parse::<u64>().ok())
-            .ok_or_else(|| StateError::Damaged("state/CURRENT is damaged".into()))?;
+        let number = current_number(&dir)?;
         let name = format!("db-{number}");
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
@@ -399,9 +410,11 @@ impl PurgeGate for StateStore {
             return Err(io::Error::other("the state stopped before it reached what is to be purged"));
         }
         let db = self.db();
-        tokio::task::spawn_blocking(move || db.make_durable())
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)
+        // The snapshot before a purge has usually flushed enough. Another flush would only add small tables.
+        let flush = move || match flushed_state(&db) {
+            Ok((Some(flushed), _)) if flushed.index >= upto.index => Ok(()),
+            _ => db.make_durable(),
+        };
+        tokio::task::spawn_blocking(flush).await.map_err(io::Error::other)?.map_err(io::Error::other)
     }
 }

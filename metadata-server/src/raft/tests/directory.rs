@@ -18,6 +18,7 @@ use crate::raft::consensus::Consensus;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::open::{OpenError, Opened, has_lost_data, mark_lost, open};
 use crate::raft::storage::state_machine::StateMachine;
+use crate::raft::storage::stopped::state_of_stopped_member;
 use crate::raft::types::{Entry, EntryData, LogId, Vote};
 use crate::space::Space;
 
@@ -99,7 +100,10 @@ fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).unwrap() {
         let file = file.unwrap();
-        fs::copy(file.path(), to.join(file.file_name())).unwrap();
+        match file.file_type().unwrap().is_dir() {
+            true => copy_tree(&file.path(), &to.join(file.file_name())),
+            false => drop(fs::copy(file.path(), to.join(file.file_name())).unwrap()),
+        }
     }
 }
 
@@ -296,8 +300,6 @@ async fn damage_that_replay_meets_costs_no_data() {
     let opened = home.open();
     opened.log.clone().save_committed(Some(id(1, 5))).await.unwrap();
     shut(opened).await;
-    // When the database is opened again, it writes the content of its log into tables.
-    shut(home.open()).await;
     damage_rows(home.dir.path());
     let cluster = home.settings().cluster;
     let authority = Authority::create(cluster, &SystemClock::new()).unwrap();
@@ -320,8 +322,6 @@ async fn damage_that_replay_meets_costs_no_data() {
 async fn a_state_that_cannot_be_copied_stops_no_member() {
     let home = Home::new();
     home.fill(3).await;
-    // When the database is opened again, it writes the content of its log into tables.
-    shut(home.open()).await;
     let opened = home.open();
     let files = fs::read_dir(home.path("state/db-1")).unwrap().map(|file| file.unwrap().path());
     let tables: Vec<_> = files.filter(|path| path.extension().is_some_and(|end| end == "sst")).collect();
@@ -428,6 +428,30 @@ async fn a_purge_waits_for_the_state() {
     assert!(futures::poll!(&mut purge).is_pending());
     opened.state.fail();
     assert!(purge.await.is_err());
+}
+
+/// The state has no WAL, so what it has not flushed exists only in the log.
+#[tokio::test]
+async fn a_kill_after_a_purge_loses_no_entry() {
+    let home = Home::new();
+    let raft_id = home.fill(0).await;
+    let opened = home.open();
+    let (mut log, mut machine) = (opened.log.clone(), machine(&opened));
+    log.save_committed(Some(id(1, 4))).await.unwrap();
+    machine.apply((1..=2).map(entry)).await.unwrap();
+    log.purge(id(1, 1)).await.unwrap();
+    machine.apply((3..=4).map(entry)).await.unwrap();
+    // This is flushed already.
+    log.purge(id(1, 2)).await.unwrap();
+    let killed = Home::new();
+    copy_tree(home.dir.path(), killed.dir.path());
+
+    let read = state_of_stopped_member(killed.dir.path(), &home.path("copy"), &opened.options, &Toy).unwrap();
+    assert_eq!(total(&read), 1 + 2 + 3 + 4);
+    let again = killed.open();
+    assert_eq!(again.identity.raft_id, raft_id);
+    assert_eq!(total(&again.state.view().unwrap()), 1 + 2);
+    assert_eq!(indexes(&again.log).await, [3, 4, 5]);
 }
 
 #[tokio::test]

@@ -43,8 +43,8 @@ pub fn total(kv: &dyn KvRead) -> u64 {
     read_total(kv).unwrap()
 }
 
-/// Flips a bit in the rows of the member whose data directory this is. It must not run, and must have been started again
-/// since it wrote them, because only then they are in a table.
+/// Flips a bit in the rows of the member whose data directory this is. It must have been closed, because only then they
+/// are in a table.
 pub fn damage_rows(data_dir: &Path) {
     let flipped = std::fs::read_dir(data_dir.join("state/db-1")).unwrap().filter(|file| {
         let path = file.as_ref().unwrap().path();
