@@ -85,6 +85,15 @@ impl WriteSet {
         self.map.extend(later.map);
     }
 
+    /// The BLAKE3 hash of the canonical encoding.
+    pub fn digest(&self) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new();
+        self.canonical(|piece| {
+            hasher.update(piece);
+        });
+        *hasher.finalize().as_bytes()
+    }
+
     /// Hands the canonical encoding, piece by piece, to `sink`: for each write in key order: space
     /// (1 byte), key length (u32 big-endian), key, then 0 for a deletion or 1, value length (u32) and value.
     pub fn canonical(&self, mut sink: impl FnMut(&[u8])) {

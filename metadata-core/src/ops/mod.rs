@@ -28,6 +28,7 @@ mod expire_objects;
 mod forbid_strangers;
 mod forget_changes;
 mod forget_results;
+mod hash_rows;
 mod publish;
 mod purge_chunks;
 mod purge_done;
@@ -56,6 +57,7 @@ mod revoke_certificate;
 mod revoke_credential;
 mod rewrap_keys;
 mod rotate_master_key;
+mod scrub_state;
 mod set_aside;
 mod set_bucket;
 mod set_bucket_access;
@@ -228,6 +230,10 @@ operations! {
     Publish => publish,
     AddPublished => add_published,
     Unpublish => unpublish,
+  }
+  level 9 {
+    HashRows => hash_rows,
+    ScrubState => scrub_state,
   }
 }
 

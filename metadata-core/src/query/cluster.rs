@@ -5,9 +5,10 @@ use dfs_types::{DfsError, Position};
 
 use crate::kv::KvRead;
 use crate::rows::clock_marks::ClockMarks;
-use crate::rows::meta::{AppliedMeta, Clock, ClusterMeta, Counters, Field, StateHash};
+use crate::rows::meta::{AppliedMeta, Clock, ClusterMeta, Counters, Field, Scrub, StateHash};
 use crate::rows::recovery::Recovery;
 use crate::rows::{self, RowError};
+use crate::rules::features::RELEASE_0_9;
 
 /// None before Bootstrap was applied.
 pub fn cluster(kv: &dyn KvRead) -> Result<Option<v1::ClusterRow>, DfsError> {
@@ -46,6 +47,20 @@ pub fn state_hash(kv: &dyn KvRead) -> Result<Option<[u8; 32]>, DfsError> {
     let Some(row) = rows::get::<StateHash>(kv, &Field)? else { return Ok(None) };
     let hash = row.hash.as_ref().try_into();
     Ok(Some(hash.map_err(|_| RowError::inconsistent(rows::Kind::Meta, "hash length"))?))
+}
+
+/// The state hash that members compare; None below feature level 9, where they do not. A state that has lost the row with
+/// its level, or the hash, is compared too.
+pub fn compared_hash(kv: &dyn KvRead) -> Result<Option<[u8; 32]>, DfsError> {
+    if cluster(kv)?.is_some_and(|cluster| cluster.feature_level < RELEASE_0_9) {
+        return Ok(None);
+    }
+    Ok(Some(state_hash(kv)?.unwrap_or_default()))
+}
+
+/// How far the scrub of the state has come.
+pub fn scrub(kv: &dyn KvRead) -> Result<v1::ScrubRow, DfsError> {
+    Ok(rows::get::<Scrub>(kv, &Field)?.unwrap_or_default())
 }
 
 /// A position that is at least as old as cluster time `cluster_ms`. The leader raises the epoch floor to it.

@@ -49,7 +49,10 @@ pub use certificates::revoked_certificates;
 pub use chunks::{
     ChunkView, CopyView, WorstChunk, begins_page, chunk, chunk_of_version, lost_chunk, own_chunk, worst_chunk,
 };
-pub use cluster::{applied, clock, cluster, counters, open_recovery, position_at, recovered_at, state_hash};
+pub use cluster::{
+    applied, clock, cluster, compared_hash, counters, open_recovery, position_at, recovered_at, scrub,
+    state_hash,
+};
 pub(crate) use conversions::chunks_of_page;
 pub use conversions::{
     ConversionStep, ConversionWalk, FileCount, conversion, copies_asked, next_conversion,

@@ -19,6 +19,12 @@ row!(
 row!(
     /// The hash over all writes since the beginning.
     StateHash: Meta, Field<4> => v1::HashRow);
+row!(
+    /// How far the scrub of the state has come.
+    Scrub: Meta, Field<8> => v1::ScrubRow);
+row!(
+    /// The digest of the rows that the last HashRows named.
+    RowsDigest: Meta, Field<9> => v1::HashRow);
 
 /// The number of a single row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +65,13 @@ mod tests {
             "0103",
             "0108808004",
         );
+        golden::<Scrub>(
+            Field,
+            v1::ScrubRow { next: vec![0, 0x50].into(), digest: vec![9].into(), finished_ms: 5 },
+            "0108",
+            "010a0200501201091805",
+        );
+        golden::<RowsDigest>(Field, v1::HashRow { hash: vec![9].into() }, "0109", "010a0109");
         golden::<StateHash>(
             Field,
             v1::HashRow { hash: vec![9; 32].into() },
