@@ -38,6 +38,13 @@ groups:
         annotations:
           summary: The metadata contradicts itself
           description: "Changes that need these rows are refused, and everything else goes on. `dfsctl cluster status` lists the rows, and `dfsctl explain inconsistent` says what to do."
+      - alert: DfsDeletesHeld
+        expr: max(fs_deletes_held) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No majority of the metadata servers confirms the leader's state
+          description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations.md says what to do when their states differ."
       - alert: DfsLastCopies
         expr: max(fs_repair_queue_chunks{class="last_copy"}) > 0
         for: 2m

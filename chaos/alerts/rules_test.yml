@@ -103,6 +103,20 @@ tests:
             exp_annotations:
               summary: "The metadata contradicts itself"
               description: "Changes that need these rows are refused, and everything else goes on. `dfsctl cluster status` lists the rows, and `dfsctl explain inconsistent` says what to do."
+  - name: no majority confirms the leader's state
+    interval: 1m
+    input_series:
+      - {series: 'fs_deletes_held{node="m1"}', values: '0x4 1x4'}
+      - {series: 'fs_deletes_held{node="m2"}', values: '0x9'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: DfsDeletesHeld, exp_alerts: []}
+      - eval_time: 6m
+        alertname: DfsDeletesHeld
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "No majority of the metadata servers confirms the leader's state"
+              description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations.md says what to do when their states differ."
   - name: a last copy is not repaired
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@ use metadata_core::query;
 use metrics::{counter, gauge};
 use server_kit::metrics::Kind::Gauge;
 
+use crate::raft::{Consensus, StateView};
 use crate::service::Operations;
 use crate::telemetry::{METRICS, nodes_shown};
 
@@ -96,6 +97,7 @@ const MOST_COUNTED: usize = 10_000;
 /// Gauges that only the leader knows: nodes by state, the repair queue, and the counters of the state.
 pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
     let view = operations.parts.consensus.local_view()?;
+    state_comparison(&operations.parts.consensus, &view)?;
     let counters = query::counters(&view)?;
     for (name, value) in [
         ("fs_files", counters.files),
@@ -135,6 +137,14 @@ pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
     for (state, count) in by_state {
         gauge!("fs_nodes", "state" => state).set(count as f64);
     }
+    Ok(())
+}
+
+fn state_comparison(consensus: &Consensus, view: &StateView) -> Result<(), DfsError> {
+    let compares = consensus.compares_state(view)?;
+    gauge!("fs_deletes_held").set(f64::from(u8::from(compares && !consensus.is_state_confirmed())));
+    let age_ms = query::clock(view)?.cluster_ms.saturating_sub(query::scrub(view)?.finished_ms);
+    gauge!("fs_state_scrub_age_seconds").set(if compares { age_ms as f64 / 1e3 } else { 0.0 });
     Ok(())
 }
 

@@ -183,6 +183,18 @@ pub const METRICS: &[Metric] = &[
     ),
     Metric::new("fs_uploads_open", Gauge, &[], "Leader: uploads begun and not ended"),
     Metric::new("fs_purges_pending", Gauge, &[], "Leader: deletions that nodes have not confirmed"),
+    Metric::new(
+        "fs_deletes_held",
+        Gauge,
+        &[],
+        "Leader: 1 while no majority of the members confirms its state hash, so that no chunk is deleted",
+    ),
+    Metric::new(
+        "fs_state_scrub_age_seconds",
+        Gauge,
+        &[],
+        "Leader: cluster time since the members last finished hashing all rows of their state; 0 if they compare none",
+    ),
     Metric::new("fs_releases_queued", Gauge, &[], "Leader: manifests whose references are being released"),
     Metric::new(
         "fs_metadata_inconsistent_rows",

@@ -31,7 +31,9 @@ const MOST_RESIDENT_BYTES: f64 = 400.0 * 1024.0 * 1024.0;
 /// a few files.
 fn growth(_: &Context) -> Result<()> {
     // The figures are those of the leader, so the lead should not change while other scenarios keep the machine busy.
-    let cluster = Cluster::start(&ClusterOptions::default().patient_members())?;
+    let options = ClusterOptions::default().patient_members();
+    // The blocks that the scrub reads depend on the time, and would count as those of the operations.
+    let cluster = Cluster::start(&options.set("DFS_STATE_SCRUB_INTERVAL_MS", 3_600_000))?;
     // With fewer files no table is large enough to show that fault. At 300 puts a second they take six minutes.
     let count = rounds("CHAOS_GROWTH_FILES", 100_000).to_string();
     let figures = cluster.json(["bench", "growth", "--reads", "1000", "--count", &count])?;

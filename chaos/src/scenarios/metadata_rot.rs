@@ -53,7 +53,9 @@ fn flipped_metadata(context: &Context) -> Result<()> {
 
 fn flips(seed: u64, places: &[(u64, Place)]) -> Result<()> {
     // Small snapshots, so that the state reaches its tables.
-    let cluster = Cluster::start(&ClusterOptions::default().set("DFS_SNAPSHOT_ENTRIES", 200))?;
+    let options = ClusterOptions::default().set("DFS_SNAPSHOT_ENTRIES", 200);
+    // The scrub would find a flip at a moment of its own, for example just before another member is killed.
+    let cluster = Cluster::start(&options.set("DFS_STATE_SCRUB_INTERVAL_MS", 3_600_000))?;
     let ledger = Ledger::new(&cluster, seed)?;
     ledger.put(6)?;
     // A member flushes its state when it stops, and its log when it starts.

@@ -148,6 +148,9 @@ pub struct Settings {
     /// The pause between two walks over all that a chunk server has
     #[arg(long, hide = true)]
     pub inventory_interval_ms: Option<u64>,
+    /// The pause between two passes in which the members hash all rows of their state
+    #[arg(long, hide = true)]
+    pub state_scrub_interval_ms: Option<u64>,
     /// Tests: delete tickets are held back while this file exists
     #[arg(long, hide = true)]
     pub ticket_gate: Option<PathBuf>,
@@ -211,6 +214,7 @@ impl Default for Settings {
             repair_per_node: None,
             repair_bytes_per_second: Some(limits::REPAIR_BYTES_PER_SECOND),
             inventory_interval_ms: Some(limits::INVENTORY_INTERVAL_MS),
+            state_scrub_interval_ms: Some(crate::leader::STATE_SCRUB_INTERVAL_MS),
             ticket_gate: None,
             erase_delay_ms: Some(limits::ERASE_DELAY_MS),
             rewrap_rows: None,

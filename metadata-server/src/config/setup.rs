@@ -12,7 +12,7 @@ use super::Settings;
 use crate::audit::AuditSettings;
 use crate::audit::webhook::Webhook;
 use crate::kv::Compression;
-use crate::leader::Timing;
+use crate::leader::{STATE_SCRUB_INTERVAL_MS, Timing};
 use crate::node_registry::heartbeats::LivenessTimes;
 use crate::space::SpaceSettings;
 
@@ -124,6 +124,7 @@ impl Settings {
             repair_per_node: self.repair_per_node.unwrap_or(4),
             repair_bytes_per_second: self.repair_bytes_per_second.unwrap_or(limits::REPAIR_BYTES_PER_SECOND),
             inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
+            state_scrub_interval_ms: ms(self.state_scrub_interval_ms, STATE_SCRUB_INTERVAL_MS),
             rewrap_rows: self.rewrap_rows.unwrap_or(limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND),
         };
         ensure((1..=limits::MAX_TICK_MS).contains(&timing.tick_ms), "tick_ms must be 1 to 5000")?;

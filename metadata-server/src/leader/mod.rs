@@ -14,9 +14,11 @@ mod inventory_walk;
 pub mod lifecycle;
 pub mod liveness;
 pub mod lost_chunks;
+mod rebuild;
 pub mod repair;
 mod resting;
 pub mod rewrap;
+mod scrub;
 mod signing_keys;
 pub mod tickets;
 pub mod trim;
@@ -36,6 +38,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::service::Operations;
 
+/// The default of [`Timing::state_scrub_interval_ms`].
+pub const STATE_SCRUB_INTERVAL_MS: u64 = 60_000;
 /// How long the workers of a lost leadership may take to finish their unit.
 const FINISH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -62,6 +66,8 @@ pub struct Timing {
     pub repair_bytes_per_second: u64,
     /// Between two looks at all that a node has.
     pub inventory_interval_ms: u64,
+    /// Between two passes of the scrub over all rows of the state.
+    pub state_scrub_interval_ms: u64,
     /// Rows that one step of a rotation of the master key looks at.
     pub rewrap_rows: usize,
 }
@@ -206,6 +212,8 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     chore!(workers, "usage", operations, timing, usage::step);
     chore!(workers, "results", operations, timing, housekeeping::forget_results);
     chore!(workers, "changes", operations, timing, housekeeping::forget_changes);
+    chore!(workers, "scrub", operations, timing, scrub::step);
+    chore!(workers, "rebuild", operations, timing, rebuild::step);
     chore!(workers, "gauges", operations, timing, measure);
 }
 

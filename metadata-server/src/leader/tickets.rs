@@ -1,6 +1,10 @@
 //! Sends delete tickets to the nodes that still have purged chunks, and notes in the log which ones are done. A node
 //! deletes a chunk only if its epoch is older than the ticket, so a late or repeated ticket is harmless.
+//!
+//! A ticket from a diverged state is not: it can name a chunk that files need. So a ticket leaves only when a majority of the
+//! members has it too.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +13,9 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::{StreamExt as _, stream};
-use metadata_core::query;
+use metadata_core::query::{self, PendingPurge};
+use metadata_core::rows::key_bytes;
+use metadata_core::rows::purged::PendingPurges;
 use server_kit::{Next, Work};
 
 use super::{Timing, propose};
@@ -30,16 +36,39 @@ impl Tickets {
         Self { operations, timing, term }
     }
 
+    /// The next tickets for an incarnation. Every member hashes its own rows of them, and a majority must then have the state
+    /// hash of this one. Apply checks each purge against the member's own rows, so that majority has decided the same.
+    async fn confirmed_batch(&self, number: u32) -> Result<Vec<PendingPurge>, DfsError> {
+        let consensus = &self.operations.parts.consensus;
+        let view = consensus.local_view()?;
+        let batch = query::pending_purges(&view, number, None, MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
+        if batch.is_empty() || !consensus.compares_state(&view)? {
+            return Ok(batch);
+        }
+        drop(view);
+        if !consensus.is_state_confirmed() {
+            // Members compare once a second anyway. Until that succeeds, each try would only fill the log.
+            return Ok(Vec::new());
+        }
+        let keys =
+            batch.iter().map(|purge| key_bytes::<PendingPurges>(&(number, purge.chunk)).into()).collect();
+        propose(&self.operations, Kind::HashRows(v1::HashRows { keys })).await?;
+        // The tickets are read again, because only this view is confirmed.
+        let view = consensus.local_view()?;
+        let hashed: BTreeSet<_> = batch.into_iter().map(|purge| purge.chunk).collect();
+        let mut batch = query::pending_purges(&view, number, None, MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
+        batch.retain(|purge| hashed.contains(&purge.chunk));
+        consensus.confirm_state(view).await?;
+        Ok(batch)
+    }
+
     /// Delivers one batch to one node. Answers how many tickets are done.
     async fn deliver(&self, row: v1::NodeRow) -> Result<u64, DfsError> {
         let at = self.operations.node_at(row)?;
         if !at.alive {
             return Ok(0);
         }
-        let view = self.operations.parts.consensus.local_view()?;
-        let pending =
-            query::pending_purges(&view, at.row.incarnation_number, None, MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
-        drop(view);
+        let pending = self.confirmed_batch(at.row.incarnation_number).await?;
         if pending.is_empty() {
             return Ok(0);
         }

@@ -77,7 +77,8 @@ pub(super) async fn stop_when_lost(raft: Raft, mut lost: watch::Receiver<Option<
     if let Ok(why) = lost.wait_for(Option::is_some).await.map(|why| why.clone()) {
         tracing::error!(
             why,
-            "this member gives its data up and stops. It starts again blank, and waits for `dfsctl cluster members add`"
+            "this member gives its data up and stops. It starts again blank, and waits to be added: by `dfsctl cluster \
+             members add`, unless the reason says that it will be rebuilt"
         );
         // openraft's own error adds nothing.
         let _ = raft.shutdown().await;

@@ -15,6 +15,7 @@ use super::ending::CLOSE_LIMIT;
 use super::members::catch_up::CatchUp;
 use super::members::damage;
 use super::members::disk_rooms::DiskRooms;
+use super::members::divergence::{self, HashStatus};
 use super::members::elections::{self, Heard};
 use super::members::erase::{self, OwnKeys};
 use super::members::former;
@@ -22,6 +23,7 @@ use super::members::hand_off::{Leaving, Order};
 use super::members::left_out::LeftOut;
 use super::members::membership::Membership;
 use super::members::older_cluster::OlderCluster;
+use super::members::rebuild::awaits_rebuild;
 use super::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard};
 use super::members::rounds;
 use super::members::stuck::{self, Irreplaceable};
@@ -135,6 +137,7 @@ fn greeter(
             data_dir: settings.data_dir.clone(),
         },
         left_out: LeftOut::new(settings.cluster_call_counts_for, settings.founding_pause),
+        awaits_rebuild: awaits_rebuild(&settings.data_dir),
         taken_out: Arc::default(),
         leads: Arc::default(),
         older_cluster: OlderCluster::new(settings.cluster_call_counts_for),
@@ -163,8 +166,10 @@ impl Consensus {
         let peers = Peers::new(pool);
         let others = Arc::new(AcknowledgedByOthers::open(settings.data_dir.clone()));
         let (order, leaving) = (Order::default(), Leaving::default());
+        let hash_status = HashStatus::default();
         let network = |opened: &Opened| Network {
             peers: peers.clone(),
+            hash_status: hash_status.clone(),
             order: order.clone(),
             leaving: leaving.clone(),
             others: Arc::clone(&others),
@@ -195,6 +200,13 @@ impl Consensus {
                 greeter.clone(),
                 rooms.clone(),
                 Arc::clone(&state),
+                options.damage.clone(),
+            )),
+            begin(divergence::watch(
+                raft.clone(),
+                greeter.clone(),
+                Arc::clone(&state),
+                hash_status.clone(),
                 options.damage.clone(),
             )),
             begin(former::call(raft.clone(), greeter.clone(), Arc::clone(&state))),
@@ -243,6 +255,7 @@ impl Consensus {
             state,
             heard,
             catch_up: CatchUp::default(),
+            hash_status,
             greeter,
             lost,
             receiving: Semaphore::new(1),

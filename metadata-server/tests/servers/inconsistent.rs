@@ -95,7 +95,8 @@ async fn a_member_that_alone_meets_an_inconsistent_row_gives_itself_up() {
     })
     .await;
     let why = cluster.servers.remove(0).ended().await;
-    assert!(why.message.contains("other inconsistent rows"), "{why}");
+    // The count of inconsistent rows or the state hash shows it, whichever is compared first.
+    assert!(why.message.contains("the state has diverged"), "{why}");
     let mut admin = cluster.servers[0].admin();
     let status = admin.cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
     assert_eq!(status.inconsistent_count, 0, "the others have no such row");

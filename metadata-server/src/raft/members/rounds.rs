@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use super::agreement::{Verdict, judge};
 use super::disk_rooms::DiskRooms;
 use super::elections::answering;
+use super::rebuild::note_divergence;
 use crate::kv::Damage;
 use crate::raft::network::hello::Greeter;
 use crate::raft::storage::state_store::StateStore;
@@ -34,7 +35,8 @@ pub async fn ask(raft: Raft, greeter: Greeter, rooms: DiskRooms, state: Arc<Stat
         if let Some(own) = state.inconsistencies()
             && judge(&own, &inconsistencies, voters) == Verdict::Alone
         {
-            damage.found("a majority of the members met other inconsistent rows than this one");
+            let why = "a majority of the members met other inconsistent rows than this one";
+            note_divergence(&damage, &greeter.keys.data_dir, why);
         }
         sleep(Duration::from_millis(DISK_LOOK_MS)).await;
     }

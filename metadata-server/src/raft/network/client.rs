@@ -15,6 +15,7 @@ use tonic::Request;
 
 use super::append::{Appender, Follower};
 use super::peers::{Peer, Peers};
+use crate::raft::members::divergence::HashStatus;
 use crate::raft::members::hand_off::{Leaving, Order};
 use crate::raft::members::rollback_guard::{Acknowledged, AcknowledgedByOthers};
 use crate::raft::transfer::sender::{SnapshotSender, Stores};
@@ -62,6 +63,7 @@ fn unreachable(error: Failed) -> CallError {
 #[derive(Clone)]
 pub struct Network {
     pub peers: Peers,
+    pub hash_status: HashStatus,
     pub order: Order,
     pub leaving: Leaving,
     pub others: Arc<AcknowledgedByOthers>,
@@ -75,9 +77,10 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         let (peers, others) = (self.peers.clone(), Arc::clone(&self.others));
         let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
         let (peer, order) = (self.peers.peer(target), self.order.clone());
+        let hash_status = self.hash_status.clone();
         let follower = Follower { peers: peers.clone(), peer: Arc::clone(&peer), target, node: node.clone() };
         let appender = Appender::new(follower, self.leaving.clone());
-        Client { appender, peers, order, others, snapshots, peer, target, node: node.clone() }
+        Client { appender, peers, hash_status, order, others, snapshots, peer, target, node: node.clone() }
     }
 }
 
@@ -85,6 +88,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub struct Client {
     appender: Appender,
     peers: Peers,
+    hash_status: HashStatus,
     order: Order,
     others: Arc<AcknowledgedByOthers>,
     snapshots: SnapshotSender,
@@ -152,6 +156,7 @@ impl RaftNetwork<TypeConfig> for Client {
         let mut sender = self.snapshots.clone();
         let attempt = async {
             self.usable()?;
+            self.hash_status.ensure_undisputed().map_err(Failed::new)?;
             sender.attempt(&mut *self, vote, upto.ok_or_else(|| Failed::new("the snapshot is empty"))?).await
         };
         let sent = tokio::select! {

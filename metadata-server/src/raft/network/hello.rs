@@ -33,6 +33,8 @@ pub struct Greeter {
     pub clocks: WallClocks,
     pub keys: OwnKeys,
     pub left_out: LeftOut,
+    /// This server gave up a state that had diverged (`members/rebuild.rs`).
+    pub awaits_rebuild: bool,
     /// This server has the data of a member, and the others say that it is none any more.
     pub taken_out: Arc<AtomicBool>,
     /// This server leads, and a majority answers it.

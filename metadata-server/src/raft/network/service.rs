@@ -25,6 +25,7 @@ use super::state_files::{self, Received};
 use crate::kv::Compression;
 use crate::raft::api::ForwardHandler;
 use crate::raft::members::catch_up::CatchUp;
+use crate::raft::members::divergence::{self, HashStatus};
 use crate::raft::members::elections::{Heard, leader_is_well};
 use crate::raft::members::hand_off::{self, Leaving, Order};
 use crate::raft::members::membership::Membership;
@@ -55,6 +56,7 @@ pub struct Local {
     pub state: Arc<StateStore>,
     pub heard: Heard,
     pub catch_up: CatchUp,
+    pub hash_status: HashStatus,
     pub greeter: Greeter,
     /// Why this member must end, once it knows.
     pub lost: watch::Sender<Option<String>>,
@@ -264,6 +266,7 @@ impl RaftRpc for RaftService {
         member(&request)?;
         let request = request.into_inner();
         self.local.is_meant(&request.export.unwrap_or_default().source_raft_id.to_be_bytes())?;
+        self.local.hash_status.ensure_undisputed().map_err(Status::not_found)?;
         source::list(&self.local.state.exports, request).await.map(Response::new)
     }
 
@@ -274,6 +277,7 @@ impl RaftRpc for RaftService {
         member(&request)?;
         let request = request.into_inner();
         self.local.is_meant(&request.export.unwrap_or_default().source_raft_id.to_be_bytes())?;
+        self.local.hash_status.ensure_undisputed().map_err(Status::not_found)?;
         source::read(&self.local.state.exports, request).await.map(Response::new)
     }
 
@@ -297,6 +301,16 @@ impl RaftRpc for RaftService {
         let followed = local.log.bounds().vote;
         hand_off::take(&local.raft, &local.order, followed, of).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::RaftMessage::default()))
+    }
+
+    async fn state_hash(
+        &self,
+        request: Request<v1::StateHashRequest>,
+    ) -> Result<Response<v1::StateHashResponse>, Status> {
+        member(&request)?;
+        let (local, request) = (&self.local, request.into_inner());
+        local.is_meant(&request.target_raft_id)?;
+        Ok(Response::new(divergence::respond(&local.state, &local.greeter, request.index).await))
     }
 
     async fn hello(&self, request: Request<v1::HelloRequest>) -> Result<Response<v1::HelloResponse>, Status> {
@@ -354,6 +368,7 @@ impl RaftRpc for RaftService {
             keys: Some(local.greeter.keys.report()),
             founding,
             left_out: local.is_blank() && !local.greeter.left_out.may_form(),
+            awaits_rebuild: local.greeter.awaits_rebuild,
             damaged: local.greeter.damaged.borrow().is_some(),
         }))
     }

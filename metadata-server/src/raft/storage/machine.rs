@@ -6,6 +6,8 @@ use metadata_core::apply::Applied;
 use metadata_core::kv::KvRead;
 use metadata_core::query::ToErase;
 
+use super::hash_history::StateHash;
+
 /// Pure and deterministic: the same state and entry give the same writes and results.
 pub trait Machine: Send + Sync + 'static {
     /// Checks form and bounds of a command before it is proposed.
@@ -19,6 +21,11 @@ pub trait Machine: Send + Sync + 'static {
 
     /// How many commands met an inconsistent row, and the position of the last one.
     fn inconsistencies(&self, kv: &dyn KvRead) -> Result<(u64, u64), DfsError>;
+
+    /// The hash of this state, if members compare theirs.
+    fn compared_hash(&self, _: &dyn KvRead) -> Result<Option<StateHash>, DfsError> {
+        Ok(None)
+    }
 
     /// Of which cluster this state is. None before that cluster is made.
     fn founding(&self, _: &dyn KvRead) -> Result<Option<v1::Founding>, DfsError> {
@@ -51,6 +58,10 @@ impl Machine for MetadataMachine {
     fn inconsistencies(&self, kv: &dyn KvRead) -> Result<(u64, u64), DfsError> {
         let count = metadata_core::query::inconsistency_count(kv)?;
         Ok((count.commands, count.last))
+    }
+
+    fn compared_hash(&self, kv: &dyn KvRead) -> Result<Option<StateHash>, DfsError> {
+        metadata_core::query::compared_hash(kv)
     }
 
     fn founding(&self, kv: &dyn KvRead) -> Result<Option<v1::Founding>, DfsError> {

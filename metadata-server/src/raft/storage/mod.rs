@@ -2,6 +2,7 @@
 
 pub mod exports;
 pub mod files;
+pub mod hash_history;
 pub mod identity;
 pub mod install;
 pub mod log_cache;

@@ -298,6 +298,11 @@ pub fn is_marked_lost(dir: &Path) -> bool {
     dir.join(LOST_MARK).exists()
 }
 
+/// The reason for which a running member gave up the files in `damaged/`.
+pub fn why_set_aside(dir: &Path) -> Option<String> {
+    fs::read_to_string(dir.join(DAMAGED).join(LOST_MARK)).ok()
+}
+
 /// Whether this directory had the data of a member and lost it. After a crash while a new directory is formatted there
 /// are files in `damaged/` too, but these never took part in anything.
 pub fn has_lost_data(dir: &Path) -> bool {

@@ -29,6 +29,7 @@ use tokio::sync::watch;
 
 use super::exports::{self, Exports};
 use super::files;
+use super::hash_history::HashHistory;
 use super::identity::DirectoryLock;
 use super::log_store::PurgeGate;
 use super::machine::Machine;
@@ -86,6 +87,8 @@ pub struct StateStore {
     machine: Arc<dyn Machine>,
     current: RwLock<Arc<StateDb>>,
     progress: watch::Sender<Progress>,
+    /// An entry's hash is here before `progress` shows the entry.
+    pub hashes: HashHistory,
     /// The last view that was given out. Calls share it until something is applied.
     latest: Mutex<Option<StateView>>,
     /// Numbers for new directories.
@@ -191,6 +194,7 @@ impl StateStore {
             machine,
             current: RwLock::new(Arc::new(db.guarded_by(lock.clone()))),
             progress: watch::Sender::new(Progress { applied, ..Default::default() }),
+            hashes: HashHistory::default(),
             latest: Mutex::default(),
             next: AtomicU64::new(number + 1),
             arriving: Arriving::default(),
@@ -331,6 +335,10 @@ impl StateStore {
                 Ok(results) => {
                     all.push(results);
                     now.applied = Some(entry.log_id);
+                    // A member that cannot read its hash confirms nothing.
+                    if let Ok(Some(hash)) = self.machine.compared_hash(&*db) {
+                        self.hashes.record(entry.log_id.index, hash);
+                    }
                 }
                 Err(StateError::Kv(error)) if !error.is_damage => return Err(error.into()),
                 Err(error) if self.options.damage.is_found() => {
@@ -363,6 +371,7 @@ impl StateStore {
         let old = std::mem::replace(&mut *current, db);
         drop(current);
         old.doom();
+        self.hashes.clear();
         self.progress.send_modify(|progress| (progress.applied, progress.stands_still) = (applied, false));
         *self.latest() = None;
     }

@@ -5,6 +5,7 @@ mod cluster;
 mod conformance;
 mod damage;
 mod directory;
+mod divergence;
 mod group;
 mod install;
 mod lossy;

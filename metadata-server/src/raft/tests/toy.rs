@@ -73,6 +73,12 @@ impl Machine for Toy {
         Ok((0, 0))
     }
 
+    fn compared_hash(&self, kv: &dyn KvRead) -> Result<Option<[u8; 32]>, DfsError> {
+        let hash =
+            kv.get(Space::State, b"hash").map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?;
+        Ok(hash.map(|hash| hash.as_ref().try_into().unwrap()))
+    }
+
     /// All clusters with a tick count as one that has buckets.
     fn founding(&self, kv: &dyn KvRead) -> Result<Option<v1::Founding>, DfsError> {
         let founding = v1::Founding { id: Bytes::from_static(b"toy"), has_buckets: true };
