@@ -18,6 +18,7 @@ mod command_line;
 mod containers;
 mod copies;
 mod damaged;
+mod diverged;
 mod full;
 mod greedy_user;
 mod growth;
@@ -149,6 +150,8 @@ pub const SCENARIOS: &[Scenario] = &[
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,
     metadata_rot::FLIPPED_METADATA,
+    diverged::DIVERGED_LEADER,
+    diverged::DIVERGED_FOLLOWER,
     rolled_back::ROLLED_BACK_MEMBER,
     power::POWER_LOSS,
     syncs::FSYNC_FAILS,
