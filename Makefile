@@ -46,7 +46,7 @@ test-integration: build-chaos ## scenarios on clusters of real processes (SET=ma
 test-abuse: build-chaos ## only the tests of what people try who mean harm
 	@scripts/test.sh abuse
 
-test-upgrade: build-chaos ## a cluster of the former release gets these programs under load (FROM=COMMIT for an older one)
+test-upgrade: build-chaos ## a cluster of each release gets these programs under load (FROM=COMMIT for one)
 	@scripts/upgrade.sh $(FROM)
 
 test-chaos: build-chaos ## every scenario with drawn seeds and more rounds, the mixture of faults for five minutes

@@ -10,6 +10,7 @@ pub const MANDATORY: &[&str] = &[
     "combined",
     "crash-at-each-sync",
     "cut-log",
+    "diverged-*",
     "five-voters",
     "flipped-*",
     "fsync-fails",
@@ -20,15 +21,19 @@ pub const MANDATORY: &[&str] = &[
     "leader-cut-off",
     "lost-majority",
     "members-change",
+    "nodes-follow-the-leader",
     "older-disks",
     "one-way-partition",
     "paused-leader",
     "power-loss",
+    "released-*",
+    "restore-with-replaced-key",
     "rolled-back-member",
     "rolling-restart",
+    "slow-follower",
     "snapshot-*",
     "unmounted-disks",
-    "wiped-member",
+    "wiped-member*",
 ];
 
 /// A change to a file that begins with one of `paths` selects `scenarios`. Every row that matches counts.
@@ -70,11 +75,11 @@ const ACCESS: &[&str] = &[
 ];
 const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "start-order"];
 const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
-const S3: &[&str] = &["s3", "s3-tools", "share-links", "slow-s3-clients"];
+const S3: &[&str] = &["plain-gateway", "s3", "s3-tools", "share-links", "slow-s3-clients"];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
 const COMMANDS: &[&str] = &["command-line", "interrupted-scenario", "printed-commands", "start-order"];
-const MONITORING: &[&str] = &["alerts-*", "metrics-walk", "one-trace"];
+const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 
 pub const COVERAGE: &[Coverage] = &[
@@ -111,7 +116,7 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
     Coverage {
-        paths: &["traces/", "docs/alerts", "docs/grafana-dashboard.json", "docs/metrics.md"],
+        paths: &["traces/", "chaos/alerts/", "docs/alerts", "docs/grafana-dashboard.json", "docs/metrics.md"],
         scenarios: &[MONITORING],
     },
     Coverage {
