@@ -242,7 +242,7 @@ fn a_policy_can_demand_tls() {
         let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
         let denies = when(statement(true, EVERYONE, "s3:*", "photos*"), "false");
         let allows = when(statement(false, bob, "s3:*", "photos*"), "true");
-        for (who, statement) in [(ann, denies), (bob, allows)] {
+        for (who, statement, [with_tls, without]) in [(ann, denies, ["b", "c"]), (bob, allows, ["d", "e"])] {
             case.world.ok(ann, policy(vec![statement]));
             assert!(answer(&case, &case.viewer(who), "a", S3Action::GetObject).is_yes());
             let viewer = case.viewer(who).with_facts(plain.clone());
@@ -251,9 +251,9 @@ fn a_policy_can_demand_tls() {
             };
             assert!(refusal.message.contains("X-Forwarded-Proto"), "{refusal}");
 
-            let put = by_s3(who, &[], put_inline(&photos, "b", b"x"));
-            assert_eq!(code(&case.world.command(put.clone())), None);
-            let put = v1::Command { facts: Some(plain.clone()), ..put };
+            let put = |key| by_s3(who, &[], put_inline(&photos, key, b"x"));
+            assert_eq!(code(&case.world.command(put(with_tls))), None);
+            let put = v1::Command { facts: Some(plain.clone()), ..put(without) };
             assert_eq!(code(&case.world.command(put)), applied, "level {level}");
         }
     }
