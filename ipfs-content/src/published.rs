@@ -41,7 +41,7 @@ const CONTENT_BYTES: u64 = 64 * MIB;
 /// What is published. Clones share what they remember.
 #[derive(Clone)]
 pub struct Published {
-    client: Client,
+    client: Arc<Client>,
     inner: Arc<Inner>,
 }
 
@@ -91,12 +91,12 @@ impl Published {
             questions: Semaphore::new(QUESTIONS),
             blocks: Semaphore::new(BLOCKS),
         };
-        Self { client, inner: Arc::new(inner) }
+        Self { client: Arc::new(client), inner: Arc::new(inner) }
     }
 
     /// The same [for callers without TLS](Client::for_plain_http).
     pub fn for_plain_http(&self) -> Self {
-        Self { client: self.client.for_plain_http(), inner: Arc::clone(&self.inner) }
+        Self { client: Arc::new(self.client.for_plain_http()), inner: Arc::clone(&self.inner) }
     }
 
     /// What is published under this CID now. `from` is the IP address of the caller: 4 or 16 bytes, or none.
