@@ -77,9 +77,9 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         let (peers, others) = (self.peers.clone(), Arc::clone(&self.others));
         let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
         let (peer, order) = (self.peers.peer(target), self.order.clone());
-        let hash_status = self.hash_status.clone();
         let follower = Follower { peers: peers.clone(), peer: Arc::clone(&peer), target, node: node.clone() };
         let appender = Appender::new(follower, self.leaving.clone());
+        let hash_status = self.hash_status.clone();
         Client { appender, peers, hash_status, order, others, snapshots, peer, target, node: node.clone() }
     }
 }
