@@ -42,7 +42,7 @@ impl Blocks for Source {
 
 /// What a CID stands for.
 pub enum Thing {
-    File(File),
+    File(Box<File>),
     Folder,
     /// The path to which a symbolic link leads.
     Symlink(String),
@@ -73,10 +73,12 @@ impl Source {
         self.may_have(cid)?;
         let Anywhere { published, from, .. } = &self.anywhere;
         if let Some(Found::File(file)) = published.find(cid, from.clone()).await? {
-            return Ok(Thing::File(File::Published(file)));
+            return Ok(Thing::File(Box::new(File::Published(file))));
         }
         Ok(match look(self, cid).await? {
-            Item::File { size } => Thing::File(File::Blocks { source: self.clone(), cid: *cid, size }),
+            Item::File { size } => {
+                Thing::File(Box::new(File::Blocks { source: self.clone(), cid: *cid, size }))
+            }
             Item::Folder => Thing::Folder,
             Item::Symlink(path) => Thing::Symlink(path),
             Item::Other => Thing::Other,
