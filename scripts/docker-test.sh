@@ -14,16 +14,19 @@ set -euo pipefail
 cd "$here"
 
 work=$(mktemp -d)
-engine=
+daemons=()
 finish() {
   status=$?
   if [ "${SOURCE:-0}" = 1 ] && [ -d "$work/path" ]; then
     docker_alone make --no-print-directory docker-down VOLUMES=1 YES=1 >/dev/null 2>&1 || true
     docker image rm -f distribute/{metadata-server,chunk-server,gateway,dfsctl,ipfs-bridge}:source-$$ >/dev/null 2>&1 || true
   fi
-  if [ -n "$engine" ]; then
-    kill "$engine" 2>/dev/null || true
-    for _ in $(seq 300); do kill -0 "$engine" 2>/dev/null || break; sleep 0.1; done
+  if [ ${#daemons[@]} -gt 0 ]; then
+    for daemon in "${daemons[@]}"; do
+      kill "$daemon" 2>/dev/null || true
+      for _ in $(seq 300); do kill -0 "$daemon" 2>/dev/null || break; sleep 0.1; done
+      kill -KILL "$daemon" 2>/dev/null || true
+    done
     # What is mounted below: overlays and namespaces of containers.
     grep -F " $work/" /proc/self/mounts | cut -d' ' -f2 | sort -r | xargs -r -n 1 umount -l 2>/dev/null || true
   fi
@@ -51,16 +54,37 @@ start_engine() {
   # The command line of the distribution fits its engine. Another one may lack BuildKit.
   if [ -x /usr/bin/docker ]; then PATH=/usr/bin:$PATH; fi
   stage "A Docker engine of our own in $work"
-  mkdir "$work/docker"
+  mkdir -p "$work/docker/tmp"
   export DOCKER_HOST=unix://$work/docker/socket
-  # In another process group, so that a signal to this one does not end the engine before its containers are deleted.
-  setsid dockerd --data-root "$work/docker/data" --exec-root "$work/docker/exec" --pidfile "$work/docker/pid" \
-    --host "$DOCKER_HOST" >"$work/docker.log" 2>&1 </dev/null &
-  engine=$!
-  for _ in $(seq 300); do
-    docker info >/dev/null 2>&1 && return 0
-    kill -0 "$engine" 2>/dev/null || break
-    sleep 0.1
+  # If dockerd starts containerd itself, it kills one that is slow to start, as on a busy machine.
+  local socket=$work/docker/containerd.sock
+  cat >"$work/docker/containerd.toml" <<LINES
+version = 2
+root = "$work/docker/containerd"
+state = "$work/docker/containerd-state"
+disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
+grpc.address = "$socket"
+LINES
+  start_daemon containerd --config "$work/docker/containerd.toml"
+  await_daemon ctr --address "$socket" version
+  start_daemon dockerd --containerd "$socket" --data-root "$work/docker/data" --exec-root "$work/docker/exec" \
+    --pidfile "$work/docker/pid" --host "$DOCKER_HOST"
+  await_daemon docker info
+}
+
+# In another process group, so that a signal to this one does not end the engine before its containers are deleted. Daemons
+# are ended in the reverse order. What they write into their temporary folder, such as stack dumps, goes with ours.
+start_daemon() { # COMMAND..
+  TMPDIR=$work/docker/tmp setsid "$@" >>"$work/docker.log" 2>&1 </dev/null &
+  daemons=("$!" "${daemons[@]}")
+}
+
+# Waits until the command succeeds, as long as the last daemon runs.
+await_daemon() { # COMMAND..
+  local deadline=$((SECONDS + 180))
+  while kill -0 "${daemons[0]}" 2>/dev/null && [ $SECONDS -lt $deadline ]; do
+    "$@" >/dev/null 2>&1 && return 0
+    sleep 0.2
   done
   tail -n 20 "$work/docker.log" >&2
   die "the Docker engine does not start"
