@@ -13,6 +13,7 @@ use super::background::{stop_when_lost, tidy, watch_lead};
 use super::consensus::{Consensus, Inner};
 use super::ending::CLOSE_LIMIT;
 use super::members::catch_up::CatchUp;
+use super::members::check_quorum;
 use super::members::damage;
 use super::members::disk_rooms::DiskRooms;
 use super::members::divergence::{self, HashStatus};
@@ -226,6 +227,7 @@ impl Consensus {
                 Arc::clone(&settings.space),
                 irreplaceable.clone(),
             )),
+            begin(check_quorum::watch(raft.clone(), greeter.clone(), leaving.clone())),
             begin(watch_lead(raft.clone(), Arc::clone(&state), leads, Arc::clone(&membership))),
             begin(tidy(raft.clone(), log.clone(), Arc::clone(&state), peers.clone())),
             begin(Retention::new(raft.clone(), greeter.clone(), &settings).run()),

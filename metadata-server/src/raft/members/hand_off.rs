@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_types::limits::{ELECTION_MAX_MS, HAND_OFF_MS};
+use dfs_types::limits::HAND_OFF_MS;
 use dfs_types::{DfsError, ErrorCode};
 use openraft::{LogIdOptionExt, ServerState, Snapshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -41,8 +41,6 @@ pub const FOR_GOOD: u8 = 1;
 const FOR_NOW: u8 = 2;
 /// The same, and nobody could be asked to take over. So it lets the others hear nothing, and they elect one.
 const SILENT: u8 = 4;
-/// How long a leader stays silent at most.
-const SILENCE: Duration = Duration::from_millis(2 * ELECTION_MAX_MS);
 
 impl Leaving {
     pub fn is_set(&self) -> bool {
@@ -107,12 +105,13 @@ pub async fn pass_on(raft: &Raft, peers: &Peers, leaving: &Leaving) -> bool {
     passed
 }
 
-/// Sends no heartbeats until the others have elected a leader.
-async fn fall_silent(raft: &Raft, leaving: &Leaving) -> bool {
+/// Sends no heartbeats until the others have elected a leader, at most for a lease and an election timeout.
+pub async fn fall_silent(raft: &Raft, leaving: &Leaving) -> bool {
+    let silence = Duration::from_millis(2 * raft.config().election_timeout_max);
     leaving.set(SILENT);
     raft.runtime_config().heartbeat(false);
     let mut metrics = raft.metrics();
-    let replaced = timeout(SILENCE, metrics.wait_for(|now| now.state != ServerState::Leader)).await;
+    let replaced = timeout(silence, metrics.wait_for(|now| now.state != ServerState::Leader)).await;
     raft.runtime_config().heartbeat(true);
     leaving.end(SILENT);
     matches!(replaced, Ok(Ok(_)))

@@ -2,6 +2,7 @@
 
 pub mod agreement;
 pub mod catch_up;
+pub mod check_quorum;
 pub mod damage;
 pub mod disk_rooms;
 pub mod divergence;

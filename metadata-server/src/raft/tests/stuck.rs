@@ -57,6 +57,28 @@ async fn entries_do_not_arrive(nor_orders: bool) {
     group.end().await;
 }
 
+/// Of five members one is down, and the leader reaches only one of the other three. These three are a majority, but that one
+/// refuses its vote as long as it hears the leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_quorum_lets_the_others_elect_one() {
+    let mut group = Group::formed(&["m1", "m2", "m3", "m4", "m5"]).await;
+    group.propose(tick(1)).await;
+    group.agree().await;
+    let old = group.leader().await;
+    let others: Vec<String> = group.running.keys().filter(|name| **name != old).cloned().collect();
+    let [down, cut_off @ .., _reached] = others.as_slice() else { panic!("{others:?}") };
+    group.kill(down).await;
+    for name in cut_off {
+        group.losses.lose(&old, name, 0);
+    }
+    leads_no_more(&group, &old).await;
+    assert_ne!(group.leader().await, old);
+    assert_eq!(group.propose(tick(1)).await.count, 2);
+    group.losses.heal();
+    group.agree().await;
+    group.end().await;
+}
+
 /// Of five members one was lost, and two came back after so long that they needed a snapshot. Until one of them had it,
 /// nothing could be committed. The leader took this for a fault of its own and gave the lead away, so the snapshot began
 /// again at the next leader, and so on for ever.
@@ -80,13 +102,13 @@ async fn a_leader_stays_until_its_snapshot_has_arrived() {
         let purged = metrics.wait_for(|metrics| metrics.purged.is_some_and(|id| id.index >= missed));
         timeout(PATIENCE, purged).await.expect("purged").unwrap();
     }
-    group.kill(lost).await;
 
     // Longer than any leader stayed.
     group.losses.snapshot_ms.store(12_000, Ordering::Relaxed);
     for name in [late, later] {
         group.start(name).await;
     }
+    group.kill(lost).await;
     assert_eq!(group.at(&leader).propose(tick(1), soon()).await.unwrap().count, 3);
     assert_eq!(group.leader().await, leader);
     group.end().await;
