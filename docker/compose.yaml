@@ -124,15 +124,15 @@ services:
 
   n1:
     <<: *chunk-server
-    environment: { <<: *chunk-environment, DFS_ID: n1, DFS_ADVERTISE: "n1:3001" }
+    environment: { <<: *chunk-environment, DFS_ID: n1, DFS_DOMAIN: n1, DFS_ADVERTISE: "n1:3001" }
     volumes: ["n1-credentials:/etc/dfs:ro", "n1-data:/data"]
   n2:
     <<: *chunk-server
-    environment: { <<: *chunk-environment, DFS_ID: n2, DFS_ADVERTISE: "n2:3001" }
+    environment: { <<: *chunk-environment, DFS_ID: n2, DFS_DOMAIN: n2, DFS_ADVERTISE: "n2:3001" }
     volumes: ["n2-credentials:/etc/dfs:ro", "n2-data:/data"]
   n3:
     <<: *chunk-server
-    environment: { <<: *chunk-environment, DFS_ID: n3, DFS_ADVERTISE: "n3:3001" }
+    environment: { <<: *chunk-environment, DFS_ID: n3, DFS_DOMAIN: n3, DFS_ADVERTISE: "n3:3001" }
     volumes: ["n3-credentials:/etc/dfs:ro", "n3-data:/data"]
 
   g1:

@@ -16,6 +16,7 @@ use server_kit::metrics::Metric;
 use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings};
 use transport::{Role, Tls};
 
+use crate::node::domain::default_domain;
 use crate::server::Setup;
 use crate::upkeep::Pace;
 
@@ -41,7 +42,7 @@ pub struct Settings {
     /// HOST:PORT under which others reach this node [default: the listen address]
     #[arg(long)]
     pub advertise: Option<String>,
-    /// Failure domain; copies are spread over domains [default: the node's name]
+    /// Failure domain; copies are spread over domains [default: the machine's host name]
     #[arg(long)]
     pub domain: Option<String>,
     /// Certificate of the cluster's authority, PEM.
@@ -152,7 +153,7 @@ impl Settings {
                 "advertise: others cannot reach this node at {reached_at}, so give the address at which they can"
             )));
         }
-        let domain = self.domain.clone().unwrap_or_else(|| node.to_string());
+        let domain = self.domain.clone().unwrap_or_else(|| default_domain(&node));
         if domain.is_empty() || domain.len() > MAX_DOMAIN_BYTES {
             return Err(wrong(format!("domain: 1 to {MAX_DOMAIN_BYTES} bytes are allowed")));
         }
@@ -255,9 +256,21 @@ mod tests {
     fn defaults_are_filled_in() {
         let setup = check("--id n1 --data-dir /d --advertise n1:3001 --metadata m1:1,m2:2 --scrub-idle-ms 5")
             .unwrap();
-        assert_eq!((setup.domain.as_str(), setup.listen.as_str()), ("n1", "0.0.0.0:3001"));
+        assert_eq!(setup.listen, "0.0.0.0:3001");
         assert_eq!(setup.metadata, ["m1:1", "m2:2"]);
         assert_eq!(setup.pace.scrub_idle, Duration::from_millis(5));
+    }
+
+    /// With a domain for each node, the disks of one machine could get all replicas of a chunk.
+    #[test]
+    fn the_nodes_of_one_machine_share_a_domain() {
+        let domain = |id: &str| {
+            check(&format!("--id {id} --data-dir /d --advertise h:1 --metadata m1:1")).unwrap().domain
+        };
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap().trim().to_ascii_lowercase();
+        let is_named = !["", "localhost", "(none)"].contains(&host.split('.').next().unwrap());
+        let expected = if is_named { [host.as_str(); 2] } else { ["n1", "n2"] };
+        assert_eq!([domain("n1"), domain("n2")], expected);
     }
 
     #[test]

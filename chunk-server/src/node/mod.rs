@@ -2,6 +2,7 @@
 //! answered to heartbeats. Only the heartbeat worker writes the latter.
 
 pub mod clock;
+pub mod domain;
 pub mod faults;
 pub mod heartbeat;
 pub mod identity;
