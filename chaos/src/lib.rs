@@ -44,5 +44,5 @@ pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Process};
 pub use scenarios::{
-    ALONE, BUSY, CONTAINERS, Context, LONGEST, SCENARIOS, Scenario, UPGRADES, is_usual, run,
+    ALONE, BUSY, CONTAINERS, Context, LONGEST, SCENARIOS, Scenario, UPGRADES, is_full_size, is_usual, run,
 };

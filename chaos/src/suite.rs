@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use chaos::wait::{PATIENCE, ended};
-use chaos::{ALONE, Context, LONGEST, Scenario};
+use chaos::{ALONE, Context, LONGEST, Scenario, is_full_size};
 use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
@@ -18,6 +18,8 @@ use crate::turns::Turns;
 
 /// A scenario that takes longer than this hangs. The longest start containers, for five minutes on two busy processors.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
+/// The same at full size, where scenarios do up to ten times as much.
+const FULL_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// The time a scenario has to end what it started: its servers, a container engine.
 const GRACE: Duration = Duration::from_secs(85);
 /// So many lines of a scenario that failed are repeated at the end.
@@ -73,14 +75,15 @@ fn start(name: &str, seed: u64, printed: &File) -> Result<Child> {
 
 /// Waits for the end of a scenario, and ends it after the time limit.
 fn wait(name: &str, mut child: Child) -> Result<()> {
-    let Some(status) = ended(&mut child, TIME_LIMIT)? else {
+    let limit = if is_full_size() { FULL_TIME_LIMIT } else { TIME_LIMIT };
+    let Some(status) = ended(&mut child, limit)? else {
         // It first ends what it has started.
         kill_process(Pid::from_child(&child), Signal::TERM)?;
         if ended(&mut child, GRACE)?.is_none() {
             kill_process_group(Pid::from_child(&child), Signal::KILL)?;
         }
         child.wait()?;
-        bail!("{name} hangs: it was ended after {} s", TIME_LIMIT.as_secs());
+        bail!("{name} hangs: it was ended after {} s", limit.as_secs());
     };
     ensure!(status.success(), "{name}: {status}");
     Ok(())

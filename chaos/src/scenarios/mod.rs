@@ -100,8 +100,12 @@ fn rounds(variable: &str, usual: u64) -> u64 {
 
 /// The same for scenarios that do less after each change than in `make test-chaos`, which sets `CHAOS_FULL=1`.
 fn amount(variable: &str, few: u64, all: u64) -> u64 {
-    let full = std::env::var("CHAOS_FULL").is_ok_and(|text| text == "1");
-    rounds(variable, if full { all } else { few })
+    rounds(variable, if is_full_size() { all } else { few })
+}
+
+/// Whether scenarios do all that they can.
+pub fn is_full_size() -> bool {
+    std::env::var("CHAOS_FULL").is_ok_and(|text| text == "1")
 }
 
 pub struct Scenario {
