@@ -10,9 +10,12 @@ pub mod check;
 pub mod disk;
 pub mod index;
 pub mod memory;
+mod read_buffers;
 pub mod segment;
 pub mod watched;
 
+#[cfg(test)]
+mod crash_tests;
 #[cfg(test)]
 pub mod faulty;
 #[cfg(test)]

@@ -7,7 +7,6 @@
 //! | `writer`, `room`, `commit` | store a chunk: receive it, find its place, make it durable |
 //! | `change` | touch, delete, quarantine |
 //! | `seal`, `scan` | close a segment; walk through one |
-//! | `read_buffers` | memory for reads |
 //! | `compact`, `move_out`, `holes` | give space back |
 //! | `open`, `load`, `recover`, `replay` | a start, and the rebuild of the index |
 //! | `damaged_index`, `read_only`, `ballast` | a start with a damaged index, without writes, without room |
@@ -54,7 +53,6 @@ mod holes;
 mod load;
 mod move_out;
 mod open;
-mod read_buffers;
 mod read_only;
 mod recover;
 mod replay;
@@ -66,15 +64,13 @@ mod state;
 mod writer;
 
 #[cfg(test)]
-mod crash_tests;
-#[cfg(test)]
 mod full_disk_tests;
 #[cfg(test)]
 mod index_tests;
 #[cfg(test)]
 mod rot_tests;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::io;
 use std::path::Path;
@@ -92,10 +88,10 @@ use super::disk::{Disk, FsDisk, read_exact_at};
 use super::index::Index;
 use super::index::rocks::RocksIndex;
 use super::index::rows::{self, ChunkRow};
+use super::read_buffers::ReadBuffers;
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 pub use ballast::ballast_bytes;
 use ballast::make_room_to_open;
-use read_buffers::ReadBuffers;
 pub use report::{Fault, OpenReport};
 use state::State;
 

@@ -13,7 +13,6 @@ use dfs_types::Entropy;
 use dfs_types::limits::MAX_FAULTS_WAITING;
 
 use super::load::{Marks, load};
-use super::read_buffers::ReadBuffers;
 use super::recover::{Found, recover};
 use super::report::{Fault, OpenReport, Suspects};
 use super::scan::is_blank;
@@ -23,6 +22,7 @@ use super::{Core, SegmentStore, Settings, io_error};
 use crate::store::disk::{Disk, is_no_space};
 use crate::store::index::rows::{self, ChunkRow, TombstoneRow};
 use crate::store::index::{Index, IndexBatch};
+use crate::store::read_buffers::ReadBuffers;
 use crate::store::{ChunkKey, StoreError};
 
 /// Rows looked at together.

@@ -12,13 +12,13 @@ use std::sync::LazyLock;
 use dfs_types::Position;
 use proptest::prelude::*;
 
-use super::super::check::{Verdict, verify};
-use super::super::faulty::{Dice, Fault, FaultyDisk, Kept};
-use super::super::index::memory::MemoryIndex;
-use super::super::suite::Sample;
-use super::super::{Change, Changed, ChunkStore, StoreError};
-use super::tests::{open, try_open};
-use super::{OpenReport, SegmentStore};
+use super::check::{Verdict, verify};
+use super::faulty::{Dice, Fault, FaultyDisk, Kept};
+use super::index::memory::MemoryIndex;
+use super::segment::tests::{open, try_open};
+use super::segment::{OpenReport, SegmentStore};
+use super::suite::Sample;
+use super::{Change, Changed, ChunkStore, StoreError};
 
 #[derive(Clone, Copy, Debug)]
 enum Op {

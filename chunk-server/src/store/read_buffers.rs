@@ -1,4 +1,4 @@
-//! Memory for what is read from segments. A get reads one megabyte after the other. New memory for each of them would first be
+//! Memory for what is read from the disk. A get reads one megabyte after the other. New memory for each of them would first be
 //! filled with zeros, and often the system would have to make its pages. So a few buffers are used again and again.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
