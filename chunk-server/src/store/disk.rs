@@ -1,4 +1,4 @@
-//! The few calls that the segment store makes to the disk, on one directory of files. [`FsDisk`] is the real disk. Tests use
+//! The few calls that the stores make to the disk, on one directory of files. [`FsDisk`] is the real disk. Tests use
 //! the one in `faulty.rs`, which loses what was not synced.
 //!
 //! What an implementation has to promise: bytes survive a power loss once `sync` has returned `Ok`, and names once
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use rustix::fs::{AtFlags, FallocateFlags, FileType, Mode, OFlags, StatVfsMountFlags};
 
-/// A directory of files. Names are plain, without a slash.
+/// A directory of files. Names are plain, without a slash, unless it is a [`DiskTree`].
 pub trait Disk: Send + Sync {
     /// Names of all entries, in no order.
     fn list(&self) -> io::Result<Vec<String>>;
@@ -25,6 +25,23 @@ pub trait Disk: Send + Sync {
     /// Makes creations and removals durable.
     fn sync_dir(&self) -> io::Result<()>;
     fn space(&self) -> io::Result<DiskSpace>;
+}
+
+/// The folder of a [`DiskTree`] in which all others are.
+pub const TOP: &str = ".";
+
+/// A directory with folders. Names are paths below it.
+pub trait DiskTree: Disk {
+    /// Names of all entries, in no order. A link in the folder's place is refused.
+    fn list_folder(&self, folder: &str) -> io::Result<Vec<String>>;
+    /// Fails with `AlreadyExists` if the name is taken. The name is durable only after the sync of its parent.
+    fn create_folder(&self, folder: &str) -> io::Result<()>;
+    /// Fails unless it is empty.
+    fn remove_folder(&self, folder: &str) -> io::Result<()>;
+    /// Makes creations, removals and renames in this one folder durable.
+    fn sync_folder(&self, folder: &str) -> io::Result<()>;
+    /// Replaces `to`, which after a crash is the old file or the new one.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 }
 
 /// One open file. Calls may come from several threads.
@@ -96,6 +113,18 @@ pub fn is_no_space(error: &io::Error) -> bool {
     matches!(error.kind(), K::StorageFull | K::QuotaExceeded | K::FileTooLarge)
 }
 
+/// Whether the error says that the disk has damaged what was asked for. ext4 and XFS report bad metadata with the last two.
+pub fn is_media_error(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+}
+
+/// Whether the process or the machine lacks file descriptors or memory, which is not the fault of the disk.
+pub fn is_out_of_handles(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
 /// Inodes below which no new chunk is taken.
 pub const FEW_INODES: u64 = 16;
 
@@ -119,6 +148,33 @@ impl FsDisk {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name} is not a regular file")));
         }
         Ok(Arc::new(FsFile(File::from(file))))
+    }
+
+    fn open_folder(&self, folder: &str) -> io::Result<OwnedFd> {
+        let flags = OFlags::DIRECTORY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::RDONLY;
+        Ok(rustix::fs::openat(&self.directory, folder, flags, Mode::empty())?)
+    }
+}
+
+impl DiskTree for FsDisk {
+    fn list_folder(&self, folder: &str) -> io::Result<Vec<String>> {
+        Self { directory: self.open_folder(folder)? }.list()
+    }
+
+    fn create_folder(&self, folder: &str) -> io::Result<()> {
+        Ok(rustix::fs::mkdirat(&self.directory, folder, Mode::RWXU)?)
+    }
+
+    fn remove_folder(&self, folder: &str) -> io::Result<()> {
+        Ok(rustix::fs::unlinkat(&self.directory, folder, AtFlags::REMOVEDIR)?)
+    }
+
+    fn sync_folder(&self, folder: &str) -> io::Result<()> {
+        Ok(rustix::fs::fsync(self.open_folder(folder)?)?)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        Ok(rustix::fs::renameat(&self.directory, from, &self.directory, to)?)
     }
 }
 

@@ -5,12 +5,13 @@
 //! the changes between (`recent`). A sync applies the changes to the platter. A failed sync forgets them:
 //! they stay visible and no later sync will ever write them, which is what the kernel does. A crash
 //! keeps none, all, or a seeded choice of the changes, writes torn at 64-byte pieces included.
+//! Each name that its folder has not synced survives or not by itself, and a folder that is lost takes its files along.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::disk::{Disk, DiskFile, DiskSpace};
+use super::disk::{Disk, DiskFile, DiskSpace, DiskTree, TOP};
 
 /// What happens at an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,6 +47,10 @@ struct Inner {
     last_file: u64,
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
+    folders: BTreeSet<String>,
+    durable_folders: BTreeSet<String>,
+    /// Paths that cannot be opened, with the error.
+    unopenable: BTreeMap<String, rustix::io::Errno>,
     capacity: u64,
     /// Operations that change something, or make it durable, since the start of the world.
     operations: u64,
@@ -121,6 +126,11 @@ impl FaultyDisk {
         self.lock().faults.insert(operation, fault);
     }
 
+    /// From here on opening this file or listing this folder fails. Until the next restart.
+    pub fn fail_opens(&self, path: &str, error: rustix::io::Errno) {
+        self.lock().unopenable.insert(path.to_owned(), error);
+    }
+
     /// From here on reading this file fails, as on a bad sector. Until the next restart.
     pub fn fail_reads(&self, name: &str) {
         let mut inner = self.lock();
@@ -137,6 +147,7 @@ impl FaultyDisk {
         let mut inner = self.lock();
         inner.generation += 1;
         inner.crashed = false;
+        inner.unopenable.clear();
         inner.faults.clear();
         inner.unreadable.clear();
         if kept == Kept::Everything {
@@ -157,6 +168,17 @@ impl FaultyDisk {
                 };
             }
         }
+        let mut folders = BTreeSet::new();
+        // A folder comes before those in it.
+        for folder in inner.folders.union(&inner.durable_folders) {
+            let certain = inner.folders.contains(folder) && inner.durable_folders.contains(folder);
+            let stays = certain || inner.durable_folders.contains(folder) != keep(&mut dice);
+            if stays && has_parent(&folders, folder) {
+                folders.insert(folder.clone());
+            }
+        }
+        inner.durable_names.retain(|name, _| has_parent(&folders, name));
+        (inner.folders, inner.durable_folders) = (folders.clone(), folders);
         inner.names = inner.durable_names.clone();
         let named: BTreeSet<u64> = inner.names.values().copied().collect();
         inner.files.retain(|file, _| named.contains(file));
@@ -212,6 +234,8 @@ impl FaultyDisk {
             files: inner.files.iter().map(|(id, file)| (*id, node(file))).collect(),
             names: inner.names.clone(),
             durable_names: inner.durable_names.clone(),
+            folders: inner.folders.clone(),
+            durable_folders: inner.durable_folders.clone(),
             last_file: inner.last_file,
             capacity: inner.capacity,
             operations: inner.operations,
@@ -242,6 +266,19 @@ impl Inner {
         }
     }
 
+    /// Counts an operation that any fault makes fail.
+    fn attempt(&mut self) -> io::Result<()> {
+        self.operate()?.map_or(Ok(()), |_| Err(broken()))
+    }
+
+    fn may_open(&self, path: &str) -> io::Result<()> {
+        self.unopenable.get(path).map_or(Ok(()), |error| Err((*error).into()))
+    }
+
+    fn entries(&self, folder: &str) -> impl Iterator<Item = &String> {
+        self.names.keys().chain(&self.folders).filter(move |path| parent(path) == folder)
+    }
+
     fn used(&self) -> u64 {
         // A file without a name is gone with its last handle; near enough is with its name.
         self.names.values().map(|file| self.files[file].now.len() as u64 - self.files[file].holes).sum()
@@ -252,6 +289,62 @@ fn broken() -> io::Error {
     io::Error::from_raw_os_error(rustix::io::Errno::IO.raw_os_error())
 }
 
+fn parent(path: &str) -> &str {
+    path.rsplit_once('/').map_or(TOP, |(parent, _)| parent)
+}
+
+fn has_parent(folders: &BTreeSet<String>, path: &str) -> bool {
+    parent(path) == TOP || folders.contains(parent(path))
+}
+
+impl DiskTree for FaultyDisk {
+    fn list_folder(&self, folder: &str) -> io::Result<Vec<String>> {
+        let inner = self.lock();
+        inner.may_open(folder)?;
+        Ok(inner.entries(folder).map(|path| path.rsplit('/').next().unwrap().to_owned()).collect())
+    }
+
+    fn create_folder(&self, folder: &str) -> io::Result<()> {
+        let mut inner = self.lock();
+        if inner.folders.contains(folder) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        inner.attempt()?;
+        assert!(has_parent(&inner.folders, folder), "{folder}");
+        inner.folders.insert(folder.to_owned());
+        Ok(())
+    }
+
+    fn remove_folder(&self, folder: &str) -> io::Result<()> {
+        let mut inner = self.lock();
+        inner.attempt()?;
+        if inner.entries(folder).next().is_some() {
+            return Err(io::ErrorKind::DirectoryNotEmpty.into());
+        }
+        inner.folders.remove(folder);
+        Ok(())
+    }
+
+    fn sync_folder(&self, folder: &str) -> io::Result<()> {
+        let inner = &mut *self.lock();
+        inner.attempt()?;
+        inner.durable_names.retain(|name, _| parent(name) != folder);
+        let names = inner.names.iter().filter(|(name, _)| parent(name) == folder);
+        inner.durable_names.extend(names.map(|(name, file)| (name.clone(), *file)));
+        inner.durable_folders.retain(|name| parent(name) != folder);
+        inner.durable_folders.extend(inner.folders.iter().filter(|name| parent(name) == folder).cloned());
+        Ok(())
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut inner = self.lock();
+        inner.attempt()?;
+        let file = inner.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        inner.names.insert(to.to_owned(), file);
+        Ok(())
+    }
+}
+
 impl Disk for FaultyDisk {
     fn list(&self) -> io::Result<Vec<String>> {
         Ok(self.lock().names.keys().cloned().collect())
@@ -259,12 +352,11 @@ impl Disk for FaultyDisk {
 
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let mut inner = self.lock();
-        if inner.operate()?.is_some() {
-            return Err(broken());
-        }
+        inner.attempt()?;
         if inner.names.contains_key(name) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
+        assert!(has_parent(&inner.folders, name), "{name}");
         inner.last_file += 1;
         let file = inner.last_file;
         inner.files.insert(file, Node::default());
@@ -274,23 +366,20 @@ impl Disk for FaultyDisk {
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         let inner = self.lock();
+        inner.may_open(name)?;
         let file = inner.names.get(name).copied().ok_or(io::ErrorKind::NotFound)?;
         Ok(self.open_handle(file, inner.generation))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut inner = self.lock();
-        if inner.operate()?.is_some() {
-            return Err(broken());
-        }
+        inner.attempt()?;
         inner.names.remove(name).map(|_| ()).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn sync_dir(&self) -> io::Result<()> {
         let mut inner = self.lock();
-        if inner.operate()?.is_some() {
-            return Err(broken());
-        }
+        inner.attempt()?;
         inner.durable_names = inner.names.clone();
         Ok(())
     }
