@@ -1,4 +1,4 @@
-//! Crashes and errors at every operation of the disk, against a model.
+//! Crashes and errors at every operation of the disk, against a model, for each kind of store.
 //!
 //! For each chunk the model keeps all states that the store may show. After a change that was acknowledged,
 //! only the new state is allowed. After a change that failed, the old and the new state are allowed. Each
@@ -15,10 +15,9 @@ use proptest::prelude::*;
 use super::check::{Verdict, verify};
 use super::faulty::{Dice, Fault, FaultyDisk, Kept};
 use super::index::memory::MemoryIndex;
-use super::segment::tests::{open, try_open};
-use super::segment::{OpenReport, SegmentStore};
+use super::segment::{self, OpenReport};
 use super::suite::Sample;
-use super::{Change, Changed, ChunkStore, StoreError};
+use super::{Change, Changed, ChunkStore, StoreError, StoreKind, flat};
 
 #[derive(Clone, Copy, Debug)]
 enum Op {
@@ -61,16 +60,31 @@ impl Possible {
     }
 }
 
+/// Only segments have an index.
+fn try_open(
+    kind: StoreKind,
+    disk: &FaultyDisk,
+    index: &MemoryIndex,
+) -> Result<(Box<dyn ChunkStore>, OpenReport), StoreError> {
+    match kind {
+        StoreKind::Segment => {
+            segment::tests::try_open(disk, index).map(|(store, report)| (Box::new(store) as _, report))
+        }
+        StoreKind::Flat => flat::tests::try_open(disk).map(|(store, report)| (Box::new(store) as _, report)),
+    }
+}
+
 struct World {
+    kind: StoreKind,
     disk: FaultyDisk,
     index: MemoryIndex,
-    store: Option<SegmentStore>,
+    store: Option<Box<dyn ChunkStore>>,
     samples: &'static [Sample],
     allowed: Vec<BTreeSet<Possible>>,
 }
 
 impl World {
-    fn new() -> Self {
+    fn new(kind: StoreKind) -> Self {
         let disk = FaultyDisk::new(64 << 20);
         let index = MemoryIndex::default();
         static SAMPLES: LazyLock<Vec<Sample>> = LazyLock::new(|| {
@@ -80,12 +94,12 @@ impl World {
         let samples = SAMPLES.as_slice();
         let nothing = BTreeSet::from([Possible { present: None, deleted: 0 }]);
         let allowed = vec![nothing; samples.len()];
-        let store = Some(open(&disk, &index).0);
-        Self { disk, index, store, samples, allowed }
+        let store = Some(try_open(kind, &disk, &index).unwrap().0);
+        Self { kind, disk, index, store, samples, allowed }
     }
 
-    fn store(&self) -> &SegmentStore {
-        self.store.as_ref().expect("the store is open")
+    fn store(&self) -> &dyn ChunkStore {
+        self.store.as_deref().expect("the store is open")
     }
 
     fn run(&mut self, op: Op) {
@@ -147,18 +161,18 @@ impl World {
         }
         if crash_again != 0 {
             self.disk.fail_at(self.disk.operations() + crash_again - 1, Fault::Crash);
-            let _ = try_open(&self.disk, &self.index);
+            let _ = try_open(self.kind, &self.disk, &self.index);
             self.disk.restart(kept);
             self.index.crash(self.index.at_risk() / 2);
         }
-        let (store, report) = try_open(&self.disk, &self.index).unwrap();
+        let (store, report) = try_open(self.kind, &self.disk, &self.index).unwrap();
         for (sample, allowed) in self.samples.iter().zip(&mut self.allowed) {
             let found = store.get(&sample.key).unwrap().map(|meta| (meta.epoch.0, meta.quarantined));
             let before = allowed.clone();
             allowed.retain(|state| state.present == found);
             assert!(!allowed.is_empty(), "{} is {found:?}, allowed is {before:?}", sample.bytes.len());
             if found.is_some() {
-                assert_eq!(verify(&store, &sample.key), Ok(Verdict::Good));
+                assert_eq!(verify(store.as_ref(), &sample.key), Ok(Verdict::Good));
             }
         }
         assert_eq!(report.lost, 0);
@@ -199,8 +213,8 @@ fn a_life() -> Vec<Op> {
     ]
 }
 
-fn operations_of_a_life() -> u64 {
-    let mut world = World::new();
+fn operations_of_a_life(kind: StoreKind) -> u64 {
+    let mut world = World::new(kind);
     for op in a_life() {
         world.run(op);
     }
@@ -208,8 +222,8 @@ fn operations_of_a_life() -> u64 {
     world.disk.operations()
 }
 
-fn crash_everywhere(fault: Fault) {
-    for point in 0..operations_of_a_life() {
+fn crash_everywhere(kind: StoreKind, fault: Fault) {
+    for point in 0..operations_of_a_life(kind) {
         for (kept, index_loss) in [
             (Kept::Nothing, 0),
             (Kept::Nothing, 2),
@@ -219,7 +233,7 @@ fn crash_everywhere(fault: Fault) {
             (Kept::Some(point), 1),
             (Kept::Some(point + 1000), 3),
         ] {
-            let mut world = World::new();
+            let mut world = World::new(kind);
             world.disk.fail_at(point, fault);
             let mut ran = 0;
             for op in a_life() {
@@ -253,20 +267,39 @@ fn crash_everywhere(fault: Fault) {
 
 #[test]
 fn a_crash_at_every_operation() {
-    crash_everywhere(Fault::Crash);
+    crash_everywhere(StoreKind::Segment, Fault::Crash);
+}
+
+#[test]
+fn a_crash_at_every_operation_of_flat_files() {
+    crash_everywhere(StoreKind::Flat, Fault::Crash);
 }
 
 #[test]
 fn an_error_at_every_operation() {
-    crash_everywhere(Fault::Error);
+    crash_everywhere(StoreKind::Segment, Fault::Error);
+}
+
+#[test]
+fn an_error_at_every_operation_of_flat_files() {
+    crash_everywhere(StoreKind::Flat, Fault::Error);
 }
 
 #[test]
 fn a_crash_at_every_operation_of_a_start() {
+    crash_in_every_start(StoreKind::Segment, &[0, 2, 3]);
+}
+
+#[test]
+fn a_crash_at_every_operation_of_a_start_of_flat_files() {
+    crash_in_every_start(StoreKind::Flat, &[0]);
+}
+
+fn crash_in_every_start(kind: StoreKind, index_losses: &[u64]) {
     for kept in [Kept::Nothing, Kept::Some(7), Kept::Everything] {
-        for index_loss in [0, 2, 3] {
+        for &index_loss in index_losses {
             for point in 1..30 {
-                let mut world = World::new();
+                let mut world = World::new(kind);
                 for op in a_life() {
                     world.run(op);
                 }
@@ -295,9 +328,9 @@ fn any_op(dice: &mut Dice) -> Op {
     }
 }
 
-fn random_life(seed: u64) {
+fn random_life(kind: StoreKind, seed: u64) {
     let mut dice = Dice::new(seed);
-    let mut world = World::new();
+    let mut world = World::new(kind);
     for _ in 0..4 {
         for _ in 0..dice.below(4) {
             let fault = [Fault::Error, Fault::Short, Fault::Crash][dice.below(3) as usize];
@@ -354,7 +387,15 @@ fn lives_that_ended_badly() {
         // chunks stayed locked for ever.
         6545,
     ] {
-        random_life(seed);
+        random_life(StoreKind::Segment, seed);
+    }
+}
+
+#[test]
+fn random_lives_of_flat_files() {
+    for seed in 0..300 {
+        println!("seed {seed}");
+        random_life(StoreKind::Flat, seed);
     }
 }
 
@@ -363,6 +404,6 @@ proptest! {
 
     #[test]
     fn random_lives(seed: u64) {
-        random_life(seed);
+        random_life(StoreKind::Segment, seed);
     }
 }

@@ -8,6 +8,7 @@
 
 pub mod check;
 pub mod disk;
+pub mod flat;
 pub mod index;
 pub mod memory;
 mod read_buffers;
@@ -19,11 +20,34 @@ mod crash_tests;
 #[cfg(test)]
 pub mod faulty;
 #[cfg(test)]
-mod suite;
+pub mod suite;
 
 use bytes::Bytes;
 pub use dfs_types::ChunkKey;
 use dfs_types::{DfsError, ErrorCode, Position};
+
+/// The stores that a data directory can be formatted with.
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
+)]
+#[serde(rename_all = "lowercase")]
+pub enum StoreKind {
+    /// Chunks are appended to large files, with an index.
+    #[default]
+    Segment,
+    /// One file for each chunk.
+    Flat,
+}
+
+impl StoreKind {
+    /// As in the setting.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Segment => "segment",
+            Self::Flat => "flat",
+        }
+    }
+}
 
 /// What the store knows of a chunk without reading it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -210,6 +234,10 @@ pub enum StoreError {
     /// The operator: the disk does not give the index. This says nothing about any chunk.
     #[error("the index cannot be read: {0}")]
     IndexUnreadable(String),
+    /// The operator: a file or folder cannot be opened, for example for want of file descriptors. This says nothing about
+    /// any chunk.
+    #[error("cannot open {0}")]
+    Inaccessible(String),
     /// The operator: this directory must not be opened by this server.
     #[error("data directory refused: {0}")]
     Refused(String),
@@ -224,9 +252,10 @@ impl From<StoreError> for DfsError {
             StoreError::StaleEpoch(_) => ErrorCode::GrantRefused,
             StoreError::NoSpace => ErrorCode::NoSpace,
             StoreError::Io(_) => ErrorCode::Io,
-            StoreError::Broken(_) | StoreError::IndexDamaged(_) | StoreError::IndexUnreadable(_) => {
-                ErrorCode::Unavailable
-            }
+            StoreError::Broken(_)
+            | StoreError::IndexDamaged(_)
+            | StoreError::IndexUnreadable(_)
+            | StoreError::Inaccessible(_) => ErrorCode::Unavailable,
             StoreError::Refused(_) => ErrorCode::FailedPrecondition,
         };
         DfsError::new(code, error.to_string())
