@@ -1,4 +1,4 @@
-//! The chunk-server program: settings, certificates, the segment store, and the server.
+//! The chunk-server program: settings, certificates, the store, and the server.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -6,9 +6,12 @@ use std::sync::Arc;
 use dfs_types::{DfsError, OsEntropy};
 use server_kit::ProgramSignals;
 
+use crate::node::identity::Identity;
 use crate::server::{ChunkServer, OpenStore, Opened};
 use crate::settings::Settings;
+use crate::store::flat::{FlatSettings, FlatStore};
 use crate::store::segment::{SegmentStore, Settings as StoreSettings};
+use crate::store::{StoreError, StoreKind};
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
@@ -23,7 +26,31 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
     signals.on_reload::<Settings>(settings.certificates()?, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
-    ChunkServer::start(setup, tls, open_segments(&settings), signals.stop).await?.finished().await
+    ChunkServer::start(setup, tls, open_store(&settings), signals.stop).await?.finished().await
+}
+
+/// The directory says which store it has. The setting counts only when it is formatted.
+fn open_store(settings: &Settings) -> OpenStore {
+    let (segments, flat) = (open_segments(settings), open_flat(settings));
+    Arc::new(move |path, incarnation| {
+        match Identity::read(path)
+            .map_err(|error| StoreError::Io(error.message))?
+            .map(|identity| identity.store)
+        {
+            Some(StoreKind::Segment) => segments(path, incarnation),
+            Some(StoreKind::Flat) => flat(path, incarnation),
+            None => Err(StoreError::Refused("its file IDENTITY is gone: put the file back".to_owned())),
+        }
+    })
+}
+
+fn open_flat(settings: &Settings) -> OpenStore {
+    let capacity_bytes = settings.capacity.unwrap_or(0);
+    Arc::new(move |path, incarnation| {
+        let (store, report) = FlatStore::open_directory(path, FlatSettings { incarnation, capacity_bytes })?;
+        tracing::info!(store = StoreKind::Flat.as_str(), chunks = report.chunks, "store open");
+        Ok(Opened { store: Arc::new(store), report })
+    })
 }
 
 fn open_segments(settings: &Settings) -> OpenStore {
@@ -36,6 +63,7 @@ fn open_segments(settings: &Settings) -> OpenStore {
         store.capacity_bytes = capacity.unwrap_or(0);
         let (store, report) = SegmentStore::open_directory(path, Arc::new(OsEntropy), store)?;
         tracing::info!(
+            store = StoreKind::Segment.as_str(),
             segments = report.segments,
             chunks = report.chunks,
             rebuilt = report.rebuilt,

@@ -34,7 +34,7 @@ use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::peers::{MAX_DATA_MESSAGE, Peers};
 use crate::store::segment::OpenReport;
-use crate::store::{ChunkStore, StoreError};
+use crate::store::{ChunkStore, StoreError, StoreKind};
 use crate::telemetry;
 use crate::upkeep::{Compactor, Pace, Scrubber};
 
@@ -64,6 +64,8 @@ const WORKERS_DEADLINE: Duration = Duration::from_secs(2);
 pub struct Setup {
     pub node: NodeId,
     pub data_dir: PathBuf,
+    /// None: the store that the directory has, or segments if it is empty.
+    pub store: Option<StoreKind>,
     /// Whether to format an empty data directory. None: unless a recovery is open or `fstab` shows a missing mount.
     pub format_empty: Option<bool>,
     pub fstab: PathBuf,
@@ -227,9 +229,13 @@ impl ChunkServer {
 }
 
 /// # Errors
-/// Those of [`DataDir::open`], and `failed_precondition` if the directory belongs to another cluster than the certificate.
+/// Those of [`DataDir::open`], and `failed_precondition` if the directory belongs to another cluster than the certificate,
+/// or has another store than the setting.
 fn open_data_dir(setup: &Setup, tls: &Tls, clock: &dyn Clock) -> Result<DataDir, DfsError> {
-    let data_dir = DataDir::open(&setup.data_dir, &setup.node, clock, &OsEntropy)?;
+    let mut data_dir = DataDir::open(&setup.data_dir, &setup.node, clock, &OsEntropy)?;
+    if let Some(store) = setup.store {
+        data_dir.choose_store(store)?;
+    }
     match data_dir.identity().cluster.filter(|joined| *joined != tls.cluster()) {
         None => Ok(data_dir),
         Some(joined) => Err(DfsError::new(

@@ -17,7 +17,9 @@ use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings};
 use transport::{Role, Tls};
 
 use crate::node::domain::default_domain;
+use crate::node::identity::Identity;
 use crate::server::Setup;
+use crate::store::StoreKind;
 use crate::upkeep::Pace;
 
 /// A chunk server: keeps sealed chunks for a cluster.
@@ -31,6 +33,10 @@ pub struct Settings {
     /// Where chunks are kept; one process at a time.
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
+    /// The store that an empty data directory is formatted with; a formatted one keeps its store [default: that of the
+    /// directory, or segment]
+    #[arg(long, value_enum)]
+    pub store: Option<StoreKind>,
     /// Whether to format an empty data directory; never while the cluster has chunks on another one of this node
     /// [default: yes, except during a recovery or beneath an fstab entry that is not mounted]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -99,6 +105,7 @@ impl Default for Settings {
         Self {
             id: None,
             data_dir: None,
+            store: None,
             format_empty: None,
             listen: Some("0.0.0.0:3001".to_owned()),
             advertise: None,
@@ -173,6 +180,7 @@ impl Settings {
         Ok(Setup {
             node,
             data_dir: required(self.data_dir.clone(), "data_dir")?,
+            store: self.store,
             format_empty: self.format_empty,
             fstab: PathBuf::from("/etc/fstab"),
             listen,
@@ -219,6 +227,11 @@ impl ServerSettings for Settings {
 
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
+        if let Some(store) = setup.store
+            && let Some(identity) = Identity::read(&setup.data_dir)?
+        {
+            identity.must_have_store(&setup.data_dir, store)?;
+        }
         Ok(self.load_tls()?.must_be(Role::ChunkServer, setup.node.as_str())?)
     }
 

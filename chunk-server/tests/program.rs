@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use chunk_server::node::identity::DataDir;
+use chunk_server::store::StoreKind;
 use dfs_types::{ClusterId, NodeId, OsEntropy, SystemClock};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -175,6 +176,35 @@ fn start_limited(files: &Files, limit: &str) -> Child {
 fn format(files: &Files) {
     let (data, node) = (files.dir.path().join("data"), NodeId::new("n1").unwrap());
     DataDir::open(&data, &node, &SystemClock::new(), &OsEntropy).unwrap().format().unwrap();
+}
+
+#[test]
+fn a_directory_is_opened_with_its_own_store_and_a_setting_against_it_is_refused() {
+    for (store, other, folder) in
+        [(StoreKind::Flat, "segment", "chunks"), (StoreKind::Segment, "flat", "segments")]
+    {
+        let files = files();
+        let (data, node) = (files.dir.path().join("data"), NodeId::new("n1").unwrap());
+        let mut dir = DataDir::open(&data, &node, &SystemClock::new(), &OsEntropy).unwrap();
+        dir.choose_store(store).unwrap();
+        dir.format().unwrap();
+        drop(dir);
+        for (flag, code) in [(Some("--check-config"), 2), (None, 1)] {
+            let output =
+                command(&files, "n1", "127.0.0.1:0").env("DFS_STORE", other).args(flag).output().unwrap();
+            let said = String::from_utf8(output.stderr).unwrap();
+            assert!(output.status.code() == Some(code) && said.contains("dfsctl node drain n1"), "{said}");
+        }
+        let stores =
+            || ["chunks", "segments"].into_iter().filter(|name| data.join(name).exists()).collect::<Vec<_>>();
+        assert!(stores().is_empty());
+        let mut child = start(&files, "n1");
+        let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains("store open")), "it does not open its store");
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(stores(), [folder]);
+    }
 }
 
 /// When a file reaches the limit of its length, the program logs an error. It is not ended by a signal.

@@ -1,4 +1,4 @@
-//! The identity of a data directory: node id, incarnation and, after the registration, cluster. It is in the file
+//! The identity of a data directory: node id, incarnation, kind of store and, after the registration, cluster. It is in the file
 //! `IDENTITY`, and only the process that holds the directory's lock writes it.
 //!
 //! Crash promise: the file is written under another name, synced and renamed, so it is there whole or not at all.
@@ -20,10 +20,15 @@ use dfs_types::{Clock, ClusterId, DfsError, Entropy, ErrorCode, Incarnation, Nod
 use rustix::fs::{FlockOperation, OFlags};
 use serde::{Deserialize, Serialize};
 
+use crate::store::StoreKind;
+
 const FILE: &str = "IDENTITY";
 const FOUNDING: &str = "FOUNDING";
 const LOCK: &str = "LOCK";
-const FORMAT: u32 = 1;
+/// The format says which store the directory has. Releases without the flat store know only format 1, so they refuse
+/// its directories before they touch them.
+const SEGMENT_FORMAT: u32 = 1;
+const FLAT_FORMAT: u32 = 2;
 /// Longer than any file that is read here.
 const MOST_BYTES: u64 = 64 * 1024;
 
@@ -41,6 +46,7 @@ pub struct DataDir {
 pub struct Identity {
     pub node: NodeId,
     pub incarnation: Incarnation,
+    pub store: StoreKind,
     /// The cluster that registered this directory. None before that.
     pub cluster: Option<ClusterId>,
 }
@@ -53,6 +59,36 @@ struct Disk {
     node_id: String,
     incarnation: String,
     cluster_id: Option<String>,
+}
+
+impl Identity {
+    /// The identity of the directory `path`; none if it is not formatted. Needs no lock, and blocks on the disk.
+    ///
+    /// # Errors
+    /// `failed_precondition` if the file is no identity that this release knows; `io` for the disk's errors.
+    pub fn read(path: &Path) -> Result<Option<Self>, DfsError> {
+        let file = path.join(FILE);
+        match read(&file) {
+            Ok(bytes) => decode(&bytes).map(Some).map_err(|e| e.context(file.display())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(io_error(&file, error)),
+        }
+    }
+
+    /// # Errors
+    /// `failed_precondition` if the directory `path`, which has this identity, has another store.
+    pub fn must_have_store(&self, path: &Path, wanted: StoreKind) -> Result<(), DfsError> {
+        if self.store == wanted {
+            return Ok(());
+        }
+        let (node, has, wanted) = (&self.node, self.store.as_str(), wanted.as_str());
+        Err(refusal(format!(
+            "store: {} is formatted with the {has} store, and the setting says {wanted}. To keep it, set store to {has} \
+             or leave it out. To change it, start the server that way, run `dfsctl node drain {node} --wait`, `dfsctl \
+             node remove {node}` and `dfsctl node allow {node}`, and start it on an empty directory",
+            path.display()
+        )))
+    }
 }
 
 impl DataDir {
@@ -70,14 +106,16 @@ impl DataDir {
     ) -> Result<Self, DfsError> {
         fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let lock = lock(path)?;
-        let (identity, formatted) = match read(&path.join(FILE)) {
-            Ok(bytes) => (decode(&bytes).map_err(|e| e.context(path.join(FILE).display()))?, true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+        let (identity, formatted) = match Identity::read(path)? {
+            Some(identity) => (identity, true),
+            None => {
                 must_be_empty(path)?;
                 let incarnation = Incarnation::generate(clock, entropy);
-                (Identity { node: node.clone(), incarnation, cluster: None }, false)
+                (
+                    Identity { node: node.clone(), incarnation, store: StoreKind::default(), cluster: None },
+                    false,
+                )
             }
-            Err(error) => return Err(io_error(&path.join(FILE), error)),
         };
         if identity.node != *node {
             return Err(refusal(format!(
@@ -92,6 +130,17 @@ impl DataDir {
             Err(error) => return Err(io_error(&path.join(FOUNDING), error)),
         };
         Ok(Self { path: path.to_owned(), identity, founding, formatted, lock: Arc::new(lock) })
+    }
+
+    /// Says which store [`DataDir::format`] gives the directory.
+    ///
+    /// # Errors
+    /// `failed_precondition` if it is formatted with another one.
+    pub fn choose_store(&mut self, store: StoreKind) -> Result<(), DfsError> {
+        if !self.formatted {
+            self.identity.store = store;
+        }
+        self.identity.must_have_store(&self.path, store)
     }
 
     /// Writes the identity into the empty directory; durable when it returns. Blocks on the disk.
@@ -247,7 +296,10 @@ pub(super) fn write(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DfsErro
 
 fn encode(identity: &Identity) -> Vec<u8> {
     let disk = Disk {
-        format: FORMAT,
+        format: match identity.store {
+            StoreKind::Segment => SEGMENT_FORMAT,
+            StoreKind::Flat => FLAT_FORMAT,
+        },
         node_id: identity.node.to_string(),
         incarnation: identity.incarnation.to_string(),
         cluster_id: identity.cluster.map(|id| id.to_string()),
@@ -259,15 +311,19 @@ fn encode(identity: &Identity) -> Vec<u8> {
 
 fn decode(bytes: &[u8]) -> Result<Identity, DfsError> {
     let disk: Disk = serde_json::from_slice(bytes).map_err(|e| refusal(format!("not an identity: {e}")))?;
-    if disk.format != FORMAT {
-        return Err(refusal(format!(
-            "identity format {} is not known here: start the release that wrote it",
-            disk.format
-        )));
-    }
+    let store = match disk.format {
+        SEGMENT_FORMAT => StoreKind::Segment,
+        FLAT_FORMAT => StoreKind::Flat,
+        format => {
+            return Err(refusal(format!(
+                "identity format {format} is not known here: start the release that wrote it"
+            )));
+        }
+    };
     Ok(Identity {
         node: disk.node_id.parse()?,
         incarnation: disk.incarnation.parse()?,
+        store,
         cluster: disk.cluster_id.map(|id| id.parse()).transpose()?,
     })
 }
@@ -369,9 +425,36 @@ mod tests {
         let golden = br#"{"format":1,"node_id":"n1","incarnation":"01000000-0000-0000-0000-000000000002","cluster_id":null}
 "#;
         let identity = decode(golden).unwrap();
-        assert_eq!(identity.incarnation.0[15], 2);
+        assert_eq!((identity.incarnation.0[15], identity.store), (2, StoreKind::Segment));
         assert_eq!(encode(&identity), golden);
         assert!(decode(&encode(&identity)[..40]).is_err());
-        assert!(decode(&String::from_utf8_lossy(golden).replace(":1,", ":2,").into_bytes()).is_err());
+        assert!(decode(&String::from_utf8_lossy(golden).replace(":1,", ":3,").into_bytes()).is_err());
+    }
+
+    /// Releases 0.1 and 0.8 refuse every format but 1. With a further field they would call the file damaged instead.
+    #[test]
+    fn format_2_is_a_flat_store() {
+        let golden = br#"{"format":2,"node_id":"n1","incarnation":"01000000-0000-0000-0000-000000000002","cluster_id":null}
+"#;
+        let identity = decode(golden).unwrap();
+        assert_eq!(identity.store, StoreKind::Flat);
+        assert_eq!(encode(&identity), golden);
+    }
+
+    #[test]
+    fn a_directory_keeps_the_store_that_it_was_formatted_with() {
+        for (store, other) in [(StoreKind::Flat, StoreKind::Segment), (StoreKind::Segment, StoreKind::Flat)] {
+            let folder = tempfile::tempdir().unwrap();
+            let mut dir = open(folder.path(), "n1").unwrap();
+            dir.choose_store(store).unwrap();
+            dir.format().unwrap();
+            dir.join(ClusterId([3; 16])).unwrap();
+            drop(dir);
+            let mut dir = open(folder.path(), "n1").unwrap();
+            let refused = dir.choose_store(other).unwrap_err();
+            assert!(refused.message.contains("dfsctl node drain n1"), "{refused}");
+            assert_eq!(dir.identity().store, store);
+            dir.choose_store(store).unwrap();
+        }
     }
 }

@@ -150,6 +150,7 @@ impl TestCluster {
         let setup = Setup {
             node: NodeId::new(id).unwrap(),
             data_dir: dir.path().to_owned(),
+            store: None,
             format_empty: self.format_empty,
             fstab: self.fstab.clone(),
             listen: "127.0.0.1:0".to_owned(),

@@ -136,7 +136,7 @@ fn identity(path: &Path, from: &str, to: &str) {
 fn a_directory_that_is_not_ours_is_refused_and_left_as_it_is() {
     let cases: [(&str, Mangle, &str); 16] = [
         ("another node's", |dir, _| identity(dir, "\"n1\"", "\"n2\""), "start it with --id n2"),
-        ("newer identity", |dir, _| identity(dir, ":1,", ":2,"), "start the release that wrote it"),
+        ("newer identity", |dir, _| identity(dir, ":1,", ":3,"), "start the release that wrote it"),
         ("older identity", |dir, _| identity(dir, ":1,", ":0,"), "start the release that wrote it"),
         ("cut identity", |dir, _| identity(dir, "cluster_id", ""), "not an identity"),
         ("no identity", |dir, out| fs::rename(dir.join("IDENTITY"), out).unwrap(), "put the file back"),
