@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use chunk_format::record::{RECORD_HEADER_BYTES, RecordKind};
+use chunk_format::record::RecordKind;
 use dfs_types::{ChunkKey, Position};
 use metadata_core::invariants::check_invariants;
 use metadata_core::kv::KvRead;
@@ -167,7 +167,7 @@ fn stored(cluster: &Cluster, state: &dyn KvRead, census: &mut Census, wrong: &mu
     Ok(())
 }
 
-/// What one node's segments hold.
+/// What one node's segments or chunk files hold.
 struct Disk {
     records: BTreeMap<ChunkKey, Vec<disks::DataRecord>>,
     /// The highest epoch in a data record or a touch.
@@ -180,6 +180,11 @@ impl Disk {
         let mut disk = Self { records: BTreeMap::new(), epochs: BTreeMap::new(), deleted: BTreeMap::new() };
         for path in disks::segment_files(data_dir)? {
             disk.scan(&path).with_context(|| path.display().to_string())?;
+        }
+        for record in disks::chunk_files(data_dir)? {
+            let key = ChunkKey::new(record.header.realm, record.header.chunk);
+            disk.epochs.insert(key, record.header.epoch);
+            disk.records.insert(key, vec![record]);
         }
         Ok(disk)
     }
@@ -194,7 +199,7 @@ impl Disk {
             match header.kind {
                 RecordKind::Data => {
                     raise(&mut self.epochs);
-                    let record = disks::DataRecord { file: path.to_owned(), offset, header };
+                    let record = disks::DataRecord::in_segment(path, offset, header);
                     self.records.entry(key).or_default().push(record);
                 }
                 RecordKind::Touch => raise(&mut self.epochs),
@@ -224,8 +229,7 @@ impl Disk {
         let records = self.records.get(key).context("not on the disk")?;
         for record in records.iter().filter(|record| record.header.sealed_length == length) {
             let mut sealed = vec![0; length as usize];
-            File::open(&record.file)?
-                .read_exact_at(&mut sealed, record.offset + RECORD_HEADER_BYTES as u64)?;
+            File::open(&record.file)?.read_exact_at(&mut sealed, record.sealed_offset)?;
             if blake3::hash(&sealed).as_bytes() == key.chunk.as_bytes() {
                 return Ok(());
             }

@@ -12,6 +12,7 @@ pub const MANDATORY: &[&str] = &[
     "cut-log",
     "diverged-*",
     "five-voters",
+    "flat-store",
     "flipped-*",
     "fsync-fails",
     "isolated-member-returns",

@@ -9,20 +9,28 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chunk_format::record::{
-    RECORD_HEADER_BYTES, RecordHeader, RecordKind, SEGMENT_HEADER_BYTES, SegmentHeader, TRAILER_BYTES,
-    Trailer, groups_offset, trailer_offset,
+    RECORD_HEADER_BYTES, RecordHeader, RecordKind, RecordPlace, SEGMENT_HEADER_BYTES, SegmentHeader,
+    TRAILER_BYTES, Trailer, groups_offset, trailer_offset,
 };
 use dfs_types::{ChunkId, ChunkKey, Position};
 
 use crate::cluster::Cluster;
 use crate::wait::until;
 
-/// One complete data record.
+/// One complete data record, or a chunk file of a flat store.
 #[derive(Clone, Debug)]
 pub struct DataRecord {
     pub file: PathBuf,
     pub offset: u64,
+    /// Where the sealed bytes begin in the file.
+    pub sealed_offset: u64,
     pub header: RecordHeader,
+}
+
+impl DataRecord {
+    pub fn in_segment(file: &Path, offset: u64, header: RecordHeader) -> Self {
+        Self { file: file.to_owned(), offset, sealed_offset: offset + RECORD_HEADER_BYTES as u64, header }
+    }
 }
 
 /// All complete data records in a data directory that no later delete record makes invalid.
@@ -31,7 +39,7 @@ pub fn data_records(data_dir: &Path) -> Result<Vec<DataRecord>> {
     for path in segment_files(data_dir)? {
         for (offset, header) in records(&path).with_context(|| path.display().to_string())? {
             match header.kind {
-                RecordKind::Data => found.push(DataRecord { file: path.clone(), offset, header }),
+                RecordKind::Data => found.push(DataRecord::in_segment(&path, offset, header)),
                 RecordKind::Delete => {
                     let below = deleted.entry(ChunkKey::new(header.realm, header.chunk)).or_default();
                     *below = header.epoch.max(*below);
@@ -45,7 +53,41 @@ pub fn data_records(data_dir: &Path) -> Result<Vec<DataRecord>> {
             .get(&ChunkKey::new(record.header.realm, record.header.chunk))
             .is_none_or(|below| record.header.epoch >= *below)
     });
+    found.extend(chunk_files(data_dir)?);
     Ok(found)
+}
+
+/// The chunk files of a flat store that have a valid header slot; none for a segment store. They are read as
+/// docs/formats.md describes them, without the server's code.
+pub fn chunk_files(data_dir: &Path) -> Result<Vec<DataRecord>> {
+    let chunks = data_dir.join("chunks");
+    let files = if chunks.is_dir() { files_below(&chunks)? } else { Vec::new() };
+    // Temporary files have an extension.
+    Ok(files.into_iter().filter(|path| path.extension().is_none()).filter_map(chunk_file).collect())
+}
+
+fn chunk_file(path: PathBuf) -> Option<DataRecord> {
+    const BLOCK: usize = 4096;
+    let mut head = [0u8; 2 * BLOCK];
+    // A running server may have deleted the file.
+    File::open(&path).ok()?.read_exact_at(&mut head, 0).ok()?;
+    let number = |slot: &[u8], at: usize| u64::from_be_bytes(slot.as_chunks::<8>().0[at / 8]);
+    let is_valid =
+        |slot: &&[u8]| slot.starts_with(b"DFSCHUNK\x01") && blake3::hash(&slot[..96]) == slot[96..128];
+    let slot = head.chunks(BLOCK).filter(is_valid).max_by_key(|slot| number(slot, 16))?;
+    let key = ChunkKey::from_slices(&slot[48..64], &slot[64..96]).ok()?;
+    let header = RecordHeader {
+        kind: RecordKind::Data,
+        quarantined: slot[9] == 1,
+        tag: [0; 16],
+        realm: key.realm,
+        chunk: key.chunk,
+        epoch: Position(number(slot, 32)),
+        sealed_length: number(slot, 24),
+        target: RecordPlace::default(),
+        sequence: 0,
+    };
+    Some(DataRecord { file: path, offset: 0, sealed_offset: head.len() as u64, header })
 }
 
 /// Files that begin with a segment header.
@@ -140,7 +182,7 @@ pub fn good_copies(cluster: &Cluster, chunk: ChunkId) -> Result<usize> {
         good += usize::from(records.iter().filter(|r| r.header.chunk == chunk).any(|record| {
             let mut sealed = vec![0; record.header.sealed_length as usize];
             File::open(&record.file)
-                .and_then(|f| f.read_exact_at(&mut sealed, record.offset + RECORD_HEADER_BYTES as u64))
+                .and_then(|f| f.read_exact_at(&mut sealed, record.sealed_offset))
                 .is_ok_and(|()| blake3::hash(&sealed).as_bytes() == chunk.as_bytes())
         }));
     }

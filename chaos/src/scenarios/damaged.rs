@@ -6,7 +6,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use chunk_format::record::RECORD_HEADER_BYTES;
 use chunk_format::tree::{GROUP_BYTES, group_count};
 
 use super::{Context, Scenario};
@@ -52,7 +51,7 @@ fn all_copies_damaged(context: &Context) -> Result<()> {
                 let start = group * GROUP_BYTES;
                 let most = GROUP_BYTES.min(record.header.sealed_length - start);
                 let within = content::number(context.seed, &format!("{} {group}", node.id), most);
-                let offset = record.offset + RECORD_HEADER_BYTES as u64 + start + within;
+                let offset = record.sealed_offset + start + within;
                 let mut byte = [0u8];
                 file.read_exact_at(&mut byte, offset)?;
                 file.write_all_at(&[byte[0] ^ 0x40], offset)?;

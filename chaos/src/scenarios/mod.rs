@@ -19,6 +19,7 @@ mod containers;
 mod copies;
 mod damaged;
 mod diverged;
+mod flat;
 mod full;
 mod greedy_user;
 mod growth;
@@ -151,6 +152,7 @@ pub const SCENARIOS: &[Scenario] = &[
     members::CUT_LOG,
     damaged::ALL_COPIES_DAMAGED,
     index::FLIPPED_INDEX,
+    flat::FLAT_STORE,
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,
     metadata_rot::FLIPPED_METADATA,
