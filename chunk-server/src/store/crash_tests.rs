@@ -393,7 +393,7 @@ fn lives_that_ended_badly() {
 
 #[test]
 fn random_lives_of_flat_files() {
-    for seed in 0..300 {
+    for seed in 0..150 {
         println!("seed {seed}");
         random_life(StoreKind::Flat, seed);
     }

@@ -55,7 +55,7 @@ impl FlatStore {
     /// Opens what is on `disk`.
     ///
     /// # Errors
-    /// `Refused` for the chunks of another data directory, and for what cannot be opened in the place of a chunk or folder.
+    /// `Refused` for the chunks of another data directory. `Inaccessible` if a chunk or folder cannot be opened.
     pub fn open(disk: Arc<dyn DiskTree>, settings: FlatSettings) -> Result<(Self, OpenReport), StoreError> {
         let core = Core {
             disk,
@@ -65,7 +65,7 @@ impl FlatStore {
         };
         let mut opening = Opening { core: &core, report: OpenReport::default() };
         opening.run(settings.incarnation).map_err(|error| match error {
-            StoreError::Inaccessible(why) => StoreError::Refused(format!(
+            StoreError::Inaccessible(why) => StoreError::Inaccessible(format!(
                 "{why}: check the disk, and that this is a plain file or folder which the server may read and write"
             )),
             error => error,

@@ -168,6 +168,7 @@ fn a_lack_of_file_descriptors_says_nothing_about_a_chunk() {
     assert!(matches!(store.read(&sample.key, 0, 1), Err(StoreError::Inaccessible(_))));
     assert!(matches!(verify(&store, &sample.key), Err(StoreError::Inaccessible(_))));
     assert!(matches!(store.list(None, 10), Err(StoreError::Inaccessible(_))));
+    assert!(matches!(try_open(&disk), Err(StoreError::Inaccessible(_))), "the keeper gives up at a refusal");
 }
 
 #[test]
@@ -288,7 +289,9 @@ fn a_folder_that_is_missing_foreign_or_has_links_is_refused() {
     let (chunks, away) = (folder.path().join("chunks"), folder.path().join("away"));
     let open = |settings| FlatStore::open_directory(folder.path(), settings);
     let refused = |settings, advice: &str| match open(settings).map(drop) {
-        Err(StoreError::Refused(why)) => assert!(why.contains(advice), "{why}"),
+        Err(StoreError::Refused(why) | StoreError::Inaccessible(why)) => {
+            assert!(why.contains(advice), "{why}")
+        }
         other => panic!("{other:?}"),
     };
     let sample = Sample::new(1, 10);
