@@ -57,6 +57,9 @@ struct Inner {
     faults: BTreeMap<u64, Fault>,
     /// Files that cannot be read.
     unreadable: BTreeSet<u64>,
+    /// What every punch answers.
+    punch_error: Option<io::ErrorKind>,
+    before_read: Option<Arc<dyn Fn() + Send + Sync>>,
     crashed: bool,
     /// Handles of before a restart are dead.
     generation: u64,
@@ -64,11 +67,26 @@ struct Inner {
 
 #[derive(Default)]
 struct Node {
-    /// Bytes of holes in what processes see.
-    holes: u64,
+    /// The blocks that are holes in what processes see.
+    holes: BTreeSet<u64>,
     now: Vec<u8>,
     durable: Vec<u8>,
     recent: Vec<Edit>,
+}
+
+const BLOCK: u64 = 4096;
+
+impl Node {
+    fn taken(&self) -> u64 {
+        self.now.len() as u64 - self.holes.len() as u64 * BLOCK
+    }
+
+    /// A block that was written to, or cut off, is no hole.
+    fn refill_holes(&mut self) {
+        let now = &self.now;
+        let block = |number: u64| now.get((number * BLOCK) as usize..((number + 1) * BLOCK) as usize);
+        self.holes.retain(|number| block(*number).is_some_and(|bytes| bytes == [0; BLOCK as usize]));
+    }
 }
 
 #[derive(Clone)]
@@ -138,6 +156,16 @@ impl FaultyDisk {
         inner.unreadable.insert(file);
     }
 
+    /// From here on every punch fails like this, or works again.
+    pub fn fail_punches(&self, error: Option<io::ErrorKind>) {
+        self.lock().punch_error = error;
+    }
+
+    /// Calls `hook` before each read, until the next restart. It may use the disk.
+    pub fn before_read(&self, hook: impl Fn() + Send + Sync + 'static) {
+        self.lock().before_read = Some(Arc::new(hook));
+    }
+
     pub fn set_capacity(&self, capacity: u64) {
         self.lock().capacity = capacity;
     }
@@ -150,6 +178,7 @@ impl FaultyDisk {
         inner.unopenable.clear();
         inner.faults.clear();
         inner.unreadable.clear();
+        inner.before_read = None;
         if kept == Kept::Everything {
             return;
         }
@@ -202,6 +231,7 @@ impl FaultyDisk {
                 }
             }
             node.now = node.durable.clone();
+            node.refill_holes();
         }
     }
 
@@ -225,7 +255,7 @@ impl FaultyDisk {
     pub fn fork(&self) -> Self {
         let inner = self.lock();
         let node = |node: &Node| Node {
-            holes: node.holes,
+            holes: node.holes.clone(),
             now: node.now.clone(),
             durable: node.durable.clone(),
             recent: node.recent.clone(),
@@ -281,7 +311,7 @@ impl Inner {
 
     fn used(&self) -> u64 {
         // A file without a name is gone with its last handle; near enough is with its name.
-        self.names.values().map(|file| self.files[file].now.len() as u64 - self.files[file].holes).sum()
+        self.names.values().map(|file| self.files[file].taken()).sum()
     }
 }
 
@@ -413,6 +443,7 @@ impl Handle {
             return Err(io::ErrorKind::StorageFull.into());
         }
         edit.apply(&mut node.now);
+        node.refill_holes();
         node.recent.push(edit);
         Ok(())
     }
@@ -424,6 +455,10 @@ impl DiskFile for Handle {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let hook = self.disk.lock().before_read.clone();
+        if let Some(hook) = hook {
+            hook();
+        }
         let inner = self.disk.lock();
         if inner.unreadable.contains(&self.file) {
             return Err(broken());
@@ -458,19 +493,22 @@ impl DiskFile for Handle {
     }
 
     fn punch(&self, offset: u64, len: u64) -> io::Result<()> {
+        if let Some(error) = self.disk.lock().punch_error {
+            return Err(error.into());
+        }
         self.edit(0, |fault| match fault {
             Some(_) => Err(broken()),
             None => Ok(Edit::Write(offset, vec![0; len as usize])),
         })?;
         let mut inner = self.disk.lock();
-        inner.files.get_mut(&self.file).ok_or_else(broken)?.holes += len;
+        let node = inner.files.get_mut(&self.file).ok_or_else(broken)?;
+        node.holes.extend(offset.div_ceil(BLOCK)..(offset + len) / BLOCK);
         Ok(())
     }
 
     fn taken(&self) -> io::Result<u64> {
         let inner = self.disk.lock();
-        let node = inner.files.get(&self.file).ok_or_else(broken)?;
-        Ok(node.now.len() as u64 - node.holes)
+        Ok(inner.files.get(&self.file).ok_or_else(broken)?.taken())
     }
 
     fn sync(&self) -> io::Result<()> {
