@@ -254,6 +254,12 @@ impl DiskFile for FsFile {
     }
 
     fn punch(&self, offset: u64, len: u64) -> io::Result<()> {
+        // btrfs frees an extent only as a whole. A hole in one lowers the file's count of blocks and frees none, so the
+        // space would look reclaimed, and compaction would never get it.
+        const BTRFS_SUPER_MAGIC: u32 = 0x9123_683e;
+        if rustix::fs::fstatfs(&self.0)?.f_type as u32 == BTRFS_SUPER_MAGIC {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         let how = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
         match rustix::fs::fallocate(&self.0, how, offset, len) {
             Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {
