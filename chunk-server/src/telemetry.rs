@@ -46,6 +46,12 @@ pub const METRICS: &[Metric] = &[
     Metric::new("fs_chunk_bytes_total", Counter, &["call"], "Sealed bytes of calls that succeeded"),
     Metric::new("fs_chunk_forward_failures_total", Counter, &["code"], "Puts whose next node failed"),
     Metric::new("fs_storage_used_bytes", Gauge, &[], "Bytes that segments take on the disk"),
+    Metric::new(
+        "fs_storage_reclaimable_bytes",
+        Gauge,
+        &[],
+        "The part of the used bytes that dead records take, and that compaction can reclaim. Holes are in neither",
+    ),
     Metric::new("fs_storage_capacity_bytes", Gauge, &[], "Bytes this node may take"),
     Metric::new("fs_storage_free_bytes", Gauge, &[], "Bytes left for new chunks"),
     Metric::new(
@@ -170,6 +176,7 @@ pub fn forward_failed(error: &DfsError) {
 
 pub fn usage(usage: &Usage) {
     gauge!("fs_storage_used_bytes").set(usage.used as f64);
+    gauge!("fs_storage_reclaimable_bytes").set(usage.reclaimable as f64);
     gauge!("fs_storage_capacity_bytes").set(usage.capacity as f64);
     gauge!("fs_storage_free_bytes").set(usage.free as f64);
     gauge!("fs_storage_upkeep_bytes").set(usage.upkeep as f64);

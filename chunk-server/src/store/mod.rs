@@ -97,6 +97,8 @@ pub enum DeleteOutcome {
 pub struct Usage {
     /// Bytes of disk taken, dead records included until they are compacted.
     pub used: u64,
+    /// The part of `used` that dead records take, and that compaction can reclaim.
+    pub reclaimable: u64,
     /// Bytes new chunks may still take; the headroom for deletes and compaction is not in it.
     pub free: u64,
     /// What the store may take in all: the setting, or the disk.
@@ -119,7 +121,7 @@ pub struct Usage {
 /// What one call of [`ChunkStore::compact`] did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Compaction {
-    /// Segments removed. A segment that could not be moved, because there was no room, gives back its dead bytes and stays.
+    /// Segments removed. A segment that gives back its dead bytes as holes stays.
     pub segments_removed: u64,
     /// Bytes of records copied elsewhere.
     pub bytes_copied: u64,

@@ -3,7 +3,7 @@
 //! ```text
 //! 'c' realm 16 chunk 32   where the chunk is, its epoch, its marks
 //! 't' realm 16 chunk 32   the delete record that still has to be kept
-//! 's' segment u32         the segment is sealed, and every row it calls for is written
+//! 's' segment u32         the segment is sealed, and every row it calls for is written; its residue
 //! 'm'                     the index is complete, and of which data directory
 //! ```
 //!
@@ -134,9 +134,17 @@ pub fn sealed_row_segment(key: &[u8]) -> Result<u32, IndexError> {
     Ok(u32::from_be_bytes(bytes))
 }
 
-/// The value of a sealed row.
-pub fn sealed_row() -> Vec<u8> {
-    vec![VERSION]
+/// The value of a sealed row. `residue` is the dead bytes that hole punching had to leave in the segment.
+pub fn sealed_row(residue: u64) -> Vec<u8> {
+    let mut out = vec![VERSION];
+    out.extend(residue.to_be_bytes());
+    out
+}
+
+/// 0 if the row does not say it. Releases up to 0d2b0de1 write the version alone, and never read the value.
+pub fn sealed_residue(index: &dyn Index, segment: u32) -> Result<u64, IndexError> {
+    let value = index.get(&sealed_row_key(segment))?.unwrap_or_default();
+    Ok(Reader::new(&value).and_then(|mut reader| reader.u64()).unwrap_or(0))
 }
 
 pub const COMPLETE_ROW_KEY: &[u8] = b"m";

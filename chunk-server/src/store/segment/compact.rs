@@ -1,24 +1,36 @@
-//! Compaction gives the space of dead records back to the disk. Each call chooses the segment with most to gain.
-//! `move_out` then copies what is still needed out of it and removes the file. On a disk without room for the copies,
-//! `holes` gives back the dead bytes alone.
+//! Compaction gives the space of dead records back to the disk. Each call chooses a segment and one of two ways. `holes`
+//! punches the dead records out, which is cheap and leaves a few blocks of each. `move_out` copies what is still needed and
+//! removes the file, which pays only if much of it is dead.
 
-use chunk_format::record::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
-
-use super::holes::make_holes;
+use super::backlog::PUNCH_BYTES;
+use super::holes::HolePass;
 use super::move_out::MoveOut;
 use super::room::Purpose;
 use super::state::{Phase, Segment, State};
 use super::{Core, SegmentStore};
 use crate::store::{Compaction, StoreError};
 
-/// When there are this many sealed segments of less than an eighth of the full size, they are merged, the oldest first. Every
-/// start of the server leaves such a segment.
+/// When there are this many sealed segments that take less than an eighth of the full size, they are merged, the oldest
+/// first. Every start of the server leaves such a segment, and holes make more.
 const SMALL_SEGMENTS: usize = 8;
+
+/// A pass of hole punching may free nothing, and the caller pauses when nothing was freed. So a call makes up to this many.
+const MAX_PASSES: usize = 8;
 
 impl SegmentStore {
     pub(super) fn compact_once(&self) -> Result<Compaction, StoreError> {
+        let _one = self.core.compacting.lock().expect("no one panics while compacting");
+        for _ in 0..MAX_PASSES {
+            if let Some(done) = self.compact_segment()? {
+                return Ok(done);
+            }
+        }
+        Ok(Compaction::default())
+    }
+
+    /// None after a pass of hole punching that freed nothing.
+    fn compact_segment(&self) -> Result<Option<Compaction>, StoreError> {
         let core = &self.core;
-        let _one = core.compacting.lock().expect("no one panics while compacting");
         let mut state = core.seal_quiet(core.lock());
         state.check_taking_changes()?;
         let mut victim = choose(core, &state)?;
@@ -29,12 +41,13 @@ impl SegmentStore {
         let id = match victim {
             Some(Victim::Move(id)) => id,
             Some(Victim::Holes(id)) => {
+                let pass = HolePass::new(core, &mut state, id)?;
                 drop(state);
-                return make_holes(core, id);
+                return Ok(Some(pass.run()?).filter(|done| done.bytes_freed > 0));
             }
             None => {
                 core.keep_ballast(&mut state);
-                return Ok(Compaction::default());
+                return Ok(Some(Compaction::default()));
             }
         };
         // The number of a segment is never used again, because old rows of the index would then mean the new segment. The
@@ -45,7 +58,7 @@ impl SegmentStore {
             tracing::debug!(%error, "no next segment: the highest number may be given again");
         }
         drop(state);
-        MoveOut::new(core, id)?.run()
+        MoveOut::new(core, id)?.run().map(Some)
     }
 }
 
@@ -54,7 +67,7 @@ impl SegmentStore {
 enum Victim {
     /// Move out what is needed and remove the file.
     Move(u32),
-    /// There is no room to move it: give back the dead bytes alone.
+    /// Give back the dead bytes in place.
     Holes(u32),
 }
 
@@ -72,27 +85,39 @@ fn choose(core: &Core, state: &State) -> Result<Option<Victim>, StoreError> {
     if let Some((id, _)) = sealed().find(|(_, segment)| segment.headless && fits(segment)) {
         return Ok(Some(Victim::Move(*id)));
     }
-    let dead = |segment: &Segment| {
-        let frame = (SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES) as u64;
-        segment.allocated.saturating_sub(frame + segment.holes).saturating_sub(segment.live)
+    let wasteful = |segment: &Segment| {
+        let much = segment.live == 0 || segment.dead() * 100 >= percent * segment.taken();
+        segment.phase == Phase::Sealed && idle(segment) && much
     };
-    let worthwhile =
-        |segment: &Segment| segment.live == 0 || dead(segment) * 100 >= percent * segment.allocated;
-    let gain = |(_, segment): &(&u32, &Segment)| (segment.live == 0, dead(segment));
-    if let Some((id, _)) = sealed().filter(|(_, s)| worthwhile(s) && fits(s)).max_by_key(gain) {
+    let movable = |segment: &Segment| wasteful(segment) && fits(segment);
+    let to_move = sealed().filter(|(_, s)| movable(s)).max_by_key(|(_, s)| (s.live == 0, s.dead()));
+    if let Some((id, _)) = to_move.filter(|(_, segment)| segment.live == 0) {
         return Ok(Some(Victim::Move(*id)));
     }
-    // If nothing has died since the last time, there is nothing to give back.
-    let holes = |segment: &Segment| segment.live_at_holes != Some(segment.live) && !segment.headless;
-    if let Some((id, _)) = sealed().filter(|(_, s)| worthwhile(s) && holes(s)).max_by_key(gain) {
+    let worth_holes = |segment: &Segment| match (movable(segment), wasteful(segment)) {
+        // Holes between small chunks fragment the free space, and leave much behind.
+        (true, _) if segment.live < segment.rows * PUNCH_BYTES => false,
+        // There is no room to move it, so every byte counts.
+        (false, true) => segment.backlog.bytes() > 0,
+        _ => segment.backlog.bytes() >= PUNCH_BYTES,
+    };
+    let to_punch = state
+        .segments
+        .iter()
+        .filter(|(_, segment)| !state.cannot_punch && segment.can_punch() && worth_holes(segment))
+        .max_by_key(|(_, segment)| (!segment.backlog.needs_scan(), segment.backlog.bytes()));
+    if let Some((id, _)) = to_punch {
         return Ok(Some(Victim::Holes(*id)));
     }
-    let small = || sealed().filter(|(_, segment)| segment.allocated < core.settings.segment_bytes / 8);
+    if let Some((id, _)) = to_move {
+        return Ok(Some(Victim::Move(*id)));
+    }
+    let small = || sealed().filter(|(_, segment)| segment.taken() < core.settings.segment_bytes / 8);
     let first = small().next().filter(|(_, segment)| small().count() >= SMALL_SEGMENTS && fits(segment));
     Ok(first.map(|(id, _)| Victim::Move(*id)))
 }
 
-/// Closes the active segment if much of it is dead, mostly writes that were given up. Otherwise they would stay until the
+/// Closes the active segment if much of it is dead bytes that holes did not give back. Otherwise they would stay until the
 /// segment is full. Says whether it did.
 fn close_wasteful(core: &Core, state: &mut State) -> Result<bool, StoreError> {
     let percent = core.dead_percent(state)?;
@@ -101,8 +126,8 @@ fn close_wasteful(core: &Core, state: &mut State) -> Result<bool, StoreError> {
     if segment.open_writers > 0 || segment.unsynced > 0 {
         return Ok(false);
     }
-    let dead = segment.tail.saturating_sub(SEGMENT_HEADER_BYTES as u64).saturating_sub(segment.live);
-    let much = dead >= core.settings.segment_bytes / 8 && dead * 100 >= percent * segment.tail;
+    let (dead, least) = (segment.dead(), PUNCH_BYTES.min(core.settings.segment_bytes / 8));
+    let much = dead >= least && dead * 100 >= percent * segment.tail.saturating_sub(segment.holes);
     if much {
         segment.phase = Phase::Closing;
         state.active = None;

@@ -119,8 +119,7 @@ fn load_segment(core: &Core, id: u32, phase: Phase, report: &mut OpenReport) -> 
     let taken = file.taken().map_err(|error| io_error(id, &error))?;
     let tag = identity.map_or([0; 16], |(tag, _)| tag);
     let headless = matches!(identity, Some((_, None)));
-    // An unsealed one has its room preallocated.
-    let holes = if phase == Phase::Sealed { length.saturating_sub(taken) } else { 0 };
+    let holes = length.saturating_sub(taken);
     let file = (phase == Phase::Recovering).then_some(file);
     Ok(Segment { headless, holes, ..Segment::new(file, tag, phase, length) })
 }

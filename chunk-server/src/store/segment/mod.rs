@@ -7,7 +7,7 @@
 //! | `writer`, `room`, `commit` | store a chunk: receive it, find its place, make it durable |
 //! | `change` | touch, delete, quarantine |
 //! | `seal`, `scan` | close a segment; walk through one |
-//! | `compact`, `move_out`, `holes` | give space back |
+//! | `compact`, `move_out`, `holes`, `backlog` | give space back |
 //! | `open`, `load`, `recover`, `replay` | a start, and the rebuild of the index |
 //! | `damaged_index`, `read_only`, `ballast` | a start with a damaged index, without writes, without room |
 //!
@@ -33,6 +33,8 @@
 //! - *Between the seal record and the sealed row*: the next start seals the segment again.
 //! - *During compaction*: the copies and their rows are durable before the old segment is removed. Until then there are two
 //!   copies of a record, and either is right.
+//! - *While holes are punched*: a dead record loses its trailer, durably, before its bytes. So it is whole and outranked by
+//!   what replaced or deleted it, or it does not count. The next start sees that its space is still taken.
 //!
 //! # What a chunk is
 //!
@@ -44,6 +46,7 @@
 //! - A record that replaces another gets the next generation.
 //! - A delete record stays as long as some segment may hold an older record of the chunk.
 
+mod backlog;
 mod ballast;
 mod change;
 mod commit;
@@ -66,6 +69,8 @@ mod writer;
 #[cfg(test)]
 mod full_disk_tests;
 #[cfg(test)]
+mod hole_tests;
+#[cfg(test)]
 mod index_tests;
 #[cfg(test)]
 mod rot_tests;
@@ -74,6 +79,7 @@ pub(super) mod tests;
 
 use std::io;
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 
 use bytes::Bytes;
@@ -150,6 +156,8 @@ struct Core {
     changed: Condvar,
     /// Held by the one who compacts.
     compacting: Mutex<()>,
+    /// Rises before holes are punched, so that a read can tell that it may have met one.
+    punches: AtomicU64,
     read_buffers: ReadBuffers,
 }
 
@@ -236,13 +244,14 @@ impl SegmentStore {
     ) -> Result<T, StoreError> {
         let mut tries = 0;
         loop {
+            let punches = self.core.punches.load(Ordering::SeqCst);
             let row = rows::chunk_row(self.core.index.as_ref(), key)?.ok_or(StoreError::NotFound)?;
             // Not in the match: the lock would be held while the disk reads.
             let file = self.core.lock().file(self.core.disk.as_ref(), row.place.segment);
             match file {
                 Ok(file) => {
                     let done = work(&row, file.as_ref());
-                    if tries < 10 && self.gave_way(key, &row)? {
+                    if tries < 10 && self.gave_way(key, &row, punches)? {
                         tries += 1;
                         continue;
                     }
@@ -256,9 +265,8 @@ impl SegmentStore {
     }
 
     /// Whether the chunk was moved or deleted while it was read, and its old bytes may have been given back.
-    fn gave_way(&self, key: &ChunkKey, row: &ChunkRow) -> Result<bool, StoreError> {
-        let made_holes = |segment: &state::Segment| segment.live_at_holes.is_some();
-        if !self.core.lock().segments.get(&row.place.segment).is_some_and(made_holes) {
+    fn gave_way(&self, key: &ChunkKey, row: &ChunkRow, punches_before: u64) -> Result<bool, StoreError> {
+        if self.core.punches.load(Ordering::SeqCst) == punches_before {
             return Ok(false);
         }
         let now = rows::chunk_row(self.core.index.as_ref(), key)?;

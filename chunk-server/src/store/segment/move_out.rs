@@ -250,7 +250,7 @@ impl<'a> MoveOut<'a> {
             tracing::error!(segment = self.id, chunks = segment.rows, "a segment cannot be compacted away");
             return Ok(Compaction { bytes_copied: self.copied, ..Compaction::default() });
         }
-        let freed = segment.allocated.saturating_sub(segment.holes);
+        let freed = segment.taken();
         drop(state);
         core.index.write(&IndexBatch::default(), true)?;
         let gone = core.disk.remove(&segment_name(self.id)).and_then(|()| core.disk.sync_dir());
@@ -263,6 +263,8 @@ impl<'a> MoveOut<'a> {
             // Without its segment the file has no effect, so it does not matter if a crash brings it back.
             let _ = core.disk.remove(&poison_name(self.id));
         }
+        let listed = state.listed(self.id);
+        state.unlist(&listed);
         state.segments.remove(&self.id);
         drop(state);
         self.forget()?;

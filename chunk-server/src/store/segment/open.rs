@@ -6,6 +6,7 @@
 //! writers were under way. Without an index all segments are walked through, but only headers and trailers are read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Condvar, Mutex};
 
 use chunk_format::record::{Poison, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
@@ -47,6 +48,7 @@ impl SegmentStore {
             state: Mutex::new(State::default()),
             changed: Condvar::new(),
             compacting: Mutex::new(()),
+            punches: AtomicU64::new(0),
             read_buffers: ReadBuffers::default(),
         };
         let core = Arc::new(core);
@@ -86,6 +88,7 @@ impl Opening<'_> {
         poisons.extend(unknown.into_iter().map(|id| (id, Poison { segment: id, durable_sequence: 0 })));
         self.recount(&mut found)?;
         self.close_recovered(&found, &poisons)?;
+        self.find_backlogs()?;
         self.note_missing()?;
         let mut batch = IndexBatch::default();
         let complete = rows::complete_row(&self.core.settings.incarnation);
@@ -190,6 +193,15 @@ impl Opening<'_> {
         })
     }
 
+    /// Dead bytes wait for a hole, except for those that the last pass over their segment had to leave.
+    fn find_backlogs(&self) -> Result<(), StoreError> {
+        for (id, segment) in &mut self.core.lock().segments {
+            let residue = rows::sealed_residue(self.core.index.as_ref(), *id)?;
+            segment.backlog.unlisted = segment.dead().saturating_sub(residue);
+        }
+        Ok(())
+    }
+
     /// Reports the chunks that are in no segment.
     fn note_missing(&mut self) -> Result<(), StoreError> {
         let index = self.core.index.as_ref();
@@ -198,7 +210,14 @@ impl Opening<'_> {
                 self.report.lost -= 1;
             }
         }
-        for key in self.lost.union(&self.suspects.keys) {
+        let mut missing = self.lost.clone();
+        for (key, epoch) in &self.suspects.epochs {
+            // A deleted record loses its trailer before it becomes a hole, and is not missed.
+            if rows::tombstone_row(index, key)?.is_none_or(|row| *epoch >= row.position) {
+                missing.insert(*key);
+            }
+        }
+        for key in &missing {
             if self.report.faults.len() < MAX_FAULTS_WAITING && rows::chunk_row(index, key)?.is_none() {
                 self.report.faults.push(Fault { key: *key, damaged: false });
             }
@@ -259,6 +278,9 @@ impl Opening<'_> {
         match written {
             Ok(()) => {
                 (segment.tail, segment.allocated) = (whole, whole);
+                // The end that was cut off may have been sparse.
+                let taken = file.taken().map_err(|error| io_error(id, &error))?;
+                segment.holes = segment.holes.min(whole.saturating_sub(taken));
                 self.core.index.write(&sealed_batch(id), true)?;
                 state.now_sealed(id);
             }

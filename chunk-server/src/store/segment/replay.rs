@@ -76,7 +76,7 @@ impl<'a> Replay<'a> {
             if !counts(record.sequence, poison) {
                 let data = record.header.kind == RecordKind::Data;
                 if self.rebuild && data && !is_hole(file.as_ref(), &record) {
-                    self.suspects.add(key);
+                    self.suspects.add(key, record.header.epoch);
                 }
                 continue;
             }
@@ -264,7 +264,7 @@ impl<'a> Replay<'a> {
             Ok(false) if record.header.quarantined && alone => Ok(true),
             Ok(false) => {
                 self.report.voided += 1;
-                self.suspects.add(*key);
+                self.suspects.add(*key, record.header.epoch);
                 self.void.push(trailer_place(record, here.segment));
                 Ok(false)
             }
@@ -272,7 +272,7 @@ impl<'a> Replay<'a> {
             Err(CopyError::Read(why)) => {
                 tracing::error!(segment = here.segment, %key, why, "a record cannot be read");
                 self.report.damaged += 1;
-                self.suspects.add(*key);
+                self.suspects.add(*key, record.header.epoch);
                 Ok(false)
             }
         }

@@ -1,7 +1,8 @@
 //! What a start found.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+use dfs_types::Position;
 use dfs_types::limits::MAX_FAULTS_WAITING;
 
 use crate::store::ChunkKey;
@@ -39,13 +40,15 @@ pub struct Fault {
 /// Chunks to look up again at the end of the start.
 #[derive(Default)]
 pub struct Suspects {
-    pub keys: BTreeSet<ChunkKey>,
+    /// The highest epoch among the records of each that do not count.
+    pub epochs: BTreeMap<ChunkKey, Position>,
 }
 
 impl Suspects {
-    pub fn add(&mut self, key: ChunkKey) {
-        if self.keys.len() < MAX_FAULTS_WAITING {
-            self.keys.insert(key);
+    pub fn add(&mut self, key: ChunkKey, epoch: Position) {
+        if self.epochs.len() < MAX_FAULTS_WAITING || self.epochs.contains_key(&key) {
+            let highest = self.epochs.entry(key).or_default();
+            *highest = epoch.max(*highest);
         }
     }
 }

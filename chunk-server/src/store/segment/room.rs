@@ -217,14 +217,15 @@ impl Core {
     }
 
     /// The part of a segment that must be dead before its rest is moved. While a quarter of the disk is free, it is the
-    /// setting. It falls as the disk fills up, but never so low that much is rewritten to gain little.
+    /// setting. It falls as the disk fills up, but never so low that much is rewritten to gain little. Without hole
+    /// punching it is always that low, because nothing else gives space back.
     pub fn dead_percent(&self, state: &State) -> Result<u64, StoreError> {
         let space = self.disk.space().map_err(|error| StoreError::Io(error.to_string()))?;
         let ample = (self.whole(space.total) / 4).max(1);
         let free = self.free(state, Purpose::Data)?.min(ample);
         let most = self.settings.compact_dead_percent;
         let least = LEAST_DEAD_PERCENT.min(most);
-        Ok(least + (most - least) * free / ample)
+        Ok(if state.cannot_punch { least } else { least + (most - least) * free / ample })
     }
 
     /// Bytes that new chunks may not use: at most a quarter, or a small store would have no room for chunks.
@@ -262,6 +263,7 @@ impl Core {
         let (segments, written, live) = state.fill();
         Ok(Usage {
             used,
+            reclaimable: state.reclaimable(),
             free,
             capacity,
             chunks: state.chunks,

@@ -73,6 +73,6 @@ pub fn write_seal(file: &dyn DiskFile, header: &RecordHeader, tail: u64) -> std:
 
 pub fn sealed_batch(id: u32) -> IndexBatch {
     let mut batch = IndexBatch::default();
-    batch.put(rows::sealed_row_key(id), rows::sealed_row());
+    batch.put(rows::sealed_row_key(id), rows::sealed_row(0));
     batch
 }

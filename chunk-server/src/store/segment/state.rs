@@ -1,13 +1,14 @@
 //! What the store keeps in memory, behind one lock: a few hundred bytes for each segment, and the changes that wait for the
-//! next commit. It keeps nothing for each chunk.
+//! next commit. It keeps nothing for each chunk, except for a bounded list of dead records (`backlog`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::{Arc, MutexGuard};
 
-use chunk_format::record::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, SegmentTag};
+use chunk_format::record::{RECORD_HEADER_BYTES, RecordPlace, SEGMENT_HEADER_BYTES, SegmentTag};
 
 use super::Core;
+use super::backlog::Backlog;
 use crate::store::disk::{Disk, DiskFile};
 use crate::store::index::IndexBatch;
 use crate::store::index::rows::{ChunkRow, TombstoneRow};
@@ -45,13 +46,14 @@ pub struct Segment {
     pub allocated: u64,
     /// Bytes of it that were given back to the disk.
     pub holes: u64,
-    /// The value of `live` when holes were last made. While it is the same, there is nothing more to give back.
-    pub live_at_holes: Option<u64>,
+    pub backlog: Backlog,
     pub next_sequence: u64,
     /// Records completed up to here are durable.
     pub durable_sequence: u64,
-    /// Extents being written.
+    /// Extents being written, and a pass of hole punching.
     pub open_writers: u32,
+    /// Bytes of those extents.
+    pub writing: u64,
     /// Commits on their way that need this segment.
     pub unsynced: u32,
     /// Index rows whose data record is here.
@@ -74,16 +76,32 @@ impl Segment {
             tail: length,
             allocated: length,
             holes: 0,
-            live_at_holes: None,
+            backlog: Backlog::default(),
             next_sequence: 1,
             durable_sequence: 0,
             open_writers: 0,
+            writing: 0,
             unsynced: 0,
             rows: 0,
             live: 0,
             headless: false,
             stuck: false,
         }
+    }
+
+    /// Bytes of disk taken.
+    pub fn taken(&self) -> u64 {
+        self.allocated.saturating_sub(self.holes)
+    }
+
+    /// The part of them that nobody needs, and that no new record will fill.
+    pub fn dead(&self) -> u64 {
+        let end = match self.phase {
+            Phase::Active => self.tail,
+            // The seal record is not dead.
+            _ => self.allocated.saturating_sub(RECORD_HEADER_BYTES as u64),
+        };
+        end.saturating_sub(SEGMENT_HEADER_BYTES as u64 + self.holes + self.live + self.writing)
     }
 }
 
@@ -96,15 +114,20 @@ pub struct Effect {
     /// Rows that come to a segment or leave it.
     pub rows: Vec<(u32, i64)>,
     pub chunks: i64,
+    /// Data records that lose their row, with their sealed lengths.
+    dead: Vec<(RecordPlace, u64)>,
 }
 
 impl Effect {
     pub fn add_row(&mut self, row: &ChunkRow) {
         self.count_row(row, 1);
+        // A touch or a quarantine replaces the row and keeps the record.
+        self.dead.retain(|(place, _)| *place != row.place);
     }
 
     pub fn remove_row(&mut self, row: &ChunkRow) {
         self.count_row(row, -1);
+        self.dead.push((row.place, row.sealed_length));
     }
 
     fn count_row(&mut self, row: &ChunkRow, sign: i64) {
@@ -155,6 +178,10 @@ pub struct State {
     pub chunks: u64,
     /// Whether the ballast is on the disk.
     pub ballast: bool,
+    /// Dead records that wait for a hole, with their bytes.
+    pub dead_records: BTreeMap<RecordPlace, u64>,
+    /// The file system has refused to punch a hole.
+    pub cannot_punch: bool,
     /// Sealed segments with an open file, oldest first.
     open_sealed: VecDeque<u32>,
 }
@@ -197,7 +224,11 @@ impl State {
 
     /// Bytes of disk taken.
     pub fn used(&self) -> u64 {
-        self.segments.values().map(|segment| segment.allocated.saturating_sub(segment.holes)).sum()
+        self.segments.values().map(Segment::taken).sum()
+    }
+
+    pub fn reclaimable(&self) -> u64 {
+        self.segments.values().map(Segment::dead).sum()
     }
 
     /// How many segments there are, the bytes of records in them, and of those the bytes still needed.
@@ -205,7 +236,7 @@ impl State {
         let header = SEGMENT_HEADER_BYTES as u64;
         self.segments.values().fold((0, 0, 0), |(count, written, live), segment| {
             let records = segment.tail.saturating_sub(header).saturating_sub(segment.holes);
-            (count + 1, written + records, live + segment.live)
+            (count + 1, written + records.max(segment.live), live + segment.live)
         })
     }
 
@@ -232,6 +263,9 @@ impl State {
             if let Some(segment) = self.segments.get_mut(id) {
                 segment.rows = segment.rows.saturating_add_signed(*rows);
             }
+        }
+        for (place, sealed_length) in &effect.dead {
+            self.note_dead(*place, *sealed_length);
         }
         self.chunks = self.chunks.saturating_add_signed(effect.chunks);
     }

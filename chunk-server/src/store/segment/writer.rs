@@ -2,6 +2,7 @@
 //! the record with its trailer. If the writer is dropped before, scans step over the record, and compaction gives its space
 //! back.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use chunk_format::record::{
@@ -26,6 +27,8 @@ pub struct Extent {
     pub file: Arc<dyn DiskFile>,
     pub place: RecordPlace,
     pub header: RecordHeader,
+    /// It has its trailer. Otherwise it is dead when this is dropped.
+    closed: Cell<bool>,
 }
 
 pub struct Writer {
@@ -81,8 +84,10 @@ impl Extent {
         };
         let file = segment.file.clone().expect("an unsealed segment's file is open");
         core.write(&mut state, place, 0, &header.encode())?;
-        state.segment(place.segment).open_writers += 1;
-        Ok(Self { core: core.clone(), file, place, header })
+        let segment = state.segment(place.segment);
+        segment.open_writers += 1;
+        segment.writing += header.extent_bytes();
+        Ok(Self { core: core.clone(), file, place, header, closed: Cell::new(false) })
     }
 
     /// Writes sealed bytes at their place. No lock is held.
@@ -109,14 +114,22 @@ impl Extent {
         let trailer = Trailer { sequence: segment.next_sequence, generation };
         segment.next_sequence += 1;
         let bytes = trailer.encode(&self.header.encode(), groups);
-        self.core.write(state, self.place, trailer_offset(self.header.sealed_length), &bytes)
+        self.core.write(state, self.place, trailer_offset(self.header.sealed_length), &bytes)?;
+        self.closed.set(true);
+        Ok(())
     }
 }
 
 impl Drop for Extent {
     fn drop(&mut self) {
         // This does not deadlock, because the lock is always released before an extent is dropped.
-        self.core.lock().segment(self.place.segment).open_writers -= 1;
+        let mut state = self.core.lock();
+        let segment = state.segment(self.place.segment);
+        segment.open_writers -= 1;
+        segment.writing -= self.header.extent_bytes();
+        if !self.closed.get() {
+            state.note_dead(self.place, self.header.sealed_length);
+        }
     }
 }
 
