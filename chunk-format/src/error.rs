@@ -33,6 +33,28 @@ pub enum FormatError {
     #[error("the groups and their proof do not lead to the chunk id")]
     ProofMismatch,
 
+    // Shards.
+    #[error("the stripe has {shards} shards, counted from 0, so there is no shard {index}")]
+    ShardIndex { index: usize, shards: usize },
+    #[error("the bytes do not end in the trailer of a shard")]
+    TrailerMalformed,
+    #[error("shard format {version} is not known: upgrade this program")]
+    TrailerVersion { version: u8 },
+    #[error("the shard's trailer does not lead to the chunk id")]
+    TrailerMismatch,
+    #[error("the shard belongs to another chunk, erasure code or index")]
+    ForeignShard,
+    #[error("the rows that were read of the shard are not those of the range")]
+    RowsMissing,
+    #[error("decoding needs these rows from {needed} different shards, and has them from {found}")]
+    TooFewShards { needed: usize, found: usize },
+    #[error("frame {index} does not hash to its group value in the chunk")]
+    FrameMismatch { index: u32 },
+    #[error("the rebuilt shard does not hash to its id: check each source against its own id")]
+    ShardIdMismatch,
+    #[error("the erasure codec computes wrong bytes: check this machine's CPU and memory, and report it")]
+    CodecFault,
+
     // Master keys and wraps.
     #[error("line {line} of the master key file is not GENERATION:64-hex")]
     MasterKeyLine { line: u32 },
@@ -138,6 +160,8 @@ impl FormatError {
             PlainLength { .. }
             | RangeOutside
             | GroupsOutside
+            | ShardIndex { .. }
+            | RowsMissing
             | PageCount { .. }
             | RootTooLarge
             | TagsTooLong => ErrorCode::InvalidArgument,
@@ -151,6 +175,12 @@ impl FormatError {
             | GroupBytes { .. }
             | ProofLength { .. }
             | ProofMismatch
+            | TrailerMalformed
+            | TrailerVersion { .. }
+            | TrailerMismatch
+            | ForeignShard
+            | FrameMismatch { .. }
+            | ShardIdMismatch
             | WrapLength { .. }
             | WrapVersion { .. }
             | WrapKindMismatch { .. }
@@ -161,6 +191,8 @@ impl FormatError {
             | RootMalformed
             | TagsForged
             | TagsMalformed => ErrorCode::Integrity,
+            TooFewShards { .. } => ErrorCode::Unavailable,
+            CodecFault => ErrorCode::Internal,
             MasterKeyLine { .. }
             | MasterKeyTwice { .. }
             | MasterKeyMissing

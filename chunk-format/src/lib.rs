@@ -1,10 +1,11 @@
-//! The formats of everything that is sealed, signed or hashed: chunks, hash trees, ranges, keys, manifest pages, version
-//! roots, grants, receipts and the records in segments.
+//! The formats of everything that is sealed, signed or hashed: chunks, hash trees, ranges, shards, keys, manifest pages,
+//! version roots, grants, receipts and the records in segments.
 //!
 //! The crate is pure: it turns bytes into bytes, and has no I/O, no clock and no async code. Randomness is passed in. Integers
 //! are big-endian, and every format begins with a version. docs/formats.md describes the formats, with test vectors.
 
 mod aead;
+pub mod erasure;
 pub mod error;
 pub mod grant;
 pub mod keys;

@@ -36,6 +36,17 @@ pub struct SealedChunk {
     pub groups: Vec<GroupHash>,
 }
 
+impl SealedChunk {
+    /// Hashes bytes from a disk or the network, and takes them if they are the chunk `id`. Needs no key.
+    pub fn verify(id: &ChunkId, bytes: Bytes) -> Result<Self, FormatError> {
+        plain_length(bytes.len() as u64)?;
+        let mut hasher = GroupHasher::with_length(bytes.len() as u64);
+        hasher.update(&bytes);
+        let (found, groups) = hasher.finish();
+        if found == *id { Ok(Self { bytes, id: found, groups }) } else { Err(FormatError::ChunkIdMismatch) }
+    }
+}
+
 /// BLAKE3-256 of a chunk's plaintext: what a content secret is asked for with. Never stored or logged.
 pub fn plain_hash(plain: &[u8]) -> [u8; 32] {
     *blake3::hash(plain).as_bytes()
