@@ -5,7 +5,7 @@ use dfs_types::limits::MIB;
 
 use super::{ChunkKey, ChunkStore, StoreError};
 
-/// Bytes read at once. This is the memory that a check needs.
+/// Bytes read at once.
 const PIECE_BYTES: u64 = MIB;
 
 /// What became of a check.
@@ -19,7 +19,7 @@ pub enum Verdict {
     Bad(String),
 }
 
-/// Reads the whole chunk and checks it against its id. Memory: 1 MiB.
+/// Reads the whole chunk, bypassing the page cache, and checks it against its id. Memory: 2 MiB.
 ///
 /// # Errors
 /// Those of the index. If the disk cannot read the chunk, the chunk is `Bad`.
@@ -38,7 +38,7 @@ fn check(store: &dyn ChunkStore, key: &ChunkKey, sealed_length: u64) -> Result<(
     let mut offset = 0;
     while offset < sealed_length {
         let len = PIECE_BYTES.min(sealed_length - offset);
-        hasher.update(&store.read(key, offset, len as usize)?);
+        hasher.update(&store.read_direct(key, offset, len as usize)?);
         offset += len;
     }
     let (id, groups) = hasher.finish();

@@ -49,6 +49,10 @@ pub trait DiskFile: Send + Sync {
     fn length(&self) -> io::Result<u64>;
     /// May return fewer bytes; 0 means the end.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+    /// Fills `buffer`, bypassing the page cache. Fails with `Unsupported` where the file system cannot do that.
+    fn read_direct(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// May take fewer bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
     /// Takes disk space for a range and extends the file over it with zeros.
@@ -88,6 +92,14 @@ pub fn read_exact_at(file: &dyn DiskFile, mut buffer: &mut [u8], mut offset: u64
         }
     }
     Ok(())
+}
+
+/// [`read_exact_at`] that bypasses the page cache where the file system allows it.
+pub fn read_exact_direct(file: &dyn DiskFile, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+    match file.read_direct(buffer, offset) {
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => read_exact_at(file, buffer, offset),
+        result => result,
+    }
 }
 
 /// Writes all of `bytes`, over short writes.
@@ -235,6 +247,10 @@ impl DiskFile for FsFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         FileExt::read_at(&self.0, buffer, offset)
+    }
+
+    fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        super::direct_io::read_exact_at(&self.0, buffer, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {

@@ -7,6 +7,7 @@
 //! mark. A chunk whose call was never answered is there whole or not at all. Epochs never go back.
 
 pub mod check;
+mod direct_io;
 pub mod disk;
 pub mod flat;
 pub mod index;
@@ -129,7 +130,7 @@ pub struct Compaction {
     pub bytes_freed: u64,
 }
 
-/// Where sealed chunks are kept. [`ChunkStoreExt`], `check::verify` and `check::scrub` are written over these eight methods.
+/// Where sealed chunks are kept. [`ChunkStoreExt`], `check::verify` and `check::scrub` are written over these methods.
 ///
 /// All methods block on the disk. Those that change something also wait for the next group commit.
 pub trait ChunkStore: Send + Sync {
@@ -148,6 +149,11 @@ pub trait ChunkStore: Send + Sync {
     /// the chunk, `NotFound` if there is none. The bytes are as the disk gave them: the reader checks
     /// them against the chunk id (a range by the tree, a whole chunk with `check::verify`).
     fn read(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError>;
+
+    /// [`ChunkStore::read`] for checks. A store on a disk bypasses the page cache (`disk::read_exact_direct`).
+    fn read_direct(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
+        self.read(key, offset, len)
+    }
 
     /// The chaining values of the chunk's 64 KiB groups, as stored with it and checksummed; `Damaged`
     /// if the record around them does not check.

@@ -144,6 +144,10 @@ impl ChunkStore for WatchedStore {
         self.shared.call(|store| store.read(key, offset, len))
     }
 
+    fn read_direct(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
+        self.shared.call(|store| store.read_direct(key, offset, len))
+    }
+
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {
         self.shared.call(|store| store.groups(key))
     }

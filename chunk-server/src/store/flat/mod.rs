@@ -35,7 +35,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use dfs_types::{Incarnation, Position};
 
-use super::disk::{DiskSpace, DiskTree, TOP, is_media_error, is_no_space, is_out_of_handles, read_exact_at};
+use super::disk::{
+    DiskSpace, DiskTree, TOP, is_media_error, is_no_space, is_out_of_handles, read_exact_at,
+    read_exact_direct,
+};
 use super::read_buffers::ReadBuffers;
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 use chunk_file::{ChunkFile, ReadExact};
@@ -87,6 +90,10 @@ impl ChunkStore for FlatStore {
 
     fn read(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
         self.core.read(key, offset, len, read_exact_at)
+    }
+
+    fn read_direct(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
+        self.core.read(key, offset, len, read_exact_direct)
     }
 
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {

@@ -90,7 +90,7 @@ use chunk_format::tree::{group_count, root_of_groups};
 use dfs_types::limits::{GIB, MIB};
 use dfs_types::{Entropy, Incarnation, Position};
 
-use super::disk::{Disk, FsDisk, read_exact_at};
+use super::disk::{Disk, FsDisk, read_exact_at, read_exact_direct};
 use super::index::Index;
 use super::index::rocks::RocksIndex;
 use super::index::rows::{self, ChunkRow};
@@ -236,6 +236,27 @@ impl SegmentStore {
         }
     }
 
+    fn read_range(
+        &self,
+        key: &ChunkKey,
+        offset: u64,
+        len: usize,
+        fill: fn(&dyn super::disk::DiskFile, &mut [u8], u64) -> io::Result<()>,
+    ) -> Result<Bytes, StoreError> {
+        self.with_chunk(key, |row, file| {
+            if offset.checked_add(len as u64).is_none_or(|end| end > row.sealed_length) {
+                return Err(StoreError::OutOfRange(format!(
+                    "{len} bytes at {offset} of {}",
+                    row.sealed_length
+                )));
+            }
+            let mut bytes = self.core.read_buffers.take(len);
+            fill(file, bytes.all_mut(), row.place.offset + RECORD_HEADER_BYTES as u64 + offset)
+                .map_err(|error| io_error(row.place.segment, &error))?;
+            Ok(Bytes::from_owner(bytes))
+        })
+    }
+
     /// Calls `work` with the row and the open file of a chunk, and again if the chunk was moved meanwhile.
     fn with_chunk<T>(
         &self,
@@ -289,18 +310,11 @@ impl ChunkStore for SegmentStore {
     }
 
     fn read(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
-        self.with_chunk(key, |row, file| {
-            if offset.checked_add(len as u64).is_none_or(|end| end > row.sealed_length) {
-                return Err(StoreError::OutOfRange(format!(
-                    "{len} bytes at {offset} of {}",
-                    row.sealed_length
-                )));
-            }
-            let mut bytes = self.core.read_buffers.take(len);
-            read_exact_at(file, bytes.all_mut(), row.place.offset + RECORD_HEADER_BYTES as u64 + offset)
-                .map_err(|error| io_error(row.place.segment, &error))?;
-            Ok(Bytes::from_owner(bytes))
-        })
+        self.read_range(key, offset, len, read_exact_at)
+    }
+
+    fn read_direct(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
+        self.read_range(key, offset, len, read_exact_direct)
     }
 
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {

@@ -84,6 +84,10 @@ impl DiskFile for ReadOnlyFile {
         self.0.read_at(buffer, offset)
     }
 
+    fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.0.read_direct(buffer, offset)
+    }
+
     fn write_at(&self, bytes: &[u8], _: u64) -> io::Result<usize> {
         Ok(bytes.len())
     }
