@@ -32,6 +32,7 @@ use crate::node::identity::DataDir;
 use crate::node::metadata_servers::MetadataServers;
 use crate::node::refusals::Refusals;
 use crate::node::revoked;
+use crate::node::scrub_state::ScrubStatus;
 use crate::peers::{MAX_DATA_MESSAGE, Peers};
 use crate::store::segment::OpenReport;
 use crate::store::{ChunkStore, StoreError, StoreKind};
@@ -120,6 +121,7 @@ impl ChunkServer {
         let data_dir = open_data_dir(&setup, &tls, &*clock)?;
         tls.revoke(revoked::noted(&data_dir));
         let incarnation = data_dir.identity().incarnation;
+        let scrub = ScrubStatus::load(data_dir.path(), clock.clone());
         let node = Arc::new(Node::new(setup.node.clone(), incarnation, tls.cluster(), clock));
         let health = Health::new(
             Role::ChunkServer.as_str(),
@@ -174,6 +176,7 @@ impl ChunkServer {
             peers,
             pool,
             health: health.clone(),
+            scrub,
             data_dir,
             formatted,
             format_empty: setup.format_empty,
@@ -253,9 +256,10 @@ fn start_workers(membership: Membership, pace: Pace) -> Workers {
     // They have a token of their own and not the shutdown's, because heartbeats go on while calls finish.
     let workers = Workers::new(Default::default());
     let (node, pool) = (membership.node.clone(), membership.pool.clone());
+    let (data_dir, scrub) = (membership.data_dir.clone(), membership.scrub.clone());
     workers.start("heartbeat", Heartbeats::new(membership));
     workers.start("compaction", Compactor { node: node.clone(), pool: pool.clone(), pace: pace.clone() });
-    workers.start("scrub", Scrubber::new(node, pool, pace));
+    workers.start("scrub", Scrubber::new(node, pool, pace, data_dir, scrub));
     workers.start("metrics", http::MetricsUpkeep);
     workers
 }

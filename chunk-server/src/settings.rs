@@ -20,7 +20,9 @@ use crate::node::domain::default_domain;
 use crate::node::identity::Identity;
 use crate::server::Setup;
 use crate::store::StoreKind;
-use crate::upkeep::Pace;
+use crate::upkeep::{Pace, SCRUB_PERIOD_DAYS};
+
+const MAX_SCRUB_PERIOD_DAYS: u64 = 365;
 
 /// A chunk server: keeps sealed chunks for a cluster.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
@@ -85,8 +87,11 @@ pub struct Settings {
     /// Append logs here instead of writing them to standard error.
     #[arg(long)]
     pub log_file: Option<PathBuf>,
-    /// Bytes per second that scrubbing reads.
-    #[arg(long, hide = true)]
+    /// Days within which the scrub reads every chunk, 1 to 365 [default: 14]
+    #[arg(long)]
+    pub scrub_period_days: Option<u64>,
+    /// Bytes per second that the scrub reads, whatever its period [default: what the period needs]
+    #[arg(long)]
     pub scrub_bytes_per_sec: Option<u64>,
     /// Milliseconds between two scrubs of everything.
     #[arg(long, hide = true)]
@@ -121,6 +126,7 @@ impl Default for Settings {
             log_level: Some("info".to_owned()),
             log_format: Some(LogFormat::Json),
             log_file: None,
+            scrub_period_days: Some(SCRUB_PERIOD_DAYS),
             scrub_bytes_per_sec: None,
             scrub_idle_ms: None,
             compact_idle_ms: None,
@@ -189,7 +195,7 @@ impl Settings {
             metadata: self.metadata.clone(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
-            pace: self.pace(),
+            pace: self.pace()?,
         })
     }
 
@@ -202,14 +208,19 @@ impl Settings {
         Ok(Tls::server(&pem.ca, &pem.cert, &pem.key)?)
     }
 
-    fn pace(&self) -> Pace {
+    fn pace(&self) -> Result<Pace, DfsError> {
+        let days = self.scrub_period_days.unwrap_or(SCRUB_PERIOD_DAYS);
+        if !(1..=MAX_SCRUB_PERIOD_DAYS).contains(&days) {
+            return Err(wrong(format!("scrub_period_days: {days} is not 1 to {MAX_SCRUB_PERIOD_DAYS}")));
+        }
         let default = Pace::default();
-        Pace {
-            scrub_bytes_per_sec: self.scrub_bytes_per_sec.unwrap_or(default.scrub_bytes_per_sec),
+        Ok(Pace {
+            scrub_period: Duration::from_secs(days * 86_400),
+            scrub_bytes_per_sec: self.scrub_bytes_per_sec,
             scrub_idle: self.scrub_idle_ms.map_or(default.scrub_idle, Duration::from_millis),
             compact_idle: self.compact_idle_ms.map_or(default.compact_idle, Duration::from_millis),
             ..default
-        }
+        })
     }
 }
 
@@ -272,6 +283,7 @@ mod tests {
         assert_eq!(setup.listen, "0.0.0.0:3001");
         assert_eq!(setup.metadata, ["m1:1", "m2:2"]);
         assert_eq!(setup.pace.scrub_idle, Duration::from_millis(5));
+        assert_eq!((setup.pace.scrub_period.as_secs(), setup.pace.scrub_bytes_per_sec), (14 * 86_400, None));
     }
 
     /// With a domain for each node, the disks of one machine could get all replicas of a chunk.
@@ -328,6 +340,10 @@ mod tests {
             ("--data-dir /d --id n1 --advertise 0.0.0.0:3001 --metadata m1:1", "advertise"),
             ("--data-dir /d --id n1 --advertise [::]:3001 --metadata m1:1", "advertise"),
             ("--id n1 --listen 127.0.0.1:0 --metadata m1:1", "data_dir"),
+            (
+                "--data-dir /d --id n1 --advertise n1:1 --metadata m1:1 --scrub-period-days 0",
+                "scrub_period_days",
+            ),
             (
                 "--data-dir /d --id n1 --listen 127.0.0.1:0 --metadata m1:1 --strangers-per-address 0",
                 "strangers_per_address",

@@ -101,7 +101,7 @@ pub const METRICS: &[Metric] = &[
         "fs_scrub_age_seconds",
         Gauge,
         &[],
-        "Time since the scrub last finished reading all chunks. Until it has finished once, time since the start",
+        "Time since the scrub last finished reading all chunks, or since it first ran. Restarts do not reset it",
     ),
     Metric::new(
         "fs_cache_hits_total",
@@ -238,9 +238,12 @@ pub fn compacted(freed: u64) {
     counter!("fs_storage_compacted_bytes_total").increment(freed);
 }
 
-pub fn scrubbed(bytes: u64, since_whole: Duration) {
+pub fn scrubbed(bytes: u64) {
     counter!("fs_scrub_bytes_total").increment(bytes);
-    gauge!("fs_scrub_age_seconds").set(since_whole.as_secs_f64());
+}
+
+pub fn scrub_age(age: Duration) {
+    gauge!("fs_scrub_age_seconds").set(age.as_secs_f64());
 }
 
 pub fn block_cache(hits: u64, misses: u64) {

@@ -1,18 +1,22 @@
 //! Background work on the store. Compaction gives space back. Scrub reads everything again and again, so that damaged
 //! chunks are found while other copies are good. Both are slow on purpose, and wait while callers use the disk.
 
+mod scrubber;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_types::DfsError;
 use server_kit::{Next, Work};
-use tokio::time::Instant;
 
 use crate::blocking::BlockingPool;
 use crate::node::Node;
-use crate::store::check::{self, Scrub, Verdict};
+use crate::store::check::{self, Verdict};
 use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt, StoreError};
 use crate::telemetry;
+pub use scrubber::Scrubber;
+
+pub const SCRUB_PERIOD_DAYS: u64 = 14;
 
 /// How fast, and how often. Bytes per second.
 #[derive(Clone, Debug)]
@@ -20,7 +24,10 @@ pub struct Pace {
     pub compact_bytes_per_sec: u64,
     /// Between two looks that found nothing to compact.
     pub compact_idle: Duration,
-    pub scrub_bytes_per_sec: u64,
+    /// Within which every chunk is read once.
+    pub scrub_period: Duration,
+    /// None: what the period needs.
+    pub scrub_bytes_per_sec: Option<u64>,
     /// Between the end of one pass over everything and the next.
     pub scrub_idle: Duration,
 }
@@ -30,15 +37,13 @@ impl Default for Pace {
         Self {
             compact_bytes_per_sec: 64 << 20,
             compact_idle: Duration::from_secs(10),
-            scrub_bytes_per_sec: 16 << 20,
+            scrub_period: Duration::from_secs(SCRUB_PERIOD_DAYS * 86_400),
+            scrub_bytes_per_sec: None,
             scrub_idle: Duration::from_secs(3600),
         }
     }
 }
 
-/// What one unit of scrub reads.
-const UNIT_BYTES: u64 = 4 << 20;
-const WHILE_BUSY: Duration = Duration::from_secs(1);
 const WHILE_OPENING: Duration = Duration::from_millis(200);
 
 pub struct Compactor {
@@ -58,55 +63,6 @@ impl Work for Compactor {
         telemetry::compacted(done.bytes_freed);
         tracing::info!(copied = done.bytes_copied, freed = done.bytes_freed, "compacted");
         Ok(Next::After(spread(done.bytes_copied, self.pace.compact_bytes_per_sec)))
-    }
-}
-
-pub struct Scrubber {
-    node: Arc<Node>,
-    pool: BlockingPool,
-    pace: Pace,
-    /// The last chunk looked at in this pass.
-    after: Option<ChunkKey>,
-    /// When the last pass ended; at first, when this began.
-    whole: Instant,
-}
-
-impl Scrubber {
-    pub fn new(node: Arc<Node>, pool: BlockingPool, pace: Pace) -> Self {
-        Self { node, pool, pace, after: None, whole: Instant::now() }
-    }
-}
-
-/// Quarantines, durably, every bad chunk the walk found.
-fn scrub_once(store: &dyn ChunkStore, after: Option<&ChunkKey>) -> Result<Scrub, StoreError> {
-    let done = check::scrub(store, after, UNIT_BYTES)?;
-    for (key, _) in &done.bad {
-        store.quarantine(key)?;
-    }
-    Ok(done)
-}
-
-impl Work for Scrubber {
-    /// One unit: chunks of about 4 MiB together, at least one.
-    async fn step(&mut self) -> Result<Next, DfsError> {
-        let Some(store) = self.node.opened_store() else { return Ok(Next::After(WHILE_OPENING)) };
-        if self.pool.is_busy() {
-            return Ok(Next::After(WHILE_BUSY));
-        }
-        let after = self.after;
-        let done = self.pool.run(move || scrub_once(&*store, after.as_ref())).await?;
-        for (key, why) in &done.bad {
-            telemetry::fault_found(true);
-            tracing::error!(chunk = %key, why, "a stored chunk is damaged, and now quarantined");
-            self.node.faults.report(*key, true);
-        }
-        self.after = done.next;
-        if done.next.is_none() {
-            self.whole = Instant::now();
-        }
-        telemetry::scrubbed(done.bytes, self.whole.elapsed());
-        let pause = spread(done.bytes, self.pace.scrub_bytes_per_sec);
-        Ok(Next::After(if done.next.is_some() { pause } else { pause + self.pace.scrub_idle }))
     }
 }
 

@@ -211,7 +211,8 @@ fn alerts_walk(context: &Context) -> Result<()> {
 }
 
 fn alerts_of_servers(context: &Context) -> Result<()> {
-    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).set("DFS_BACKGROUND_MS", 100))?;
+    let options = ClusterOptions::default().metadata(1).set("DFS_BACKGROUND_MS", 100);
+    let cluster = Cluster::start(&options.set("DFS_SCRUB_BYTES_PER_SEC", 16 << 20))?;
     cluster.dfsctl(["bucket", "create", "alerts"])?;
     let (data, empty) = (cluster.process("n2")?.data_dir, cluster.scratch().join("empty"));
     cluster.stop_process("n2")?;

@@ -35,7 +35,10 @@ fn regions(record: &DataRecord, seed: u64) -> Vec<(&'static str, u64)> {
 }
 
 fn flipped_bytes(context: &Context) -> Result<()> {
-    let cluster = Cluster::start(&ClusterOptions::default())?;
+    // A restart resumes the pass, so only the next one may come to the flipped byte.
+    let options =
+        ClusterOptions::default().set("DFS_SCRUB_IDLE_MS", 500).set("DFS_SCRUB_BYTES_PER_SEC", 16 << 20);
+    let cluster = Cluster::start(&options)?;
     cluster.dfsctl(["bucket", "create", "rot"])?;
     let source = cluster.scratch().join("source");
     content::write_file(&source, context.seed, "rot", LENGTH)?;

@@ -20,6 +20,7 @@ use transport::Tls;
 use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
+use super::scrub_state::ScrubStatus;
 use super::{mounts, revoked};
 use crate::blocking::BlockingPool;
 use crate::peers::{Peers, within};
@@ -47,6 +48,7 @@ pub struct Membership {
     pub peers: Peers,
     pub pool: BlockingPool,
     pub health: Health,
+    pub scrub: ScrubStatus,
     pub data_dir: Arc<Mutex<DataDir>>,
     /// Whether the data directory is formatted.
     pub formatted: watch::Sender<bool>,
@@ -91,6 +93,7 @@ impl Heartbeats {
 
     /// Sends a registration if one is due, else a heartbeat. Gives the pause before the next.
     async fn beat(&mut self) -> Duration {
+        telemetry::scrub_age(self.membership.scrub.age());
         self.look_at_usage().await;
         let address = self.membership.metadata.asked().to_owned();
         // A node that registered while its store was being opened did not know its capacity yet. A new leader relies on

@@ -10,6 +10,7 @@ pub mod metadata_servers;
 mod mounts;
 pub mod refusals;
 pub mod revoked;
+pub mod scrub_state;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};

@@ -133,7 +133,11 @@ impl TestCluster {
             let (store, report) = SegmentStore::open_directory(path, Arc::new(OsEntropy), settings)?;
             Ok(Opened { store: Arc::new(store), report })
         });
-        let pace = Pace { scrub_idle: Duration::from_millis(20), ..Pace::default() };
+        let pace = Pace {
+            scrub_idle: Duration::from_millis(20),
+            scrub_bytes_per_sec: Some(16 * MIB),
+            ..Pace::default()
+        };
         let (server, shutdown) = self.server(id, &dir, open, pace).await;
         server.health().until_ready().await;
         let store = server.node().store().unwrap();

@@ -1,0 +1,202 @@
+//! How far the scrub has come, and the file `SCRUB` of the data directory, which keeps that across restarts.
+//!
+//! A pass takes the keys as a ring: from above the node's origin to the last key, then from the first key to the origin.
+//! The origin stays, so a chunk has the same place in every pass.
+//!
+//! Times are by the wall clock, because they must include the time in which the node was off. They are only reported, and
+//! decide nothing.
+//!
+//! Crash promise: the file is there whole or not at all, and may lag. Then some chunks are read twice.
+
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use dfs_types::{ChunkId, ChunkKey, Clock, DfsError, MonotonicMillis, RealmId};
+use serde::{Deserialize, Serialize};
+
+use super::identity::{read, write};
+
+const FILE: &str = "SCRUB";
+const FORMAT: u32 = 1;
+/// Below the key of every chunk.
+pub const LOWEST_KEY: ChunkKey = ChunkKey { realm: RealmId([0; 16]), chunk: ChunkId([0; 32]) };
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ScrubState {
+    /// None until the store has a chunk.
+    pub origin: Option<ChunkKey>,
+    /// The current pass has covered the ring up to this key. None: between two passes.
+    pub cursor: Option<ChunkKey>,
+    /// Of the current pass.
+    pub started_unix_ms: u64,
+    /// Of the last complete pass. 0: there was none.
+    pub previous_started_unix_ms: u64,
+    /// Of the last complete pass. Before there was one, when the node first ran the scrub.
+    pub finished_unix_ms: u64,
+}
+
+/// The file's content.
+#[derive(Serialize, Deserialize)]
+struct ScrubFile {
+    format: u32,
+    origin: Option<String>,
+    cursor: Option<String>,
+    started_unix_ms: u64,
+    previous_started_unix_ms: u64,
+    finished_unix_ms: u64,
+}
+
+impl ScrubState {
+    pub fn new(unix_ms: u64) -> Self {
+        Self {
+            origin: None,
+            cursor: None,
+            started_unix_ms: 0,
+            previous_started_unix_ms: 0,
+            finished_unix_ms: unix_ms,
+        }
+    }
+
+    /// The next unit reads the chunks above this key.
+    pub fn resume_after(&self) -> ChunkKey {
+        self.cursor.or(self.origin).unwrap_or(LOWEST_KEY)
+    }
+
+    /// A unit that began at `began_unix_ms` has read up to `last`. None: to the end of the store.
+    pub fn advance(&mut self, last: Option<ChunkKey>, began_unix_ms: u64, now_unix_ms: u64) {
+        if self.cursor.is_none() {
+            self.started_unix_ms = began_unix_ms;
+        }
+        let origin = self.origin.unwrap_or(LOWEST_KEY);
+        let has_wrapped = self.cursor.is_some_and(|cursor| cursor <= origin);
+        self.cursor = match last {
+            _ if has_wrapped => last.filter(|last| *last < origin),
+            Some(last) => Some(last),
+            None => self.origin.map(|_| LOWEST_KEY),
+        };
+        if self.cursor.is_none() {
+            (self.previous_started_unix_ms, self.finished_unix_ms) = (self.started_unix_ms, now_unix_ms);
+        }
+    }
+
+    /// What was saved in this data directory. A file that cannot be used costs one pass, and does not stop the server.
+    pub fn load(data_dir: &Path) -> Option<Self> {
+        let state = match read(&data_dir.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            bytes => bytes.ok().and_then(|bytes| Self::decode(&bytes)),
+        };
+        if state.is_none() {
+            tracing::warn!(file = FILE, "the progress of the scrub cannot be read, so a new pass begins");
+        }
+        state
+    }
+
+    /// Durable when this returns. Blocks on the disk.
+    ///
+    /// # Errors
+    /// `io` for the disk's errors.
+    pub fn save(&self, data_dir: &Path) -> Result<(), DfsError> {
+        write(data_dir, FILE, &self.encode())
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let file = ScrubFile {
+            format: FORMAT,
+            origin: self.origin.map(|key| key.to_string()),
+            cursor: self.cursor.map(|key| key.to_string()),
+            started_unix_ms: self.started_unix_ms,
+            previous_started_unix_ms: self.previous_started_unix_ms,
+            finished_unix_ms: self.finished_unix_ms,
+        };
+        let mut text = serde_json::to_vec(&file).expect("strings and numbers always encode");
+        text.push(b'\n');
+        text
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let file = serde_json::from_slice::<ScrubFile>(bytes).ok().filter(|file| file.format == FORMAT)?;
+        let key = |text: Option<String>| {
+            let Some(text) = text else { return Some(None) };
+            let (realm, chunk) = text.split_once('/')?;
+            Some(Some(ChunkKey::new(realm.parse().ok()?, chunk.parse().ok()?)))
+        };
+        Some(Self {
+            origin: key(file.origin)?,
+            cursor: key(file.cursor)?,
+            started_unix_ms: file.started_unix_ms,
+            previous_started_unix_ms: file.previous_started_unix_ms,
+            finished_unix_ms: file.finished_unix_ms,
+        })
+    }
+}
+
+/// The state as the scrubber published it last. Heartbeats read it, so it is reported also while the scrubber is stuck.
+/// A cheap handle.
+#[derive(Clone)]
+pub struct ScrubStatus {
+    clock: Arc<dyn Clock>,
+    /// With the time at which the last pass ended or this process began.
+    latest: Arc<Mutex<(ScrubState, MonotonicMillis)>>,
+}
+
+impl ScrubStatus {
+    pub fn load(data_dir: &Path, clock: Arc<dyn Clock>) -> Self {
+        let state = ScrubState::load(data_dir).unwrap_or_else(|| ScrubState::new(clock.unix_millis()));
+        Self { latest: Arc::new(Mutex::new((state, clock.monotonic_millis()))), clock }
+    }
+
+    pub fn clock(&self) -> &dyn Clock {
+        self.clock.as_ref()
+    }
+
+    pub fn state(&self) -> ScrubState {
+        self.lock().0
+    }
+
+    pub fn publish(&self, state: ScrubState) {
+        let mut latest = self.lock();
+        let has_finished = state.finished_unix_ms != latest.0.finished_unix_ms;
+        *latest = (state, if has_finished { self.clock.monotonic_millis() } else { latest.1 });
+    }
+
+    /// Since the last pass ended. It grows also after the wall clock was set back.
+    pub fn age(&self) -> Duration {
+        let (state, since) = *self.lock();
+        let by_wall_clock = self.clock.unix_millis().saturating_sub(state.finished_unix_ms);
+        Duration::from_millis(by_wall_clock.max(self.clock.monotonic_millis().saturating_sub(since)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (ScrubState, MonotonicMillis)> {
+        self.latest.lock().expect("no panic while the scrub's state is held")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scrub_format_1_reads_as_it_was_written() {
+        let origin = ChunkKey::new(RealmId([1; 16]), ChunkId([0xab; 32]));
+        let golden = format!(
+            "{{\"format\":1,\"origin\":\"01010101-0101-0101-0101-010101010101/{}\",\"cursor\":null,\
+             \"started_unix_ms\":3,\"previous_started_unix_ms\":1,\"finished_unix_ms\":2}}\n",
+            "ab".repeat(32)
+        );
+        let state = ScrubState {
+            origin: Some(origin),
+            started_unix_ms: 3,
+            previous_started_unix_ms: 1,
+            ..ScrubState::new(2)
+        };
+        assert_eq!(ScrubState::decode(golden.as_bytes()), Some(state));
+        assert_eq!(state.encode(), golden.as_bytes());
+        for bad in
+            [&golden[..40], &golden.replace("\"format\":1", "\"format\":2"), &golden.replace("/ab", "/x")]
+        {
+            assert_eq!(ScrubState::decode(bad.as_bytes()), None, "{bad}");
+        }
+    }
+}
