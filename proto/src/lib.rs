@@ -18,6 +18,7 @@ pub mod members;
 pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
+mod scrub;
 #[cfg(feature = "grpc")]
 pub mod signed;
 #[cfg(feature = "grpc")]

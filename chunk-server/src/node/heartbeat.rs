@@ -269,6 +269,7 @@ impl Heartbeats {
             index_rebuilding: rebuilding,
             faults: faults.clone(),
             streams: node.user_streams(),
+            scrub: Some(self.membership.scrub.state().progress()),
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),
             address: advertise.clone(),

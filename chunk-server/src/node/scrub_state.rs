@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use dfs_proto::v1::ScrubProgress;
 use dfs_types::{ChunkId, ChunkKey, Clock, DfsError, MonotonicMillis, RealmId};
 use serde::{Deserialize, Serialize};
 
@@ -78,6 +79,16 @@ impl ScrubState {
         };
         if self.cursor.is_none() {
             (self.previous_started_unix_ms, self.finished_unix_ms) = (self.started_unix_ms, now_unix_ms);
+        }
+    }
+
+    /// For heartbeats.
+    pub fn progress(&self) -> ScrubProgress {
+        ScrubProgress {
+            origin: self.origin.map(Into::into),
+            cursor: self.cursor.map(Into::into),
+            started_unix_ms: self.started_unix_ms,
+            previous_started_unix_ms: self.previous_started_unix_ms,
         }
     }
 

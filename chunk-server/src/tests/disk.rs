@@ -3,7 +3,7 @@
 use dfs_types::{ErrorCode, Position};
 use server_kit::test_folder::TestFolder;
 
-use super::cluster::{TestCluster, UPLOAD, chunk};
+use super::cluster::{TestCluster, UPLOAD, chunk, key};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_receipted_is_there_after_a_restart() {
@@ -37,6 +37,12 @@ async fn rot_on_disk_is_found_quarantined_and_reported() {
     flip_stored_byte(n1.dir.path(), &chunk.bytes[200_000..200_064]);
     let told = |fault: &dfs_proto::v1::ChunkFault| fault.corrupt && fault.chunk_id[..] == chunk.id.0;
     cluster.metadata.until(|state| state.faults.iter().any(told).then_some(())).await;
+    let is_verified = |beat: &dfs_proto::v1::HeartbeatRequest| {
+        beat.scrub
+            .as_ref()
+            .is_some_and(|scrub| scrub.origin.is_some() && scrub.verified_unix_ms(&key(&chunk)) > 0)
+    };
+    cluster.metadata.until(|state| state.heartbeats.values().any(is_verified).then_some(())).await;
     let error = cluster.get(&n1, cluster.get_grant(&n1, &chunk), &chunk, 0, 0).await.unwrap_err();
     assert_eq!(error.code, ErrorCode::Integrity, "{error}");
     // After another put the chunk is good again.

@@ -13,8 +13,8 @@ impl Client {
         self.ask(v1::StatRequest { file, ..Default::default() }).await
     }
 
-    /// `stat` that also looks at the copies of every chunk and returns those of the worst one. That takes several
-    /// calls for a file of more than some ten GiB.
+    /// `stat` that also looks at the copies of every chunk and returns those of the worst one, and when the file
+    /// was last verified (`verified_unix_ms`; 0: unknown). That takes several calls for a file of more than some ten GiB.
     pub async fn stat_with_copies(&self, file: impl Into<FileRef>) -> Result<v1::FileInfo> {
         let file = Some(file.into().selector()?);
         let mut info = self.ask(v1::StatRequest { file, with_copies: true, ..Default::default() }).await?;
@@ -37,6 +37,7 @@ impl Client {
             if present(&more) < present(&info) {
                 info.worst_chunk = more.worst_chunk;
             }
+            info.verified_unix_ms = info.verified_unix_ms.min(more.verified_unix_ms);
             info.next_chunk = more.next_chunk;
         }
         Ok(info)

@@ -31,8 +31,10 @@ async fn the_worst_chunk_is_looked_for_in_the_whole_file() {
     assert!(whole.chunks > 3 && whole.worst_chunk.unwrap().present == 3, "{} chunks", whole.chunks);
     let third = cluster.world.lock().metadata.chunk_of("/bucket/large", 3);
     cluster.world.lock().nodes.get_mut("n2").unwrap().chunks.remove(&third);
-    let worst = cluster.client.stat_with_copies("/bucket/large").await.unwrap().worst_chunk.unwrap();
+    let lacking = cluster.client.stat_with_copies("/bucket/large").await.unwrap();
+    let worst = lacking.worst_chunk.unwrap();
     assert_eq!((worst.index, worst.present), (3, 2));
+    assert_eq!((whole.verified_unix_ms, lacking.verified_unix_ms), (3000, 2000), "the oldest of all parts");
 }
 
 /// All metadata servers of the configuration were replaced while a program ran, and its client did not find the others.

@@ -9,7 +9,7 @@ use super::not_found::explained;
 use super::{lock, ls};
 use crate::{CliError, Context, format, table};
 
-/// Show a file: size, version, and how many copies of its worst chunk there are and where
+/// Show a file: size, version, the copies of its worst chunk, and when it was last verified
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  dfsctl stat dfs://docs/final.pdf\n  dfsctl stat --versions dfs://docs/final.pdf\n  dfsctl stat --deleted dfs://docs/old.pdf           when it was deleted, and how long it is kept"
@@ -52,6 +52,8 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
     value["tags"] = json!(tags);
     value["lock"] = lock::lock_json(info.lock.as_ref());
     value["worst_chunk"] = info.worst_chunk.as_ref().map_or(Value::Null, locations_json);
+    let verified_at = (info.verified_unix_ms > 0).then(|| format::time(info.verified_unix_ms));
+    value["verified_at"] = json!(verified_at);
     context.output.result(&value, || {
         let mut rows = vec![
             ("path", format::printable(value["path"].as_str().unwrap_or(""))),
@@ -78,6 +80,8 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
             Some(chunk) => {
                 rows.push(("chunks", info.chunks.to_string()));
                 rows.push(("copies", copies(chunk)));
+                let verified = verified_at.as_ref().map(|time| format!("{time} or later"));
+                rows.push(("verified", verified.unwrap_or_else(|| "unknown".to_owned())));
             }
             None if info.inline || info.chunks == 0 => {
                 rows.push(("copies", "on every metadata server, because the file is small".to_owned()));

@@ -89,6 +89,8 @@ impl Shared {
             let present = world.nodes.values().filter(|node| node.chunks.contains_key(&id)).count() as u32;
             let index = request.first_chunk;
             info.worst_chunk = Some(ChunkLocations { index, present, wanted: 3, ..Default::default() });
+            // A chunk with fewer copies has an older time, so that tests can tell the parts apart.
+            info.verified_unix_ms = 1000 * u64::from(present);
             info.next_chunk = if index + 1 < info.chunks { index + 1 } else { 0 };
         }
         Ok(Response::new(info))

@@ -126,14 +126,16 @@ pub fn begins_page(kv: &dyn KvRead, version: &v1::VersionRow, index: u32) -> Res
 }
 
 /// Looks at the chunks of one page, which begins at `first_index`: 0, or `next_index` of the call before. The
-/// caller keeps the worst of all pages.
+/// caller keeps the worst of all pages. `each` sees every chunk.
 pub fn worst_chunk(
     kv: &dyn KvRead,
     version: &v1::VersionRow,
     first_index: u32,
+    each: &mut dyn FnMut(&ChunkView),
 ) -> Result<WorstChunk, DfsError> {
     let mut worst: Option<(u32, ChunkView)> = None;
     let next_index = look_at_page(kv, version, first_index, |index, view| {
+        each(&view);
         if worst.as_ref().is_none_or(|(_, least)| view.present < least.present) {
             worst = Some((index, view));
         }

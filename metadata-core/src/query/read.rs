@@ -180,7 +180,7 @@ mod tests {
         let mut next = Some(0);
         let mut seen = Vec::new();
         while let Some(first) = next {
-            let step = query::worst_chunk(&world.kv, &row, first).unwrap();
+            let step = query::worst_chunk(&world.kv, &row, first, &mut |_| {}).unwrap();
             let (index, view) = step.worst.unwrap();
             seen.push((index, view.present, view.wanted));
             next = step.next_index;

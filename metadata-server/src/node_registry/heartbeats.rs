@@ -44,6 +44,7 @@ impl NodeRegistry {
         life.version.clone_from(&request.version);
         life.sure_after = ASK_FOR_ALL;
         life.no_questions_until = 0;
+        life.scrub = None;
         // What it has after a restart need not be what it had.
         known.walk_wishes.insert(node.clone());
         known.confirmed.clear();
@@ -72,6 +73,7 @@ impl NodeRegistry {
         life.chunks = heartbeat.chunks;
         life.index_rebuilding = heartbeat.index_rebuilding;
         life.streams = heartbeat.streams;
+        life.scrub.clone_from(&heartbeat.scrub);
         true
     }
 

@@ -3,6 +3,7 @@
 //! - [`registry`]: the handle to it, and what is kept of each node
 //! - [`heartbeats`]: what nodes say of themselves, and what follows from silence
 //! - [`known_copies`]: whether the copies that the state lists on a node are there
+//! - [`verified_times`]: when copies were last verified
 //! - [`room_on_nodes`]: how much a node may still get
 //! - [`reservations`]: room on nodes that was promised to uploads and copies
 //! - [`read_load`]: which copy a reader is sent to first
@@ -22,4 +23,5 @@ pub mod room_on_nodes;
 #[cfg(test)]
 mod tests;
 pub mod unclaimed;
+pub mod verified_times;
 pub mod waiting;

@@ -47,6 +47,8 @@ pub struct NodeLife {
     pub version: String,
     /// Users' streams it was serving at its last heartbeat.
     pub streams: u32,
+    /// None: it has not reported any since it registered.
+    pub scrub: Option<v1::ScrubProgress>,
     /// What the last inventory missed.
     pub absence: Absence,
     /// Copies that are listed with a higher epoch are there, because the node stored them after it had registered. Older
@@ -152,6 +154,7 @@ impl NodeLife {
             index_rebuilding: false,
             version: String::new(),
             streams: 0,
+            scrub: None,
             absence: Absence::default(),
             sure_after: ASK_FOR_ALL,
             written: 0,

@@ -14,6 +14,7 @@ use super::conditional::{Conditions, etag};
 use super::input::{Query, invalid};
 use super::problems::{OfBucketLook, OfFileCreate, OfFileDelete, OfFileLook, OfFileRename};
 use super::shapes::{Chunk, CreateFile, Deleted, File, FileList, RenameFile, VersionList};
+use super::time::rfc3339;
 use super::{Answer, Tagged, created, next_cursor, tagged};
 
 /// Chunks listed in the answer about one file.
@@ -81,6 +82,7 @@ pub async fn list_files(asked: Asked) -> Answer<FileList> {
         ("id" = String, Path, description = "file id"),
         ("version" = Option<u64>, Query, description = "an older version that is kept"),
         ("first_chunk" = Option<u32>, Query, description = "list chunks from this index on; `next_chunk` of the last answer"),
+        ("verified" = Option<bool>, Query, description = "also find `verified_at`, which looks at every chunk of the file"),
         ("if-match" = Option<String>, Header, description = "answer 412 unless it is one of these versions"),
         ("if-none-match" = Option<String>, Header, description = "answer 304 if it is one of these versions"),
     ),
@@ -93,7 +95,7 @@ pub async fn get_file(
     InPath(id): InPath<FileId>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let query = asked.query(&["version", "first_chunk"])?;
+    let query = asked.query(&["version", "first_chunk", "verified"])?;
     let version = query.parse("version")?;
     show(&asked, by_id(id, version), version.is_none(), &headers, &query).await
 }
@@ -106,6 +108,7 @@ pub async fn get_file(
         ("path" = String, Query, description = "`/BUCKET/KEY`", example = "/photos/2026/cat.jpg", max_length = 1100),
         ("version" = Option<u64>, Query, description = "an older version that is kept"),
         ("first_chunk" = Option<u32>, Query, description = "list chunks from this index on; `next_chunk` of the last answer"),
+        ("verified" = Option<bool>, Query, description = "also find `verified_at`, which looks at every chunk of the file"),
         ("if-match" = Option<String>, Header, description = "answer 412 unless it is one of these versions"),
         ("if-none-match" = Option<String>, Header, description = "answer 304 if it is one of these versions"),
     ),
@@ -114,7 +117,7 @@ pub async fn get_file(
         (status = 304, description = "`If-None-Match` names this version.", headers(("etag" = String, description = "the version, quoted"))),
         OfFileLook))]
 pub async fn stat(asked: Asked, headers: HeaderMap) -> Result<Response, Problem> {
-    let query = asked.query(&["path", "version", "first_chunk"])?;
+    let query = asked.query(&["path", "version", "first_chunk", "verified"])?;
     let path: DfsPath = query.text("path").ok_or_else(|| invalid("path=/BUCKET/KEY is needed"))?.parse()?;
     let version = query.parse("version")?;
     show(&asked, by_path(path.to_string(), version), version.is_none(), &headers, &query).await
@@ -129,6 +132,7 @@ async fn show(
 ) -> Result<Response, Problem> {
     let conditions = Conditions::read(headers)?;
     let first: u32 = query.parse("first_chunk")?.unwrap_or(0);
+    let with_verified: bool = query.parse("verified")?.unwrap_or(false);
     let info = asked.call(v1::StatRequest { file, ..Default::default() }).await?;
     if info.deleted && current {
         return Err(deleted());
@@ -139,6 +143,9 @@ async fn show(
     let id = FileId::from_slice(&info.file_id)?;
     let (version, size, inline) = (info.version, info.size, info.inline || info.deleted);
     let mut file = File::from(info);
+    if with_verified && !inline {
+        file.verified_at = verified_at(asked, by_id(id, Some(version))).await?;
+    }
     let mut chunks = Vec::new();
     let mut offset = 0;
     // Reads go by offset, always of the version that was found. Chunks before `first_chunk` are skipped.
@@ -162,6 +169,20 @@ async fn show(
     file.next_chunk = (!inline && next < file.chunk_count).then_some(next);
     file.chunks = Some(chunks);
     Ok(tagged(version, file).into_response())
+}
+
+/// The oldest time of all parts of a version.
+async fn verified_at(asked: &Asked, file: Option<v1::FileSelector>) -> Result<Option<String>, Problem> {
+    let (mut oldest, mut first_chunk) = (u64::MAX, 0);
+    loop {
+        let request =
+            v1::StatRequest { file: file.clone(), with_copies: true, first_chunk, ..Default::default() };
+        let part = asked.call(request).await?;
+        (oldest, first_chunk) = (oldest.min(part.verified_unix_ms), part.next_chunk);
+        if oldest == 0 || first_chunk == 0 {
+            return Ok((oldest > 0).then(|| rfc3339(oldest)));
+        }
+    }
 }
 
 fn deleted() -> Problem {

@@ -21,6 +21,7 @@ use super::labels::Etags;
 use super::principals::name_of;
 use super::session::{Session, path_of};
 use crate::node_registry::read_load::ChunkToRead;
+use crate::node_registry::verified_times::VerifiedTimes;
 
 /// Pages looked at for the worst chunk in one call of Stat. Callers ask again for the pages after them.
 const MAX_STAT_PAGES: usize = 64;
@@ -101,7 +102,16 @@ impl Session {
         if request.with_copies && found.row.is_some() {
             let position = view.position().0;
             let first = request.first_chunk;
-            let (worst, next) = self.scan(move |_| worst_chunk(&view, &found, first)).await?;
+            let mut times = VerifiedTimes::new(self.parts().registry.clone(), self.operations.unix_millis());
+            let looking = self.scan(move |_| {
+                let mut oldest: Option<u64> = None;
+                let worst = worst_chunk(&view, &found, first, &mut |chunk| {
+                    oldest = Some(times.of_chunk(chunk).min(oldest.unwrap_or(u64::MAX)));
+                })?;
+                Ok((worst, oldest))
+            });
+            let ((worst, next), oldest) = looking.await?;
+            info.verified_unix_ms = oldest.unwrap_or(0);
             info.next_chunk = next.unwrap_or(0);
             info.worst_chunk = worst.map(|(index, chunk)| locations_message(index, &chunk, position));
         }
@@ -221,8 +231,13 @@ impl Session {
 /// A chunk and its index in the file, and the first index that was not looked at.
 type Worst = (Option<(u32, ChunkView)>, Option<u32>);
 
-/// The chunk with the fewest copies, of those from `first` on.
-fn worst_chunk(kv: &dyn KvRead, found: &FileView, first: u32) -> Result<Worst, DfsError> {
+/// The chunk with the fewest copies, of those from `first` on. `each` sees all that are looked at.
+fn worst_chunk(
+    kv: &dyn KvRead,
+    found: &FileView,
+    first: u32,
+    each: &mut dyn FnMut(&ChunkView),
+) -> Result<Worst, DfsError> {
     let Some(row) = &found.row else { return Ok((None, None)) };
     if first != 0 && !query::begins_page(kv, row, first)? {
         let message = format!("no page of version {} begins with chunk {first}", found.version);
@@ -232,7 +247,7 @@ fn worst_chunk(kv: &dyn KvRead, found: &FileView, first: u32) -> Result<Worst, D
     let mut worst: Option<(u32, ChunkView)> = None;
     for _ in 0..MAX_STAT_PAGES {
         let Some(first) = next else { break };
-        let page = query::worst_chunk(kv, row, first)?;
+        let page = query::worst_chunk(kv, row, first, each)?;
         if let Some((index, chunk)) = page.worst
             && worst.as_ref().is_none_or(|(_, least)| chunk.present < least.present)
         {

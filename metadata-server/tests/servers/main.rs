@@ -30,6 +30,7 @@ mod rest_calls;
 mod rest_docs;
 mod rest_wire;
 mod room;
+mod scrub;
 mod support;
 mod tags;
 mod unreadable;

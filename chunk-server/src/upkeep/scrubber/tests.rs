@@ -109,6 +109,35 @@ async fn a_pass_and_its_age_go_on_across_restarts() {
     assert_eq!(machine.start(1).status.age(), 30 * DAY);
 }
 
+/// All chunks are damaged, so the quarantine marks show which of them were read.
+#[tokio::test]
+async fn a_copy_is_reported_as_verified_when_it_was_read_and_not_before() {
+    for incarnation in 1..=4 {
+        let machine = Machine::new();
+        let keys =
+            [machine.put(1, 2, 1 << 20), machine.put(2, 9, 1 << 20), machine.put(3, 2, 1 << 20)].concat();
+        keys.iter().for_each(|key| machine.store.rot(key, 9));
+        let mut scrubber = machine.start(incarnation);
+        let started = machine.clock.unix_millis() + DAY.as_millis() as u64;
+        loop {
+            let state = machine.unit(&mut scrubber).await;
+            for key in &keys {
+                let expected = if machine.is_quarantined(key) { started } else { 0 };
+                assert_eq!(state.progress().verified_unix_ms(key), expected, "{key} in {state:?}");
+            }
+            if state.cursor.is_none() {
+                break;
+            }
+        }
+        // The next pass has come to the wrap.
+        let state = machine.unit(&mut scrubber).await;
+        for key in &keys {
+            let expected = if Some(*key) > state.origin { machine.clock.unix_millis() } else { started };
+            assert_eq!(state.progress().verified_unix_ms(key), expected, "{key} in {state:?}");
+        }
+    }
+}
+
 #[test]
 fn nodes_begin_at_different_chunks() {
     let machine = Machine::new();

@@ -54,6 +54,10 @@ pub struct File {
     /// Set if the file has more chunks than fit the answer. Ask again with it as `first_chunk`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_chunk: Option<u32>,
+    /// Only with `verified=true`: every copy was checked against its hash at this time or later. Absent if that is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime)]
+    pub verified_at: Option<String>,
 }
 
 /// A part of a file's content, sealed, on several nodes.
@@ -163,6 +167,7 @@ impl From<v1::FileInfo> for File {
                 .then(|| format!("blake3:{}", hex(&info.content_hash))),
             chunks: None,
             next_chunk: None,
+            verified_at: None,
         }
     }
 }

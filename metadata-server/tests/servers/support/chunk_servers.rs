@@ -40,7 +40,8 @@ impl TestServer {
             let chunks = same.map(|before| before.chunks).unwrap_or_default();
             nodes.insert(node, FakeNode { incarnation, secret, chunks });
         }
-        let beat = v1::HeartbeatRequest {
+        let (fleet, node) = (self.fleet.clone(), NodeId::new(name.as_str()).unwrap());
+        let mut beat = v1::HeartbeatRequest {
             node_id: name,
             incarnation: incarnation.to_vec().into(),
             capacity: 1 << 40,
@@ -50,6 +51,7 @@ impl TestServer {
         self.beating.push(tokio::spawn(async move {
             let mut every = tokio::time::interval(Duration::from_millis(50));
             loop {
+                beat.scrub = fleet.scrub.lock().unwrap().get(&node).cloned();
                 // Only a refusal ends them. A leader that could not answer for a moment hears the next one.
                 if let Err(error) = client.heartbeat(beat.clone()).await
                     && !from_status(&error).is_retryable()

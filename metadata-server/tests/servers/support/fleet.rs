@@ -32,6 +32,8 @@ pub struct Fleet {
     pub held_touch: Mutex<Option<(NodeId, Arc<Barrier>)>>,
     /// Nodes whose disk takes no writes: they answer probes, and refuse copies and touches.
     pub read_only: Mutex<BTreeSet<NodeId>>,
+    /// What nodes say of their scrub in heartbeats.
+    pub scrub: Mutex<BTreeMap<NodeId, v1::ScrubProgress>>,
     /// No node answers when it is asked for its inventory.
     pub without_inventories: AtomicBool,
     /// Copies, and inventories, end only once so many of them are under way at the same time.
