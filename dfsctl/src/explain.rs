@@ -10,10 +10,7 @@ use crate::{CliError, Context};
 const OF_DFSCTL: &[(&str, &str)] = &[
     ("usage", "The command line is wrong. The message says why, and --help has examples."),
     ("failed", "The command failed for a reason that has no code. The message names it."),
-    (
-        "partial",
-        "Some files were done and others not. The report has a code and a message for each that was not.",
-    ),
+    ("partial", "Some files were done and others not. The report says why for each that was not."),
     ("interrupted", "Ctrl-C or another signal ended the command. The message says how to go on."),
     (
         "conflict",
@@ -28,7 +25,7 @@ const OF_DFSCTL: &[(&str, &str)] = &[
     (
         "content_lost",
         "Some files have a chunk without any copy on a chunk server that is up. Start those that are down: see `dfsctl node \
-         ls`.",
+         ls`. If `dfsctl cluster fsck --verify` found all its copies damaged, the cluster tries to merge their good parts.",
     ),
 ];
 

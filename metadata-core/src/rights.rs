@@ -61,6 +61,7 @@ operations! {
     ListVersions: Read,
     ListBucketVersions: Read,
     CheckCopies: Read,
+    VerifyCopies: Administer,
     Delete: Write,
     Rename: Write,
     Copy: Write,

@@ -51,6 +51,7 @@ cases! {
     list_versions: ListVersionsRequest, History, |t| { file: t.x() };
     list_bucket_versions: ListBucketVersionsRequest, List, |t| { bucket: t.bucket.clone() };
     check_copies: CheckCopiesRequest, History, |t| { buckets: vec![t.bucket.clone()] };
+    verify_copies: VerifyCopiesRequest, Admin, |t| { node_id: "n1".into() };
     delete: DeleteRequest, Delete, |t| { mutation: mutation(), file: t.x() };
     rename: RenameRequest, Write, |t| {
         mutation: mutation(), from: format!("/{}/x", t.bucket), to: format!("/{}/z", t.bucket)

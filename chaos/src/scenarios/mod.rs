@@ -195,6 +195,7 @@ pub const SCENARIOS: &[Scenario] = &[
     rest::WALK,
     rolling::ROLLING_RESTART,
     rot::FLIPPED_BYTES,
+    rot::FLIPPED_AND_VERIFIED,
     object_store::BEHAVIOUR,
     older_disks::OLDER_DISKS,
     printed::PRINTED_COMMANDS,

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chunk_format::record::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, groups_offset, trailer_offset};
+use serde_json::Value;
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks::{self, DataRecord, flip, good_copies};
+use crate::shapes::Shapes;
 use crate::wait::until;
 
 pub const FLIPPED_BYTES: Scenario = Scenario {
@@ -17,6 +19,12 @@ pub const FLIPPED_BYTES: Scenario = Scenario {
     about: "One byte is flipped in each region of a segment. No read returns a wrong byte, and the copy is \
             replaced.",
     run: flipped_bytes,
+};
+
+pub const FLIPPED_AND_VERIFIED: Scenario = Scenario {
+    name: "flipped-and-verified",
+    about: "A byte is flipped between two passes of the scrub. `fsck --verify` names the copy, and it is replaced.",
+    run: flipped_and_verified,
 };
 
 const LENGTH: u64 = 9 << 20;
@@ -73,4 +81,46 @@ fn flipped_bytes(context: &Context) -> Result<()> {
         .with_context(|| cluster.log_tails(15))?;
     }
     Ok(())
+}
+
+fn flipped_and_verified(context: &Context) -> Result<()> {
+    // The first pass is over at once, and the next begins after an hour.
+    let options = ClusterOptions::default().metadata(1).set("DFS_SCRUB_BYTES_PER_SEC", 1 << 30);
+    let cluster = Cluster::start(&options.set("DFS_BACKGROUND_MS", 100))?;
+    cluster.dfsctl(["bucket", "create", "rot"])?;
+    let source = cluster.scratch().join("source");
+    content::write_file(&source, context.seed, "rot", LENGTH)?;
+    cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://rot/file")])?;
+    let chunks = disks::three_copies(&cluster)?.len();
+    let verify = || -> Result<(Option<i32>, Value)> {
+        let output = cluster.command(["cluster", "fsck", "--verify", "--output", "json"]).output()?;
+        Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
+    };
+    let all_good = || {
+        until("all copies to be good", Duration::from_secs(60), || {
+            let (code, report) = verify()?;
+            ensure!(code == Some(0) && report["verification"]["copies_good"] == 3 * chunks, "{report}");
+            Ok(())
+        })
+    };
+    all_good()?;
+    until("the time of the first pass", Duration::from_secs(60), || {
+        let stat = cluster.json(["stat", "dfs://rot/file"])?;
+        ensure!(stat["verified_at"].is_string(), "{stat}");
+        Ok(())
+    })?;
+
+    let record = disks::data_records(&cluster.process("n2")?.data_dir)?.pop().context("no record on n2")?;
+    flip(&record.file, record.offset + RECORD_HEADER_BYTES as u64)?;
+    let (code, report) = verify()?;
+    let shapes = Shapes::documented()?;
+    shapes.check(shapes.of("cluster fsck")?, &report, &[])?;
+    let bad = &report["verification"]["bad"][0];
+    ensure!(code == Some(1) && report["verification"]["copies_bad"] == 1, "{code:?}: {report}");
+    ensure!(
+        bad["node_id"] == "n2" && bad["path"] == "dfs://rot/file" && bad["problem"] == "damaged",
+        "{bad}"
+    );
+    ensure!(bad["chunk_id"] == record.header.chunk.to_string(), "{bad}");
+    all_good().with_context(|| cluster.log_tails(15))
 }

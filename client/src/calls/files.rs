@@ -1,7 +1,7 @@
 //! Calls about files: look, list, delete, rename, copy.
 
 use dfs_proto::v1;
-use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode};
+use dfs_types::{ChunkId, ChunkKey, DfsError, DfsPath, ErrorCode};
 use futures::Stream;
 
 use crate::options::{Condition, CopyOptions, FileRef, ListPage, Listing};
@@ -115,8 +115,38 @@ impl Client {
     /// Checks how many copies the chunks of all files have, with old versions. `buckets` limits it to these buckets.
     /// Each call checks a part; give the `next_cursor` of the last part to get the next one, until it is empty.
     pub async fn check_copies(&self, buckets: &[String], cursor: &str) -> Result<v1::CheckCopiesResponse> {
-        let request = v1::CheckCopiesRequest { buckets: buckets.to_vec(), cursor: cursor.to_owned() };
+        let request = v1::CheckCopiesRequest {
+            buckets: buckets.to_vec(),
+            cursor: cursor.to_owned(),
+            with_chunks: false,
+        };
         self.ask(request).await
+    }
+
+    /// Admin: [`Client::check_copies`] in smaller parts, each of which lists its chunks and their nodes.
+    pub async fn list_copies(&self, buckets: &[String], cursor: &str) -> Result<v1::CheckCopiesResponse> {
+        let request = v1::CheckCopiesRequest {
+            buckets: buckets.to_vec(),
+            cursor: cursor.to_owned(),
+            with_chunks: true,
+        };
+        let part = self.ask(request).await?;
+        if !part.with_chunks {
+            let message =
+                "a metadata server of an older release cannot list copies: upgrade all of them first";
+            return Err(DfsError::new(ErrorCode::Unimplemented, message));
+        }
+        Ok(part)
+    }
+
+    /// Admin: has a node read and hash its copies of up to 256 chunks now, within the deadline of one call.
+    pub async fn verify_copies(
+        &self,
+        node_id: &str,
+        chunks: &[ChunkKey],
+    ) -> Result<v1::VerifyCopiesResponse> {
+        let chunks = chunks.iter().copied().map(Into::into).collect();
+        self.ask(v1::VerifyCopiesRequest { node_id: node_id.to_owned(), chunks }).await
     }
 
     /// Deletes a file, or only one version if `file` names one. The bucket keeps it for its keep time, unless `purge`

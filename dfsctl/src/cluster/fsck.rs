@@ -2,9 +2,11 @@
 //! only reads, because the cluster repairs itself. The service answers part by part, and only the worst versions are
 //! remembered here, so a large cluster takes more time but not more memory.
 
+mod verify;
+
 use std::collections::BTreeSet;
 
-use dfs_client::{Progress, v1};
+use dfs_client::{Client, Progress, v1};
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
@@ -12,6 +14,7 @@ use crate::file::batch::files;
 use crate::node::missing_chunks;
 use crate::progress::Bar;
 use crate::{CliError, Context, Exit, format, table};
+use verify::Verification;
 
 /// So many versions are listed at the end. More are only counted.
 const MOST_LISTED: usize = 10_000;
@@ -21,12 +24,15 @@ const MOST_LISTED: usize = 10_000;
 /// Looks at all versions that are kept, also those of deleted and overwritten files.
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl cluster fsck\n  dfsctl cluster fsck photos\n  dfsctl cluster fsck --output json | jq -r '.files[].path'"
+    after_help = "Examples:\n  dfsctl cluster fsck\n  dfsctl cluster fsck photos\n  dfsctl cluster fsck --verify photos\n  dfsctl cluster fsck --output json | jq -r '.files[].path'"
 )]
 pub(crate) struct FsckArgs {
     /// Check only these buckets [default: all that you may see]
     #[arg(value_name = "BUCKET")]
     buckets: Vec<String>,
+    /// Also have the chunk servers read and hash every copy now, as fast as their disks allow (administrators only)
+    #[arg(long)]
+    verify: bool,
 }
 
 /// What was found.
@@ -67,23 +73,32 @@ struct Lacking {
 
 pub(crate) async fn run(args: FsckArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
+    let mut census = count(&client, &args.buckets, context).await?;
+    let mut verification = None;
+    if args.verify {
+        verification = Some(verify::run(&client, &args.buckets, census.bytes, census.files, context).await?);
+        // The first count gave the totals for the progress line, and may be hours old.
+        census = count(&client, &args.buckets, context).await?;
+    }
+    let status = client.status().await;
+    report(&census, verification.as_ref(), status.ok().as_ref(), context)
+}
+
+async fn count(client: &Client, buckets: &[String], context: &Context) -> Result<Census, CliError> {
     let progress = Progress::new();
-    let bar = Bar::follow(context.output, &progress, Some(0));
+    let _bar = Bar::follow(context.output, &progress, Some(0));
     let mut census = Census::default();
     let mut cursor = String::new();
     loop {
-        let part = client.check_copies(&args.buckets, &cursor).await?;
+        let part = client.check_copies(buckets, &cursor).await?;
         progress.add_done(part.bytes);
         (0..part.files).for_each(|_| progress.add_file());
         cursor.clone_from(&part.next_cursor);
         census.add(part);
         if cursor.is_empty() {
-            break;
+            return Ok(census);
         }
     }
-    drop(bar);
-    let status = client.status().await;
-    report(&census, status.ok().as_ref(), context)
 }
 
 impl Census {
@@ -140,6 +155,7 @@ impl Census {
 
 fn report(
     census: &Census,
+    verification: Option<&Verification>,
     status: Option<&v1::ClusterStatusResponse>,
     context: &Context,
 ) -> Result<(), CliError> {
@@ -157,9 +173,16 @@ fn report(
         "files_partial": census.is_partial,
         "versions_unchecked": census.versions_unchecked,
         "unchecked": census.unchecked.iter().map(unchecked_json).collect::<Vec<_>>(),
+        "verification": verification.map(Verification::json),
     });
-    context.output.result(&value, || text(census, status))?;
-    verdict(census, status)
+    context.output.result(&value, || match verification {
+        Some(verification) => format!("{}\n{}", verification.text(), text(census, status)),
+        None => text(census, status),
+    })?;
+    match (verdict(census, status), verification.map_or(Ok(()), Verification::verdict)) {
+        (Err(counted), _) if counted.exit == Exit::Integrity => Err(counted),
+        (counted, verified) => verified.and(counted),
+    }
 }
 
 fn verdict(census: &Census, status: Option<&v1::ClusterStatusResponse>) -> Result<(), CliError> {

@@ -36,6 +36,8 @@ pub struct CopiesPage {
     pub chunks: u64,
     pub lacking: Vec<LackingVersion>,
     pub unchecked: Vec<UncheckedVersion>,
+    /// Only from [`list_copies`].
+    pub listed: Vec<VersionChunks>,
     /// None: everything was seen.
     pub next: Option<CopiesCursor>,
 }
@@ -48,6 +50,14 @@ pub struct LackingVersion {
     /// Of the chunk with the fewest copies, among those that lack some.
     pub index: u32,
     pub chunk: ChunkView,
+}
+
+/// The chunks of a version that one step looked at, each with its index.
+#[derive(Debug)]
+pub struct VersionChunks {
+    pub path: String,
+    pub version: u64,
+    pub chunks: Vec<(u32, ChunkView)>,
 }
 
 /// A version that was not looked at to its end, because a row of the metadata is inconsistent.
@@ -81,7 +91,30 @@ pub fn check_copies(
     from: Option<CopiesCursor>,
     rows: usize,
 ) -> Result<CopiesPage, DfsError> {
+    step(kv, viewer, buckets, from, rows, false)
+}
+
+/// [`check_copies`] that also lists every chunk it looks at: at most `rows` and one page of a manifest.
+pub fn list_copies(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    buckets: &BTreeSet<BucketId>,
+    from: Option<CopiesCursor>,
+    rows: usize,
+) -> Result<CopiesPage, DfsError> {
+    step(kv, viewer, buckets, from, rows, true)
+}
+
+fn step(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    buckets: &BTreeSet<BucketId>,
+    from: Option<CopiesCursor>,
+    rows: usize,
+    with_chunks: bool,
+) -> Result<CopiesPage, DfsError> {
     let mut walk = Walk {
+        with_chunks,
         kv,
         viewer,
         only: buckets,
@@ -141,6 +174,7 @@ struct Walk<'a> {
     /// After how many versions and chunks the step ends, and how many it has looked at.
     rows: usize,
     looked_at: usize,
+    with_chunks: bool,
     /// Buckets looked up in this step.
     seen: BTreeMap<BucketId, Option<v1::BucketRow>>,
     roster: Roster,
@@ -241,6 +275,10 @@ impl Walk<'_> {
         let Some((id, Owner::Seen(seen))) = &self.file else { return Ok(false) };
         let (id, (file, bucket)) = (*id, seen.as_ref().clone());
         let mut worst = None;
+        if self.with_chunks {
+            let path = format!("/{}/{}", bucket.name, file.key);
+            self.page.listed.push(VersionChunks { path, version, chunks: Vec::new() });
+        }
         let asked = copies_asked(self.kv, &bucket, file.detached, &row);
         match asked.and_then(|asked| self.pages(&row, first, asked, &mut worst)) {
             Ok(next) if next < row.chunks => {
@@ -280,6 +318,9 @@ impl Walk<'_> {
                 let key = ChunkKey { realm, chunk: entry.chunk };
                 let mut chunk = view_chunk(self.kv, &mut self.roster, key)?;
                 chunk.wanted = chunk.wanted.max(asked);
+                if let Some(listed) = self.page.listed.last_mut() {
+                    listed.chunks.push((first + place as u32, chunk.clone()));
+                }
                 let fewer = worst.as_ref().is_none_or(|(_, least)| chunk.present < least.present);
                 if chunk.present < chunk.wanted && fewer {
                     *worst = Some((first + place as u32, chunk));

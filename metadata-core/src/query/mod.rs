@@ -58,7 +58,9 @@ pub use conversions::{
     ConversionStep, ConversionWalk, FileCount, conversion, copies_asked, next_conversion,
     references_to_convert, unreadable_conversion,
 };
-pub use copies::{CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, check_copies};
+pub use copies::{
+    CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
+};
 pub use files::{
     FileFacts, FileView, find_by_id, find_by_path, find_file, head, history, version_id, versions_page,
 };

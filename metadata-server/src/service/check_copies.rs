@@ -6,11 +6,15 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, DfsError, ErrorCode};
 use metadata_core::access::Action;
-use metadata_core::query::{self, LackingVersion, UncheckedVersion};
+use metadata_core::query::{self, ChunkView, LackingVersion, UncheckedVersion, VersionChunks};
 
 use super::chunks::locations_message;
+use super::methods::Method;
 use super::read::clear_info;
 use super::session::Session;
+
+/// Rows of a part that lists its chunks. With the longest paths and 16 copies it still fits a message.
+const LISTED_ROWS: usize = 1024;
 
 impl Session {
     pub(super) async fn check_copies(
@@ -29,6 +33,10 @@ impl Session {
         };
         let view = self.view().await?;
         let viewer = self.viewer()?.clone();
+        let with_chunks = request.with_chunks;
+        if with_chunks {
+            Method::VerifyCopies.require(&view, &viewer)?;
+        }
         let mut buckets = BTreeSet::new();
         for name in &request.buckets {
             buckets.insert(BucketId::from_slice(
@@ -36,8 +44,9 @@ impl Session {
             )?);
         }
         let position = view.position().0;
-        let looking = self.scan(move |_| {
-            query::check_copies(&view, &viewer, &buckets, from, MAX_LIST_ROWS_EXAMINED as usize)
+        let looking = self.scan(move |_| match with_chunks {
+            true => query::list_copies(&view, &viewer, &buckets, from, LISTED_ROWS),
+            false => query::check_copies(&view, &viewer, &buckets, from, MAX_LIST_ROWS_EXAMINED as usize),
         });
         let page = looking.await?;
         let info = |lacking: LackingVersion| {
@@ -60,6 +69,24 @@ impl Session {
             next_cursor: page.next.map_or_else(String::new, |next| next.to_string()),
             position,
             unchecked: page.unchecked.into_iter().map(unchecked).collect(),
+            with_chunks,
+            listed: page.listed.into_iter().filter_map(listed_message).collect(),
         })
     }
+}
+
+/// None: the part ended before the first chunk of this version.
+fn listed_message(listed: VersionChunks) -> Option<v1::VersionChunks> {
+    let realm_id = listed.chunks.first()?.1.key.realm.to_vec().into();
+    let chunk = |(index, chunk): (u32, ChunkView)| {
+        let readable = chunk.copies.into_iter().filter(|copy| copy.holder.is_read());
+        v1::ListedChunk {
+            index,
+            chunk_id: chunk.key.chunk.to_vec().into(),
+            sealed_length: chunk.sealed_length,
+            node_ids: readable.map(|copy| copy.holder.node_id).collect(),
+        }
+    };
+    let chunks = listed.chunks.into_iter().map(chunk).collect();
+    Some(v1::VersionChunks { path: listed.path, version: listed.version, realm_id, chunks })
 }

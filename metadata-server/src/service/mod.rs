@@ -67,6 +67,7 @@ mod strangers;
 pub(crate) mod tags;
 mod uploads;
 mod user_places;
+mod verify_copies;
 mod versions;
 
 use std::path::PathBuf;

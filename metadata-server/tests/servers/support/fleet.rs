@@ -32,6 +32,8 @@ pub struct Fleet {
     pub held_touch: Mutex<Option<(NodeId, Arc<Barrier>)>>,
     /// Nodes whose disk takes no writes: they answer probes, and refuse copies and touches.
     pub read_only: Mutex<BTreeSet<NodeId>>,
+    /// Copies whose bytes are wrong, which only a probe that reads them notices.
+    pub damaged: Mutex<BTreeSet<(NodeId, ChunkId)>>,
     /// What nodes say of their scrub in heartbeats.
     pub scrub: Mutex<BTreeMap<NodeId, v1::ScrubProgress>>,
     /// No node answers when it is asked for its inventory.
@@ -194,8 +196,14 @@ impl NodeControl for Fleet {
         let nodes = self.nodes.lock().unwrap();
         let at = nodes.get(&node.node).ok_or_else(unknown)?;
         let results = request.chunks.iter().map(|chunk| {
-            let there = at.chunks.contains_key(&ids(&chunk.realm_id, &chunk.chunk_id));
-            let state = if there { v1::ProbeState::Present } else { v1::ProbeState::Absent };
+            let key = ids(&chunk.realm_id, &chunk.chunk_id);
+            let is_damaged =
+                request.verify && self.damaged.lock().unwrap().contains(&(node.node.clone(), key.1));
+            let state = match at.chunks.contains_key(&key) {
+                true if is_damaged => v1::ProbeState::Corrupt,
+                true => v1::ProbeState::Present,
+                false => v1::ProbeState::Absent,
+            };
             v1::ProbeResult { state: state.into(), epoch: 0 }
         });
         Ok(v1::ProbeResponse { results: results.collect() })
