@@ -289,14 +289,17 @@ async fn a_silent_node_is_called_down_and_its_chunks_get_new_copies() {
     assert_eq!(repaired.wanted, 3);
     assert_eq!(server.fleet.copies.lock().unwrap().as_slice(), [(NodeId::new("n4").unwrap(), file.chunk.id)]);
 
-    // The dead node comes back with its copy. There is one copy too many now, and one is deleted.
+    // The dead node comes back with its copy. There is one copy too many now, and one is deleted. Tickets are not counted:
+    // the trim and the domain balance may choose different copies, and the touch of one then outdates the ticket of the other.
     server.add_node("n1", "n1").await;
-    eventually("the surplus copy is gone", || {
-        let (worst, deletes) = (file.copies(&server), server.fleet.deletes.lock().unwrap().len());
-        async move {
-            let worst = worst.await;
-            (worst.locations.len() == 3 && worst.present == 3 && deletes == 1).then_some(())
-        }
+    eventually("the surplus copy is gone", || async {
+        let worst = file.copies(&server).await;
+        let mut listed: Vec<String> = worst.locations.into_iter().map(|at| at.node_id).collect();
+        listed.sort();
+        let nodes = server.fleet.nodes.lock().unwrap();
+        let holding = nodes.iter().filter(|(_, node)| !node.chunks.is_empty());
+        let on_disks: Vec<String> = holding.map(|(name, _)| name.to_string()).collect();
+        (worst.present == 3 && listed.len() == 3 && listed == on_disks).then_some(())
     })
     .await;
 
