@@ -8,11 +8,17 @@
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use dfs_types::{DfsError, ErrorCode};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+
+use crate::Result;
 
 const TICK: Duration = Duration::from_millis(500);
 /// While the process runs, no more time than this passes between two looks.
 const LONGEST_LOOK: Duration = Duration::from_secs(2);
+/// What a step that began just before its deadline gets to finish. It also lets a step with a deadline of its own end
+/// first, with its more exact error.
+const GRACE: Duration = Duration::from_secs(2);
 
 /// Clones share what they know.
 #[derive(Clone)]
@@ -73,9 +79,36 @@ pub(crate) struct Deadline {
 impl Deadline {
     /// The time that is left. Zero if the deadline has passed.
     pub fn remaining(&self) -> Duration {
+        self.remaining_with(Duration::ZERO)
+    }
+
+    /// Runs one step of the work that has this deadline. Without it, a step that begins late would add its own limit.
+    pub async fn bound<T>(&self, step: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            result = step => result,
+            error = self.overrun(|| Duration::ZERO) => Err(error),
+        }
+    }
+
+    /// Returns when a step is to be given up. The time for which it has been `moving` bytes does not count, so a chunk
+    /// also gets through a link that needs longer than the deadline for it.
+    pub async fn overrun(&self, moving: impl Fn() -> Duration) -> DfsError {
+        loop {
+            let left = self.remaining_with(GRACE + moving());
+            if left.is_zero() {
+                let text =
+                    "no progress before the transfer timeout: check the network, or set a longer timeout";
+                return DfsError::new(ErrorCode::Timeout, text);
+            }
+            sleep(left).await;
+        }
+    }
+
+    fn remaining_with(&self, more: Duration) -> Duration {
         let now = Instant::now();
         let stopped = self.awake.stopped_at(now).saturating_sub(self.stopped_before);
-        (self.at + stopped).saturating_duration_since(now)
+        (self.at + stopped + more).saturating_duration_since(now)
     }
 }
 

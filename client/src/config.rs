@@ -50,7 +50,7 @@ pub struct Config {
     /// Longest a call without file content may take, all retries included. [`Self::set_timeout`] changes this and the next one.
     pub operation_deadline: Duration,
     /// Longest a transfer waits for one chunk or one metadata call to get through. Time in which this
-    /// process was stopped (Ctrl-Z) does not count.
+    /// process was stopped (Ctrl-Z) does not count, and a chunk whose bytes keep moving is not given up.
     pub transfer_patience: Duration,
     /// File content one transfer may hold in memory, in bytes.
     pub memory_bytes: u64,

@@ -45,6 +45,7 @@ mod dial;
 mod gateway;
 mod get;
 mod longest;
+mod meter;
 mod options;
 mod outgoing;
 mod progress;

@@ -4,7 +4,6 @@
 //! says when, and how often). Bytes that do not verify are reported and never returned.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -23,6 +22,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::Instrument;
 
 use super::window::{Part, open};
+use crate::awake::Deadline;
+use crate::meter::Meter;
 use crate::outgoing::outgoing;
 use crate::put::blocking;
 use crate::{Client, Result};
@@ -33,8 +34,8 @@ const STALL: Duration = Duration::from_secs(6);
 const SLOW_BYTES_PER_SECOND: u32 = 16 << 20;
 /// Nodes asked for one chunk at the same time.
 const MAX_ASKED: usize = 2;
-/// How often the locations of a chunk are asked for again when no node gave it. Nodes that have too much to do are asked
-/// until the client's patience ends.
+/// How often the locations of a chunk are asked for again when no node gave it, within the client's patience. Nodes
+/// that have too much to do are asked until it ends.
 const MAX_REFRESHES: u32 = 2;
 
 /// What the chunks of one read share.
@@ -94,12 +95,11 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
     let mut refreshes = 0;
     loop {
         let nodes = preferred(std::mem::take(&mut chunk.nodes), &reading.client.inner.dials.shunned());
-        let Nobody { error, busy } = match race(reading, &wanted, nodes).await {
+        let Nobody { error, busy } = match race(reading, &wanted, nodes, &patience).await {
             Ok(bytes) => return Ok(bytes),
             Err(nobody) => nobody,
         };
-        let wait = busy && !patience.remaining().is_zero();
-        if refreshes >= MAX_REFRESHES && !wait {
+        if patience.remaining().is_zero() || (refreshes >= MAX_REFRESHES && !busy) {
             return Err(error.context(format!("chunk {} of the file", chunk.index)));
         }
         // The chunk may have moved, or our grants may be too old. So we ask for the same version again, which
@@ -108,7 +108,8 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         refreshes += 1;
-        let fresh = open(&reading.client, reading.pinned.clone(), chunk.offset + offset, length).await?;
+        let fresh = open(&reading.client, reading.pinned.clone(), chunk.offset + offset, length);
+        let fresh = patience.bound(fresh).await?;
         let same = fresh.chunks.into_iter().find(|fresh| fresh.chunk_id == chunk.chunk_id);
         chunk = same.ok_or(error)?;
     }
@@ -135,6 +136,7 @@ async fn race(
     reading: &Reading,
     wanted: &Wanted,
     mut nodes: VecDeque<v1::PlannedNode>,
+    deadline: &Deadline,
 ) -> std::result::Result<Bytes, Nobody> {
     let (pace, dials) = (&reading.client.inner.pace, &reading.client.inner.dials);
     let expected = wanted.sent_bytes();
@@ -142,7 +144,7 @@ async fn race(
     let usual =
         reading.client.inner.config.hedge_delay + Duration::from_secs(expected) / SLOW_BYTES_PER_SECOND;
     pace.chunk_asked();
-    let received = AtomicU64::new(0);
+    let received = Meter::new();
     let mut received_before = 0;
     let mut asked = FuturesUnordered::new();
     let mut waiting_for: Vec<String> = Vec::new();
@@ -182,9 +184,15 @@ async fn race(
                     }
                 }
             },
+            error = deadline.overrun(|| received.moving()) => {
+                if nobody.error.code != ErrorCode::Integrity {
+                    nobody.error = error.context(format!("chunk server {}", waiting_for.join(" and ")));
+                }
+                return Err(nobody);
+            }
             () = sleep_until(late_at), if asked.len() < MAX_ASKED && !nodes.is_empty() => {
                 // If bytes keep coming, the rest arrives before another node could send all of them.
-                let now = received.load(Ordering::Relaxed);
+                let now = received.taken();
                 let comes = now - received_before >= expected / 4;
                 received_before = now;
                 if !comes && pace.take_second_request() {
@@ -201,7 +209,7 @@ struct Answer {
     result: std::result::Result<Bytes, Failed>,
 }
 
-async fn ask(reading: &Reading, wanted: &Wanted, planned: v1::PlannedNode, received: &AtomicU64) -> Answer {
+async fn ask(reading: &Reading, wanted: &Wanted, planned: v1::PlannedNode, received: &Meter) -> Answer {
     let started = Instant::now();
     let node = name_of(&planned).to_owned();
     let span = tracing::info_span!("receive", otel.kind = "client", chunk = %wanted.id, node);
@@ -218,14 +226,14 @@ async fn receive_and_open(
     reading: &Reading,
     wanted: &Wanted,
     planned: v1::PlannedNode,
-    received: &AtomicU64,
+    received: &Meter,
 ) -> std::result::Result<Bytes, Failed> {
     let dials = &reading.client.inner.dials;
     let address = planned.node.unwrap_or_default();
     let (sealed, proof) = match receive(reading, wanted, &address, planned.grant, received).await {
         Ok(received) => received,
         Err(Refusal::Broken(error)) => {
-            let busy = error.code == ErrorCode::Timeout || received.load(Ordering::Relaxed) > 0;
+            let busy = error.code == ErrorCode::Timeout || received.taken() > 0;
             let tell = dials.node_failed(&address, true);
             return Err(Failed { error, problem: Some(Problem::Unreachable), tell, busy });
         }
@@ -270,7 +278,7 @@ async fn receive(
     wanted: &Wanted,
     address: &v1::NodeAddress,
     grant: Bytes,
-    received: &AtomicU64,
+    received: &Meter,
 ) -> std::result::Result<(BytesMut, Bytes), Refusal> {
     let node = reading.client.inner.dials.node_channel(address).map_err(Refusal::Answered)?;
     let expected = wanted.sent_bytes();
@@ -308,7 +316,7 @@ async fn receive(
                 if sealed.len() + data.len() > expected as usize {
                     return Err(wrong("the node sends more than the chunk has"));
                 }
-                received.fetch_add(data.len() as u64, Ordering::Relaxed);
+                received.take(data.len() as u64);
                 sealed.extend_from_slice(&data);
             }
         }

@@ -71,7 +71,7 @@ async fn begin_as(client: &Client, request: v1::InitUploadRequest) -> Result<Beg
     let build = |mutation| v1::InitUploadRequest { mutation: Some(mutation), ..request.clone() };
     let inner = &client.inner;
     let _timing = inner.longest.time();
-    let answer = through_a_shortage(|| inner.rpc.mutate(&inner.dials, client.patience(), build)).await?;
+    let answer = through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await?;
     Ok(Begun {
         upload: UploadId::from_slice(&answer.upload_id)?,
         realm: answer.realm_id,
@@ -101,7 +101,7 @@ pub(crate) async fn commit(
     };
     let inner = &client.inner;
     let _timing = inner.longest.time();
-    let answer = through_a_shortage(|| inner.rpc.mutate(&inner.dials, client.patience(), build)).await?;
+    let answer = through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await?;
     put_result(&answer, content.size)
 }
 
@@ -113,16 +113,20 @@ pub(crate) async fn abort(client: &Client, upload: UploadId) {
     }
 }
 
-async fn through_a_shortage<T, F>(call: impl Fn() -> F) -> Result<T>
+async fn through_a_shortage<T, F>(client: &Client, call: impl Fn(Duration) -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
     let start = Instant::now();
+    let deadline = client.inner.awake.deadline(client.patience());
     let mut backoff = Backoff::new();
     loop {
-        match call().await {
-            Err(DfsError { code: ErrorCode::NotEnoughNodes, .. }) if start.elapsed() < SHORTAGE => {
-                sleep(backoff.pause()).await;
+        let pause = backoff.pause();
+        match call(deadline.remaining()).await {
+            Err(DfsError { code: ErrorCode::NotEnoughNodes, .. })
+                if start.elapsed() < SHORTAGE && pause < deadline.remaining() =>
+            {
+                sleep(pause).await;
             }
             answer => return answer,
         }

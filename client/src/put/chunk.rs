@@ -138,7 +138,8 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
     let mut replaced = false;
     loop {
         let enough = holders.len() >= min_ack;
-        let error = match upload.planner.place(wish.id, wish.bytes.len() as u64, wish.must_send).await {
+        let plan = upload.planner.place(wish.id, wish.bytes.len() as u64, wish.must_send);
+        let error = match deadline.bound(plan).await {
             Ok(plan) if plan.stored && receipts.is_empty() => return Ok(receipts),
             Ok(plan) => {
                 let nodes = lacking(plan.nodes, &holders, target);
@@ -153,7 +154,7 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
                     nodes: &nodes,
                     known: wish.known,
                 };
-                let answer = send(&upload.client, parcel, &mut sent).await;
+                let answer = send(&upload.client, parcel, &deadline, &mut sent).await;
                 upload.progress.add_sent(sent);
                 match answer {
                     Ok(response) => {

@@ -2,7 +2,6 @@
 //! bytes or does not answer, the chunk is planned again without it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +12,13 @@ use dfs_types::ids::hex;
 use dfs_types::limits::{DATA_MESSAGE_BYTES, FORWARD_STALL_MS};
 use dfs_types::{ChunkId, DfsError, Entropy, ErrorCode, OsEntropy};
 use futures::Stream;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 
 use crate::Client;
+use crate::awake::Deadline;
+use crate::meter::Meter;
 use crate::outgoing::outgoing;
 
 /// How long a single node may take no byte, or give no answer after the last one. Nodes wait for each other in the same
@@ -52,6 +53,7 @@ pub(crate) struct Parcel<'a> {
 pub(crate) async fn send(
     client: &Client,
     parcel: Parcel<'_>,
+    deadline: &Deadline,
     sent: &mut u64,
 ) -> std::result::Result<v1::PutResponse, SendError> {
     let Some((first, behind)) = parcel.nodes.split_first() else {
@@ -94,6 +96,10 @@ pub(crate) async fn send(
         answer = put(&mut node, request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
         () = late(&meter, total, stall, stall) => None,
         () = client.inner.dials.silent(&address, || meter.idle()) => None,
+        error = deadline.overrun(|| meter.moving()) => {
+            *sent += meter.taken();
+            return Err(SendError::Node(error.context(format!("chunk server {}", address.node_id))));
+        }
     };
     let Some(answer) = answer else {
         *sent += meter.taken();
@@ -133,32 +139,6 @@ async fn late(meter: &Meter, total: u64, stall: Duration, answer: Duration) {
         if meter.idle() > limit {
             return;
         }
-    }
-}
-
-/// How many bytes of the body the connection has taken, and when it took the last ones.
-struct Meter {
-    start: Instant,
-    taken: AtomicU64,
-    at_ms: AtomicU64,
-}
-
-impl Meter {
-    fn new() -> Self {
-        Self { start: Instant::now(), taken: AtomicU64::new(0), at_ms: AtomicU64::new(0) }
-    }
-
-    fn take(&self, bytes: u64) {
-        self.taken.fetch_add(bytes, Ordering::Relaxed);
-        self.at_ms.store(self.start.elapsed().as_millis() as u64, Ordering::Relaxed);
-    }
-
-    fn taken(&self) -> u64 {
-        self.taken.load(Ordering::Relaxed)
-    }
-
-    fn idle(&self) -> Duration {
-        self.start.elapsed().saturating_sub(Duration::from_millis(self.at_ms.load(Ordering::Relaxed)))
     }
 }
 

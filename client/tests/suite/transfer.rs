@@ -220,6 +220,32 @@ async fn a_silent_node_costs_seconds_not_the_put() {
     assert!(start.elapsed() < Duration::from_secs(5));
 }
 
+/// A client with three seconds of patience, after `/bucket/f` was stored and every node began to hang.
+async fn impatient_among_silent_nodes() -> (Cluster, Client) {
+    let cluster = Cluster::start(3).await;
+    put(&cluster.client, "/bucket/f", &data(MIB, 5)).await;
+    ["n1", "n2", "n3"].iter().for_each(|node| cluster.set_mode(node, Mode::Hangs));
+    let (addresses, ca) = (cluster.metadata[1..].to_vec(), cluster.ca_pem.clone().into_bytes());
+    let mut config = dfs_client::Config::new(fake_cluster::CLUSTER, addresses, ca, "dfs_test_key".to_owned());
+    config.transfer_patience = Duration::from_secs(3);
+    let client = Client::connect(config).await.unwrap();
+    client.buckets().await.unwrap();
+    (cluster, client)
+}
+
+/// Each step of a chunk had a limit of its own, and the deadline was only looked at between steps. A read asked every node
+/// three times whatever the deadline, and a put that began its last attempt late waited nine seconds more.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deadline_of_a_transfer_ends_the_step_that_is_under_way() {
+    let (_cluster, client) = impatient_among_silent_nodes().await;
+    let put = client.put("/bucket/g", data(MIB, 6), PutOptions::default());
+    let (read, put) = tokio::join!(client.read("/bucket/f"), put);
+    for error in [read.unwrap_err(), put.unwrap_err()] {
+        assert_eq!(error.code, ErrorCode::Timeout, "{error}");
+        assert!(error.message.contains("no progress before the transfer timeout"), "{error}");
+    }
+}
+
 /// When all nodes have too much to do, every chunk is late. Then each one was asked for three times, which gave the
 /// nodes three times as much to do.
 #[tokio::test(flavor = "multi_thread")]
