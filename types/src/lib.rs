@@ -4,6 +4,7 @@
 pub mod actions;
 pub mod addresses;
 pub mod doors;
+pub mod erasure;
 pub mod error;
 pub mod ids;
 pub mod limits;
@@ -16,6 +17,7 @@ pub mod troubleshooting;
 
 pub use actions::{Action, Actions};
 pub use doors::{Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
+pub use erasure::{ErasureCode, ErasureCodeError};
 pub use error::{DfsError, ErrorCode};
 pub use ids::{
     BucketId, ChunkId, ChunkKey, ClusterId, CredentialId, FileId, Fingerprint, Incarnation, NodeId,

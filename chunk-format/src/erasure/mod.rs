@@ -14,7 +14,6 @@
 //! Results are checked against an id, and inputs are not: so a damaged shard gives an error and never wrong bytes, and a
 //! read hashes each byte once.
 
-mod code;
 mod codec;
 mod fetch;
 mod read;
@@ -24,7 +23,7 @@ mod split;
 mod stripe;
 mod trailer;
 
-pub use code::{ErasureCode, ErasureCodeError};
+pub use dfs_types::{ErasureCode, ErasureCodeError};
 pub use fetch::{ShardRequest, ShardRows};
 pub use read::ShardRange;
 pub use self_test::self_test;

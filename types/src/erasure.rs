@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use dfs_types::{DfsError, ErrorCode};
+use crate::{DfsError, ErrorCode};
 
 const MIN_DATA_SHARDS: u32 = 2;
 const MAX_DATA_SHARDS: u32 = 16;
@@ -56,7 +56,7 @@ impl ErasureCode {
     }
 
     /// Every code, ordered by k and then by m.
-    pub(super) fn all() -> impl Iterator<Item = Self> {
+    pub fn all() -> impl Iterator<Item = Self> {
         (MIN_DATA_SHARDS..=MAX_DATA_SHARDS)
             .flat_map(|data| (1..=MAX_PARITY_SHARDS).filter_map(move |parity| Self::new(data, parity).ok()))
     }
