@@ -177,6 +177,7 @@ impl User {
                     chunk_id: blake3::hash(name.as_bytes()).as_bytes().to_vec().into(),
                     sealed_length: sealed_length(CHUNK_BYTES),
                     must_send: false,
+                    ..Default::default()
                 }
             })
             .collect();

@@ -29,7 +29,7 @@ pub const METRICS: &[Metric] = &[
         "fs_replication_latency_seconds",
         Histogram,
         &["kind"],
-        "forward: how much longer the next nodes take for a put than this one; copy: a copy that the leader ordered; merge: a chunk put together from quarantined copies",
+        "forward: how much longer the next nodes take for a put than this one; copy: a copy that the leader ordered; merge: a chunk put together from quarantined copies; rebuild: a shard or chunk decoded from shards; split: a chunk encoded",
     ),
     Metric::new(
         "fs_replication_factor",
@@ -41,7 +41,7 @@ pub const METRICS: &[Metric] = &[
         "fs_chunk_calls_total",
         Counter,
         &["call", "outcome"],
-        "put, get, copy and merge calls; the outcome is ok or an error code",
+        "put, get, copy, merge, rebuild and split calls; the outcome is ok or an error code",
     ),
     Metric::new("fs_chunk_bytes_total", Counter, &["call"], "Sealed bytes of calls that succeeded"),
     Metric::new("fs_chunk_forward_failures_total", Counter, &["code"], "Puts whose next node failed"),
@@ -136,6 +136,8 @@ pub enum Call {
     Get,
     Copy,
     Merge,
+    Rebuild,
+    Split,
 }
 
 impl Call {
@@ -145,6 +147,8 @@ impl Call {
             Call::Get => "get",
             Call::Copy => "copy",
             Call::Merge => "merge",
+            Call::Rebuild => "rebuild",
+            Call::Split => "split",
         }
     }
 }
@@ -160,8 +164,9 @@ pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<Err
     match call {
         Call::Put => histogram!("fs_upload_duration_seconds").record(took),
         Call::Get => histogram!("fs_download_duration_seconds").record(took),
-        Call::Copy => histogram!("fs_replication_latency_seconds", "kind" => "copy").record(took),
-        Call::Merge => histogram!("fs_replication_latency_seconds", "kind" => "merge").record(took),
+        Call::Copy | Call::Merge | Call::Rebuild | Call::Split => {
+            histogram!("fs_replication_latency_seconds", "kind" => call.as_str()).record(took);
+        }
     }
 }
 

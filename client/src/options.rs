@@ -108,14 +108,18 @@ impl Policy {
 
 impl From<Policy> for v1::Policy {
     fn from(policy: Policy) -> Self {
-        Self { target: policy.target, min_ack: policy.min_ack }
+        Self { target: policy.target, min_ack: policy.min_ack, ..Self::default() }
     }
 }
 
 /// How to create or change a bucket. `None` means the default, or unchanged.
 #[derive(Clone, Default, Debug)]
 pub struct BucketOptions {
+    /// A `target` without `erasure` ends erasure coding.
     pub policy: Option<Policy>,
+    /// Keeps chunks from 1 MiB on as shards, also those of stored files. `policy` can then only name `min_ack`. Clients and
+    /// gateways up to release 0.8 cannot read such files.
+    pub erasure: Option<dfs_types::ErasureCode>,
     /// How long older versions and deleted files are kept, in milliseconds. Default 24 h.
     pub keep_ms: Option<u64>,
     /// Only when the bucket is created.
@@ -128,6 +132,15 @@ pub struct BucketOptions {
     pub owner: String,
     /// Only when the bucket is changed: publishes each file that it gets from now on. Unspecified: no more.
     pub publish: Option<v1::DagProfile>,
+}
+
+impl BucketOptions {
+    pub(crate) fn wire_policy(&self) -> Option<v1::Policy> {
+        let policy = self.policy.map(v1::Policy::from);
+        let Some(code) = self.erasure else { return policy };
+        let v1::Policy { target, min_ack, .. } = policy.unwrap_or_default();
+        Some(v1::Policy { target, min_ack, ..v1::Policy::coded(code) })
+    }
 }
 
 /// What an API key is for.
@@ -243,7 +256,7 @@ mod tests {
         for (target, min_ack, want) in
             [(0, 0, (3, 2)), (1, 0, (1, 1)), (2, 0, (2, 2)), (5, 0, (5, 4)), (3, 3, (3, 3))]
         {
-            let policy = Policy::resolved(Some(v1::Policy { target, min_ack }));
+            let policy = Policy::resolved(Some(v1::Policy { target, min_ack, ..Default::default() }));
             assert_eq!((policy.target, policy.min_ack), want);
         }
     }

@@ -260,7 +260,16 @@ fn lacking(number: u64, bytes: u64, nodes: &[NodeId]) -> Deficit {
         .collect();
     let key = ChunkKey { realm: RealmId([0; 16]), chunk: ChunkId(id) };
     let present = copies.len() as u32;
-    let chunk = ChunkView { key, sealed_length: bytes, wanted: 3, present, trash_since: 0, copies };
+    let chunk = ChunkView {
+        key,
+        sealed_length: bytes,
+        wanted: 3,
+        present,
+        trash_since: 0,
+        copies,
+        erasure: None,
+        stripe: None,
+    };
     Deficit { priority: 2, chunk }
 }
 

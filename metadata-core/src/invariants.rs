@@ -2,6 +2,7 @@
 //! of stopped servers. It reads the whole state, so a server at work must not call it.
 
 mod published;
+mod stripes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use dfs_types::{BucketId, FileId, NULL_VERSION, PrincipalId, RealmId, UploadId};
 use crate::access::ALL_USERS;
 use crate::audit::Check;
 use crate::kv::KvRead;
+use crate::policy::reference_target;
 use crate::query;
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::bucket_tags::BucketTags;
@@ -50,7 +52,7 @@ use crate::rows::uploads::{UploadTombstones, Uploads, UploadsByActivity};
 use crate::rows::usage::{BucketUsage, KeptVersions, OrphanedUploads, OwnerUsage, TooMuchKept};
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, ChunkKey, Pair, Row, Tail};
-use crate::rules::chunks::{deficit_mark, wanted};
+use crate::rules::chunks::{deficit_mark, is_shard, pieces_wanted, wanted};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_9};
 use crate::rules::manifests::{page_target, wanted as wanted_copies, written_target};
 use crate::rules::roster::Roster;
@@ -70,6 +72,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     references(kv, &counters)?;
     parts(kv)?;
     copies(kv, &counters)?;
+    stripes::stripes(kv, &counters)?;
     purges(kv, &counters)?;
     usage(kv)?;
     let noted = rows::scan::<Inconsistencies>(kv, &Field::<1>, None, usize::MAX);
@@ -318,7 +321,7 @@ fn references(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
     let owners = page_owners(kv, counters, &manifests)?;
     let manifests: BTreeMap<UploadId, v1::ManifestRow> = manifests.into_iter().collect();
     let mut expected = page_references(kv, &owners, &manifests)?;
-    for (key, row) in all::<Chunks>(kv)? {
+    for (key, row) in all::<Chunks>(kv)?.into_iter().filter(|(_, row)| !is_shard(row)) {
         let found: BTreeMap<u32, u64> = row.refs.iter().map(|refs| (refs.target, refs.count)).collect();
         let should = expected.remove(&key).unwrap_or_default();
         hold(found == should, || {
@@ -333,7 +336,7 @@ fn check_manifests(kv: &dyn KvRead, manifests: &[Pair<Manifests>]) -> Found {
     let mut wanted_by_versions: BTreeMap<UploadId, BTreeMap<u32, u64>> = BTreeMap::new();
     for (_, version) in all::<Versions>(kv)? {
         if let Ok(id) = UploadId::from_slice(&version.manifest_id) {
-            let target = version.policy.unwrap_or_default().target;
+            let target = reference_target(version.policy);
             *wanted_by_versions.entry(id).or_default().entry(target).or_default() += 1;
         }
     }
@@ -384,7 +387,7 @@ fn page_owners(
     for (id, row) in open {
         let index = one::<UploadsByActivity>(kv, &(row.active_ms, *id))?;
         hold(index.is_some(), || format!("upload {id} would never expire"))?;
-        let target = row.policy.unwrap_or_default().target;
+        let target = reference_target(row.policy);
         let owner = PageOwner { realm_id: row.realm_id.clone(), target, next: 0 };
         hold(owners.insert(*id, owner).is_none(), || format!("two owners of {id}"))?;
     }
@@ -474,8 +477,8 @@ fn copies(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
     let mut roster = Roster::default();
     let mut totals: BTreeMap<u32, Totals> = BTreeMap::new();
     let chunks = all::<Chunks>(kv)?;
-    same("chunks", counters.chunks, chunks.len())?;
-    let wanted_copies: u64 = chunks.iter().map(|(_, row)| u64::from(wanted(row))).sum();
+    same("chunks", counters.chunks, chunks.iter().filter(|(_, row)| !is_shard(row)).count())?;
+    let wanted_copies: u64 = chunks.iter().map(|(_, row)| u64::from(pieces_wanted(row))).sum();
     same("wanted copies", counters.wanted_copies, wanted_copies as usize)?;
     for (key, row) in &chunks {
         check_locations(kv, &mut roster, &mut totals, *key, row)?;
@@ -484,7 +487,7 @@ fn copies(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
     let deficits = chunks.iter().filter(|(_, row)| row.deficit != 0).count();
     same("deficits", counters.deficits, deficits)?;
     hold(all::<Deficits>(kv)?.len() == deficits, || "deficit rows of no chunk".into())?;
-    let trashed: Vec<_> = chunks.iter().filter(|(_, row)| row.trash_since != 0).collect();
+    let trashed: Vec<_> = chunks.iter().filter(|(_, row)| row.trash_since != 0 && !is_shard(row)).collect();
     same("trash_chunks", counters.trash_chunks, trashed.len())?;
     let trash_bytes: u64 = trashed.iter().map(|(_, row)| row.sealed_length).sum();
     hold(counters.trash_bytes == trash_bytes, || {
@@ -531,7 +534,14 @@ fn check_locations(
     let ordered =
         row.locations.windows(2).all(|pair| pair[0].incarnation_number < pair[1].incarnation_number);
     hold(ordered, || format!("locations of chunk {} are out of order", key.chunk))?;
-    let should = deficit_mark(counting, leaving, wanted(row));
+    if row.stripe.is_some() {
+        let chunk = query::chunk(kv, key).map_err(|error| error.to_string())?.ok_or("no chunk")?;
+        (counting, leaving) = (chunk.present, chunk.leaving());
+        for (_, copy) in chunk.pieces() {
+            exact &= one::<Incarnations>(kv, &copy.holder.number)?.is_some_and(|row| !row.recheck);
+        }
+    }
+    let should = if is_shard(row) { 0 } else { deficit_mark(counting, leaving, wanted(row)) };
     hold(!exact || row.deficit == should, || {
         format!("chunk {} has deficit mark {}, should have {should}", key.chunk, row.deficit)
     })?;
@@ -540,7 +550,7 @@ fn check_locations(
         hold(queued.is_some(), || format!("deficit of chunk {} is not queued", key.chunk))?;
     }
     hold((row.trash_since != 0) == row.refs.is_empty(), || format!("trash mark of chunk {}", key.chunk))?;
-    if row.trash_since != 0 {
+    if row.trash_since != 0 && !is_shard(row) {
         let queued = one::<Trash>(kv, &(row.trash_since, key))?;
         hold(queued.is_some(), || format!("chunk {} is not in trash", key.chunk))?;
     }

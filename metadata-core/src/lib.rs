@@ -8,6 +8,7 @@
 //! - [`access`]: who may do what; [`rights`]: which right an operation needs
 //! - [`audit`]: the audit log and its alarms
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
+//! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
@@ -28,6 +29,7 @@ pub mod repair;
 pub mod rights;
 pub mod rows;
 mod rules;
+pub mod stripes;
 #[cfg(test)]
 mod testing;
 pub mod traffic;

@@ -2,6 +2,9 @@
 //! bounded list of orders. Apply checks every result again (AddLocations), so an order that came too late can make one
 //! surplus copy, but never loses a chunk.
 
+mod recode;
+mod shards;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_proto::v1::NodeState;
@@ -10,6 +13,9 @@ use dfs_types::NodeId;
 use crate::placement::{Candidate, place_beside};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
+
+pub use recode::{RecodePlan, SplitOrder, plan_recode, room_for_decoding};
+pub use shards::{ShardSource, StripeSources};
 
 /// A node as the leader sees it now, from its row in the state and its last heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,9 +41,19 @@ pub struct LiveNode {
 pub struct RepairOrder {
     pub chunk: ChunkKey,
     pub sealed_length: u64,
-    /// Nodes to read from, in the order to try them. Those with a doubted copy come last.
+    /// Nodes to read from, in the order to try them. Those with a doubted copy come last. None: the target decodes it
+    /// from `stripe`.
     pub sources: Vec<NodeId>,
     pub target: NodeId,
+    /// For a shard, and for a chunk that is decoded.
+    pub stripe: Option<StripeSources>,
+}
+
+impl RepairOrder {
+    /// The chunk for whose sake this is done.
+    pub fn owner(&self) -> ChunkKey {
+        self.stripe.as_ref().map_or(self.chunk, |stripe| stripe.chunk)
+    }
 }
 
 /// What bounds a plan.
@@ -99,14 +115,14 @@ fn plan_lacks<'c>(
     avoid: &Avoid,
     limits: Limits,
 ) -> Plan {
-    let budget = |node| Budget { node, free: node.free, reads: node.reads, writes: node.writes };
-    let nodes = nodes.iter().map(|node| (node.node.as_str(), budget(node))).collect();
-    let mut planner = Planner { nodes, avoid, limits, plan: Plan::default() };
+    let mut planner = Planner::new(nodes, avoid, limits);
     for lack in lacks {
         if planner.plan.orders.len() >= limits.orders {
             break;
         }
-        planner.add(&lack);
+        if !planner.add_coded(lack.chunk) {
+            planner.add(&lack);
+        }
     }
     planner.plan
 }
@@ -138,6 +154,12 @@ struct Present<'n> {
 }
 
 impl<'n> Planner<'n> {
+    fn new(nodes: &'n [LiveNode], avoid: &'n Avoid, limits: Limits) -> Self {
+        let budget = |node| Budget { node, free: node.free, reads: node.reads, writes: node.writes };
+        let nodes = nodes.iter().map(|node| (node.node.as_str(), budget(node))).collect();
+        Self { nodes, avoid, limits, plan: Plan::default() }
+    }
+
     /// Orders copies of one chunk, as many as are missing and possible now.
     fn add(&mut self, lack: &Lack<'_>) {
         let chunk = lack.chunk;
@@ -151,17 +173,28 @@ impl<'n> Planner<'n> {
             return;
         }
         let want = lack.missing.min(self.limits.orders - self.plan.orders.len());
+        for target in self.targets(chunk, &present, &possible, want) {
+            self.order(chunk, &present.sources, target);
+        }
+    }
+
+    /// Up to `want` of the possible targets that can take a copy now.
+    fn targets(
+        &self,
+        chunk: &ChunkView,
+        present: &Present<'_>,
+        possible: &[&LiveNode],
+        want: usize,
+    ) -> Vec<NodeId> {
         let place = |want: usize, refused: bool| {
-            let candidates = self.candidates(chunk, &possible, refused);
+            let candidates = self.candidates(chunk, possible, refused);
             place_beside(&candidates, want, &present.holders, &present.domains, chunk.key.chunk.as_bytes())
         };
         let mut targets = place(want, false);
         if targets.len() < want {
             targets.extend(place(want - targets.len(), true));
         }
-        for target in targets {
-            self.order(chunk, &present.sources, target);
-        }
+        targets
     }
 
     fn present(&self, chunk: &ChunkView) -> Present<'n> {
@@ -177,6 +210,14 @@ impl<'n> Planner<'n> {
             if node.readable {
                 let failed = self.avoid.sources.contains(&(chunk.key, node.node.clone()));
                 sources.push((copy.doubted, failed, budget.reads, &node.node, node));
+            }
+        }
+        // A node takes one shard of a stripe, and the stripe is spread as a whole.
+        for copy in chunk.sibling_copies().filter(|copy| copy.holder.current) {
+            let Some(Budget { node, .. }) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
+            holders.insert(node.node.clone());
+            if copy.counts() {
+                *domains.entry(node.domain.clone()).or_default() += 1;
             }
         }
         sources.sort_by_key(|(doubted, failed, reads, name, _)| (*doubted, *failed, *reads, *name));
@@ -217,7 +258,7 @@ impl<'n> Planner<'n> {
             budget.writes += 1;
             budget.free -= chunk.sealed_length;
         }
-        if let Some(budget) = self.nodes.get_mut(sources[0].node.as_str()) {
+        if let Some(budget) = sources.first().and_then(|first| self.nodes.get_mut(first.node.as_str())) {
             budget.reads += 1;
         }
         self.plan.orders.push(RepairOrder {
@@ -225,6 +266,7 @@ impl<'n> Planner<'n> {
             sealed_length: chunk.sealed_length,
             sources: sources.iter().map(|node| node.node.clone()).collect(),
             target,
+            stripe: chunk.parent_stripe().map(|stripe| StripeSources::new(stripe, chunk.key, Vec::new())),
         });
     }
 }

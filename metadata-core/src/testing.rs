@@ -384,8 +384,11 @@ pub fn bucket(name: &str, target: u32, keep_ms: u64) -> Kind {
         bucket_id: fresh(),
         name: name.into(),
         policy: Some(
-            crate::policy::complete(Some(&v1::Policy { target, min_ack: 0 }), &crate::policy::DEFAULT)
-                .unwrap(),
+            crate::policy::complete(
+                Some(&v1::Policy { target, ..Default::default() }),
+                &crate::policy::DEFAULT,
+            )
+            .unwrap(),
         ),
         keep_ms,
         realm: v1::RealmKind::Private.into(),
@@ -396,7 +399,7 @@ pub fn bucket(name: &str, target: u32, keep_ms: u64) -> Kind {
 }
 
 pub fn set_bucket(name: &str, target: u32) -> Kind {
-    let policy = v1::Policy { target, min_ack: 0 };
+    let policy = v1::Policy { target, ..Default::default() };
     let policy = crate::policy::complete(Some(&policy), &crate::policy::DEFAULT).ok();
     Kind::SetBucket(v1::SetBucket { name: name.into(), policy, ..Default::default() })
 }
@@ -478,8 +481,11 @@ pub fn begin(world: &World, owner: PrincipalId, bucket: &[u8], key: &str, target
         realm: v1::RealmKind::Private.into(),
         wrapped_realm_secret: Bytes::new(),
         wrapped_version_key: vec![7; 66].into(),
-        policy: crate::policy::complete(Some(&v1::Policy { target, min_ack: 0 }), &crate::policy::DEFAULT)
-            .ok(),
+        policy: crate::policy::complete(
+            Some(&v1::Policy { target, ..Default::default() }),
+            &crate::policy::DEFAULT,
+        )
+        .ok(),
         size: None,
         own_policy: false,
         expected_size: 0,
@@ -496,7 +502,7 @@ pub fn page(upload: &[u8], first_index: u32, chunks: &[u8], stored: &[v1::Stored
         first_index,
         clear: clear_list(&entries).into(),
         sealed: vec![5; 28 + 32 * chunks.len()].into(),
-        locations: vec![v1::StoredAtList { stored: stored.to_vec() }; chunks.len()],
+        locations: vec![v1::StoredAtList { stored: stored.to_vec(), stripe: None }; chunks.len()],
         ..Default::default()
     })
 }

@@ -103,6 +103,8 @@ pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
         ("fs_files", counters.files),
         ("fs_chunks", counters.chunks),
         ("fs_chunks_in_trash", counters.trash_chunks),
+        ("fs_chunks_coded", counters.stripes),
+        ("fs_chunks_to_recode", counters.recodings),
         ("fs_uploads_open", counters.uploads),
         ("fs_purges_pending", counters.pending_purges),
         ("fs_releases_queued", counters.dropping),

@@ -142,6 +142,20 @@ pub const METRICS: &[Metric] = &[
     Metric::new("fs_files", Gauge, &[], "Leader: files that are not deleted"),
     Metric::new("fs_chunks", Gauge, &[], "Leader: chunks, those in trash included"),
     Metric::new("fs_chunks_in_trash", Gauge, &[], "Leader: chunks without references that wait to be purged"),
+    Metric::new("fs_chunks_coded", Gauge, &[], "Leader: chunks that are kept as shards"),
+    Metric::new("fs_chunks_to_recode", Gauge, &[], "Leader: chunks that wait to be encoded or decoded"),
+    Metric::new(
+        "fs_recode_failures_total",
+        Counter,
+        &[],
+        "Leader: steps of a conversion that failed and are tried again",
+    ),
+    Metric::new(
+        "fs_shard_mismatches_total",
+        Counter,
+        &[],
+        "Leader: chunks of which two nodes computed different shards",
+    ),
     Metric::new(
         "fs_repair_queue_chunks",
         Gauge,
@@ -284,6 +298,14 @@ pub fn copy_failed() {
 /// A chunk without any good copy was put together from several bad ones.
 pub fn copies_merged() {
     counter!("fs_repair_merges_total").increment(1);
+}
+
+pub fn recode_failed() {
+    counter!("fs_recode_failures_total").increment(1);
+}
+
+pub fn witnesses_differ() {
+    counter!("fs_shard_mismatches_total").increment(1);
 }
 
 pub fn copy_spread() {

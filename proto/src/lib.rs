@@ -9,6 +9,7 @@ mod chunk_key;
 #[cfg(feature = "grpc")]
 pub mod codec;
 mod describe;
+mod erasure;
 mod errors;
 #[cfg(feature = "grpc")]
 pub mod get;

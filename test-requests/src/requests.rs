@@ -6,7 +6,13 @@ use crate::things::{FOLDER, folder_place, new_link_id};
 use crate::{Need, Things, mutation};
 
 fn a_chunk() -> v1::PageChunk {
-    v1::PageChunk { chunk_id: vec![1; 32].into(), size: 1, secret: vec![1; 32].into(), receipts: Vec::new() }
+    v1::PageChunk {
+        chunk_id: vec![1; 32].into(),
+        size: 1,
+        secret: vec![1; 32].into(),
+        receipts: Vec::new(),
+        ..Default::default()
+    }
 }
 
 fn a_certificate() -> v1::ServerCertificate {

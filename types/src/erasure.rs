@@ -3,7 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::{DfsError, ErrorCode};
+use crate::limits::MIB;
+use crate::{ChunkId, ChunkKey, DfsError, ErrorCode, RealmId};
+
+/// A chunk with fewer sealed bytes gets m + 1 replicas: its shards would be mostly padding, and cost k seeks.
+pub const MIN_CODED_BYTES: u64 = MIB;
+/// The most shards that a stripe has.
+pub const MAX_SHARDS: usize = (MAX_DATA_SHARDS + MAX_PARITY_SHARDS) as usize;
+const SHARD_REALM_MASK: [u8; 16] = *b"dfs shard realm1";
 
 const MIN_DATA_SHARDS: u32 = 2;
 const MAX_DATA_SHARDS: u32 = 16;
@@ -71,6 +78,11 @@ impl ErasureCode {
         self.parity.into()
     }
 
+    /// k and m, as messages have them.
+    pub fn numbers(self) -> (u32, u32) {
+        (self.data.into(), self.parity.into())
+    }
+
     /// k + m. The data shards have the indices below k.
     pub fn shards(self) -> usize {
         self.data_shards() + self.parity_shards()
@@ -86,6 +98,21 @@ impl ErasureCode {
                 self.data
             )
         })
+    }
+}
+
+impl RealmId {
+    /// The realm of the shards of this realm's chunks, and the other way round. So a shard on a disk says where its chunk
+    /// belongs, and no manifest can name a shard.
+    pub fn of_shards(self) -> Self {
+        Self(std::array::from_fn(|at| self.0[at] ^ SHARD_REALM_MASK[at]))
+    }
+}
+
+impl ChunkKey {
+    /// The key of this chunk's shard with this id. For the key of a shard and a chunk id it gives the chunk's key.
+    pub fn across_stripe(self, id: ChunkId) -> Self {
+        Self::new(self.realm.of_shards(), id)
     }
 }
 

@@ -375,6 +375,9 @@ pub const MAX_GET_STREAMS: usize = 256;
 pub const MAX_GETS_FOR_COPIES: usize = 64;
 /// Copies of repair that one chunk server pulls at once.
 pub const MAX_COPIES: usize = 8;
+/// Memory of a chunk server for chunks that it encodes or decodes. Each takes twice its length.
+pub const MAX_CODING_BYTES: u64 = 192 * MIB;
+const _: () = assert!(2 * MAX_SEALED_BYTES <= MAX_CODING_BYTES);
 /// The same while it serves users.
 pub const COPIES_BESIDE_USERS: usize = 2;
 /// Store calls that one chunk server runs at once; more wait.

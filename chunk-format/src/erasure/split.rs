@@ -85,6 +85,10 @@ impl ShardSet {
         &self.shards
     }
 
+    pub fn ids(&self) -> impl Iterator<Item = ChunkId> {
+        self.shards.iter().map(Shard::id)
+    }
+
     /// Decodes from each parity shard, for a witness who wants more than equal ids before replicas are deleted. It decodes
     /// the last data shard, which has as many rows as the parity, so every byte of parity counts.
     pub fn check_parity(&self) -> Result<(), FormatError> {

@@ -11,7 +11,7 @@ use dfs_types::limits::FRAME_BYTES;
 use super::ErasureCode;
 use super::trailer::trailer_length;
 use crate::error::FormatError;
-use crate::seal::{check_plain_length, frame_count};
+use crate::seal::{check_plain_length, frame_count, plain_length};
 
 /// One chunk under one code. Every byte of its shards follows from these three values.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +26,11 @@ impl Stripe {
     pub fn new(chunk: ChunkId, plain_length: u64, code: ErasureCode) -> Result<Self, FormatError> {
         check_plain_length(plain_length)?;
         Ok(Self { chunk, plain_length, code })
+    }
+
+    /// The same from the sealed length, which is what servers know.
+    pub fn of_sealed(chunk: ChunkId, sealed_length: u64, code: ErasureCode) -> Result<Self, FormatError> {
+        Self::new(chunk, plain_length(sealed_length)?, code)
     }
 
     pub fn chunk(&self) -> ChunkId {
@@ -44,6 +49,19 @@ impl Stripe {
     pub fn shard_length(&self, index: usize) -> Result<u64, FormatError> {
         self.check_index(index)?;
         Ok((row_bytes(self.row_count(index)) + trailer_length(self.plain_length)) as u64)
+    }
+
+    /// One value for the ids of all shards. A node that has computed them signs a receipt for it. No stored chunk has this
+    /// id, because the hash is keyed, so no put can get such a receipt in another way.
+    pub fn digest(&self, shard_ids: impl IntoIterator<Item = ChunkId>) -> ChunkId {
+        let mut hasher = blake3::Hasher::new_derive_key("dfs stripe v1");
+        hasher
+            .update(&self.chunk.0)
+            .update(&[self.code.data_shards() as u8, self.code.parity_shards() as u8]);
+        for id in shard_ids {
+            hasher.update(&id.0);
+        }
+        ChunkId(*hasher.finalize().as_bytes())
     }
 
     pub(super) fn check_index(&self, index: usize) -> Result<(), FormatError> {

@@ -1,12 +1,14 @@
-//! What copying and merging have in common. Both orders are done when a good copy is durable here with the epoch of the
-//! order, and both are answered with a receipt.
+//! What copying, merging and rebuilding have in common. These orders are done when a good copy is durable here with the epoch of the
+//! order, and they are answered with a receipt.
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chunk_format::tree::GroupHash;
 use dfs_proto::status::from_status;
-use dfs_proto::v1::{CopyChunkRequest, CopyChunkResponse, GetRequest, GetResponse, get_response::Part};
+use dfs_proto::v1::{
+    CopyChunkRequest, CopyChunkResponse, ForwardTo, GetRequest, GetResponse, get_response::Part,
+};
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 use dfs_types::{DfsError, ErrorCode, Position, TaskId};
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,7 +17,7 @@ use tonic::Streaming;
 
 use super::touch::touch_held;
 use crate::data::ingest::Target;
-use crate::data::order::check_sealed_length;
+use crate::data::order::{check_sealed_length, stream_deadline};
 use crate::data::{DataPlane, IDLE};
 use crate::peers::{PeerNode, within};
 use crate::store::ChunkKey;
@@ -116,6 +118,28 @@ impl Incoming {
         }
         let stored = header.groups.as_chunks::<32>().0.to_vec();
         Ok(Self { stream: Box::new(stream), stored })
+    }
+
+    /// The whole of a good copy, not yet hashed.
+    pub(super) async fn fetch(
+        data: &DataPlane,
+        from: &ForwardTo,
+        target: &Target,
+    ) -> Result<BytesMut, DfsError> {
+        let node = PeerNode::parse(from.node.as_ref())?;
+        let reading = async {
+            let mut incoming = Self::open(data, &node, &from.grant, target, None).await?;
+            let mut bytes = BytesMut::with_capacity(target.sealed_length as usize);
+            while let Some(slice) = incoming.next().await? {
+                if (bytes.len() + slice.len()) as u64 > target.sealed_length {
+                    return Err(out_of_form());
+                }
+                bytes.extend_from_slice(&slice);
+            }
+            Ok(bytes)
+        };
+        let read = within(stream_deadline(target.sealed_length), "the read", reading).await;
+        read.map_err(|error| error.context(format!("from node {}", node.id)))
     }
 
     /// None at the end of the copy.

@@ -5,16 +5,20 @@
 mod copy;
 mod copy_order;
 mod delete;
+mod describe_shards;
 mod inventory;
 mod merge;
 mod probe;
+mod rebuild;
+mod split;
 mod touch;
 
 use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_control_server::ChunkControl;
 use dfs_proto::v1::{
     ChunkKey as WireKey, CopyChunkRequest, CopyChunkResponse, DeleteChunksRequest, DeleteChunksResponse,
-    InventoryRequest, InventoryResponse, ProbeRequest, ProbeResponse, TouchRequest, TouchResponse,
+    DescribeShardsResponse, InventoryRequest, InventoryResponse, ProbeRequest, ProbeResponse, SplitRequest,
+    SplitResponse, TouchRequest, TouchResponse,
 };
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, ErrorCode};
@@ -75,6 +79,18 @@ impl ChunkControl for ControlPlane {
 
     async fn merge(&self, request: Request<CopyChunkRequest>) -> Answer<CopyChunkResponse> {
         self.order("merge", request, |request| merge::merge(&self.data, request)).await
+    }
+
+    async fn rebuild(&self, request: Request<CopyChunkRequest>) -> Answer<CopyChunkResponse> {
+        self.order("rebuild", request, |request| rebuild::rebuild(&self.data, request)).await
+    }
+
+    async fn split(&self, request: Request<SplitRequest>) -> Answer<SplitResponse> {
+        self.order("split", request, |request| split::split(&self.data, request)).await
+    }
+
+    async fn describe_shards(&self, request: Request<ProbeRequest>) -> Answer<DescribeShardsResponse> {
+        self.order("describe", request, |request| describe_shards::describe_shards(&self.data, request)).await
     }
 
     async fn delete(&self, request: Request<DeleteChunksRequest>) -> Answer<DeleteChunksResponse> {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::order::{NextNode, PutOrder, stream_deadline};
+use super::order::{NextNode, stream_deadline};
 use crate::peers::{PeerNode, Peers, within};
 use crate::telemetry;
 
@@ -41,13 +41,13 @@ pub struct Forwarded {
 }
 
 impl Forward {
-    /// Starts the call to the next node of `order`, if it has one.
-    pub fn start(peers: &Peers, order: &PutOrder) -> Option<Self> {
-        let next = order.next.clone()?;
+    /// Starts the call to the next node.
+    pub fn start(peers: &Peers, next: NextNode) -> Self {
+        let sealed_length = next.header.sealed_length;
         let (queue, slices) = mpsc::channel(FORWARD_QUEUE_MESSAGES);
         let (stall, behind, node) = (next.stall(), next.behind.clone(), next.node.clone());
-        let call = tokio::spawn(request_id::carry(put(peers.clone(), next, slices, order.sealed_length)));
-        Some(Self {
+        let call = tokio::spawn(request_id::carry(put(peers.clone(), next, slices, sealed_length)));
+        Self {
             queue: Some(queue),
             call: Some(AbortOnDropHandle::new(call)),
             failed: None,
@@ -55,7 +55,7 @@ impl Forward {
             node,
             behind,
             peers: peers.clone(),
-        })
+        }
     }
 
     /// Sends a slice. Waits while the queue is full, but not longer than the next node may stall, and not for one that

@@ -89,6 +89,11 @@ impl Grants {
         Ok(grant)
     }
 
+    /// Checks a PUT grant without counting a chunk: for a shard whose id is not known yet.
+    pub fn check_put(&self, bytes: &[u8], realm: RealmId, sealed_length: u64) -> Result<Grant, DfsError> {
+        self.verify(bytes, realm, GrantOp::Put { sealed_length })
+    }
+
     fn verify(&self, bytes: &[u8], realm: RealmId, op: GrantOp) -> Result<Grant, DfsError> {
         let call = GrantCall {
             cluster: self.node.cluster,

@@ -1,5 +1,6 @@
 //! The data plane: clients put and get chunks, with grants. `order` and `grants` check a call; `put`, `get`, `forward`,
-//! `ingest` and `reading` move the bytes, and `untaken` counts those for which a reader has no room.
+//! `ingest` and `reading` move the bytes, and `untaken` counts those for which a reader has no room. `shards` stores a chunk
+//! as a stripe.
 
 pub mod forward;
 pub mod get;
@@ -8,6 +9,7 @@ pub mod ingest;
 pub mod order;
 pub mod put;
 pub mod reading;
+pub mod shards;
 mod untaken;
 
 use std::sync::Arc;
@@ -17,9 +19,9 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_data_server::ChunkData;
 use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
 use dfs_types::limits::{
-    COPIES_BESIDE_USERS, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_COPIES, MAX_EARLY_BYTES,
-    MAX_GET_STREAMS, MAX_GETS_FOR_COPIES, MAX_INGEST_BYTES_IN_FLIGHT, MAX_INGEST_BYTES_PER_STREAM,
-    MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
+    COPIES_BESIDE_USERS, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_CODING_BYTES, MAX_COPIES,
+    MAX_EARLY_BYTES, MAX_GET_STREAMS, MAX_GETS_FOR_COPIES, MAX_INGEST_BYTES_IN_FLIGHT,
+    MAX_INGEST_BYTES_PER_STREAM, MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use server_kit::{Place, Places};
@@ -53,6 +55,9 @@ pub struct DataPlane {
     memory: [Places; MEMORY_CLASSES],
     /// KiB for bytes that came before there was memory for them.
     early: Places,
+    /// KiB for chunks that are encoded or decoded. An encoder waits for the nodes of its shards, so it must not take the
+    /// memory that they need.
+    coding: Places,
     reads: Places,
     /// Repair has places of its own, so that users cannot hold it up.
     reads_for_copies: Arc<Semaphore>,
@@ -84,6 +89,7 @@ impl DataPlane {
             peers,
             memory: std::array::from_fn(|_| Places::new(CLASS_KIB, "memory for incoming chunks")),
             early: Places::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
+            coding: Places::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
             reads: Places::new(MAX_GET_STREAMS as u64, "place among the reads"),
             reads_for_copies: Arc::new(Semaphore::new(MAX_GETS_FOR_COPIES)),
             copies: Arc::new(Semaphore::new(MAX_COPIES)),
@@ -107,6 +113,19 @@ impl DataPlane {
         let most = if behind == 0 { 2 * INGEST_BATCH_BYTES as u64 } else { MAX_INGEST_BYTES_PER_STREAM };
         let kib = sealed_length.clamp(MIN_INGEST_BYTES_PER_STREAM, most).div_ceil(KIB);
         self.memory[behind.min(MEMORY_CLASSES - 1)].take(caller, kib, Instant::now() + IDLE).await
+    }
+
+    /// Memory for a chunk and its shards.
+    ///
+    /// # Errors
+    /// As for memory. `internal` if the codec computes wrong parity on this CPU.
+    pub(crate) async fn reserve_coding(
+        &self,
+        caller: PrincipalId,
+        sealed_length: u64,
+    ) -> Result<Place, DfsError> {
+        shards::check_codec()?;
+        self.coding.take(caller, (2 * sealed_length).div_ceil(KIB), Instant::now() + IDLE).await
     }
 
     /// Counts the bytes of a put that did not wait until there is memory for them.

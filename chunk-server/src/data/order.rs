@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chunk_format::seal::plain_length;
-use dfs_proto::v1::{ForwardTo, PutHeader};
+use dfs_proto::v1::{ForwardTo, PutHeader, StripePut};
 use dfs_types::limits::{
     DATA_MESSAGE_BYTES, FORWARD_STALL_MS, MAX_FORWARD_NODES, MAX_SEALED_BYTES, MIN_STREAM_BYTES_PER_SEC,
     STREAM_BASE_MS,
@@ -25,6 +25,8 @@ pub struct PutOrder {
     pub ask_first: bool,
     /// The next node, if there is one.
     pub next: Option<NextNode>,
+    /// The chunk is to be stored as shards.
+    pub stripe: Option<StripePut>,
 }
 
 /// The node to forward to, and what it is to do.
@@ -37,6 +39,21 @@ pub struct NextNode {
 }
 
 impl NextNode {
+    /// A node that gets a shard, and forwards nothing.
+    pub fn for_shard(key: ChunkKey, sealed_length: u64, to: &ForwardTo) -> Result<Self, DfsError> {
+        let header = PutHeader {
+            realm_id: key.realm.to_vec().into(),
+            chunk_id: key.chunk.to_vec().into(),
+            sealed_length,
+            grant: to.grant.clone(),
+            request_id: server_kit::request_id::current().map(|id| id.to_string()).unwrap_or_default(),
+            ask_first: asks_first(sealed_length),
+            ..Default::default()
+        };
+        let node = PeerNode::parse(to.node.as_ref())?;
+        Ok(Self { behind: vec![node.id.clone()], node, header })
+    }
+
     /// How long this node waits for the next ones. The nearer to the end of the chain, the shorter: so the node before the
     /// one that stalls gives up first, and names it.
     pub fn stall(&self) -> Duration {
@@ -61,8 +78,8 @@ impl PutOrder {
         }
         let request_id = request_id_or(&header.request_id, server_kit::request_id::current());
         let next = next_node(&header, &request_id, own)?;
-        let PutHeader { sealed_length, grant, ask_first, .. } = header;
-        Ok(Self { key, sealed_length, grant, request_id, ask_first, next })
+        let PutHeader { sealed_length, grant, ask_first, stripe, .. } = header;
+        Ok(Self { key, sealed_length, grant, request_id, ask_first, next, stripe })
     }
 }
 
@@ -91,6 +108,7 @@ fn next_node(
         forward: rest.to_vec(),
         request_id: request_id.to_string(),
         ask_first: asks_first(header.sealed_length),
+        stripe: None,
     };
     Ok(Some(NextNode { node: PeerNode::parse(first.node.as_ref())?, header: onward, behind }))
 }
@@ -140,6 +158,7 @@ mod tests {
             forward: nodes.iter().map(to).collect(),
             request_id: "r".into(),
             ask_first: false,
+            ..Default::default()
         }
     }
 

@@ -11,7 +11,7 @@ use chunk_format::grant::Grant;
 use dfs_proto::status::{from_status, to_status};
 use dfs_proto::v1::{PutHeader, PutRequest, PutResponse, put_request::Part};
 use dfs_types::limits::DATA_MESSAGE_BYTES;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use server_kit::{Place, request_id};
@@ -112,12 +112,16 @@ impl DataPlane {
         mut stream: Messages,
         admitted: oneshot::Sender<()>,
     ) -> Result<PutResponse, DfsError> {
+        if let Some(stripe) = &order.stripe {
+            return self.put_stripe(order, stripe, extensions, stream, admitted).await;
+        }
         let store = self.node.store()?;
         let PutOrder { key, sealed_length, .. } = *order;
         let grant = self.grants.admit_put(&order.grant, key.realm, key.chunk, sealed_length)?;
         transport::admit_user(extensions, grant.principal);
         let epoch = grant.epoch;
-        let _stream = self.node.serves_user();
+        // Shards of a conversion come with a grant of the cluster itself.
+        let _stream = (grant.principal != PrincipalId::default()).then(|| self.node.serves_user());
 
         let touched = store.clone();
         let touch_held = move || match touched.get(&key)? {
@@ -134,7 +138,7 @@ impl DataPlane {
         };
         let early = || self.count_early(grant.principal, sealed_length);
         let (held, memory) = unless_crowded(ready, &mut stream, early).await?;
-        let forward = Forward::start(&self.peers, order);
+        let forward = order.next.clone().map(|next| Forward::start(&self.peers, next));
         let moving = async {
             if held {
                 // The next nodes get the stored copy, so the caller need not send the bytes.
@@ -216,13 +220,13 @@ impl DataPlane {
         let own = self.node.receipt(key.realm, grant.scope, grant.epoch, key.chunk, order.sealed_length)?;
         let mut receipts = vec![Bytes::from(own)];
         receipts.extend(forwarded.receipts);
-        Ok(PutResponse { receipts, failures: forwarded.failures, already_had })
+        Ok(PutResponse { receipts, failures: forwarded.failures, already_had, witness: Bytes::new() })
     }
 }
 
 /// Waits until a put is `ready` for its bytes. If they come before, HTTP/2 keeps them. Few may wait like that, and
 /// `count` counts them.
-async fn unless_crowded<T>(
+pub(super) async fn unless_crowded<T>(
     ready: impl Future<Output = Result<T, DfsError>>,
     stream: &mut Messages,
     count: impl FnOnce() -> Result<Place, DfsError>,
@@ -238,7 +242,7 @@ async fn unless_crowded<T>(
 }
 
 /// What the caller sends.
-struct Messages {
+pub(super) struct Messages {
     stream: Streaming<PutRequest>,
     /// A message that came before it was wanted.
     early: Option<PutRequest>,
@@ -265,7 +269,7 @@ impl Messages {
         }
     }
 
-    async fn slice(&mut self) -> Result<Option<Bytes>, DfsError> {
+    pub(super) async fn slice(&mut self) -> Result<Option<Bytes>, DfsError> {
         match self.next().await? {
             None => Ok(None),
             // With empty messages a stream could go on for ever without a byte.

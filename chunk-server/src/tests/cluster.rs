@@ -228,6 +228,7 @@ impl TestCluster {
             forward,
             request_id: "test".to_owned(),
             ask_first: false,
+            ..Default::default()
         }
     }
 

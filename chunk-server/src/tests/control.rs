@@ -28,6 +28,7 @@ pub fn copy_of(chunk: &SealedChunk, epoch: u64, sources: Vec<ForwardTo>) -> Copy
         epoch,
         sources,
         term: 3,
+        ..Default::default()
     }
 }
 

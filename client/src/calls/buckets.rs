@@ -13,13 +13,13 @@ impl Client {
         let build = |mutation| v1::CreateBucketRequest {
             mutation: Some(mutation),
             name: name.to_owned(),
-            policy: options.policy.map(Into::into),
+            policy: options.wire_policy(),
             keep_ms: options.keep_ms,
             realm: options.realm as i32,
             versioning: options.versioning as i32,
             object_lock: options.object_lock,
         };
-        self.change(build).await
+        with_its_code(self.change(build).await?, &options)
     }
 
     pub async fn bucket(&self, name: &str) -> Result<v1::Bucket> {
@@ -49,22 +49,37 @@ impl Client {
         let build = |mutation| v1::SetBucketRequest {
             mutation: Some(mutation),
             name: name.to_owned(),
-            policy: options.policy.map(Into::into),
+            policy: options.wire_policy(),
             keep_ms: options.keep_ms,
             owner: options.owner.clone(),
             versioning: options.versioning as i32,
             object_lock: options.object_lock,
             publish: options.publish.map(Into::into),
+            dry_run: None,
         };
         let bucket = self.change(build).await?;
         // A leader of an older release ignores what it does not know.
         let wanted = options.publish.unwrap_or_default();
         if wanted != DagProfile::Unspecified && bucket.publish() == DagProfile::Unspecified {
-            let message = "the bucket publishes nothing, because its metadata servers are of an older release: upgrade them all, \
-                           then `dfsctl cluster feature-level raise`";
-            return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+            return Err(older_servers("the bucket publishes nothing"));
         }
-        Ok(bucket)
+        with_its_code(bucket, &options)
+    }
+
+    /// What the `policy` and `erasure` of these options would mean for a bucket: the space that it takes and the failures that it
+    /// survives. Nothing changes.
+    ///
+    /// # Errors
+    /// Those that [`Self::set_bucket`] would give: `failed_precondition` if the cluster cannot place the code, `no_space` if the
+    /// converted files would not fit.
+    pub async fn estimate_policy(&self, name: &str, options: &BucketOptions) -> Result<v1::PolicyEstimate> {
+        let build = |mutation| v1::SetBucketRequest {
+            mutation: Some(mutation),
+            name: name.to_owned(),
+            dry_run: Some(options.wire_policy().unwrap_or_default()),
+            ..Default::default()
+        };
+        self.change(build).await?.estimate.ok_or_else(|| older_servers("nothing was estimated"))
     }
 
     /// Lets a user, a group, `authenticated` (all users) or `everyone` (also callers without a credential) into a bucket;
@@ -84,4 +99,21 @@ impl Client {
         let build = |mutation| v1::DeleteBucketRequest { mutation: Some(mutation), name: name.to_owned() };
         self.change(build).await
     }
+}
+
+/// A leader of an older release ignores an erasure code, and keeps the copies.
+fn with_its_code(bucket: v1::Bucket, options: &BucketOptions) -> Result<v1::Bucket> {
+    match options.erasure {
+        Some(code) if bucket.policy.unwrap_or_default().erasure() != Some(code) => {
+            Err(older_servers("the bucket is there, but has no erasure code"))
+        }
+        _ => Ok(bucket),
+    }
+}
+
+fn older_servers(what: &str) -> DfsError {
+    let message = format!(
+        "{what}, because its metadata servers are of an older release: upgrade them all, then `dfsctl cluster feature-level raise`"
+    );
+    DfsError::new(ErrorCode::FailedPrecondition, message)
 }

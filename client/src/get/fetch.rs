@@ -1,35 +1,31 @@
 //! Gets one chunk, or a part of one, from the first node that sends the right bytes.
 //!
 //! One node is asked. When it fails, the next one is asked at once; when it is late, another is asked as well (`pace.rs`
-//! says when, and how often). Bytes that do not verify are reported and never returned.
+//! says when, and how often). Bytes that do not verify are reported and never returned. A chunk that has no replica
+//! is read from its shards (`shards.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chunk_format::range::{RangePlan, open_range};
 use chunk_format::seal::{open_in_place, sealed_length};
 use chunk_format::tree::proof_from_bytes;
-use dfs_proto::get::{Piece, get};
-use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
-use dfs_proto::v1::report_replica_request::Problem;
-use dfs_types::ids::hex;
-use dfs_types::{ChunkId, DfsError, Entropy, ErrorCode, OsEntropy, Secret};
-use futures::StreamExt;
+use dfs_types::{ChunkKey, DfsError, ErrorCode, Secret};
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep_until, timeout};
+use futures::{StreamExt, TryFutureExt};
+use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
+use super::receive::{Asked, Failed, name_of, receive, report};
+use super::shards::read_stripe;
 use super::window::{Part, open};
 use crate::awake::Deadline;
 use crate::meter::Meter;
-use crate::outgoing::outgoing;
 use crate::put::blocking;
 use crate::{Client, Result};
 
-/// How long a node may send nothing before it counts as failed.
-const STALL: Duration = Duration::from_secs(6);
 /// A chunk is expected to come at least this fast, once its node has begun.
 const SLOW_BYTES_PER_SECOND: u32 = 16 << 20;
 /// Nodes asked for one chunk at the same time.
@@ -48,10 +44,10 @@ pub(crate) struct Reading {
 }
 
 /// The part of a chunk that is wanted, with what is needed to check and open it.
-struct Wanted {
-    id: ChunkId,
-    secret: Secret<32>,
-    size: u64,
+pub(super) struct Wanted {
+    pub key: ChunkKey,
+    pub secret: Secret<32>,
+    pub size: u64,
     /// `None`: all of the chunk.
     range: Option<RangePlan>,
 }
@@ -63,39 +59,55 @@ impl Wanted {
     }
 }
 
-struct Failed {
-    error: DfsError,
-    problem: Option<Problem>,
-    /// Whether the leader gets a report about it.
-    tell: bool,
-    /// The node may well have the chunk, and had too much to do to send all of it.
-    busy: bool,
+/// No node gave the chunk.
+pub(super) struct Nobody {
+    pub error: DfsError,
+    /// At least one of them was busy.
+    pub busy: bool,
 }
 
-/// No node gave the chunk.
-struct Nobody {
-    error: DfsError,
-    /// At least one of them was busy.
-    busy: bool,
+impl Nobody {
+    pub fn note(&mut self, failed: Failed) {
+        self.busy |= failed.busy;
+        // An error about wrong bytes tells the user more than one about the network.
+        if self.error.code != ErrorCode::Integrity {
+            self.error = failed.error;
+        }
+    }
+}
+
+/// How long so many bytes usually take. A large part takes its time even from a good node.
+pub(super) fn usual_time(client: &Client, bytes: u64) -> Duration {
+    client.inner.config.hedge_delay + Duration::from_secs(bytes) / SLOW_BYTES_PER_SECOND
 }
 
 /// The verified plaintext of a part.
 pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
     let _timing = reading.client.inner.longest.time();
     let Part { mut chunk, offset, length, .. } = part;
-    let id = ChunkId::from_slice(&chunk.chunk_id)?;
+    let key = ChunkKey::from_slices(&reading.realm, &chunk.chunk_id)?;
     let secret = Secret::from_slice(&chunk.secret)
         .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a chunk's secret has a wrong length"))?;
     let range = match (offset, length == chunk.size) {
         (0, true) => None,
         _ => Some(RangePlan::new(chunk.size, offset, length)?),
     };
-    let wanted = Wanted { id, secret, size: chunk.size, range };
+    let wanted = Wanted { key, secret, size: chunk.size, range };
     let patience = reading.client.inner.awake.deadline(reading.client.patience());
     let mut refreshes = 0;
     loop {
         let nodes = preferred(std::mem::take(&mut chunk.nodes), &reading.client.inner.dials.shunned());
-        let Nobody { error, busy } = match race(reading, &wanted, nodes, &patience).await {
+        let read = match &chunk.stripe {
+            None => race(reading, &wanted, nodes, &patience).await,
+            Some(stripe) => {
+                let shards = || read_stripe(&reading.client, &wanted, stripe, (offset, length), &patience);
+                match nodes.is_empty() {
+                    true => shards().await,
+                    false => race(reading, &wanted, nodes, &patience).or_else(|_| shards()).await,
+                }
+            }
+        };
+        let Nobody { error, busy } = match read {
             Ok(bytes) => return Ok(bytes),
             Err(nobody) => nobody,
         };
@@ -126,10 +138,6 @@ fn preferred(nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::Pl
     good
 }
 
-fn name_of(planned: &v1::PlannedNode) -> &str {
-    planned.node.as_ref().map_or("", |node| node.node_id.as_str())
-}
-
 /// Asks the nodes until one of them has sent the right bytes. When one is late, the next one is asked as
 /// well.
 async fn race(
@@ -140,9 +148,7 @@ async fn race(
 ) -> std::result::Result<Bytes, Nobody> {
     let (pace, dials) = (&reading.client.inner.pace, &reading.client.inner.dials);
     let expected = wanted.sent_bytes();
-    // A large part takes its time even from a good node.
-    let usual =
-        reading.client.inner.config.hedge_delay + Duration::from_secs(expected) / SLOW_BYTES_PER_SECOND;
+    let usual = usual_time(&reading.client, expected);
     pace.chunk_asked();
     let received = Meter::new();
     let mut received_before = 0;
@@ -174,12 +180,8 @@ async fn race(
                         return Ok(bytes);
                     }
                     Err(failed) => {
-                        report(reading, wanted, &node, &failed);
-                        nobody.busy |= failed.busy;
-                        // An error about wrong bytes tells the user more than one about the network.
-                        if nobody.error.code != ErrorCode::Integrity {
-                            nobody.error = failed.error;
-                        }
+                        report(&reading.client, wanted.key, &node, &failed);
+                        nobody.note(failed);
                         asked.extend(ask_next(&mut nodes, &mut waiting_for));
                     }
                 }
@@ -212,7 +214,7 @@ struct Answer {
 async fn ask(reading: &Reading, wanted: &Wanted, planned: v1::PlannedNode, received: &Meter) -> Answer {
     let started = Instant::now();
     let node = name_of(&planned).to_owned();
-    let span = tracing::info_span!("receive", otel.kind = "client", chunk = %wanted.id, node);
+    let span = tracing::info_span!("receive", otel.kind = "client", chunk = %wanted.key.chunk, node);
     let result = receive_and_open(reading, wanted, planned, received).instrument(span).await;
     let result = result.map_err(|failed| {
         let error = failed.error.context(format!("chunk server {node}"));
@@ -228,124 +230,29 @@ async fn receive_and_open(
     planned: v1::PlannedNode,
     received: &Meter,
 ) -> std::result::Result<Bytes, Failed> {
-    let dials = &reading.client.inner.dials;
-    let address = planned.node.unwrap_or_default();
-    let (sealed, proof) = match receive(reading, wanted, &address, planned.grant, received).await {
-        Ok(received) => received,
-        Err(Refusal::Broken(error)) => {
-            let busy = error.code == ErrorCode::Timeout || received.taken() > 0;
-            let tell = dials.node_failed(&address, true);
-            return Err(Failed { error, problem: Some(Problem::Unreachable), tell, busy });
-        }
-        Err(Refusal::Answered(error)) => {
-            let problem = match error.code {
-                ErrorCode::ChunkNotFound | ErrorCode::NotFound => Some(Problem::Missing),
-                ErrorCode::Integrity => Some(Problem::Corrupt),
-                _ => None,
-            };
-            let busy = matches!(error.code, ErrorCode::Overloaded | ErrorCode::Timeout);
-            return Err(Failed { error, problem, tell: true, busy });
-        }
+    let node = name_of(&planned).to_owned();
+    let asked = Asked {
+        key: wanted.key,
+        sealed_length: sealed_length(wanted.size),
+        first_group: wanted.range.as_ref().map_or(0, |plan| plan.first_group),
+        group_count: wanted.range.as_ref().map_or(0, |plan| plan.group_count),
+        sent_bytes: wanted.sent_bytes(),
     };
-    let (secret, size, id, range) = (wanted.secret.clone(), wanted.size, wanted.id, wanted.range.clone());
+    let (sealed, proof) = receive(&reading.client, &asked, planned, received).await?;
+    let (secret, size, id, range) =
+        (wanted.secret.clone(), wanted.size, wanted.key.chunk, wanted.range.clone());
     let opened = blocking(move || match range {
         None => open_in_place(&secret, size, &id, sealed),
         Some(plan) => open_range(&secret, &plan, &id, sealed, &proof_from_bytes(&proof)?),
     });
     match opened.await {
         Ok(Ok(bytes)) => {
-            dials.node_works(&address.node_id);
+            reading.client.inner.dials.node_works(&node);
             Ok(bytes)
         }
-        Ok(Err(error)) => {
-            Err(Failed { error: error.into(), problem: Some(Problem::Corrupt), tell: true, busy: false })
-        }
-        Err(error) => Err(Failed { error, problem: None, tell: false, busy: false }),
+        Ok(Err(error)) => Err(Failed::corrupt(error.into())),
+        Err(error) => Err(Failed::here(error)),
     }
-}
-
-/// Why a node gave no bytes.
-enum Refusal {
-    /// The connection did not work, or the node stopped sending.
-    Broken(DfsError),
-    /// The node said why.
-    Answered(DfsError),
-}
-
-/// Receives exactly the bytes that the part needs, and the proof for them.
-async fn receive(
-    reading: &Reading,
-    wanted: &Wanted,
-    address: &v1::NodeAddress,
-    grant: Bytes,
-    received: &Meter,
-) -> std::result::Result<(BytesMut, Bytes), Refusal> {
-    let node = reading.client.inner.dials.node_channel(address).map_err(Refusal::Answered)?;
-    let expected = wanted.sent_bytes();
-    let request_id = hex(&OsEntropy.array::<16>());
-    let request = v1::GetRequest {
-        grant,
-        realm_id: reading.realm.clone(),
-        chunk_id: wanted.id.to_vec().into(),
-        first_group: wanted.range.as_ref().map_or(0, |plan| plan.first_group),
-        group_count: wanted.range.as_ref().map_or(0, |plan| plan.group_count),
-        request_id: request_id.clone(),
-        damaged: false,
-    };
-    let late = || Refusal::Broken(DfsError::new(ErrorCode::Timeout, "stopped sending"));
-    let judge = |status: tonic::Status| {
-        let ours = status.metadata().get_bin(ERROR_TRAILER).is_some();
-        let error = from_status(&status);
-        if ours { Refusal::Answered(error) } else { Refusal::Broken(error) }
-    };
-    let answer = timeout(STALL, get(node, outgoing(request, &request_id))).await.map_err(|_| late())?;
-    let mut coming = answer.map_err(judge)?;
-    let mut proof = Bytes::new();
-    let mut sealed = BytesMut::with_capacity(expected as usize);
-    loop {
-        match timeout(STALL, coming.next()).await.map_err(|_| late())?.map_err(judge)? {
-            None => break,
-            Some(Piece::Header(header)) => {
-                if header.sealed_length != sealed_length(wanted.size) {
-                    return Err(wrong("the node has the chunk in another length"));
-                }
-                proof = header.proof;
-            }
-            Some(Piece::Data(data)) => {
-                // A node that sends too much must not make us hold it.
-                if sealed.len() + data.len() > expected as usize {
-                    return Err(wrong("the node sends more than the chunk has"));
-                }
-                received.take(data.len() as u64);
-                sealed.extend_from_slice(&data);
-            }
-        }
-    }
-    if sealed.len() as u64 != expected {
-        return Err(wrong("the node sent less than the chunk has"));
-    }
-    Ok((sealed, proof))
-}
-
-fn wrong(message: &str) -> Refusal {
-    Refusal::Answered(DfsError::new(ErrorCode::Integrity, message))
-}
-
-/// Reports the copy to the leader. The read neither waits for that nor depends on it.
-fn report(reading: &Reading, wanted: &Wanted, node: &str, failed: &Failed) {
-    let (Some(problem), true) = (failed.problem, failed.tell) else { return };
-    let client = reading.client.clone();
-    let request = v1::ReportReplicaRequest {
-        realm_id: reading.realm.clone(),
-        chunk_id: wanted.id.to_vec().into(),
-        node_id: node.to_owned(),
-        problem: problem as i32,
-    };
-    tracing::debug!(node, chunk = %wanted.id, problem = problem.as_str_name(), "reporting a replica");
-    let telling = async move {
-        let _ = client.inner.rpc.read(&client.inner.dials, Duration::from_secs(5), request).await;
-    };
-    tokio::spawn(telling.in_current_span());
 }
 
 #[cfg(test)]

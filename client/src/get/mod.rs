@@ -4,6 +4,8 @@
 mod cache;
 mod fetch;
 pub(crate) mod pace;
+mod receive;
+mod shards;
 mod sharing;
 mod window;
 

@@ -50,7 +50,14 @@ pub(crate) async fn open(
     length: u64,
 ) -> Result<v1::OpenReadResponse> {
     let domain = client.inner.config.domain.clone();
-    let request = v1::OpenReadRequest { file: Some(file), offset, length, max_chunks: WINDOW_CHUNKS, domain };
+    let request = v1::OpenReadRequest {
+        file: Some(file),
+        offset,
+        length,
+        max_chunks: WINDOW_CHUNKS,
+        domain,
+        reads_stripes: true,
+    };
     client.inner.rpc.read(&client.inner.dials, client.patience(), request).await
 }
 

@@ -15,6 +15,7 @@ use super::calls::Begun;
 use super::planner::Planner;
 use super::send::{Parcel, SendError, send};
 use super::source::{Piece, blocking};
+use super::stripe::{STRIPES_BELOW, write_stripe};
 use crate::options::Policy;
 use crate::progress::Progress;
 use crate::retry::Backoff;
@@ -23,6 +24,9 @@ use crate::{Client, Result};
 /// Plans that are made at the same cluster time may share one grant and use it up, so a refused grant is not a failure
 /// at first. A node that refuses fresh grants for several seconds is counted as failed.
 const MAX_GRANT_REFUSALS: u32 = 12;
+
+/// The second plan leaves out the nodes that failed in the first.
+const MAX_STRIPE_TRIES: u32 = 2;
 
 /// How long a put waits if there are too few nodes, because a node that was restarted may be about to register. A new
 /// leader needs no such time, because it knows the nodes that were up before.
@@ -61,10 +65,17 @@ pub(crate) struct DoneChunk {
     pub offset: u64,
     pub size: u64,
     pub secret: Secret<32>,
-    /// Empty if the cluster had the chunk already.
-    pub receipts: Vec<Bytes>,
+    pub proof: Durability,
     /// Kept for a while, because the leader may ask for it again.
     pub held: Option<Held>,
+}
+
+/// What shows that a chunk is durable. It is empty if the cluster had the chunk already.
+#[derive(Default)]
+pub(crate) struct Durability {
+    /// Of replicas.
+    pub receipts: Vec<Bytes>,
+    pub stripe: Option<v1::PageStripe>,
 }
 
 /// Sealed bytes, with the memory permit that belongs to them.
@@ -101,17 +112,23 @@ pub(crate) async fn run(upload: &Upload, piece: Piece, before: Before) -> Result
     if index < upload.appended {
         upload.progress.add_stored_chunk();
         upload.progress.add_done(size);
-        return Ok(DoneChunk { index, id, offset, size, secret, receipts: Vec::new(), held: None });
+        return Ok(DoneChunk { index, id, offset, size, secret, proof: Durability::default(), held: None });
     }
     let known = matches!(before, Before::Sent(_));
-    let wish = Wish { id, bytes: &sealed.bytes, must_send: false, known };
-    let receipts = deliver(upload, wish).await.map_err(|error| error.context(format!("chunk {index}")))?;
-    if receipts.is_empty() {
+    let wish = Wish {
+        id,
+        bytes: &sealed.bytes,
+        must_send: false,
+        known,
+        to_stripe: (index < STRIPES_BELOW).then_some(&sealed),
+    };
+    let proof = deliver(upload, wish).await.map_err(|error| error.context(format!("chunk {index}")))?;
+    if proof.receipts.is_empty() && proof.stripe.is_none() {
         upload.progress.add_stored_chunk();
     }
     upload.progress.add_done(size);
     let held = Some(Held { sealed: sealed.bytes, _permit: permit });
-    Ok(DoneChunk { index, id, offset, size, secret, receipts, held })
+    Ok(DoneChunk { index, id, offset, size, secret, proof, held })
 }
 
 /// A chunk that is to be made durable.
@@ -121,11 +138,14 @@ pub(crate) struct Wish<'a> {
     pub must_send: bool,
     /// Nodes probably have it.
     pub known: bool,
+    /// The chunk, if it may be written as shards.
+    pub to_stripe: Option<&'a SealedChunk>,
 }
 
 /// Sends a chunk until `target` nodes have given receipts. If nodes fail, it tries others once, and is then content
-/// with `min_ack` receipts. Returns no receipts if the cluster has the chunk already.
-pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes>> {
+/// with `min_ack` receipts. Where the plan says so, it writes a stripe; if that fails, it writes replicas, which the cluster
+/// converts later.
+pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Durability> {
     let _timing = upload.client.inner.longest.time();
     let (target, min_ack) = (upload.policy.target as usize, upload.policy.min_ack as usize);
     let start = Instant::now();
@@ -136,15 +156,31 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
     let mut grant_refusals = 0;
     // Other nodes were tried after a failure, so `min_ack` copies are enough now.
     let mut replaced = false;
+    let mut stripe_tries = if wish.to_stripe.is_some() { MAX_STRIPE_TRIES } else { 0 };
     loop {
         let enough = holders.len() >= min_ack;
-        let plan = upload.planner.place(wish.id, wish.bytes.len() as u64, wish.must_send);
+        let plan = upload.planner.place(
+            wish.id,
+            wish.bytes.len() as u64,
+            wish.must_send,
+            stripe_tries > 0 && receipts.is_empty(),
+        );
         let error = match deadline.bound(plan).await {
-            Ok(plan) if plan.stored && receipts.is_empty() => return Ok(receipts),
+            Ok(plan) if plan.stored && receipts.is_empty() => {
+                return Ok(Durability { receipts, stripe: None });
+            }
+            Ok(plan) if plan.data_shards > 0 && stripe_tries > 0 => {
+                let chunk = wish.to_stripe.expect("there are no tries without it");
+                if let Some(stripe) = write_stripe(upload, chunk, plan, &deadline).await? {
+                    return Ok(Durability { receipts: Vec::new(), stripe: Some(stripe) });
+                }
+                stripe_tries -= 1;
+                continue;
+            }
             Ok(plan) => {
                 let nodes = lacking(plan.nodes, &holders, target);
                 if nodes.is_empty() && enough {
-                    return Ok(receipts);
+                    return Ok(Durability { receipts, stripe: None });
                 }
                 let mut sent = 0;
                 let parcel = Parcel {
@@ -153,6 +189,7 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
                     bytes: wish.bytes,
                     nodes: &nodes,
                     known: wish.known,
+                    stripe: None,
                 };
                 let answer = send(&upload.client, parcel, &deadline, &mut sent).await;
                 upload.progress.add_sent(sent);
@@ -161,7 +198,7 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
                         let failed = note_answer(upload, &nodes, response, &mut receipts, &mut holders);
                         let enough = holders.len() >= min_ack;
                         if enough && (failed == 0 || replaced || holders.len() >= target) {
-                            return Ok(receipts);
+                            return Ok(Durability { receipts, stripe: None });
                         }
                         replaced = true;
                         DfsError::new(
@@ -179,21 +216,25 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Vec<Bytes
                     Err(SendError::Busy(error)) => error,
                     Err(SendError::Node(error)) => {
                         if enough && replaced {
-                            return Ok(receipts);
+                            return Ok(Durability { receipts, stripe: None });
                         }
                         replaced = true;
                         error
                     }
                 }
             }
-            Err(_) if enough => return Ok(receipts),
+            Err(_) if enough => return Ok(Durability { receipts, stripe: None }),
             Err(error) if error.is_retryable() => error,
             Err(error) if error.code == ErrorCode::NotEnoughNodes && start.elapsed() < SHORTAGE => error,
             Err(error) => return Err(error),
         };
         let pause = backoff.pause();
         if pause >= deadline.remaining() {
-            return if holders.len() >= min_ack { Ok(receipts) } else { Err(error) };
+            return if holders.len() >= min_ack {
+                Ok(Durability { receipts, stripe: None })
+            } else {
+                Err(error)
+            };
         }
         sleep(pause).await;
     }

@@ -21,6 +21,7 @@ mod resume;
 mod send;
 mod single;
 mod source;
+mod stripe;
 mod tap;
 mod writer;
 

@@ -51,8 +51,8 @@ impl Pages {
         self.held_bytes += held_bytes(&chunk);
         let offset = chunk.offset;
         self.ready.insert(chunk.index, chunk);
-        while self.contiguous() >= page_chunks(self.next) {
-            self.append(page_chunks(self.next)).await?;
+        while self.contiguous() >= self.page_length() {
+            self.append(self.page_length()).await?;
         }
         if self.held_bytes > self.may_hold && matches!(self.again, Again::Never) && offset < SHORT_PAGES_BELOW
         {
@@ -68,7 +68,7 @@ impl Pages {
     /// Appends what is there, and does not wait until a page is full.
     pub async fn append_ready(&mut self) -> Result<()> {
         while self.contiguous() > 0 {
-            self.append(self.contiguous().min(page_chunks(self.next))).await?;
+            self.append(self.contiguous().min(self.page_length())).await?;
         }
         Ok(())
     }
@@ -77,6 +77,12 @@ impl Pages {
     pub async fn finish(&mut self) -> Result<()> {
         self.append_ready().await?;
         if self.ready.is_empty() { Ok(()) } else { Err(internal("chunks are missing between others")) }
+    }
+
+    /// A stripe names up to 20 shards, so a page that has one must be short to fit a command.
+    fn page_length(&self) -> usize {
+        let has_stripes = self.ready.values().any(|chunk| chunk.proof.stripe.is_some());
+        page_chunks(if has_stripes { 0 } else { self.next })
     }
 
     fn contiguous(&self) -> usize {
@@ -126,9 +132,14 @@ impl Pages {
                 Some(held) => held.sealed.clone(),
                 None => self.seal_again(chunk).await?,
             };
-            let wish =
-                Wish { id: chunk.id, bytes: &sealed, must_send: true, known: need.need == Need::Touch };
-            chunk.receipts = deliver(&self.upload, wish).await?;
+            let wish = Wish {
+                id: chunk.id,
+                bytes: &sealed,
+                must_send: true,
+                known: need.need == Need::Touch,
+                to_stripe: None,
+            };
+            chunk.proof = deliver(&self.upload, wish).await?;
         }
         Ok(())
     }
@@ -170,7 +181,8 @@ async fn append_page(client: &Client, upload: &Upload, first: u32, page: &[DoneC
             chunk_id: chunk.id.to_vec().into(),
             size: chunk.size,
             secret: chunk.secret.expose().to_vec().into(),
-            receipts: chunk.receipts.clone(),
+            receipts: chunk.proof.receipts.clone(),
+            stripe: chunk.proof.stripe.clone(),
         })
         .collect();
     let build = |mutation| v1::AppendPageRequest {

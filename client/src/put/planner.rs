@@ -36,9 +36,16 @@ impl Planner {
     }
 
     /// The nodes for a sealed chunk, or the answer that the cluster has it already.
-    pub async fn place(&self, id: ChunkId, sealed_length: u64, must_send: bool) -> Result<v1::ChunkPlan> {
+    pub async fn place(
+        &self,
+        id: ChunkId,
+        sealed_length: u64,
+        must_send: bool,
+        may_stripe: bool,
+    ) -> Result<v1::ChunkPlan> {
         let (answer, answered) = oneshot::channel();
-        let chunk = v1::SealedChunk { index: 0, chunk_id: id.to_vec().into(), sealed_length, must_send };
+        let chunk =
+            v1::SealedChunk { index: 0, chunk_id: id.to_vec().into(), sealed_length, must_send, may_stripe };
         self.ask(Ask::Place { chunk, answer }).await?;
         answered.await.map_err(|_| gone())?
     }

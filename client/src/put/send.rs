@@ -47,6 +47,8 @@ pub(crate) struct Parcel<'a> {
     pub nodes: &'a [v1::PlannedNode],
     /// The nodes probably have it, so that the header alone may be enough.
     pub known: bool,
+    /// The one node is to store it as this stripe.
+    pub stripe: Option<v1::StripePut>,
 }
 
 /// Sends and waits for receipts. `sent` grows by the bytes that went out.
@@ -74,6 +76,7 @@ pub(crate) async fn send(
         request_id: request_id.clone(),
         // A chunk that fits into one message is sent with its header, because asking first would take longer.
         ask_first: parcel.known || parcel.bytes.len() > DATA_MESSAGE_BYTES,
+        stripe: parcel.stripe.clone(),
     };
     let meter = Arc::new(Meter::new());
     let stop = CancellationToken::new();

@@ -46,8 +46,9 @@ impl Client {
         let secret = session.planner.secret(&hash).await?;
         let key = secret.clone();
         let sealed = blocking(move || seal_in_place(&key, buffer)).await??;
-        let wish = Wish { id: sealed.id, bytes: &sealed.bytes, must_send: false, known: false };
-        let receipts = deliver(&session, wish).await?;
+        let wish =
+            Wish { id: sealed.id, bytes: &sealed.bytes, must_send: false, known: false, to_stripe: None };
+        let receipts = deliver(&session, wish).await?.receipts;
         Ok(PutChunk { index, chunk_id: sealed.id, size, secret, receipts })
     }
 }

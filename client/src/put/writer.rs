@@ -162,7 +162,9 @@ impl Writer {
         let (index, offset) = (self.chunks, self.bytes);
         self.chunks += 1;
         self.bytes += size;
-        self.pages.add(DoneChunk { index, id, offset, size, secret, receipts: Vec::new(), held: None }).await
+        self.pages
+            .add(DoneChunk { index, id, offset, size, secret, proof: Default::default(), held: None })
+            .await
     }
 
     /// Sends all of a source, and returns its chunks once they are durable and in pages.

@@ -247,6 +247,7 @@ impl Shared {
                     chunk_id: chunk.chunk_id.clone(),
                     secret: chunk.secret.clone(),
                     nodes: nodes.map(|(name, node)| planned(name, &node.address)).collect(),
+                    ..Default::default()
                 });
             }
             offset += chunk.size;

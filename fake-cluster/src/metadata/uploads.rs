@@ -26,7 +26,7 @@ impl Shared {
             return Err(error(ErrorCode::BucketNotFound));
         }
         let upload_id = (world.metadata.position as u128).to_be_bytes().to_vec();
-        let policy = request.policy.unwrap_or(Policy { target: 3, min_ack: 2 });
+        let policy = request.policy.unwrap_or(Policy { target: 3, min_ack: 2, ..Default::default() });
         if !request.part_of.is_empty() {
             let whole = world.metadata.uploads.get(request.part_of.as_ref());
             let whole = whole.ok_or_else(|| error(ErrorCode::UploadNotFound))?;
@@ -85,7 +85,7 @@ impl Shared {
             if !stored && nodes.len() < least {
                 return Err(error(ErrorCode::NotEnoughNodes));
             }
-            plans.push(ChunkPlan { index: chunk.index, stored, nodes });
+            plans.push(ChunkPlan { index: chunk.index, stored, nodes, ..Default::default() });
         }
         Ok(Response::new(PlanChunksResponse {
             secrets: secrets.collect(),

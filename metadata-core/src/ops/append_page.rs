@@ -2,7 +2,8 @@
 //!
 //! Each chunk needs `min_ack` copies that count. The state knows some of them already, and the receipts that
 //! the client shows add others if they are good (`rules/purges.rs::fit`). If copies are missing, the error says
-//! for each chunk what to do.
+//! for each chunk what to do. A stripe counts as so many copies as it takes failures to lose it. Either form will do,
+//! because a chunk may be converted between its plan and its page.
 
 use dfs_proto::v1;
 use dfs_types::error::{ChunkNeed, Need};
@@ -12,6 +13,8 @@ use dfs_types::limits::{
 use dfs_types::{DfsError, ErrorCode, RealmId, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
+use crate::policy::reference_target;
+use crate::query::{self, CopyView, StripeView};
 use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::pages::{self, Entry, PageStarts, Pages};
@@ -22,6 +25,7 @@ use crate::rules::chunks::{self, settle};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_4};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::purges::{Unfit, fit};
+use crate::rules::stripes::OfferedStripe;
 use crate::rules::{buckets, recovery, uploads, usage};
 
 /// Length of the sealed secrets: a nonce, 32 bytes for each chunk, and a tag.
@@ -55,6 +59,7 @@ pub(super) fn check(c: &v1::AppendPage) -> Check {
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
         list.stored.iter().try_for_each(forms::stored)?;
+        list.stripe.iter().try_for_each(forms::stripe)?;
     }
     Ok(())
 }
@@ -88,7 +93,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AppendPage) -> OpResult {
     let referenced = c.referenced && ctx.feature_level()? >= RELEASE_0_4;
     let mut needs = Vec::new();
     for (place, (entry, named)) in entries.iter().zip(&c.locations).enumerate() {
-        let shown = Shown { stored: &named.stored, referenced };
+        let shown = Shown { stored: &named.stored, stripe: named.stripe.as_ref(), referenced };
         match reference(ctx, ChunkKey { realm, chunk: entry.chunk }, entry, &shown, &policy)? {
             Ok(copies) => upload.copies = upload.copies.min(copies),
             Err(need) => needs.push(ChunkNeed { index: c.first_index + place as u32, need }),
@@ -164,6 +169,7 @@ fn repeated(ctx: &Ctx<'_>, id: UploadId, upload: &v1::UploadRow, c: &v1::AppendP
 struct Shown<'c> {
     /// From receipts.
     stored: &'c [v1::StoredAt],
+    stripe: Option<&'c v1::NewStripe>,
     /// The chunk may count as it is if somebody refers to it already and a node has it: the cluster keeps its copies, and
     /// makes new ones.
     referenced: bool,
@@ -180,11 +186,11 @@ fn reference(
     let before = ctx.get::<Chunks>(&key)?;
     let mut row = match &before {
         // The id is the hash of the sealed bytes, so the length must be the same.
-        Some(row) if row.sealed_length != entry.sealed_length() => {
+        Some(row) if row.sealed_length != entry.sealed_length() || chunks::is_shard(row) => {
             return refuse(ErrorCode::ManifestMismatch, format!("chunk {} has another length", key.chunk));
         }
         Some(row) => row.clone(),
-        None if shown.stored.is_empty() => return Ok(Err(Need::Send)),
+        None if shown.stored.is_empty() && shown.stripe.is_none() => return Ok(Err(Need::Send)),
         None => v1::ChunkRow { sealed_length: entry.sealed_length(), ..Default::default() },
     };
     let mut too_old = 0;
@@ -206,27 +212,51 @@ fn reference(
         }
     }
     let seen = recovery::seen_since(ctx, &row)?;
-    let (copies, domains) = chunks::counting(ctx, &seen)?;
+    let (mut copies, domains) = chunks::counting(ctx, &seen)?;
     let spread = ctx.eligible_domains()?.min(policy.min_ack as usize);
-    let is_kept = shown.referenced && !row.refs.is_empty() && is_somewhere(ctx, &row)?;
-    if !is_kept && (copies < policy.min_ack || domains < spread) {
+    let mut is_durable = copies >= policy.min_ack && domains >= spread;
+    let offer = shown.stripe.map(|stripe| OfferedStripe::new(ctx, key, &row, stripe)).transpose()?;
+    let offer = offer.flatten().filter(|offer| offer.suits(&row));
+    let stripe = match &offer {
+        Some(offer) => Some(offer.view.clone()),
+        None if row.stripe.is_some() => ctx.view(key, &row)?.stripe.map(|stripe| *stripe),
+        None => None,
+    };
+    if let Some(stripe) = &stripe {
+        let since = query::recovered_at(ctx.kv())?;
+        let counts = |_, copy: &CopyView| copy.counts() && copy.epoch >= since;
+        let shards = stripe.copies_where(counts);
+        // A stripe without a spare shard is never enough, and no code is asked to survive more than one domain.
+        is_durable |=
+            shards >= policy.min_ack.max(2) && stripe.domains_where(counts) as usize >= spread.min(2);
+        copies = copies.max(shards);
+    }
+    let is_kept = shown.referenced && !row.refs.is_empty() && is_somewhere(ctx, &row, stripe.as_ref())?;
+    if !is_kept && !is_durable {
         // If enough nodes have the chunk and only their epochs are too old, touching it is enough.
         let enough = copies + too_old >= policy.min_ack;
         return Ok(Err(if too_old > 0 && enough { Need::Touch } else { Need::Send }));
     }
-    chunks::add_reference(&mut row.refs, policy.target);
+    chunks::add_reference(&mut row.refs, reference_target(Some(*policy)));
+    if let Some(offer) = offer {
+        offer.attach(ctx, &mut row)?;
+    }
     settle(ctx, key, before.as_ref(), Some(row))?;
     Ok(Ok(copies))
 }
 
-/// Whether any node has the chunk, also if it is down now.
-fn is_somewhere(ctx: &mut Ctx<'_>, row: &v1::ChunkRow) -> Result<bool, RowError> {
+/// Whether any node has the chunk, or enough nodes have its shards, also if they are down now.
+fn is_somewhere(
+    ctx: &mut Ctx<'_>,
+    row: &v1::ChunkRow,
+    stripe: Option<&StripeView>,
+) -> Result<bool, RowError> {
     for location in &row.locations {
         if ctx.holder(location.incarnation_number)?.current {
             return Ok(true);
         }
     }
-    Ok(false)
+    Ok(stripe.is_some_and(|stripe| stripe.copies_where(|_, copy| copy.holder.current) > 0))
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
             policy: upload.policy,
             ..Default::default()
         };
-        change_versions(ctx, id, &mut manifest, None, Some(wanted));
+        change_versions(ctx, id, &mut manifest, None, Some(crate::policy::reference_target(policy)));
         ctx.put::<Manifests>(&id, &manifest);
         ctx.count().manifests += 1;
     }

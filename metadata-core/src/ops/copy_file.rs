@@ -51,7 +51,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
     let policy = policy_for(ctx, &bucket, false, source.policy)?;
     let wanted = policy.unwrap_or_default().target;
     // This comes before the old content of the target is dropped, because that may have the same manifest.
-    manifests::share(ctx, &source, wanted)?;
+    manifests::share(ctx, &source, crate::policy::reference_target(policy))?;
     let file = Wanted::file(&bucket, &c.key);
     let row = v1::VersionRow {
         sealed_root: c.sealed_root.clone(),

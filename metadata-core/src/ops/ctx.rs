@@ -8,11 +8,12 @@ use dfs_types::{CredentialId, DfsError, ErrorCode, FileId, Incarnation, Principa
 
 use crate::access::{Action, Answer, EVERYONE, S3Action, Target, Viewer, Wish, access, forbidden_by_policy};
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
+use crate::query::{self, ChunkView};
 use crate::rights::{self, Caller, Operation};
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::meta::{Clock, ClusterMeta, Counters, Field};
 use crate::rows::nodes::Nodes;
-use crate::rows::{self, Row, RowError};
+use crate::rows::{self, ChunkKey, Row, RowError};
 use crate::rules::features;
 use crate::rules::roster::{Holder, Roster};
 use crate::rules::usage::Accounts;
@@ -260,6 +261,11 @@ impl<'a> Ctx<'a> {
 
     pub fn holder(&mut self, number: u32) -> Result<&Holder, RowError> {
         self.roster.holder(&self.tx, number)
+    }
+
+    /// A chunk as queries see it, if it had this row.
+    pub fn view(&mut self, key: ChunkKey, row: &v1::ChunkRow) -> Result<ChunkView, RowError> {
+        query::view(&self.tx, &mut self.roster, key, row)
     }
 
     /// Writes a node's row, and forgets what was looked up of nodes before.

@@ -4,6 +4,7 @@
 mod accept_certificate;
 mod add_locations;
 mod add_published;
+mod add_stripes;
 mod allow_node;
 mod append_page;
 mod begin_recovery;
@@ -19,6 +20,7 @@ pub(crate) mod ctx;
 mod delete_file;
 mod doubt_locations;
 mod drop_bucket;
+mod drop_forms;
 mod drop_node;
 mod end_recovery;
 mod end_sessions;
@@ -85,6 +87,10 @@ mod access_list_tests;
 mod access_tests;
 #[cfg(test)]
 mod allowance_tests;
+#[cfg(test)]
+mod erasure_model;
+#[cfg(test)]
+mod erasure_tests;
 #[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
@@ -232,6 +238,8 @@ operations! {
     Unpublish => unpublish,
   }
   level 9 {
+    AddStripes => add_stripes,
+    DropForms => drop_forms,
     HashRows => hash_rows,
     ScrubState => scrub_state,
   }

@@ -8,10 +8,11 @@ use super::ctx::{Ctx, OpResult};
 use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::trash::Trash;
-use crate::rules::chunks::{key_of, settle};
+use crate::rules::chunks::{is_shard, key_of, settle};
 use crate::rules::forms::{self, Check};
 use crate::rules::purges;
 use crate::rules::recovery;
+use crate::rules::stripes::{self, ShardBytes};
 
 pub(super) fn check(c: &v1::PurgeChunks) -> Check {
     forms::batch(c.chunks.len(), "chunks")?;
@@ -28,17 +29,14 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeChunks) -> OpResult {
         let key = key_of(trashed.chunk.as_ref().expect("checked"))?;
         ctx.work_off::<Trash>(&(trashed.since, key));
         let unchanged = |row: &v1::ChunkRow| {
-            row.refs.is_empty() && row.trash_since != 0 && row.trash_since == trashed.since
+            row.refs.is_empty() && row.trash_since != 0 && row.trash_since == trashed.since && !is_shard(row)
         };
         let Some(row) = ctx.get::<Chunks>(&key)?.filter(unchanged) else { continue };
-        for location in &row.locations {
-            if ctx.holder(location.incarnation_number)?.current {
-                purges::order_purge(ctx, key, location.incarnation_number)?;
-            }
-        }
+        purges::order_purges(ctx, key, &row)?;
+        let shards = stripes::detach(ctx, key, &mut row.clone(), ShardBytes::Delete)?;
         settle(ctx, key, Some(&row), None)?;
         // Each purge leaves a fact for each copy, so each deletes twice as many old ones.
-        purges::forget_facts(ctx, 2 * row.locations.len())?;
+        purges::forget_facts(ctx, 2 * (row.locations.len() + shards))?;
         count += 1;
     }
     Ok(v1::CommandResult { count, ..Default::default() })

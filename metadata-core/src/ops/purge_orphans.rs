@@ -29,7 +29,7 @@ use super::ctx::{Ctx, OpResult};
 use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::purged::PendingPurges;
-use crate::rules::chunks::{counting, key_of, location, wanted};
+use crate::rules::chunks::{key_of, location, wanted};
 use crate::rules::forms::{self, Check};
 use crate::rules::purges;
 use crate::rules::recovery;
@@ -59,7 +59,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeOrphans) -> OpResult {
             continue;
         }
         if let Some(mut row) = ctx.get::<Chunks>(&key)? {
-            let (copies, _) = counting(ctx, &row)?;
+            let copies = ctx.view(key, &row)?.present;
             if location(&mut row, number).is_some() || copies < wanted(&row) {
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, locks, usage, versioning};
+use crate::rules::{access_lists, features, locks, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -36,6 +36,7 @@ pub(super) fn known_versioning(kind: i32) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
     ctx.require(Operation::CreateBucket)?;
+    features::permit_policy(ctx, c.policy)?;
     let id = BucketId::from_slice(&c.bucket_id)?;
     let name = Tail(c.name.clone());
     // All users share the names of buckets. So the error says that a name is taken, but not by whom.
@@ -98,11 +99,11 @@ mod tests {
         assert_eq!(bad(|c| c.name = "Photos".into()), ErrorCode::InvalidName);
         assert_eq!(bad(|c| c.policy = None), ErrorCode::InvalidArgument);
         assert_eq!(
-            bad(|c| c.policy = Some(v1::Policy { target: 2, min_ack: 3 })),
+            bad(|c| c.policy = Some(v1::Policy { target: 2, min_ack: 3, ..Default::default() })),
             ErrorCode::InvalidArgument
         );
         assert_eq!(
-            bad(|c| c.policy = Some(v1::Policy { target: 17, min_ack: 3 })),
+            bad(|c| c.policy = Some(v1::Policy { target: 17, min_ack: 3, ..Default::default() })),
             ErrorCode::InvalidArgument
         );
         assert_eq!(bad(|c| c.bucket_id = vec![1; 15].into()), ErrorCode::InvalidArgument);

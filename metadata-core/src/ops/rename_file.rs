@@ -123,7 +123,7 @@ fn write_over(
     // Under the new name it is a new version, which gets what the bucket gives to each.
     row.lock = None;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
-    manifests::share(ctx, &row, row.policy.unwrap_or_default().target)?;
+    manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;
     let new = unused_id(ctx.position);
     let target =
         Target { bucket_id, bucket, key: &c.to, file_id: new, spare_id: new, if_version: c.if_to_version };

@@ -16,6 +16,7 @@ use crate::rows::dropping::Dropping;
 use crate::rows::expiry::Expiries;
 use crate::rows::node_chunks::NodeChunks;
 use crate::rows::purged::PendingPurges;
+use crate::rows::recodings::Recodings;
 use crate::rows::requests::RequestsByPosition;
 use crate::rows::trash::Trash;
 use crate::rows::uploads::UploadsByActivity;
@@ -44,6 +45,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetAside) -> OpResult {
 fn read(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> {
     match Kind::of(key) {
         Some(Kind::Deficit) => read_chunk(ctx, decode::<Deficits>(key, value)?.0.1)?,
+        Some(Kind::Recoding) => read_chunk(ctx, decode::<Recodings>(key, value)?.0)?,
         Some(Kind::NodeChunk) => read_chunk(ctx, decode::<NodeChunks>(key, value)?.0.1)?,
         Some(Kind::ManifestConversion) => {
             let (manifest, row) = decode::<ManifestConversions>(key, value)?;
@@ -65,8 +67,7 @@ fn read_row<R: Row>(key: &[u8], value: &[u8]) -> Result<(), RowError> {
 }
 
 fn read_chunk(ctx: &mut Ctx<'_>, key: ChunkKey) -> Result<(), Fault> {
-    for location in ctx.must_get::<Chunks>(&key)?.locations {
-        ctx.holder(location.incarnation_number)?;
-    }
+    let row = ctx.must_get::<Chunks>(&key)?;
+    ctx.view(key, &row)?;
     Ok(())
 }

@@ -43,6 +43,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucket) -> OpResult {
         ctx.must_not_be_forbidden(Target::of(&bucket), S3Action::PutBucketObjectLockConfiguration)?;
     }
     if let Some(policy) = c.policy {
+        features::permit_policy(ctx, c.policy)?;
         bucket.policy = Some(policy);
         if ctx.feature_level()? >= RELEASE_0_2 {
             let position = ctx.position;

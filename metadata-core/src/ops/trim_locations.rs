@@ -1,10 +1,11 @@
 //! TrimLocations: takes away copies that are too many, or are on a node that drains or is down. It does so only
-//! if enough copies remain, in as many domains as before or as are needed.
+//! if enough copies remain, in as many domains as before or as are needed. A copy of a shard goes only if its
+//! stripe then survives as many failures as before.
 
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
-use crate::rules::chunks::{counting, wanted};
+use crate::rules::chunks::{counting, is_shard, wanted};
 use crate::rules::forms::{self, Check};
 use crate::rules::locations::change_listed;
 use crate::rules::purges;
@@ -18,6 +19,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrimLocations) -> OpResult {
     let keeps_trash = recovery::is_open(ctx)?;
     change_listed(ctx, &c.changes, |ctx, listed| {
         let (_, spread_before) = counting(ctx, &listed.row)?;
+        if is_shard(&listed.row) && !ctx.view(listed.key, &listed.row)?.stripe_can_spare(listed.number) {
+            return Ok(false);
+        }
         listed.take();
         let (copies, spread) = counting(ctx, &listed.row)?;
         let target = wanted(&listed.row);

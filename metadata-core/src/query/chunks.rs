@@ -1,16 +1,18 @@
 //! Chunks with their copies.
 
 use dfs_proto::v1;
-use dfs_types::{ChunkId, DfsError, RealmId};
+use dfs_types::{ChunkId, DfsError, ErasureCode, RealmId};
 
 use super::cluster::cluster;
 use super::read::{manifest_id, page_entries};
+use super::stripes::{self, StripeView};
 use crate::access::Viewer;
 use crate::kv::KvRead;
 use crate::rows::chunks::Chunks;
 use crate::rows::pages::Pages;
 use crate::rows::{self, ChunkKey, RowError};
 use crate::rules::roster::{Holder, Roster};
+use crate::rules::stripes::wanted_code;
 
 /// A chunk, and the nodes that have it.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,11 +21,17 @@ pub struct ChunkView {
     pub sealed_length: u64,
     /// How many copies it should have: the most that a file with this chunk wants. 0 in trash.
     pub wanted: u32,
-    /// Copies that count: those that are not doubted, on nodes that are up or suspect.
+    /// Copies that count: those that are not doubted, on nodes that are up or suspect. For a coded chunk it is the number
+    /// of nodes that must fail to lose it. Replicas and shards are never added up.
     pub present: u32,
     /// The position at which it got into trash. 0: a file refers to it.
     pub trash_since: u64,
+    /// Its replicas.
     pub copies: Vec<CopyView>,
+    /// The code with which it should be kept. None: as replicas.
+    pub erasure: Option<ErasureCode>,
+    /// Its shards. If it is a shard itself: the stripe of which it is a part.
+    pub stripe: Option<Box<StripeView>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -69,25 +77,37 @@ pub(super) fn view_chunk(kv: &dyn KvRead, roster: &mut Roster, key: ChunkKey) ->
     view(kv, roster, key, &row)
 }
 
-pub(super) fn view(
+pub(crate) fn view(
     kv: &dyn KvRead,
     roster: &mut Roster,
     key: ChunkKey,
     row: &v1::ChunkRow,
 ) -> Result<ChunkView, RowError> {
+    let mut chunk = ChunkView {
+        key,
+        sealed_length: row.sealed_length,
+        wanted: crate::rules::chunks::wanted(row),
+        present: 0,
+        trash_since: row.trash_since,
+        copies: copies(kv, roster, row)?,
+        erasure: wanted_code(row),
+        stripe: stripes::view(kv, roster, key, row)?.map(Box::new),
+    };
+    chunk.present = chunk.copies_where(|_, copy| copy.counts());
+    Ok(chunk)
+}
+
+pub(super) fn copies(
+    kv: &dyn KvRead,
+    roster: &mut Roster,
+    row: &v1::ChunkRow,
+) -> Result<Vec<CopyView>, RowError> {
     let mut copies = Vec::with_capacity(row.locations.len());
     for location in &row.locations {
         let holder = roster.holder(kv, location.incarnation_number)?.clone();
         copies.push(CopyView { holder, epoch: location.epoch, doubted: location.doubted });
     }
-    Ok(ChunkView {
-        key,
-        sealed_length: row.sealed_length,
-        wanted: row.refs.iter().map(|refs| refs.target).max().unwrap_or(0),
-        present: copies.iter().filter(|copy| copy.counts()).count() as u32,
-        trash_since: row.trash_since,
-        copies,
-    })
+    Ok(copies)
 }
 
 /// The first place at which a version lists this chunk, and the chunk's copies. It reads the pages one after
@@ -152,7 +172,7 @@ pub fn lost_chunk(
 ) -> Result<(Option<u32>, Option<u32>), DfsError> {
     let mut lost = None;
     let next_index = look_at_page(kv, version, first_index, |index, view| {
-        if lost.is_none() && !view.copies.iter().any(|copy| copy.holder.is_read()) {
+        if lost.is_none() && view.copies_where(|_, copy| copy.holder.is_read()) == 0 {
             lost = Some(index);
         }
     })?;

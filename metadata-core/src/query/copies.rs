@@ -320,6 +320,7 @@ impl Walk<'_> {
                 chunk.wanted = chunk.wanted.max(asked);
                 if let Some(listed) = self.page.listed.last_mut() {
                     listed.chunks.push((first + place as u32, chunk.clone()));
+                    self.looked_at += chunk.own_stripe().map_or(0, |stripe| stripe.shards.len());
                 }
                 let fewer = worst.as_ref().is_none_or(|(_, least)| chunk.present < least.present);
                 if chunk.present < chunk.wanted && fewer {

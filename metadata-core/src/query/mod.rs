@@ -22,6 +22,7 @@ mod principals;
 mod published;
 mod read;
 mod sessions;
+mod stripes;
 mod uploads;
 mod usage;
 mod work;
@@ -46,6 +47,7 @@ pub use buckets::{
     buckets_page, first_bucket_of,
 };
 pub use certificates::revoked_certificates;
+pub(crate) use chunks::view;
 pub use chunks::{
     ChunkView, CopyView, WorstChunk, begins_page, chunk, chunk_of_version, lost_chunk, own_chunk, worst_chunk,
 };
@@ -85,6 +87,7 @@ pub use published::{
 };
 pub use read::{Window, WindowChunk, inline, window};
 pub use sessions::{password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key};
+pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
 pub use uploads::{multiparts_page, part, parts_page, upload, upload_chunks, upload_entries, upload_for};
 pub use usage::{bucket_usage, may_begin_multipart, owner_usage, usage_to_count, versions_without_room};
 pub use work::{

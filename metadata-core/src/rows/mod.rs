@@ -38,6 +38,7 @@ pub mod permissions;
 pub mod principals;
 pub mod published;
 pub mod purged;
+pub mod recodings;
 pub mod recovery;
 pub mod requests;
 pub mod revoked_certificates;
@@ -102,6 +103,7 @@ kinds! {
     Purged = 0x54,
     PurgedByPosition = 0x55,
     PendingPurge = 0x56,
+    Recoding = 0x5a,
     Node = 0x60,
     Incarnation = 0x61,
     IncarnationNumber = 0x62,
@@ -155,6 +157,7 @@ impl Kind {
                 | Kind::UploadTombstone
                 | Kind::NodeChunk
                 | Kind::Deficit
+                | Kind::Recoding
                 | Kind::Trash
                 | Kind::PurgedByPosition
                 | Kind::PendingPurge

@@ -1,13 +1,15 @@
 //! Writes the rows of chunks. No other file does. With a chunk's row it writes what follows from it: the lists
-//! of chunks by node, the list of chunks that lack copies, the trash and the counters.
+//! of chunks by node, the list of chunks that lack copies, the trash and the counters. A shard has such a row too
+//! (`stripes.rs`).
 
 use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 
-use super::lower;
+use super::{lower, stripes};
 use crate::ops::ctx::{Ctx, Fault};
+use crate::policy::copies_of;
 use crate::rows::chunks::Chunks;
 use crate::rows::deficits::{Deficits, LEAVING, LOST};
 use crate::rows::node_chunks::NodeChunks;
@@ -20,7 +22,16 @@ pub(crate) fn key_of(chunk: &v1::ChunkKey) -> Result<ChunkKey, Fault> {
 
 /// How many copies a chunk should have: the most that one of its references wants. 0 without references.
 pub(crate) fn wanted(row: &v1::ChunkRow) -> u32 {
-    row.refs.iter().map(|refs| refs.target).max().unwrap_or(0)
+    row.refs.iter().map(|refs| copies_of(refs.target)).max().unwrap_or(0)
+}
+
+pub(crate) fn is_shard(row: &v1::ChunkRow) -> bool {
+    !row.shard_of.is_empty()
+}
+
+/// How many locations this row should list. A coded chunk has them in the rows of its shards.
+pub(crate) fn pieces_wanted(row: &v1::ChunkRow) -> u32 {
+    if row.stripe.is_some() { 0 } else { wanted(row) }
 }
 
 /// Adds one reference to a list that is ordered by target.
@@ -57,7 +68,7 @@ pub(crate) fn note_location(row: &mut v1::ChunkRow, number: u32, epoch: u64) {
     }
 }
 
-/// How many copies count, and in how many domains they are.
+/// How many replicas count, and in how many domains they are.
 pub(crate) fn counting(ctx: &mut Ctx<'_>, row: &v1::ChunkRow) -> Result<(u32, usize), RowError> {
     let mut domains = BTreeSet::new();
     let mut copies = 0;
@@ -94,8 +105,27 @@ pub(crate) fn deficit_mark(copies: u32, leaving: u32, wanted: u32) -> u32 {
 }
 
 /// Writes a chunk's row, or deletes it, together with every row and counter that follows from it. `before` is the row
-/// that the state has now.
+/// that the state has now. A change of a shard reaches its chunk, and one of a chunk reaches its shards.
 pub(crate) fn settle(
+    ctx: &mut Ctx<'_>,
+    key: ChunkKey,
+    before: Option<&v1::ChunkRow>,
+    after: Option<v1::ChunkRow>,
+) -> Result<(), RowError> {
+    let parent = after.as_ref().map(|row| stripes::parent_of(key, row)).transpose()?.flatten();
+    if let (Some(before), Some(after)) = (before, &after)
+        && before.refs.is_empty() != after.refs.is_empty()
+    {
+        stripes::pass_references_on(ctx, key, after)?;
+    }
+    settle_row(ctx, key, before, after)?;
+    let Some(parent) = parent else { return Ok(()) };
+    let row = ctx.must_get::<Chunks>(&parent)?;
+    settle_row(ctx, parent, Some(&row), Some(row.clone()))
+}
+
+/// [`settle`] for this row alone.
+pub(super) fn settle_row(
     ctx: &mut Ctx<'_>,
     key: ChunkKey,
     before: Option<&v1::ChunkRow>,
@@ -107,18 +137,24 @@ pub(crate) fn settle(
     let mut row = after.unwrap_or_default();
     let in_trash = exists && row.refs.is_empty();
     settle_locations(ctx, key, old, &row, in_trash)?;
-    settle_trash(ctx, key, old, &mut row, in_trash);
-    settle_deficit(ctx, key, old, &mut row)?;
+    if is_shard(old) || is_shard(&row) {
+        // Its chunk stands for it in the trash and among the deficits.
+        row.trash_since = if in_trash { ctx.position } else { 0 };
+    } else {
+        settle_trash(ctx, key, old, &mut row, in_trash);
+        settle_deficit(ctx, key, old, &mut row)?;
+        stripes::settle_form(ctx, key, old, &mut row);
+        match (before.is_some(), exists) {
+            (false, true) => ctx.count().chunks += 1,
+            (true, false) => lower(&mut ctx.count().chunks, 1),
+            _ => {}
+        }
+    }
 
-    let (had, has) = (u64::from(wanted(old)), u64::from(wanted(&row)));
+    let (had, has) = (u64::from(pieces_wanted(old)), u64::from(pieces_wanted(&row)));
     if had != has {
         let all = &mut ctx.count().wanted_copies;
         *all = (*all + has).saturating_sub(had);
-    }
-    match (before.is_some(), exists) {
-        (false, true) => ctx.count().chunks += 1,
-        (true, false) => lower(&mut ctx.count().chunks, 1),
-        _ => {}
     }
     if exists {
         ctx.put::<Chunks>(&key, &row);
@@ -191,8 +227,12 @@ fn settle_deficit(
     old: &v1::ChunkRow,
     row: &mut v1::ChunkRow,
 ) -> Result<(), RowError> {
-    let (copies, _) = counting(ctx, row)?;
-    let leaving = leaving(ctx, row)?;
+    let (copies, leaving) = if row.stripe.is_some() {
+        let chunk = ctx.view(key, row)?;
+        (chunk.present, chunk.leaving())
+    } else {
+        (counting(ctx, row)?.0, leaving(ctx, row)?)
+    };
     row.deficit = deficit_mark(copies, leaving, wanted(row));
     if old.deficit != row.deficit {
         if old.deficit != 0 {

@@ -6,6 +6,7 @@
 //! knows the new level. A new field of an old command needs a new level too, if an older build would ignore it.
 
 use bytes::Bytes;
+use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, ErrorCode};
 
@@ -64,6 +65,12 @@ pub(crate) fn needs_0_5(ctx: &Ctx<'_>) -> Result<(), Fault> {
 /// The same for feature level 6.
 pub(crate) fn needs_0_6(ctx: &Ctx<'_>) -> Result<(), Fault> {
     Ok(permitted(RELEASE_0_6, ctx.feature_level()?)?)
+}
+
+/// Refuses an erasure code below feature level 9, where members would store the policy without it.
+pub(crate) fn permit_policy(ctx: &Ctx<'_>, policy: Option<v1::Policy>) -> Result<(), Fault> {
+    let is_coded = policy.is_some_and(|policy| policy.erasure().is_some());
+    Ok(permitted(if is_coded { RELEASE_0_9 } else { 0 }, ctx.feature_level()?)?)
 }
 
 fn permitted(introduced: u32, level: u32) -> Result<(), DfsError> {

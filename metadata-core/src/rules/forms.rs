@@ -119,6 +119,24 @@ pub(crate) fn complete_policy(policy: Option<&v1::Policy>) -> Check {
     if policy.min_ack == 0 || policy.min_ack > policy.target {
         return Err(invalid(format!("min_ack is {}, 1 to target are allowed", policy.min_ack)));
     }
+    let is_coded = (policy.data_shards, policy.parity_shards) != (0, 0);
+    if is_coded && (policy.erasure().is_none() || policy.target != policy.parity_shards + 1) {
+        return Err(invalid("the erasure code is unknown, or does not fit the target"));
+    }
+    Ok(())
+}
+
+pub(crate) fn stripe(stripe: &v1::NewStripe) -> Check {
+    let (code, _) = stripe.shape.as_ref().ok_or_else(|| invalid("the shard ids are missing"))?.parse()?;
+    if stripe.shard_lengths.len() != code.shards() || stripe.stored.len() > code.shards() {
+        return Err(invalid("a stripe has one length for each shard, and at most as many locations"));
+    }
+    for shard in &stripe.stored {
+        if shard.index as usize >= code.shards() {
+            return Err(invalid(format!("{code} has no shard {}", shard.index)));
+        }
+        stored(shard.stored.as_ref().ok_or_else(|| invalid("the location is missing"))?)?;
+    }
     Ok(())
 }
 

@@ -95,6 +95,7 @@ fn uncount(tx: &mut Overlay<'_>, work: &[u8]) -> Result<(), RowError> {
     let counter = match Kind::of(work) {
         Some(Kind::Dropping) => &mut counters.dropping,
         Some(Kind::Deficit) => &mut counters.deficits,
+        Some(Kind::Recoding) => &mut counters.recodings,
         Some(Kind::PendingPurge) => &mut counters.pending_purges,
         _ => return Ok(()),
     };

@@ -3,12 +3,15 @@
 //! Versions that were copied from each other share a manifest, and their buckets may want different numbers of
 //! copies. All chunks of a page are referenced with the same number. When the highest number of the versions
 //! changes, the manifest is queued, and `ops/convert_references.rs` changes its pages one after another.
+//!
+//! Every number of copies here is a target of `policy.rs`, so it can name an erasure code too.
 
 use dfs_proto::v1;
 use dfs_types::UploadId;
 
 use super::chunks::{add_reference, drop_reference};
 use crate::ops::ctx::Ctx;
+use crate::policy::{reference_target, strongest};
 use crate::rows::RowError;
 use crate::rows::conversions::ManifestConversions;
 use crate::rows::manifests::Manifests;
@@ -21,12 +24,12 @@ pub(crate) fn page_target(page: &v1::PageRow, owners: u32) -> u32 {
 
 /// The number of copies with which a manifest was written.
 pub(crate) fn written_target(manifest: &v1::ManifestRow) -> u32 {
-    manifest.policy.unwrap_or_default().target
+    reference_target(manifest.policy)
 }
 
 /// Copies that the chunks of a manifest should have.
 pub(crate) fn wanted(manifest: &v1::ManifestRow) -> u32 {
-    manifest.wanted.iter().map(|refs| refs.target).max().unwrap_or_else(|| written_target(manifest))
+    strongest(&manifest.wanted).unwrap_or_else(|| written_target(manifest))
 }
 
 /// Another version with this content comes, and wants so many copies. Empty files have no manifest.

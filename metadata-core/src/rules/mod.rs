@@ -31,6 +31,7 @@ pub(crate) mod replacement;
 pub(crate) mod requests;
 pub(crate) mod roster;
 pub(crate) mod signing_keys;
+pub(crate) mod stripes;
 pub(crate) mod tags;
 pub(crate) mod uploads;
 pub(crate) mod usage;

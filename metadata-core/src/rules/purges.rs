@@ -59,6 +59,16 @@ pub(crate) fn order_purge(ctx: &mut Ctx<'_>, key: ChunkKey, number: u32) -> Resu
     order_delete(ctx, key, number, position)
 }
 
+/// [`order_purge`] for every copy that a row lists on a data directory that is still in the cluster.
+pub(crate) fn order_purges(ctx: &mut Ctx<'_>, key: ChunkKey, row: &v1::ChunkRow) -> Result<(), RowError> {
+    for location in &row.locations {
+        if ctx.holder(location.incarnation_number)?.current {
+            order_purge(ctx, key, location.incarnation_number)?;
+        }
+    }
+    Ok(())
+}
+
 /// Orders the node to delete its copy if that has an older epoch than `position`. Older receipts are not
 /// forbidden, so this is only for copies whose receipts do not count for another reason.
 pub(crate) fn order_delete(

@@ -66,7 +66,7 @@ pub(crate) fn end(ctx: &mut Ctx<'_>, id: UploadId, row: &v1::UploadRow) -> Resul
             kind: v1::DroppingKind::Manifest.into(),
             id: id.to_vec().into(),
             realm_id: row.realm_id.clone(),
-            target: row.policy.unwrap_or_default().target,
+            target: crate::policy::reference_target(row.policy),
             next: 0,
         };
         versions::queue(ctx, dropping);

@@ -14,6 +14,7 @@ use super::usage::{self, Content, Part};
 use super::{locks, lower, published, versioning};
 use crate::access::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
+use crate::policy::reference_target;
 use crate::rows::buckets::Buckets;
 use crate::rows::dropping::Dropping;
 use crate::rows::expiry::Expiries;
@@ -275,7 +276,7 @@ pub(crate) fn drop_version(ctx: &mut Ctx<'_>, file_id: FileId, version: u64) -> 
     ctx.delete::<Versions>(&key);
     lower(&mut ctx.count().versions, 1);
     if let Ok(manifest) = UploadId::from_slice(&row.manifest_id) {
-        drop_manifest_reference(ctx, manifest, row.policy.unwrap_or_default().target)?;
+        drop_manifest_reference(ctx, manifest, reference_target(row.policy))?;
     }
     let bucket = bucket_of(&file)?;
     if row.expires_ms != 0 {
@@ -316,10 +317,10 @@ pub(crate) fn set_policy(
     mut row: v1::VersionRow,
     policy: v1::Policy,
 ) -> Result<(), RowError> {
-    let before = row.policy.replace(policy).unwrap_or_default();
+    let before = reference_target(row.policy.replace(policy));
     if let Ok(id) = UploadId::from_slice(&row.manifest_id) {
         let mut manifest = ctx.must_get::<Manifests>(&id)?;
-        change_versions(ctx, id, &mut manifest, Some(before.target), Some(policy.target));
+        change_versions(ctx, id, &mut manifest, Some(before), Some(reference_target(row.policy)));
         ctx.put::<Manifests>(&id, &manifest);
     }
     ctx.put::<Versions>(&(file_id, Newest(version)), &row);

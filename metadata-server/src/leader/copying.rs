@@ -8,7 +8,7 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNK_BYTES, MIB};
 use dfs_types::{DfsError, ErrorCode, MonotonicMillis, NodeId, TaskId};
-use metadata_core::repair::{Avoid, Limits, LiveNode, RepairOrder};
+use metadata_core::repair::{Avoid, Limits, LiveNode, RepairOrder, StripeSources};
 use metadata_core::rows::ChunkKey;
 use metadata_core::traffic::Traffic;
 
@@ -51,6 +51,12 @@ impl Pace {
         Moving { pace: self.clone(), source: source.cloned(), target: target.cloned() }
     }
 
+    /// Counts the k shards that are read to decode something.
+    pub(super) fn begin_decoding(&self, stripe: &StripeSources, now: MonotonicMillis) -> Vec<Moving> {
+        let bytes = stripe.sealed_length / stripe.code.data_shards() as u64;
+        stripe.first_choice().map(|shard| self.begin(Some(&shard.node), None, bytes, now)).collect()
+    }
+
     /// Chunks that background work reads from the node now.
     pub(super) fn reads(&self, node: &NodeId) -> usize {
         self.lock().under_way(node).0
@@ -80,6 +86,17 @@ pub struct Failures {
 impl Failures {
     /// It is not always clear which node was to blame. So the next try uses another target and another source.
     pub fn note(&mut self, order: &RepairOrder, error: &DfsError, now: MonotonicMillis) {
+        let source = order.sources.first().filter(|_| error.code != ErrorCode::NoSpace);
+        self.blame(order.chunk, source, Some(&order.target), now);
+    }
+
+    pub(super) fn blame(
+        &mut self,
+        chunk: ChunkKey,
+        source: Option<&NodeId>,
+        target: Option<&NodeId>,
+        now: MonotonicMillis,
+    ) {
         for map in [&mut self.targets, &mut self.sources] {
             if map.len() >= MAX_FAILURES {
                 map.retain(|_, until| *until > now);
@@ -89,12 +106,8 @@ impl Failures {
             }
         }
         let until = now + FAILURE_MS;
-        self.targets.insert((order.chunk, order.target.clone()), until);
-        if error.code != ErrorCode::NoSpace
-            && let Some(first) = order.sources.first()
-        {
-            self.sources.insert((order.chunk, first.clone()), until);
-        }
+        self.targets.extend(target.map(|node| ((chunk, node.clone()), until)));
+        self.sources.extend(source.map(|node| ((chunk, node.clone()), until)));
     }
 
     pub fn avoid(&self, now: MonotonicMillis) -> Avoid {
@@ -155,7 +168,31 @@ pub(super) fn copy_limit(sealed_length: u64) -> Duration {
     COPY_BASE + Duration::from_millis(COPY_MILLIS_PER_MIB * (sealed_length.min(MAX_CHUNK_BYTES) / MIB))
 }
 
-/// Has one chunk copied. Answers the new location, which the target's receipt proves.
+/// The shards to read, with grants like `like`.
+pub(super) fn stripe_sources(
+    operations: &Operations,
+    table: &NodeTable,
+    like: &GrantFor,
+    stripe: &StripeSources,
+) -> Result<v1::StripeSources, DfsError> {
+    let grant_for = GrantFor { realm: stripe.chunk.realm.of_shards(), ..*like };
+    let mut shards = Vec::with_capacity(stripe.shards.len());
+    for shard in &stripe.shards {
+        let from = Some(operations.source(table.must_get(&shard.node)?, &grant_for, shard.id)?);
+        shards.push(v1::ShardSource { index: shard.index as u32, shard_id: shard.id.to_vec().into(), from });
+    }
+    let (data_shards, parity_shards) = stripe.code.numbers();
+    Ok(v1::StripeSources {
+        chunk: Some(stripe.chunk.into()),
+        sealed_length: stripe.sealed_length,
+        data_shards,
+        parity_shards,
+        shards,
+        make_shard: stripe.make_shard.map(|index| index as u32),
+    })
+}
+
+/// Has one chunk or shard copied, or decoded from its stripe. Answers the new location, which the target's receipt proves.
 pub(super) async fn copy(
     operations: &Operations,
     table: &NodeTable,
@@ -163,8 +200,7 @@ pub(super) async fn copy(
     pace: &Pace,
     order: &RepairOrder,
 ) -> Result<v1::LocationChange, DfsError> {
-    let unknown = |node: &NodeId| DfsError::new(ErrorCode::NodeNotFound, format!("node {node} is gone"));
-    let target = table.get(&order.target).ok_or_else(|| unknown(&order.target))?;
+    let target = table.must_get(&order.target)?;
     let task = TaskId(operations.draw16());
     // The grants are made now and not with the plan, because they must not expire before the last copy of a long plan.
     let view = operations.parts.consensus.local_view()?;
@@ -172,12 +208,9 @@ pub(super) async fn copy(
     drop(view);
     let mut sources = Vec::new();
     for node in &order.sources {
-        let at = table.get(node).ok_or_else(|| unknown(node))?;
-        sources.push(v1::ForwardTo {
-            node: Some(v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() }),
-            grant: operations.get_grant(at, &grant_for, vec![order.chunk.chunk])?.into(),
-        });
+        sources.push(operations.source(table.must_get(node)?, &grant_for, order.chunk.chunk)?);
     }
+    let decoded = order.stripe.as_ref().filter(|_| sources.is_empty());
     let request = v1::CopyChunkRequest {
         task_id: task.to_vec().into(),
         realm_id: order.chunk.realm.to_vec().into(),
@@ -186,13 +219,23 @@ pub(super) async fn copy(
         epoch,
         sources,
         term,
+        stripe: decoded.map(|stripe| stripe_sources(operations, table, &grant_for, stripe)).transpose()?,
     };
     let now = operations.now();
     let registry = &operations.parts.registry;
     let room = registry.reserve_copy(task, order.chunk.chunk, &order.target, order.sealed_length, now);
     let _moving = pace.begin(order.sources.first(), Some(&order.target), order.sealed_length, now);
-    let limit = copy_limit(order.sealed_length);
-    let answer = operations.parts.nodes.copy(&target.target(), request, limit).await;
+    let answer = match decoded {
+        Some(stripe) => {
+            let _reading = pace.begin_decoding(stripe, now);
+            operations
+                .parts
+                .nodes
+                .rebuild(&target.target(), request, 2 * copy_limit(stripe.sealed_length))
+                .await
+        }
+        None => operations.parts.nodes.copy(&target.target(), request, copy_limit(order.sealed_length)).await,
+    };
     drop(room);
     let answer = answer?;
     let receipt = operations.check_receipt(table, &answer.receipt, task.0, order.chunk.realm)?;
@@ -226,6 +269,7 @@ mod tests {
             sealed_length: 1,
             sources: vec![name("n1"), name("n2")],
             target: name("n3"),
+            stripe: None,
         };
         let mut failures = Failures::default();
         let (full, lost) = (DfsError::new(ErrorCode::NoSpace, ""), DfsError::new(ErrorCode::Unavailable, ""));

@@ -6,6 +6,7 @@
 //!
 //! - A node has a chunk that the state does not list there, with an epoch below the floor: the chunk is proposed as an
 //!   orphan. metadata-core/src/ops/purge_orphans.rs explains why this deletes nothing that is wanted.
+//!   A shard of a chunk that a file refers to is no orphan yet ([`super::stray_shards`]).
 //! - A node has such a chunk, and the chunk lacks copies: the copy is probed, touched and listed.
 //! - A listed copy is quarantined, or has an older epoch than the state has seen: the node is asked about it
 //!   ([`super::repair::settle_faults`]).

@@ -1,6 +1,7 @@
 //! The walk over what one node has: asks for a page, compares it with what the state lists there, and strikes off what is
 //! absent. `inventory.rs` says why, and decides when which node is walked over.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dfs_proto::v1;
@@ -14,6 +15,7 @@ use metadata_core::walks::PageCost;
 use tokio::time::Instant;
 
 use super::propose;
+use super::stray_shards::set_apart;
 use crate::node_registry::unclaimed::Unclaimed;
 use crate::raft::StateView;
 use crate::service::{NodeAt, Operations, location_change};
@@ -125,26 +127,29 @@ pub(super) async fn page(operations: &Operations, walk: &mut Walk) -> Result<Pag
     let comparing = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
         let compared = compared(&view, number, after, &answer)?;
-        Ok::<_, DfsError>((compared, began.elapsed().as_micros() as u64))
+        let suspects = may_be_shards(&view, &compared.orphans)?;
+        Ok::<_, DfsError>((compared, suspects, view, answer, began.elapsed().as_micros() as u64))
     });
-    let ((compared, unclaimed), leader_micros) = comparing
+    let (mut compared, suspects, view, answer, leader_micros) = comparing
         .await
         .map_err(|error| DfsError::new(ErrorCode::Internal, format!("comparing inventories: {error}")))??;
-    if let Some(unclaimed) = unclaimed {
+    let kept: BTreeSet<ChunkKey> = set_apart(operations, &at, &suspects).await?.into_iter().collect();
+    compared.orphans.retain(|key| !kept.contains(key));
+    if let Some(unclaimed) = hold_back_orphans(&view, &answer, &mut compared.orphans)? {
         walk.unclaimed.get_or_insert_default().add(unclaimed);
     }
+    drop(view);
     note(operations, &at, walk, compared).await?;
     Ok(PageCost { node_micros, leader_micros })
 }
 
-/// Compares the node's answer with what the view lists there. Only chunks that lack copies stay in `spare`. While a
-/// recovery is open, orphans are counted and left out.
+/// Compares the node's answer with what the view lists there. Only chunks that lack copies stay in `spare`.
 fn compared(
     view: &StateView,
     number: u32,
     after: Option<ChunkKey>,
     answer: &v1::InventoryResponse,
-) -> Result<(Compared, Option<Unclaimed>), DfsError> {
+) -> Result<Compared, DfsError> {
     let floor = query::clock(view)?.epoch_floor;
     let listed = query::listed_at(view, number, after, PAGE)?;
     let found = answer.entries.iter().take(PAGE).map(read).collect::<Result<Vec<_>, _>>()?;
@@ -162,19 +167,42 @@ fn compared(
         }
     }
     compared.spare = lacking;
-    let mut unclaimed = None;
-    if query::open_recovery(view)?.is_some() {
-        let mut sum = Unclaimed::default();
-        let entries = answer.entries.iter().zip(&found);
-        for (entry, _) in entries.filter(|(_, found)| compared.orphans.binary_search(&found.key).is_ok()) {
+    Ok(compared)
+}
+
+/// Those of the orphans that have no row, in a realm that may be that of the shards of known chunks.
+fn may_be_shards(view: &StateView, orphans: &[ChunkKey]) -> Result<Vec<ChunkKey>, DfsError> {
+    let mut suspects = Vec::new();
+    for of_one_realm in orphans.chunk_by(|a, b| a.realm == b.realm) {
+        if query::realm_has_chunks(view, of_one_realm[0].realm.of_shards())? {
+            for key in of_one_realm {
+                suspects.extend(query::chunk(view, *key)?.is_none().then_some(*key));
+            }
+        }
+    }
+    Ok(suspects)
+}
+
+/// While a recovery is open, orphans are counted and left out. A cluster that never stored anything has none either.
+fn hold_back_orphans(
+    view: &StateView,
+    answer: &v1::InventoryResponse,
+    orphans: &mut Vec<ChunkKey>,
+) -> Result<Option<Unclaimed>, DfsError> {
+    if query::open_recovery(view)?.is_none() {
+        if query::counters(view)?.chunks == 0 {
+            orphans.clear();
+        }
+        return Ok(None);
+    }
+    let mut sum = Unclaimed::default();
+    for entry in answer.entries.iter().take(PAGE) {
+        if orphans.binary_search(&read(entry)?.key).is_ok() {
             sum.add(Unclaimed { copies: 1, bytes: entry.sealed_length });
         }
-        unclaimed = Some(sum);
-        compared.orphans.clear();
-    } else if query::counters(view)?.chunks == 0 {
-        compared.orphans.clear();
     }
-    Ok((compared, unclaimed))
+    orphans.clear();
+    Ok(Some(sum))
 }
 
 /// Asks the node itself about a batch of absent chunks, and strikes off those that it says it does not have.

@@ -1,14 +1,15 @@
 //! Chunks without any good copy. When a copy is found to be bad, it is struck off the list, but its node keeps it in
 //! quarantine, because parts of it may be good. So every node is asked what it has of such a chunk. If a node has a
 //! good copy that no list had, it counts again. Otherwise one of the nodes merges the quarantined copies. Either way
-//! there is one good copy then, and repair makes the others from it.
+//! there is one good copy then, and repair makes the others from it. The missing shards of a lost stripe are looked for
+//! in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{MAX_LOCATIONS_PER_CHUNK, MAX_PLAN_CHUNKS};
+use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_LOCATIONS_PER_CHUNK, MAX_PLAN_CHUNKS};
 use dfs_types::{DfsError, ErrorCode, NodeId, TaskId};
 use futures::{StreamExt as _, stream};
 use metadata_core::query::{self, ChunkView};
@@ -60,7 +61,16 @@ impl LostChunks {
         let page = query::lost_page(&view, self.after, ROUND)?;
         self.after = page.last().filter(|_| page.len() == ROUND).map(|last| last.key);
         let now = self.operations.now();
-        let due = page.into_iter().filter(|chunk| self.resting.is_over(&chunk.key, now)).collect();
+        let lost_shards: Vec<ChunkView> = page
+            .iter()
+            .flat_map(ChunkView::shard_views)
+            .filter(|shard| shard.present + shard.leaving() == 0)
+            .collect();
+        let due = page
+            .into_iter()
+            .chain(lost_shards)
+            .filter(|chunk| self.resting.is_over(&chunk.key, now))
+            .collect();
         Ok((due, self.after.is_some()))
     }
 }
@@ -74,7 +84,10 @@ impl Work for LostChunks {
         let view = self.operations.parts.consensus.local_view()?;
         let table = NodeTable::load(&self.operations, &view)?;
         drop(view);
-        let found = ask(&self.operations, &table, &due).await;
+        let mut found = BTreeMap::new();
+        for asked in due.chunks(MAX_CHUNKS_PER_BACKGROUND_COMMAND) {
+            found.append(&mut ask(&self.operations, &table, asked).await);
+        }
         for chunk in &due {
             let key = chunk.key;
             let tries = self.resting.tried(key, 0, self.operations.now());
@@ -190,6 +203,7 @@ async fn merge(
         epoch,
         sources,
         term,
+        stripe: None,
     };
     let limit = copy_limit(sealed_length) * 2 * (quarantined.len().max(1) as u32);
     let answer = operations.parts.nodes.merge(&target.target(), request, limit).await?;

@@ -5,6 +5,7 @@
 //! end with the leadership. Each unit of work is bounded. All that it leaves behind are commands, which apply checks
 //! again. So a leader that was replaced without noticing it does no harm.
 
+mod confirm;
 pub mod convert;
 pub mod copying;
 pub mod domain_balance;
@@ -15,11 +16,14 @@ pub mod lifecycle;
 pub mod liveness;
 pub mod lost_chunks;
 mod rebuild;
+mod recode;
 pub mod repair;
 mod resting;
 pub mod rewrap;
 mod scrub;
 mod signing_keys;
+mod split;
+mod stray_shards;
 pub mod tickets;
 pub mod trim;
 mod usage;
@@ -190,6 +194,8 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("tick", housekeeping::Ticker::new(operations.clone(), timing));
     let pace = copying::Pace::new(timing.repair_bytes_per_second);
     workers.start("repair", repair::Repair::new(operations.clone(), timing, term, pace.clone()));
+    workers.start("recode", recode::Recode::new(operations.clone(), timing, term, pace.clone()));
+    workers.start("stray shards", stray_shards::StrayShardCheck::new(operations.clone(), timing, term));
     workers
         .start("domain balance", domain_balance::DomainBalance::new(operations.clone(), timing, term, pace));
     workers.start("lost chunks", lost_chunks::LostChunks::new(operations.clone(), timing, term));

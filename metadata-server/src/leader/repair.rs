@@ -140,7 +140,7 @@ impl Repair {
         for order in plan.orders {
             let (operations, pace, table, term) =
                 (self.operations.clone(), self.pace.clone(), table.clone(), self.term);
-            self.begin(order.chunk, async move {
+            self.begin(order.owner(), async move {
                 let began = Instant::now();
                 let copied = copy(&operations, &table, term, &pace, &order).await;
                 Done::Copied { order, began, copied }
@@ -160,7 +160,7 @@ impl Repair {
         let now = self.operations.now();
         let (chunk, length) = (deficit.chunk.key, deficit.chunk.sealed_length);
         let mut asks = false;
-        for doubted in deficit.chunk.copies.iter().filter(|copy| copy.doubted) {
+        for (piece, doubted) in deficit.chunk.pieces().filter(|(_, copy)| copy.doubted) {
             let answers =
                 |at: &&NodeAt| at.alive && self.unsettled.get(&at.node).is_none_or(|until| *until <= now);
             let Some(at) = table.holder(doubted).filter(answers).cloned() else { continue };
@@ -173,7 +173,7 @@ impl Repair {
             let (operations, table, epoch) = (self.operations.clone(), table.clone(), doubted.epoch);
             self.begin(chunk, async move {
                 let began = Instant::now();
-                let settled = settle(&operations, &table, &at, &chunk, epoch).await;
+                let settled = settle(&operations, &table, &at, &piece, epoch).await;
                 drop(asking);
                 Done::Asked { chunk, node: at.node, began, settled }
             });
@@ -189,7 +189,7 @@ impl Repair {
         for done in done {
             let chunk = match &done {
                 Done::Asked { chunk, .. } => *chunk,
-                Done::Copied { order, .. } => order.chunk,
+                Done::Copied { order, .. } => order.owner(),
             };
             if let Some(tasks) = self.chunks.get_mut(&chunk) {
                 *tasks -= 1;
@@ -206,7 +206,7 @@ impl Repair {
                 }
                 Done::Asked { settled: Err(error), .. } => failed = Err(error),
                 Done::Copied { order, began, copied: Ok(change) } => {
-                    self.resting.forget(&order.chunk);
+                    self.resting.forget(&order.owner());
                     crate::telemetry::copy_made();
                     changes.push(change);
                     ordered.push(began);
@@ -216,7 +216,7 @@ impl Repair {
                     tracing::info!(%chunk, node = %target, code = %error.code, %error, "copy failed");
                     crate::telemetry::copy_failed();
                     self.failures.note(&order, &error, now);
-                    self.resting.tried(order.chunk, began.elapsed().as_millis() as u64, now);
+                    self.resting.tried(order.owner(), began.elapsed().as_millis() as u64, now);
                 }
             }
         }
@@ -263,15 +263,19 @@ impl Work for Repair {
 /// Whether to wait, because the chunk has enough copies if the nodes come back that have just gone down. Never if only
 /// one copy is left.
 fn waits(deficit: &Deficit, table: &NodeTable, now_ms: u64, delay_ms: u64) -> bool {
-    let back_soon = |copy: &&CopyView| {
+    let back_soon = |copy: &CopyView| {
         let down = |at: &NodeAt| {
             at.row.state() == NodeState::Down && now_ms < at.row.state_since_ms.saturating_add(delay_ms)
         };
         !copy.doubted && table.holder(copy).is_some_and(down)
     };
     let chunk = &deficit.chunk;
-    let hoped = chunk.copies.iter().filter(back_soon).count() as u32;
-    chunk.present > 1 && chunk.present + hoped >= chunk.wanted
+    let hoped = chunk.copies_where(|_, copy| copy.counts() || back_soon(copy));
+    // A shard costs k reads. With a third of the nodes down that would load the others most when they can take it least.
+    let in_state = |state| table.iter().filter(|at| at.row.state() == state).count();
+    let is_outage =
+        || chunk.own_stripe().is_some() && 2 * in_state(NodeState::Down) >= in_state(NodeState::Up);
+    chunk.present > 1 && (hoped >= chunk.wanted || is_outage())
 }
 
 /// Asks a node how its copy of a chunk is, and acts on what it says. False if nothing was settled: the node does

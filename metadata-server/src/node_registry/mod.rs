@@ -20,6 +20,7 @@ pub mod read_load;
 pub mod registry;
 pub mod reservations;
 pub mod room_on_nodes;
+pub mod stray_shards;
 #[cfg(test)]
 mod tests;
 pub mod unclaimed;

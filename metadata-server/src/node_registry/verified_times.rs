@@ -27,8 +27,8 @@ impl VerifiedTimes {
 
     /// The oldest time of the chunk's copies on nodes that are not down. 0: unknown for one of them, or there is none.
     pub fn of_chunk(&mut self, chunk: &ChunkView) -> u64 {
-        let readable = chunk.copies.iter().filter(|copy| copy.holder.is_read());
-        readable.map(|copy| self.of_copy(&chunk.key, copy)).min().unwrap_or(0)
+        let readable = chunk.pieces().filter(|(_, copy)| copy.holder.is_read());
+        readable.map(|(key, copy)| self.of_copy(&key, copy)).min().unwrap_or(0)
     }
 
     fn of_copy(&mut self, key: &ChunkKey, copy: &CopyView) -> u64 {

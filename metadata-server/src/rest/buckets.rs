@@ -41,7 +41,7 @@ pub async fn create_bucket(
     let request = v1::CreateBucketRequest {
         mutation: asked.new_mutation(),
         name: BucketName::new(wanted.name)?.to_string(),
-        policy: wanted.policy.map(v1::Policy::from),
+        policy: policy_of(wanted.policy, wanted.erasure.as_deref())?,
         keep_ms: wanted.keep_ms,
         realm: wanted.realm.map_or(v1::RealmKind::Unspecified, v1::RealmKind::from).into(),
         versioning: wanted.versioning.map_or(v1::Versioning::Unspecified, v1::Versioning::from).into(),
@@ -71,10 +71,13 @@ pub async fn set_bucket(
     InPath(name): InPath<BucketName>,
     Body(wanted): Body<SetBucket>,
 ) -> Answer<Bucket> {
+    let policy = policy_of(wanted.policy, wanted.erasure.as_deref())?;
+    let is_dry_run = wanted.dry_run == Some(true);
     let request = v1::SetBucketRequest {
         mutation: asked.new_mutation(),
         name: name.to_string(),
-        policy: wanted.policy.map(v1::Policy::from),
+        policy: policy.filter(|_| !is_dry_run),
+        dry_run: is_dry_run.then(|| policy.unwrap_or_default()),
         keep_ms: wanted.keep_ms,
         owner: wanted.owner.unwrap_or_default(),
         versioning: wanted.versioning.map_or(v1::Versioning::Unspecified, v1::Versioning::from).into(),
@@ -94,4 +97,16 @@ pub async fn delete_bucket(Plain(asked): Plain, InPath(name): InPath<BucketName>
     let request = v1::DeleteBucketRequest { mutation: asked.new_mutation(), name: name.to_string() };
     let done = asked.call(request).await?;
     Ok(Json(BucketDeleted::new(name.to_string(), &done)))
+}
+
+fn policy_of(
+    policy: Option<super::shapes::Policy>,
+    erasure: Option<&str>,
+) -> Result<Option<v1::Policy>, dfs_types::DfsError> {
+    let policy = policy.map(v1::Policy::from);
+    let Some(code) = erasure.map(str::parse::<dfs_types::ErasureCode>).transpose()? else {
+        return Ok(policy);
+    };
+    let (data_shards, parity_shards) = code.numbers();
+    Ok(Some(v1::Policy { data_shards, parity_shards, ..policy.unwrap_or_default() }))
 }

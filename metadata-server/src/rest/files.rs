@@ -151,7 +151,12 @@ async fn show(
     // Reads go by offset, always of the version that was found. Chunks before `first_chunk` are skipped.
     let mut passed = 0u32;
     while !inline && offset < size {
-        let request = v1::OpenReadRequest { file: by_id(id, Some(version)), offset, ..Default::default() };
+        let request = v1::OpenReadRequest {
+            file: by_id(id, Some(version)),
+            offset,
+            reads_stripes: true,
+            ..Default::default()
+        };
         let window = asked.call(request).await?;
         let Some(last) = window.chunks.last() else { break };
         offset = last.offset + last.size;

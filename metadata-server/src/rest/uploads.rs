@@ -70,8 +70,7 @@ pub async fn init_upload(
                 return Err(invalid("first_chunk can only be used with upload_id"));
             }
             let path: DfsPath = path.parse()?;
-            let policy =
-                wanted.policy.map(|policy| v1::Policy { target: policy.target, min_ack: policy.min_ack });
+            let policy = wanted.policy.map(v1::Policy::from);
             let request = v1::InitUploadRequest {
                 mutation: asked.new_mutation(),
                 path: path.to_string(),
@@ -140,6 +139,7 @@ async fn plan(
         chunk_id: placeholder(upload_id, *index),
         sealed_length: chunk_format::seal::sealed_length(*length),
         must_send: true,
+        may_stripe: false,
     };
     let request = v1::PlanChunksRequest {
         upload_id: upload_id.clone(),
@@ -302,6 +302,7 @@ fn page_chunk(chunk: &SentChunk) -> Result<v1::PageChunk, Problem> {
         size: chunk.size,
         secret: secret.into(),
         receipts: receipts.collect::<Result<_, Problem>>()?,
+        stripe: None,
     })
 }
 

@@ -36,6 +36,7 @@ use crate::keyring::Keyring;
 use crate::leader;
 use crate::node_registry::certificates::ShownCertificates;
 use crate::node_registry::registry::NodeRegistry;
+use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::raft::{Consensus, RaftSettings};
@@ -132,6 +133,7 @@ impl Server {
             erase_delay_ms: setup.erase_delay_ms,
             registry: NodeRegistry::default(),
             unclaimed: UnclaimedByNode::default(),
+            strays: StrayShards::default(),
             waiting: WaitingServers::default(),
             certificates: ShownCertificates::default(),
             liveness: setup.liveness,

@@ -54,6 +54,8 @@ fn message(
         public_files: false,
         publish: row.publish,
         publishing_refused: String::new(),
+        estimate: None,
+        chunks_to_recode: if manages { query::counters(kv)?.recodings } else { 0 },
     })
 }
 
@@ -86,6 +88,10 @@ impl Session {
         let name = BucketName::new(request.name.as_str())?;
         self.ticket_changes(&name, "create")?;
         let wanted = policy::complete(request.policy.as_ref(), &policy::DEFAULT)?;
+        let estimate = match wanted.erasure() {
+            Some(_) => Some(self.estimate(&self.view().await?, None, wanted)?),
+            None => None,
+        };
         let realm = match v1::RealmKind::try_from(request.realm) {
             Ok(v1::RealmKind::Unspecified) => v1::RealmKind::Private,
             Ok(realm) => realm,
@@ -112,7 +118,7 @@ impl Session {
         });
         let result = self.propose(&request.mutation, kind).await?;
         // A repeated call has drawn another id. The state has the id of the first call.
-        self.bucket_after(&name, result.position)
+        Ok(v1::Bucket { estimate, ..self.bucket_after(&name, result.position)? })
     }
 
     pub(super) async fn get_bucket(&self, request: v1::GetBucketRequest) -> Result<v1::Bucket, DfsError> {
@@ -172,6 +178,7 @@ impl Session {
         let name = BucketName::new(request.name.as_str())?;
         let (bucket, view) = self.bucket_to_write(&name, Action::Manage).await?;
         let others = request.policy.is_some()
+            || request.dry_run.is_some()
             || request.keep_ms.is_some()
             || !request.owner.is_empty()
             || request.publish.is_some();
@@ -190,10 +197,26 @@ impl Session {
         if request.publish.is_some() {
             check_publishing(&view)?;
         }
-        let wanted = match request.policy {
-            Some(given) => Some(policy::complete(Some(&given), &bucket.policy.unwrap_or(policy::DEFAULT))?),
-            None => None,
-        };
+        let before = bucket.policy.unwrap_or(policy::DEFAULT);
+        if let Some(given) = request.dry_run {
+            let (mutation, name) = (request.mutation.clone(), name.to_string());
+            if request
+                != (v1::SetBucketRequest { mutation, name, dry_run: Some(given), ..Default::default() })
+            {
+                let message =
+                    "a dry run is about the policy alone: change the other settings in another request";
+                return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+            }
+            let estimate =
+                Some(self.estimate(&view, Some(&bucket), policy::complete(Some(&given), &before)?)?);
+            return Ok(v1::Bucket {
+                estimate,
+                ..message(&view, self.viewer()?, &bucket, view.position().0)?
+            });
+        }
+        let wanted = request.policy.map(|given| policy::complete(Some(&given), &before)).transpose()?;
+        let recoded = wanted.filter(|wanted| wanted.erasure() != before.erasure());
+        let estimate = recoded.map(|wanted| self.estimate(&view, Some(&bucket), wanted)).transpose()?;
         let kind = Kind::SetBucket(v1::SetBucket {
             name: name.to_string(),
             policy: wanted,
@@ -207,7 +230,7 @@ impl Session {
             publish: request.publish,
         });
         let result = self.propose(&request.mutation, kind).await?;
-        self.bucket_after(&name, result.position)
+        Ok(v1::Bucket { estimate, ..self.bucket_after(&name, result.position)? })
     }
 
     pub(super) async fn share_bucket(&self, request: v1::ShareBucketRequest) -> Result<v1::Bucket, DfsError> {

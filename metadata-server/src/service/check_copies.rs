@@ -78,15 +78,18 @@ impl Session {
 /// None: the part ended before the first chunk of this version.
 fn listed_message(listed: VersionChunks) -> Option<v1::VersionChunks> {
     let realm_id = listed.chunks.first()?.1.key.realm.to_vec().into();
-    let chunk = |(index, chunk): (u32, ChunkView)| {
-        let readable = chunk.copies.into_iter().filter(|copy| copy.holder.is_read());
-        v1::ListedChunk {
-            index,
-            chunk_id: chunk.key.chunk.to_vec().into(),
-            sealed_length: chunk.sealed_length,
-            node_ids: readable.map(|copy| copy.holder.node_id).collect(),
-        }
-    };
-    let chunks = listed.chunks.into_iter().map(chunk).collect();
+    let chunks = listed.chunks.iter().map(|(index, chunk)| listed_chunk(*index, chunk)).collect();
     Some(v1::VersionChunks { path: listed.path, version: listed.version, realm_id, chunks })
+}
+
+fn listed_chunk(index: u32, chunk: &ChunkView) -> v1::ListedChunk {
+    let readable = chunk.copies.iter().filter(|copy| copy.holder.is_read());
+    v1::ListedChunk {
+        index,
+        chunk_id: chunk.key.chunk.to_vec().into(),
+        sealed_length: chunk.sealed_length,
+        node_ids: readable.map(|copy| copy.holder.node_id.clone()).collect(),
+        shards: chunk.shard_views().map(|shard| listed_chunk(index, &shard)).collect(),
+        data_shards: chunk.own_stripe().map_or(0, |stripe| stripe.code.numbers().0),
+    }
 }

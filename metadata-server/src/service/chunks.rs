@@ -41,6 +41,8 @@ pub(crate) fn location_change(key: &ChunkKey, at: &NodeAt, epoch: u64) -> v1::Lo
 }
 
 pub(super) fn locations_message(index: u32, chunk: &ChunkView, position: u64) -> v1::ChunkLocations {
+    let stripe = chunk.own_stripe();
+    let shard = |key| Some(stripe?.shards.iter().position(|shard| shard.key == key)? as u32);
     v1::ChunkLocations {
         chunk_id: chunk.key.chunk.to_vec().into(),
         index,
@@ -48,18 +50,19 @@ pub(super) fn locations_message(index: u32, chunk: &ChunkView, position: u64) ->
         present: chunk.present,
         wanted: chunk.wanted,
         locations: chunk
-            .copies
-            .iter()
-            .map(|copy| v1::Location {
+            .pieces()
+            .map(|(key, copy)| v1::Location {
                 node_id: copy.holder.node_id.clone(),
                 domain: copy.holder.domain.clone(),
                 node_state: copy.holder.state.into(),
                 doubted: copy.doubted,
                 epoch: copy.epoch,
+                shard: shard(key),
             })
             .collect(),
         position,
         realm_id: chunk.key.realm.to_vec().into(),
+        erasure: stripe.map(|stripe| stripe.code.to_string()).unwrap_or_default(),
     }
 }
 

@@ -91,6 +91,8 @@ impl Session {
             files: counters.files,
             chunks: counters.chunks,
             deficits: counters.deficits,
+            coded_chunks: counters.stripes,
+            chunks_to_recode: counters.recodings,
             uploads: counters.uploads,
             trash_chunks: counters.trash_chunks,
             pending_purges: counters.pending_purges,

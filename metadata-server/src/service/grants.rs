@@ -48,6 +48,10 @@ impl NodeAt {
         NodeTarget { node: self.node.clone(), address: self.row.address.clone() }
     }
 
+    pub fn address(&self) -> v1::NodeAddress {
+        v1::NodeAddress { node_id: self.node.to_string(), address: self.row.address.clone() }
+    }
+
     /// Whether new chunks may be placed there.
     pub fn takes_chunks(&self) -> bool {
         self.alive && self.row.state() == v1::NodeState::Up
@@ -81,6 +85,11 @@ impl NodeTable {
 
     pub fn get(&self, node: &NodeId) -> Option<&NodeAt> {
         self.nodes.get(node)
+    }
+
+    /// A node that a plan has named.
+    pub fn must_get(&self, node: &NodeId) -> Result<&NodeAt, DfsError> {
+        self.get(node).ok_or_else(|| DfsError::new(ErrorCode::NodeNotFound, format!("node {node} is gone")))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &NodeAt> {
@@ -131,6 +140,11 @@ impl GrantFor {
             epoch: view.position(),
             expires_ms: query::clock(view)?.cluster_ms + GRANT_LIFETIME_MS,
         })
+    }
+
+    /// The same for the shards of the realm's chunks.
+    pub fn for_shards(&self) -> Self {
+        Self { realm: self.realm.of_shards(), ..*self }
     }
 
     /// For an order of the cluster itself.
@@ -206,6 +220,16 @@ impl Operations {
         chunks: Vec<ChunkId>,
     ) -> Result<Vec<u8>, DfsError> {
         self.grant(at, of, Allows::Get(chunks))
+    }
+
+    /// A node with a grant to read one chunk there.
+    pub(crate) fn source(
+        &self,
+        at: &NodeAt,
+        of: &GrantFor,
+        chunk: ChunkId,
+    ) -> Result<v1::ForwardTo, DfsError> {
+        Ok(v1::ForwardTo { node: Some(at.address()), grant: self.get_grant(at, of, vec![chunk])?.into() })
     }
 
     /// Checks a receipt's MAC, and that it is about this scope and realm. Answers which node has which chunks.

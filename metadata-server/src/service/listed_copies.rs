@@ -46,25 +46,25 @@ pub(super) struct Unconfirmed {
 impl Unconfirmed {
     /// How many copies count and are surely on nodes that answer now.
     pub fn present(&self, table: &NodeTable, chunk: &ChunkView) -> usize {
-        let is_there = |copy: &&CopyView| {
-            let named = (copy.holder.number, chunk.key);
+        let is_there = |key, copy: &CopyView| {
+            let named = (copy.holder.number, key);
             copy.counts()
                 && table.holder(copy).is_some_and(|at| at.alive)
                 && !self.gone.contains(&named)
                 && !self.unknown.contains(&named)
         };
-        chunk.copies.iter().filter(is_there).count()
+        chunk.copies_where(is_there) as usize
     }
 
     /// Whether fewer than `min_ack` copies are left, because nodes say that they do not have theirs. They said it after
     /// `asked`, so a copy with a higher epoch was stored since. A chunk is also lost if none of the nodes has it that the
     /// cluster has now, whether they are up or down.
     pub fn is_lost(&self, chunk: &ChunkView, min_ack: usize, asked: Position) -> bool {
-        let counting = chunk.copies.iter().filter(|copy| copy.counts());
-        let (gone, left): (Vec<&CopyView>, Vec<&CopyView>) = counting
-            .partition(|copy| copy.epoch <= asked.0 && self.gone.contains(&(copy.holder.number, chunk.key)));
-        let is_nowhere = !chunk.copies.iter().any(|copy| copy.holder.current);
-        is_nowhere || !gone.is_empty() && left.len() < min_ack
+        let is_gone =
+            |key, copy: &CopyView| copy.epoch <= asked.0 && self.gone.contains(&(copy.holder.number, key));
+        let left = chunk.copies_where(|key, copy| copy.counts() && !is_gone(key, copy)) as usize;
+        let is_nowhere = chunk.copies_where(|_, copy| copy.holder.current) == 0;
+        is_nowhere || left < min_ack && chunk.pieces().any(|(key, copy)| copy.counts() && is_gone(key, copy))
     }
 }
 
@@ -134,21 +134,17 @@ impl Operations {
     ) -> BTreeMap<u32, (NodeAt, Vec<ChunkKey>)> {
         let mut questions = BTreeMap::new();
         for chunk in chunks {
-            let (mut sure, mut doubtful) = (0, Vec::new());
-            for copy in chunk.copies.iter().filter(|copy| copy.counts()) {
-                let Some(at) = table.holder(copy).filter(|at| at.alive) else { continue };
-                if self.parts.registry.is_sure(&at.node, at.incarnation, copy.epoch) {
-                    sure += 1;
-                } else {
-                    doubtful.push((copy.holder.number, at));
-                }
-            }
-            if sure >= enough {
+            let live = |copy: &CopyView| table.holder(copy).filter(|at| copy.counts() && at.alive);
+            let is_sure = |at: &NodeAt, epoch| self.parts.registry.is_sure(&at.node, at.incarnation, epoch);
+            let sure = chunk.copies_where(|_, copy| live(copy).is_some_and(|at| is_sure(at, copy.epoch)));
+            if sure as usize >= enough {
                 continue;
             }
-            for (number, at) in doubtful {
-                let (_, keys) = questions.entry(number).or_insert_with(|| (at.clone(), Vec::new()));
-                keys.push(chunk.key);
+            for (key, copy) in chunk.pieces() {
+                let Some(at) = live(copy).filter(|at| !is_sure(at, copy.epoch)) else { continue };
+                let (_, keys) =
+                    questions.entry(copy.holder.number).or_insert_with(|| (at.clone(), Vec::new()));
+                keys.push(key);
             }
         }
         questions

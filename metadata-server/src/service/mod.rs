@@ -53,6 +53,7 @@ mod operation;
 mod pages;
 mod plan;
 mod policy_document;
+mod policy_estimate;
 mod principals;
 mod published;
 mod quotas;
@@ -64,6 +65,7 @@ mod retries;
 mod s3_keys;
 mod second_cluster;
 mod strangers;
+mod stripes;
 pub(crate) mod tags;
 mod uploads;
 mod user_places;
@@ -84,6 +86,7 @@ use crate::keyring::Keyring;
 use crate::node_registry::certificates::ShownCertificates;
 use crate::node_registry::heartbeats::LivenessTimes;
 use crate::node_registry::registry::{KnownNode, NodeRegistry};
+use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::raft::Consensus;
@@ -93,6 +96,7 @@ pub(crate) use chunks::{Found, PROBE_LIMIT, location_change};
 pub(crate) use grants::{GrantFor, NodeAt, NodeKeyCache, NodeTable};
 pub use methods::Method;
 pub use operation::Operation;
+pub(crate) use stripes::ReceiptScope;
 pub use user_places::UserPlaces;
 
 /// Everything an operation needs. Cheap to clone; one per server.
@@ -113,6 +117,7 @@ pub struct Parts {
     pub erase_delay_ms: u64,
     pub registry: NodeRegistry,
     pub unclaimed: UnclaimedByNode,
+    pub strays: StrayShards,
     /// Chunk servers that were refused just now.
     pub waiting: WaitingServers,
     pub certificates: ShownCertificates,
@@ -173,6 +178,7 @@ impl Operations {
             }
         }
         self.parts.unclaimed.forget();
+        self.parts.strays.clear();
         registry.begin_leading(term, self.now(), up);
         Ok(())
     }

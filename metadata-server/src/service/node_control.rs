@@ -33,6 +33,24 @@ pub trait NodeControl: Send + Sync {
         request: v1::CopyChunkRequest,
         limit: Duration,
     ) -> Result<v1::CopyChunkResponse, DfsError>;
+    async fn rebuild(
+        &self,
+        node: &NodeTarget,
+        request: v1::CopyChunkRequest,
+        limit: Duration,
+    ) -> Result<v1::CopyChunkResponse, DfsError>;
+    async fn split(
+        &self,
+        node: &NodeTarget,
+        request: v1::SplitRequest,
+        limit: Duration,
+    ) -> Result<v1::SplitResponse, DfsError>;
+    async fn describe_shards(
+        &self,
+        node: &NodeTarget,
+        request: v1::ProbeRequest,
+        limit: Duration,
+    ) -> Result<v1::DescribeShardsResponse, DfsError>;
     async fn delete(
         &self,
         node: &NodeTarget,
@@ -111,6 +129,33 @@ impl NodeControl for RemoteNodes {
         limit: Duration,
     ) -> Result<v1::CopyChunkResponse, DfsError> {
         within(node, limit, self.client(node)?.merge(request)).await
+    }
+
+    async fn rebuild(
+        &self,
+        node: &NodeTarget,
+        request: v1::CopyChunkRequest,
+        limit: Duration,
+    ) -> Result<v1::CopyChunkResponse, DfsError> {
+        within(node, limit, self.client(node)?.rebuild(request)).await
+    }
+
+    async fn split(
+        &self,
+        node: &NodeTarget,
+        request: v1::SplitRequest,
+        limit: Duration,
+    ) -> Result<v1::SplitResponse, DfsError> {
+        within(node, limit, self.client(node)?.split(request)).await
+    }
+
+    async fn describe_shards(
+        &self,
+        node: &NodeTarget,
+        request: v1::ProbeRequest,
+        limit: Duration,
+    ) -> Result<v1::DescribeShardsResponse, DfsError> {
+        within(node, limit, self.client(node)?.describe_shards(request)).await
     }
 
     async fn delete(

@@ -9,11 +9,12 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_PAGE_CHUNKS, MAX_RECEIPTS_PER_CHUNK};
-use dfs_types::{ChunkId, DfsError, ErrorCode, RealmId, Secret, UploadId};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, RealmId, Secret, UploadId};
 
 use super::Operations;
 use super::grants::{NodeTable, Receipted};
 use super::session::Session;
+use super::stripes::{ReceiptScope, direct_code};
 use crate::raft::StateView;
 
 /// One chunk of a page, its receipts checked.
@@ -22,6 +23,7 @@ struct CheckedChunk {
     secret: Secret<32>,
     /// Where it is stored: one location for each node. Empty if no node that took it is still there.
     stored: Vec<v1::StoredAt>,
+    stripe: Option<v1::NewStripe>,
 }
 
 /// Checks the receipts of one page. A receipt may cover many chunks, and is verified once.
@@ -30,6 +32,8 @@ struct ReceiptCheck<'a> {
     table: NodeTable,
     upload: UploadId,
     realm: RealmId,
+    /// With which the upload may write shards.
+    code: Option<ErasureCode>,
     verified: BTreeMap<&'a [u8], Option<Receipted>>,
 }
 
@@ -58,7 +62,12 @@ impl<'a> ReceiptCheck<'a> {
             stored.insert(receipt.stored.node_id.clone(), receipt.stored.clone());
         }
         let entry = ClearEntry { chunk: chunk_id, length: chunk.size as u32 };
-        Ok(CheckedChunk { entry, secret, stored: stored.into_values().collect() })
+        let of = ReceiptScope { scope: self.upload.0, realm: self.realm };
+        let stripe = match &chunk.stripe {
+            Some(written) => self.operations.written_stripe(&self.table, of, self.code, chunk, written)?,
+            None => None,
+        };
+        Ok(CheckedChunk { entry, secret, stored: stored.into_values().collect(), stripe })
     }
 
     /// None if the data directory that gave the receipt is gone.
@@ -89,10 +98,10 @@ impl Session {
         let chunks = self.check_page(id, &row, &view, &request)?;
         let (key, _) = self.upload_key(&view, id, &row)?;
         let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());
-        for CheckedChunk { entry, secret, stored } in chunks {
+        for CheckedChunk { entry, secret, stored, stripe } in chunks {
             entries.push(entry);
             secrets.push(secret);
-            locations.push(v1::StoredAtList { stored });
+            locations.push(v1::StoredAtList { stored, stripe });
         }
         let clear = encode_clear(&entries);
         let sealed =
@@ -124,6 +133,7 @@ impl Session {
             table: NodeTable::load(&self.operations, view)?,
             upload: id,
             realm: RealmId::from_slice(&row.realm_id)?,
+            code: direct_code(row),
             verified: BTreeMap::new(),
         };
         let (mut chunks, mut gone) = (Vec::with_capacity(request.chunks.len()), Vec::new());

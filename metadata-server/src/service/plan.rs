@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
-use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, UploadId};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, RealmId, UploadId};
 use metadata_core::access::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place};
@@ -17,11 +17,23 @@ use metadata_core::rows::ChunkKey;
 
 use super::grants::{GrantFor, NodeAt, NodeTable};
 use super::session::Session;
+use super::stripes::{StripePlanning, direct_code};
 use crate::node_registry::heartbeats::Verdict;
 use crate::raft::StateView;
 
 /// Most nodes a caller may exclude.
 const MAX_EXCLUDED: usize = 64;
+
+/// Where one chunk is to be stored.
+struct Chosen {
+    index: u32,
+    id: ChunkId,
+    /// None: as replicas.
+    code: Option<ErasureCode>,
+    nodes: Vec<NodeId>,
+    /// The bytes that each node gets.
+    each: u64,
+}
 
 impl Session {
     pub(super) async fn plan_chunks(
@@ -51,32 +63,57 @@ impl Session {
             let table = Arc::new(NodeTable::load(&self.operations, &view)?);
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
-            let min_ack = policy.min_ack as usize;
-            let stored = self.stored_already(&table, &view, realm, min_ack, &request.sealed).await?;
-            let mut chosen: Vec<(&v1::SealedChunk, ChunkId, Vec<NodeId>)> = Vec::new();
+            let stored = self.stored_already(&table, &view, realm, &policy, &request.sealed).await?;
+            let striping = match direct_code(&row) {
+                Some(code) => {
+                    let domains_in_cluster = query::domains_in_cluster(&view)?;
+                    Some(StripePlanning { code, table: &table, exclude: &exclude, domains_in_cluster })
+                }
+                None => None,
+            };
+            let mut chosen: Vec<Chosen> = Vec::new();
             let mut bytes: BTreeMap<NodeId, u64> = BTreeMap::new();
             for chunk in &request.sealed {
                 let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
                 if !chunk.must_send && stored.contains(&(chunk_id, chunk.sealed_length)) {
-                    plans.push(v1::ChunkPlan { index: chunk.index, stored: true, nodes: Vec::new() });
+                    plans.push(v1::ChunkPlan { index: chunk.index, stored: true, ..Default::default() });
                     continue;
                 }
                 self.parts().registry.plan_again(id, chunk_id);
                 let mut seed = realm.to_vec();
                 seed.extend_from_slice(chunk_id.as_bytes());
-                let nodes = self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed)?;
+                let stripe =
+                    striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, &seed));
+                let (code, nodes, each) = match stripe.transpose()?.flatten() {
+                    Some((nodes, each)) => (policy.erasure(), nodes, each),
+                    None => {
+                        let nodes =
+                            self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed)?;
+                        (None, nodes, chunk.sealed_length)
+                    }
+                };
                 for node in &nodes {
-                    *bytes.entry(node.clone()).or_default() += chunk.sealed_length;
+                    *bytes.entry(node.clone()).or_default() += each;
                 }
-                chosen.push((chunk, chunk_id, nodes));
+                chosen.push(Chosen { index: chunk.index, id: chunk_id, code, nodes, each });
             }
-            let grants = self.put_grants(&table, &view, id, realm, &bytes)?;
+            // A grant is for one realm, so replicas and shards get different ones.
+            let grants_for = |shards: bool, realm| {
+                let mut bytes = BTreeMap::new();
+                for chunk in chosen.iter().filter(|chunk| chunk.code.is_some() == shards) {
+                    chunk.nodes.iter().for_each(|node| *bytes.entry(node.clone()).or_default() += chunk.each);
+                }
+                self.put_grants(&table, &view, id, realm, &bytes)
+            };
+            let (for_replicas, for_shards) =
+                (grants_for(false, realm)?, grants_for(true, realm.of_shards())?);
             let (user, now) = (self.principal_id()?, self.operations.now());
-            for (chunk, chunk_id, nodes) in chosen {
-                self.parts().registry.reserve((id, user), chunk_id, &nodes, chunk.sealed_length, now);
-                let index = chunk.index;
+            for Chosen { index, id: chunk_id, code, nodes, each } in chosen {
+                self.parts().registry.reserve((id, user), chunk_id, &nodes, each, now);
+                let grants = if code.is_some() { &for_shards } else { &for_replicas };
                 let nodes = nodes.iter().filter_map(|node| grants.get(node).cloned()).collect();
-                plans.push(v1::ChunkPlan { index, stored: false, nodes });
+                let (data_shards, parity_shards) = code.map_or((0, 0), ErasureCode::numbers);
+                plans.push(v1::ChunkPlan { index, stored: false, nodes, data_shards, parity_shards });
             }
             plans.sort_by_key(|plan| plan.index);
         }
@@ -89,9 +126,10 @@ impl Session {
         table: &Arc<NodeTable>,
         view: &StateView,
         realm: RealmId,
-        min_ack: usize,
+        policy: &v1::Policy,
         sealed: &[v1::SealedChunk],
     ) -> Result<BTreeSet<(ChunkId, u64)>, DfsError> {
+        let min_ack = policy.min_ack as usize;
         let recovered_at = query::recovered_at(view)?;
         let mut listed = Vec::with_capacity(sealed.len());
         for chunk in sealed {
@@ -101,7 +139,11 @@ impl Session {
             let wanted = query::chunk(view, key)?.filter(|have| !chunk.must_send && have.wanted > 0);
             let Some(mut have) = wanted else { continue };
             // After a recovery, copies that only the older state knows may be gone. Apply does not count them either.
-            have.copies.retain(|copy| copy.epoch >= recovered_at);
+            have.retain_pieces(|copy| copy.epoch >= recovered_at);
+            // A file that wants replicas may be for readers that know no shards.
+            if policy.erasure().is_none() {
+                have.stripe = None;
+            }
             listed.push(have);
         }
         let unconfirmed = self.operations.confirm_copies(table, view, &listed, min_ack).await;

@@ -172,6 +172,7 @@ impl Session {
                 chunk_id: chunk.chunk.key.chunk.to_vec().into(),
                 secret: bytes::Bytes::copy_from_slice(secret.expose()),
                 nodes,
+                stripe: self.read_stripe(&table, &grant_for, &chunk.chunk, request.reads_stripes)?,
             });
         }
         Ok(response)

@@ -150,6 +150,11 @@ impl Session {
             true => None,
             false => Some(self.whole_of(&request.part_of).await?),
         };
+        if request.policy.is_some_and(|policy| (policy.data_shards, policy.parity_shards) != (0, 0)) {
+            let message =
+                "a file cannot name an erasure code: give it to the bucket, and name no policy here";
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
         let upload = self.upload_id_of(&request.mutation)?;
         let (realm, wanted, own_policy) = match &whole {
             Some((id, whole)) => {

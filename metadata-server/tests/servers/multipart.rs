@@ -82,6 +82,7 @@ impl Upload {
                 size: 1,
                 secret: vec![1; 32].into(),
                 receipts: receipts.into_iter().map(Into::into).collect(),
+                ..Default::default()
             }
         };
         let request = v1::AppendPageRequest {

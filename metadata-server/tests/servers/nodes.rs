@@ -335,7 +335,7 @@ async fn a_dead_node_with_the_last_copy_stays() {
     let narrow = v1::CreateBucketRequest {
         mutation: mutation(),
         name: "narrow".into(),
-        policy: Some(v1::Policy { target: 1, min_ack: 1 }),
+        policy: Some(v1::Policy { target: 1, min_ack: 1, ..Default::default() }),
         ..Default::default()
     };
     server.admin().create_bucket(narrow).await.unwrap();
@@ -595,7 +595,7 @@ async fn set_copies(server: &TestServer, target: u32) -> v1::Bucket {
     let request = v1::SetBucketRequest {
         mutation: mutation(),
         name: "data".into(),
-        policy: Some(v1::Policy { target, min_ack: 1 }),
+        policy: Some(v1::Policy { target, min_ack: 1, ..Default::default() }),
         ..Default::default()
     };
     server.admin().set_bucket(request).await.unwrap().into_inner()

@@ -497,7 +497,7 @@ async fn deleted_chunks_leave_the_nodes_after_the_trash_period() {
     let request = v1::CreateBucketRequest {
         mutation: mutation(),
         name: "data".into(),
-        policy: Some(v1::Policy { target: 1, min_ack: 1 }),
+        policy: Some(v1::Policy { target: 1, min_ack: 1, ..Default::default() }),
         ..Default::default()
     };
     admin.create_bucket(request).await.unwrap();

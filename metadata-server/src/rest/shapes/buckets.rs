@@ -14,6 +14,8 @@ pub struct Bucket {
     pub name: String,
     /// Holds for files that were put without a number of copies of their own.
     pub policy: Policy,
+    /// The erasure code of its large files, such as `4+2`. `policy` then holds for chunks below 1 MiB. Null: copies.
+    pub erasure: Option<String>,
     /// How long older versions and deleted files are kept.
     pub keep_ms: u64,
     pub versioning: Versioning,
@@ -29,7 +31,23 @@ pub struct Bucket {
     pub created_at: String,
     /// Null if every file has the bucket's number of copies, or one of its own.
     pub conversion: Option<Conversion>,
+    /// Chunks of the whole cluster that wait to be encoded or decoded. 0 for those who may not manage the bucket.
+    pub chunks_to_recode: u64,
+    /// Only in the response to a dry run, and to a request that begins, changes or ends erasure coding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub estimate: Option<Estimate>,
     pub position: u64,
+}
+
+/// What a policy means for a bucket on the chunk servers that there are.
+#[derive(Serialize, ToSchema)]
+pub struct Estimate {
+    /// Bytes on all disks, if all files are large and none is a duplicate.
+    pub bytes_now: u64,
+    pub bytes_after: u64,
+    pub nodes_may_fail: u32,
+    pub domains_may_fail: u32,
+    pub warnings: Vec<String>,
 }
 
 /// Stored files are being given the bucket's number of copies.
@@ -81,6 +99,9 @@ pub struct CreateBucket {
     pub name: String,
     /// Absent: three copies, two of them durable before a commit succeeds.
     pub policy: Option<Policy>,
+    /// Keeps large files erasure-coded: `2+1` to `16+4`. SDKs and gateways up to release 0.8 cannot read them.
+    #[schema(example = "4+2")]
+    pub erasure: Option<String>,
     /// Absent: 24 hours.
     pub keep_ms: Option<u64>,
     /// Absent: `off`.
@@ -95,7 +116,13 @@ pub struct CreateBucket {
 #[schema(example = json!({"keep_ms": 604_800_000}))]
 pub struct SetBucket {
     /// Files that are stored get it in the background, unless a number of copies was named when they were put.
+    /// A `target` without `erasure` ends erasure coding.
     pub policy: Option<Policy>,
+    /// Keeps large files erasure-coded, also those that are stored: `2+1` to `16+4`.
+    #[schema(example = "4+2")]
+    pub erasure: Option<String>,
+    /// Changes nothing, and says in `estimate` what `policy` or `erasure` would mean.
+    pub dry_run: Option<bool>,
     pub keep_ms: Option<u64>,
     /// A bucket with files cannot be given `off` any more once it had another one.
     pub versioning: Option<Versioning>,
@@ -137,6 +164,15 @@ impl From<v1::Bucket> for Bucket {
             },
             name: bucket.name,
             policy: bucket.policy.unwrap_or_default().into(),
+            erasure: bucket.policy.and_then(|policy| policy.erasure()).map(|code| code.to_string()),
+            chunks_to_recode: bucket.chunks_to_recode,
+            estimate: bucket.estimate.map(|estimate| Estimate {
+                bytes_now: estimate.bytes_now,
+                bytes_after: estimate.bytes_after,
+                nodes_may_fail: estimate.nodes_may_fail,
+                domains_may_fail: estimate.domains_may_fail,
+                warnings: estimate.warnings,
+            }),
             keep_ms: bucket.keep_ms,
             owner: principal_id(&bucket.owner),
             owner_name: bucket.owner_name,

@@ -48,6 +48,8 @@ pub struct Locations {
     /// Copies on live nodes that are not in doubt.
     pub present: u32,
     pub wanted: u32,
+    /// Its erasure code, if it has shards. s of them count as s - k + 1 copies in `present`.
+    pub erasure: Option<String>,
     pub locations: Vec<Location>,
     pub position: u64,
 }
@@ -62,6 +64,8 @@ pub struct Location {
     /// Somebody reported that the copy is missing or bad, and its node has not been asked yet.
     pub doubted: bool,
     pub epoch: u64,
+    /// The index of the shard that is there. Null: a replica.
+    pub shard: Option<u32>,
 }
 
 /// A node that is said to have a copy.
@@ -168,6 +172,7 @@ impl From<v1::ChunkLocations> for Locations {
             domain: at.domain,
             doubted: at.doubted,
             epoch: at.epoch,
+            shard: at.shard,
         };
         Self {
             chunk_id: chunk_id(&chunk.chunk_id),
@@ -175,6 +180,7 @@ impl From<v1::ChunkLocations> for Locations {
             sealed_size: chunk.sealed_length,
             present: chunk.present,
             wanted: chunk.wanted,
+            erasure: Some(chunk.erasure).filter(|code| !code.is_empty()),
             locations: chunk.locations.into_iter().map(location).collect(),
             position: chunk.position,
         }

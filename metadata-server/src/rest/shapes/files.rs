@@ -76,6 +76,9 @@ pub struct Chunk {
     pub version: u64,
     /// Nodes that have it, best first.
     pub locations: Vec<String>,
+    /// Only for an erasure-coded chunk: the nodes that have a shard of it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shard_locations: Option<Vec<String>>,
 }
 
 /// A page of files.
@@ -187,6 +190,10 @@ impl Chunk {
                 .iter()
                 .filter_map(|node| Some(node.node.as_ref()?.node_id.clone()))
                 .collect(),
+            shard_locations: chunk.stripe.as_ref().map(|stripe| {
+                let node = |shard: &v1::ReadShard| Some(shard.node.as_ref()?.node.as_ref()?.node_id.clone());
+                stripe.shards.iter().filter_map(node).collect()
+            }),
         }
     }
 }

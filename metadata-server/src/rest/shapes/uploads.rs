@@ -30,7 +30,7 @@ impl From<v1::Policy> for Policy {
 
 impl From<Policy> for v1::Policy {
     fn from(policy: Policy) -> Self {
-        Self { target: policy.target, min_ack: policy.min_ack }
+        Self { target: policy.target, min_ack: policy.min_ack, ..Self::default() }
     }
 }
 

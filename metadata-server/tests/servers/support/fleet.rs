@@ -151,6 +151,33 @@ impl NodeControl for Fleet {
         Ok(v1::CopyChunkResponse { receipt: receipt.into() })
     }
 
+    async fn rebuild(
+        &self,
+        _: &NodeTarget,
+        _: v1::CopyChunkRequest,
+        _: Duration,
+    ) -> Result<v1::CopyChunkResponse, DfsError> {
+        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they have no shards"))
+    }
+
+    async fn split(
+        &self,
+        _: &NodeTarget,
+        _: v1::SplitRequest,
+        _: Duration,
+    ) -> Result<v1::SplitResponse, DfsError> {
+        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they have no shards"))
+    }
+
+    async fn describe_shards(
+        &self,
+        _: &NodeTarget,
+        _: v1::ProbeRequest,
+        _: Duration,
+    ) -> Result<v1::DescribeShardsResponse, DfsError> {
+        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they have no shards"))
+    }
+
     async fn merge(
         &self,
         node: &NodeTarget,

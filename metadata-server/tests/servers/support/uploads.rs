@@ -49,6 +49,7 @@ pub async fn plan(
         chunk_id: chunk.id.to_vec().into(),
         sealed_length: chunk.bytes.len() as u64,
         must_send: false,
+        ..Default::default()
     }];
     let request = v1::PlanChunksRequest {
         upload_id: upload.upload_id.clone(),
@@ -77,6 +78,7 @@ pub fn page(
             size: chunk.plain.len() as u64,
             secret: chunk.secret.expose().to_vec().into(),
             receipts: receipts.into_iter().map(Into::into).collect(),
+            ..Default::default()
         }],
         mutation: mutation(),
     }
@@ -139,7 +141,13 @@ pub async fn file_of_many_chunks(server: &TestServer, path: &str, count: usize, 
         let receipt =
             |node: &&str| server.fleet.receipt(node, realm, scope, position, id, sealed_length(1)).into();
         let receipts = nodes.iter().map(receipt).collect();
-        v1::PageChunk { chunk_id: id.to_vec().into(), size: 1, secret: vec![1; 32].into(), receipts }
+        v1::PageChunk {
+            chunk_id: id.to_vec().into(),
+            size: 1,
+            secret: vec![1; 32].into(),
+            receipts,
+            ..Default::default()
+        }
     };
     let all: Vec<usize> = (0..count).collect();
     for page in all.chunks(MAX_PAGE_CHUNKS) {

@@ -1,0 +1,110 @@
+//! Has a replica encoded. Two nodes compute the shard ids independently, and the stripe counts only if they agree.
+
+use chunk_format::erasure::Stripe;
+use dfs_proto::v1;
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, TaskId};
+use metadata_core::repair::SplitOrder;
+use metadata_core::rows::ChunkKey;
+
+use super::copying::{Pace, copy_limit};
+use crate::service::{GrantFor, NodeTable, Operations, ReceiptScope};
+
+pub(super) struct SplitFailure {
+    pub error: DfsError,
+    /// The node that did not take its shard, if that was the cause.
+    pub target: Option<NodeId>,
+}
+
+impl From<DfsError> for SplitFailure {
+    fn from(error: DfsError) -> Self {
+        Self { error, target: None }
+    }
+}
+
+/// The order to compute the shard ids from the node's own replica.
+pub(super) fn witness_request(
+    chunk: ChunkKey,
+    sealed_length: u64,
+    code: ErasureCode,
+    grant_for: &GrantFor,
+    term: u64,
+) -> (v1::CopyChunkRequest, v1::SplitRequest) {
+    let (data_shards, parity_shards) = code.numbers();
+    let chunk = v1::CopyChunkRequest {
+        task_id: grant_for.scope.to_vec().into(),
+        realm_id: chunk.realm.to_vec().into(),
+        chunk_id: chunk.chunk.to_vec().into(),
+        sealed_length,
+        epoch: grant_for.epoch.0,
+        term,
+        ..Default::default()
+    };
+    (chunk, v1::SplitRequest { data_shards, parity_shards, ..Default::default() })
+}
+
+pub(super) fn shard_ids(code: ErasureCode, response: &v1::SplitResponse) -> Result<Vec<ChunkId>, DfsError> {
+    let (data_shards, parity_shards) = code.numbers();
+    Ok(v1::StripeShape { data_shards, parity_shards, shard_ids: response.shard_ids.clone() }.parse()?.1)
+}
+
+/// Returns the stripe, with the locations that the targets' receipts prove.
+pub(super) async fn split(
+    operations: &Operations,
+    table: &NodeTable,
+    term: u64,
+    pace: &Pace,
+    order: &SplitOrder,
+) -> Result<v1::ChunkStripe, SplitFailure> {
+    let SplitOrder { chunk: key, sealed_length, code, .. } = *order;
+    let stripe = Stripe::of_sealed(key.chunk, sealed_length, code).map_err(DfsError::from)?;
+    let grant_for =
+        GrantFor::task(operations.draw16(), key.realm, &operations.parts.consensus.local_view()?)?;
+    let (encoder, witness) = (table.must_get(&order.encoder)?, table.must_get(&order.witness)?);
+    let now = operations.now();
+    let mut moving = vec![
+        pace.begin(Some(&order.encoder), None, sealed_length, now),
+        pace.begin(Some(&order.witness), None, sealed_length, now),
+    ];
+    let (mut targets, mut reserved) = (Vec::new(), Vec::new());
+    for (index, node) in order.targets.iter().enumerate() {
+        let (at, bytes) = (table.must_get(node)?, stripe.shard_length(index).map_err(DfsError::from)?);
+        let grant = operations.put_grant(at, &grant_for.for_shards(), bytes)?.into();
+        targets.push(v1::ForwardTo { node: Some(at.address()), grant });
+        reserved.push(operations.parts.registry.reserve_copy(
+            TaskId(operations.draw16()),
+            key.chunk,
+            node,
+            bytes,
+            now,
+        ));
+        moving.push(pace.begin(None, Some(node), bytes, now));
+    }
+    let (chunk, request) = witness_request(key, sealed_length, code, &grant_for, term);
+    let mut witnessed = chunk.clone();
+    if !order.witness_has_replica {
+        witnessed.sources.push(operations.source(encoder, &grant_for, key.chunk)?);
+    }
+    let (nodes, limit) = (&operations.parts.nodes, 2 * copy_limit(sealed_length));
+    // The witness comes first: if it fails, no shard has been written in vain.
+    let second = nodes
+        .split(&witness.target(), v1::SplitRequest { chunk: Some(witnessed), ..request.clone() }, limit)
+        .await?;
+    let first = nodes
+        .split(&encoder.target(), v1::SplitRequest { chunk: Some(chunk), targets, ..request }, limit)
+        .await?;
+    drop((moving, reserved));
+    if first.shard_ids != second.shard_ids {
+        tracing::error!(chunk = %key.chunk, encoder = %order.encoder, witness = %order.witness,
+            "two nodes computed different shards of one chunk, so it keeps its replicas. Check their memory and CPUs");
+        crate::telemetry::witnesses_differ();
+        return Err(DfsError::new(ErrorCode::Integrity, "two nodes computed different shards").into());
+    }
+    if let Some(failure) = first.failures.first() {
+        let error =
+            DfsError::new(ErrorCode::Unavailable, format!("node {}: {}", failure.node_id, failure.message));
+        return Err(SplitFailure { error, target: NodeId::new(failure.node_id.as_str()).ok() });
+    }
+    let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
+    let stripe = operations.new_stripe(table, of, stripe, &shard_ids(code, &first)?, &first.receipts)?;
+    Ok(v1::ChunkStripe { chunk: Some(key.into()), stripe: Some(stripe) })
+}
