@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
-use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
+use dfs_client::{BucketOptions, Client, ErasureCode, ErrorCode, Policy, v1};
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_name};
@@ -11,12 +11,12 @@ use crate::cors::{self, CorsArgs};
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
-use crate::{CliError, Context, format, quota, table};
+use crate::{CliError, Context, bucket_conversion, format, quota, table};
 
 /// Create, list, show, change, share and remove buckets
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --keep 0\n  dfsctl bucket set photos --keep 7d\n  dfsctl bucket set photos --copies 3   # stored files follow: dfsctl bucket show photos"
+    after_help = "Examples:\n  dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --keep 0\n  dfsctl bucket set photos --keep 7d\n  dfsctl bucket set photos --copies 3   # stored files follow: dfsctl bucket show photos\n  dfsctl bucket create archive --erasure 4+2\n  dfsctl bucket set photos --erasure 4+2 --dry-run\n  dfsctl bucket set photos --erasure 4+2 --wait"
 )]
 pub(crate) struct BucketArgs {
     #[command(subcommand)]
@@ -46,7 +46,7 @@ enum BucketCommand {
     Show {
         name: String,
     },
-    /// Change copies, keep time, versioning, locks and publishing; stored files get the new number of copies in the background
+    /// Change copies, erasure code, keep time, versioning, locks and publishing; stored files are converted in the background
     Set {
         name: String,
         #[command(flatten)]
@@ -58,6 +58,12 @@ enum BucketCommand {
         /// content becomes blocks. `none` ends that, and what is published stays so
         #[arg(long, value_name = "PROFILE", value_parser = profiles_or_none())]
         publish: Option<v1::DagProfile>,
+        /// Change nothing: show the space that --copies or --erasure would take, and the failures that the bucket would survive
+        #[arg(long, requires = "redundancy", conflicts_with_all = ["keep", "versioning", "lock", "owner", "publish", "wait"])]
+        dry_run: bool,
+        /// Show the progress of the conversion, and return when it is over. It goes on if you interrupt this
+        #[arg(long, requires = "redundancy")]
+        wait: bool,
     },
     /// Share a bucket with a user, a group, all users of the cluster (`authenticated`), or everybody, also without a
     /// credential (`everyone`)
@@ -97,11 +103,15 @@ enum BucketCommand {
 
 #[derive(clap::Args, Debug)]
 struct Settings {
-    /// Copies of each chunk, 1 to 16
-    #[arg(long, value_name = "N")]
+    /// Copies of each chunk, 1 to 16. This ends erasure coding
+    #[arg(long, value_name = "N", group = "redundancy")]
     copies: Option<u32>,
+    /// Keep large files as K data shards and M parity shards, 2+1 to 16+4. 4+2 takes 1.5 times their size, survives two lost
+    /// disks, and needs six chunk servers. SDKs and gateways up to release 0.8 cannot read such files
+    #[arg(long, value_name = "K+M", group = "redundancy")]
+    erasure: Option<ErasureCode>,
     /// Copies that must be durable before a put is acknowledged
-    #[arg(long, value_name = "N", requires = "copies")]
+    #[arg(long, value_name = "N", requires = "redundancy")]
     min_ack: Option<u32>,
     /// How long older versions and deleted files are kept: 24h, 7d, 0
     #[arg(long, value_name = "TIME", value_parser = format::parse_keep)]
@@ -133,13 +143,18 @@ enum Realm {
 
 impl Settings {
     fn is_empty(&self) -> bool {
-        self.copies.is_none() && self.keep.is_none() && self.versioning.is_none() && self.lock.is_none()
+        self.copies.is_none()
+            && self.erasure.is_none()
+            && self.keep.is_none()
+            && self.versioning.is_none()
+            && self.lock.is_none()
     }
 
     fn options(&self) -> BucketOptions {
         let min_ack = self.min_ack.unwrap_or(0);
         BucketOptions {
-            policy: self.copies.map(|target| Policy { target, min_ack }),
+            policy: self.copies.or(self.min_ack.map(|_| 0)).map(|target| Policy { target, min_ack }),
+            erasure: self.erasure,
             keep_ms: self.keep,
             versioning: match self.versioning {
                 None if self.lock.is_some() => v1::Versioning::On,
@@ -190,19 +205,31 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             };
             let bucket = client.create_bucket(&name, BucketOptions { realm, ..settings.options() }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
+            bucket_conversion::warn(bucket.estimate.as_ref(), context);
             context.output.result(&bucket_json(&bucket), || format!("dfs://{}/", bucket.name))
         }
         BucketCommand::Ls { long } => list(&client, long, context).await,
         BucketCommand::Show { name } => show(&client.bucket(&name).await?, context),
-        BucketCommand::Set { name, settings, owner, publish } => {
+        BucketCommand::Set { name, settings, owner, publish, dry_run, wait } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
                 return Err(CliError::usage(
-                    "nothing to change: give --copies, --keep, --versioning, --lock, --publish or --owner",
+                    "nothing to change: give --copies, --erasure, --keep, --versioning, --lock, --publish or --owner",
                 ));
             }
             let options = BucketOptions { owner: owner.unwrap_or_default(), publish, ..settings.options() };
-            let bucket = client.set_bucket(&name, options).await?;
+            if dry_run {
+                return bucket_conversion::show_estimate(
+                    &name,
+                    &client.estimate_policy(&name, &options).await?,
+                    context,
+                );
+            }
+            let mut bucket = client.set_bucket(&name, options).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
+            bucket_conversion::warn(bucket.estimate.as_ref(), context);
+            if wait {
+                bucket = bucket_conversion::wait(&client, bucket, context).await?;
+            }
             show(&bucket, context)
         }
         BucketCommand::Share { bucket, with, share } => {
@@ -299,7 +326,7 @@ fn long_list(buckets: &[v1::Bucket]) -> String {
             format!("dfs://{}/", bucket.name),
             known(usage.map(quota::size)),
             known(usage.map(quota::files)),
-            Policy::resolved(bucket.policy).target.to_string(),
+            erasure(bucket).unwrap_or_else(|| Policy::resolved(bucket.policy).target.to_string()),
             bucket.owner_name.clone(),
         ]
     };
@@ -334,13 +361,8 @@ fn show(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
         let word = |field: &str| field.trim_end_matches("_name").to_owned();
         let mut rows: Vec<_> = fields.map(|field| [word(field), text(field)]).into();
         rows.extend(quota::fields(bucket.usage.as_ref()));
-        if let Some(conversion) = &bucket.conversion {
-            let done = match conversion.files {
-                0 => "counting the stored files".to_owned(),
-                files => format!("{} of {files} stored files looked at", conversion.files_done),
-            };
-            rows.push(["conversion".to_owned(), format!("to {}: {done}", copies(value["target"].as_u64()))]);
-        }
+        rows.extend(erasure(bucket).map(|code| ["erasure".to_owned(), code]));
+        rows.extend(bucket_conversion::progress(bucket).map(|text| ["conversion".to_owned(), text]));
         for one in &bucket.permissions {
             let group = if one.group { " (group)" } else { "" };
             rows.push([
@@ -370,11 +392,8 @@ fn public(bucket: &v1::Bucket) -> Option<String> {
     })
 }
 
-fn copies(count: Option<u64>) -> String {
-    match count.unwrap_or_default() {
-        1 => "1 copy".to_owned(),
-        count => format!("{count} copies"),
-    }
+fn erasure(bucket: &v1::Bucket) -> Option<String> {
+    Some(bucket.policy?.erasure()?.to_string())
 }
 
 fn bucket_json(bucket: &v1::Bucket) -> Value {
@@ -389,6 +408,8 @@ fn bucket_json(bucket: &v1::Bucket) -> Value {
         "bucket_id": format::id(&bucket.bucket_id),
         "target": policy.target,
         "min_ack": policy.min_ack,
+        "erasure": erasure(bucket),
+        "chunks_to_recode": bucket.chunks_to_recode,
         "keep_ms": bucket.keep_ms,
         "keep": indicatif::HumanDuration(std::time::Duration::from_millis(bucket.keep_ms)).to_string(),
         "versioning": bucket.versioning().word(),

@@ -5,6 +5,7 @@ mod apikey;
 mod audit;
 mod bench;
 mod bucket;
+mod bucket_conversion;
 mod chunk;
 mod cluster;
 mod context;

@@ -48,6 +48,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("bucket show", "bucket show shapes"),
     ("bucket ls", "bucket ls"),
     ("bucket set", "bucket set shapes --keep 1h"),
+    ("bucket set --dry-run", "bucket set shapes --copies 2 --dry-run"),
     ("bucket rm", "bucket rm shapes"),
     ("bucket create", "bucket create locked --lock on"),
     ("put", "put @/a dfs://locked/a"),

@@ -25,6 +25,8 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "files": status.files,
         "chunks": status.chunks,
         "deficits": status.deficits,
+        "coded_chunks": status.coded_chunks,
+        "chunks_to_recode": status.chunks_to_recode,
         "uploads": status.uploads,
         "trash_chunks": status.trash_chunks,
         "pending_purges": status.pending_purges,
@@ -105,6 +107,12 @@ fn chunks(status: &v1::ClusterStatusResponse) -> String {
     }
     if status.lacking_partial {
         parts.push(format!("{} lack copies in all", status.deficits));
+    }
+    if status.coded_chunks > 0 {
+        parts.push(format!("{} of all are erasure-coded", status.coded_chunks));
+    }
+    if status.chunks_to_recode > 0 {
+        parts.push(format!("{} wait to be encoded or decoded", status.chunks_to_recode));
     }
     parts.join("; ")
 }

@@ -48,6 +48,7 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
     value["content_hash"] = json!(hex(&info.content_hash));
     value["policy"] =
         json!(info.policy.map(|policy| json!({"target": policy.target, "min_ack": policy.min_ack})));
+    value["erasure"] = json!(info.policy.and_then(|policy| policy.erasure()).map(|code| code.to_string()));
     let tags: std::collections::BTreeMap<_, _> = info.tags.iter().collect();
     value["tags"] = json!(tags);
     value["lock"] = lock::lock_json(info.lock.as_ref());
@@ -144,7 +145,15 @@ async fn deleted(
 /// `2 of 3 (worst chunk 4): n1 [rack-a], n2 [rack-b]`
 fn copies(chunk: &v1::ChunkLocations) -> String {
     let places: Vec<String> = chunk.locations.iter().map(place).collect();
-    format!("{} of {} (worst chunk {}): {}", chunk.present, chunk.wanted, chunk.index, places.join(", "))
+    let form =
+        if chunk.erasure.is_empty() { String::new() } else { format!(", as {} shards", chunk.erasure) };
+    format!(
+        "{} of {} (worst chunk {}{form}): {}",
+        chunk.present,
+        chunk.wanted,
+        chunk.index,
+        places.join(", ")
+    )
 }
 
 fn place(location: &v1::Location) -> String {
@@ -176,12 +185,14 @@ pub(crate) fn locations_json(chunk: &v1::ChunkLocations) -> Value {
         "sealed_size": chunk.sealed_length,
         "present": chunk.present,
         "wanted": chunk.wanted,
+        "erasure": Some(&chunk.erasure).filter(|code| !code.is_empty()),
         "locations": chunk.locations.iter().map(|location| json!({
             "node_id": location.node_id,
             "domain": location.domain,
             "state": state(location.node_state),
             "doubted": location.doubted,
             "epoch": location.epoch,
+            "shard": location.shard,
         })).collect::<Vec<_>>(),
     })
 }

@@ -1,13 +1,13 @@
 //! `dfsctl cluster fsck --verify`: has the chunk servers read and hash every copy now. The leader lists the copies part by
 //! part, and all nodes of a part read side by side. No content comes here, and no key is needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use dfs_client::v1::CopyVerdict;
 use dfs_client::{Client, DfsError, Progress, v1};
-use dfs_types::ChunkKey;
 use dfs_types::limits::MIB;
+use dfs_types::{ChunkId, ChunkKey};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ pub(super) struct Verification {
     copies_good: u64,
     bytes_good: u64,
     copies_bad: u64,
-    /// Chunks of which every copy is bad.
+    /// Chunks of which every replica is bad, and too many shards.
     chunks_lost: u64,
     /// The first of the bad copies.
     bad: Vec<BadCopy>,
@@ -101,15 +101,29 @@ pub(super) async fn run(
 
 type PendingCopies = BTreeMap<ChunkKey, PendingCopy>;
 
+/// Each replica of a chunk and each copy of its shards, with its key and its node.
+fn pieces<'a>(
+    version: &v1::VersionChunks,
+    chunk: &'a v1::ListedChunk,
+) -> Result<Vec<(ChunkKey, &'a v1::ListedChunk, &'a String)>, DfsError> {
+    let key = ChunkKey::from_slices(&version.realm_id, &chunk.chunk_id)?;
+    let mut pieces: Vec<_> = chunk.node_ids.iter().map(|node| (key, chunk, node)).collect();
+    for shard in &chunk.shards {
+        let key = key.across_stripe(ChunkId::from_slice(&shard.chunk_id)?);
+        pieces.extend(shard.node_ids.iter().map(|node| (key, shard, node)));
+    }
+    Ok(pieces)
+}
+
 fn copies_by_node(listed: &[v1::VersionChunks]) -> Result<BTreeMap<String, PendingCopies>, DfsError> {
     let mut nodes = BTreeMap::<String, PendingCopies>::new();
     for version in listed {
         for chunk in &version.chunks {
-            let key = ChunkKey::from_slices(&version.realm_id, &chunk.chunk_id)?;
-            for node in &chunk.node_ids {
-                let copy = nodes.entry(node.clone()).or_default().entry(key).or_default();
-                copy.sealed_length = chunk.sealed_length;
-                copy.progress += chunk.sealed_length / chunk.node_ids.len() as u64;
+            let pieces = pieces(version, chunk)?;
+            for (key, piece, node) in &pieces {
+                let copy = nodes.entry((*node).clone()).or_default().entry(*key).or_default();
+                copy.sealed_length = piece.sealed_length;
+                copy.progress += chunk.sealed_length / pieces.len() as u64;
             }
         }
     }
@@ -194,16 +208,19 @@ impl Verification {
         chunk: &v1::ListedChunk,
         nodes: &BTreeMap<String, NodeVerdicts>,
     ) -> Result<(), DfsError> {
-        let key = ChunkKey::from_slices(&version.realm_id, &chunk.chunk_id)?;
-        let mut bad = 0;
-        for node in &chunk.node_ids {
+        let (mut bad, mut not_bad) = (0, BTreeSet::new());
+        for (key, piece, node) in pieces(version, chunk)? {
             let said = &nodes[node];
-            let problem = match said.verdicts.get(&key).copied().unwrap_or_default() {
+            let verdict = said.verdicts.get(&key).copied().unwrap_or_default();
+            if !matches!(verdict, CopyVerdict::Damaged | CopyVerdict::Missing) {
+                not_bad.insert(&piece.chunk_id);
+            }
+            let problem = match verdict {
                 CopyVerdict::Damaged => "damaged",
                 CopyVerdict::Missing => "missing",
                 CopyVerdict::Good => {
                     self.copies_good += 1;
-                    self.bytes_good += chunk.sealed_length;
+                    self.bytes_good += piece.sealed_length;
                     continue;
                 }
                 CopyVerdict::Unspecified => {
@@ -222,8 +239,10 @@ impl Verification {
                 self.bad.push(BadCopy { path, version, index, key, node, problem });
             }
         }
-        self.copies_bad += bad as u64;
-        self.chunks_lost += u64::from(bad > 0 && bad == chunk.node_ids.len());
+        self.copies_bad += bad;
+        let can_be_read =
+            not_bad.contains(&chunk.chunk_id) || not_bad.len() >= chunk.data_shards.max(1) as usize;
+        self.chunks_lost += u64::from(bad > 0 && !can_be_read);
         Ok(())
     }
 
