@@ -145,6 +145,10 @@ fn stored(cluster: &Cluster, state: &dyn KvRead, census: &mut Census, wrong: &mu
             }
         }
         census.copies += good;
+        // Its shards have rows of their own, and are read like chunks.
+        if view.own_stripe().is_some() {
+            good = view.present as usize;
+        }
         if view.trash_since == 0 && good < (view.wanted as usize).min(disks.len()) {
             wrong.push(format!("chunk {}: {good} of {} copies", key.chunk, view.wanted));
         }

@@ -11,6 +11,7 @@ pub const MANDATORY: &[&str] = &[
     "crash-at-each-sync",
     "cut-log",
     "diverged-*",
+    "erasure-*",
     "five-voters",
     "flat-store",
     "flipped-*",

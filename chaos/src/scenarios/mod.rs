@@ -19,6 +19,7 @@ mod containers;
 mod copies;
 mod damaged;
 mod diverged;
+mod erasure;
 mod flat;
 mod full;
 mod greedy_user;
@@ -152,6 +153,9 @@ pub const SCENARIOS: &[Scenario] = &[
     members::CUT_LOG,
     damaged::ALL_COPIES_DAMAGED,
     index::FLIPPED_INDEX,
+    erasure::ERASURE_LOSSES,
+    erasure::ERASURE_CONVERSION,
+    erasure::ERASURE_RESTORE,
     flat::FLAT_STORE,
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,

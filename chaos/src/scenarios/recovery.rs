@@ -143,7 +143,7 @@ fn counter(cluster: &Cluster, name: &str) -> Result<u64> {
 }
 
 /// Starts all metadata servers again without their data.
-fn replace_all_members(cluster: &Cluster) -> Result<()> {
+pub(super) fn replace_all_members(cluster: &Cluster) -> Result<()> {
     let names = cluster.names("metadata-server")?;
     cluster.kill_these(&names)?;
     for name in &names {

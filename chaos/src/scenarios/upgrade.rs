@@ -79,6 +79,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
         bench.through_gateways("first-gateway")?;
     }
     bench.publish()?;
+    bench.convert(&old)?;
 
     cluster.no_deficits(Duration::from_secs(60))?;
     cluster.dfsctl(["cluster", "fsck"])?;
@@ -272,6 +273,30 @@ impl Bench<'_> {
             content::check_reader(&back[..], self.seed, name, length).context(url)?;
         }
         Ok(())
+    }
+
+    /// The old files become 2+1, which the old client is told it cannot read, and three copies again, which it can.
+    fn convert(&self, old: &OldVersions) -> Result<()> {
+        let set = |redundancy: &str| {
+            let stop = &AtomicBool::new(false);
+            std::thread::scope(|scope| {
+                let load = scope.spawn(|| self.work(&self.new, &format!("meanwhile{redundancy}"), stop));
+                let set = self.cluster.dfsctl(["bucket", "set", BUCKET, redundancy, "--wait"]);
+                stop.store(true, Ordering::Relaxed);
+                load.join().expect("a client does not panic").and(set)
+            })
+        };
+        set("--erasure=2+1")?;
+        let (name, length) = OLD_FILES[3];
+        self.check(&self.new, name, length, None)?;
+        let refusal =
+            self.check(&self.former, name, length, None).err().context("the old client read shards")?;
+        ensure!(format!("{refusal:#}").contains("up to release 0.8 cannot read"), "{refusal:#}");
+        set("--copies=3")?;
+        for (name, length) in OLD_FILES {
+            self.check(&self.former, name, length, None)?;
+        }
+        self.check(&self.former, CHANGED.0, CHANGED.1, Some(old.changed))
     }
 
     /// What the oldest release lacked works: an old file is published, and everybody gets it by its CID.
