@@ -9,6 +9,7 @@
 //! - [`audit`]: the audit log and its alarms
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
+//! - [`recheck`]: plans which deficits to list after a node went down or came back
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
@@ -25,6 +26,7 @@ mod ops;
 pub mod placement;
 pub mod policy;
 pub mod query;
+pub mod recheck;
 pub mod repair;
 pub mod rights;
 pub mod rows;

@@ -15,6 +15,7 @@ use crate::apply::{ENTRY_FORMAT, apply_entry, validate};
 use crate::invariants::check_invariants;
 use crate::kv::{MemoryKv, WriteSet};
 use crate::query;
+use crate::recheck::{RecheckLimits, RecheckPlanner, RecheckStep};
 use crate::rows::pages::{Entry, clear_list};
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, ChunkKey, Row};
@@ -296,13 +297,15 @@ impl World {
         self.ok(CLUSTER, Kind::SetNodeState(c));
     }
 
-    /// Works off everything nodes_to_recheck names, two chunks at a time.
+    /// Runs all rechecks to their end as the leader does, two chunks at a time and without the repair delay.
     pub fn recheck_all(&mut self) {
-        for _ in 0..1000 {
-            let Some(incarnation) = query::nodes_to_recheck(&self.kv).unwrap().pop() else { return };
-            let c =
-                v1::QueueNodeDeficits { node_id: incarnation.node_id, incarnation: incarnation.id, count: 2 };
-            self.run(CLUSTER, Kind::QueueNodeDeficits(c));
+        let mut planner = RecheckPlanner::with_limits(0, RecheckLimits { page: 3, batch: 2, backlog: 4 });
+        for second in 0..10_000 {
+            match planner.step(&self.kv, second * 1000).unwrap() {
+                RecheckStep::Propose(kind) => planner.applied(self.run(CLUSTER, *kind).position),
+                RecheckStep::Scanned | RecheckStep::Throttled => {}
+                RecheckStep::Idle => return,
+            }
         }
         panic!("rechecks do not end");
     }

@@ -106,7 +106,7 @@ fn chunks(status: &v1::ClusterStatusResponse) -> String {
         });
     }
     if status.lacking_partial {
-        parts.push(format!("{} lack copies in all", status.deficits));
+        parts.push(format!("about {} lack copies in all", status.deficits));
     }
     if status.coded_chunks > 0 {
         parts.push(format!("{} of all are erasure-coded", status.coded_chunks));

@@ -15,6 +15,7 @@ use crate::rows::meta::{Clock, ClusterMeta, Counters, Field};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, ChunkKey, Row, RowError};
 use crate::rules::features;
+use crate::rules::recheck::DeficitChange;
 use crate::rules::roster::{Holder, Roster};
 use crate::rules::usage::Accounts;
 
@@ -77,6 +78,8 @@ pub(crate) struct Ctx<'a> {
     eligible_domains: Option<usize>,
     /// Only for `rules/usage.rs`.
     pub usage: Accounts,
+    /// What `settle` has changed in the list of deficits. Only a dry run reads it (`rules/recheck.rs`).
+    pub deficit_changes: Vec<DeficitChange>,
     /// How many rows this command has put into the dropping queue. They are part of the rows' keys.
     pub dropped: u32,
     /// For background work: the key of the row that says what this command is doing now. If an inconsistent row
@@ -113,6 +116,7 @@ impl<'a> Ctx<'a> {
             incarnation_numbers: BTreeMap::new(),
             eligible_domains: None,
             usage: Accounts::default(),
+            deficit_changes: Vec::new(),
             dropped: 0,
             work: Vec::new(),
             tx: Overlay::new(base),

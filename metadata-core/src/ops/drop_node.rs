@@ -4,11 +4,11 @@ use dfs_proto::v1;
 use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, OpResult, refuse};
-use super::register_node::Recheck;
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::nodes::Nodes;
 use crate::rules::forms::{self, Check};
+use crate::rules::recheck;
 
 pub(super) fn check(c: &v1::DropNode) -> Check {
     forms::node_id(&c.node_id)
@@ -32,7 +32,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropNode) -> OpResult {
         return refuse(ErrorCode::NodeConflict, message);
     }
     incarnation.retired = true;
-    incarnation.recheck_all(); // its open delete orders are removed in steps
+    recheck::begin(ctx, node.incarnation_number)?; // its open delete orders are removed in steps
     node.state = v1::NodeState::Removed.into();
     node.state_since_ms = ctx.clock.cluster_ms;
     node.wrapped_secret = Default::default();

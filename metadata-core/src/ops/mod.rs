@@ -75,6 +75,7 @@ mod set_permission;
 mod set_principal;
 mod set_quota;
 mod set_tags;
+mod settle_chunks;
 mod strike_locations;
 mod tick;
 mod trim_locations;
@@ -241,6 +242,7 @@ operations! {
     AddStripes => add_stripes,
     DropForms => drop_forms,
     HashRows => hash_rows,
+    SettleChunks => settle_chunks,
     ScrubState => scrub_state,
   }
 }

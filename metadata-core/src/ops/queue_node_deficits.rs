@@ -1,6 +1,6 @@
-//! QueueNodeDeficits: when the copies on a node begin or stop to count, this goes through its chunks in bounded
-//! steps and notes which of them lack copies now. Copies on an incarnation that was replaced are taken off the
-//! lists.
+//! QueueNodeDeficits: goes through all chunks of a node in bounded steps, and notes which of them lack copies now.
+//! Copies on an incarnation that was replaced are taken off the lists. It rechecks nodes that drain or were replaced,
+//! and below feature level 9 every node (`crate::recheck`).
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
@@ -8,14 +8,14 @@ use dfs_types::{ErrorCode, Incarnation};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
+use crate::rows;
 use crate::rows::chunks::Chunks;
 use crate::rows::incarnations::IncarnationNumbers;
 use crate::rows::node_chunks::NodeChunks;
 use crate::rows::purged::PendingPurges;
-use crate::rows::{self, ChunkKey, Kind, Part, RowError};
 use crate::rules::chunks::settle;
 use crate::rules::forms::{self, Check};
-use crate::rules::purges;
+use crate::rules::{purges, recheck};
 
 pub(super) fn check(c: &v1::QueueNodeDeficits) -> Check {
     forms::node_id(&c.node_id)?;
@@ -33,7 +33,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::QueueNodeDeficits) -> OpResult {
         return Ok(v1::CommandResult::default());
     }
     let step = (c.count as usize).min(MAX_CHUNKS_PER_BACKGROUND_COMMAND);
-    let after = cursor(&incarnation)?.map(|key| (number, key));
+    let after = recheck::cursor(&incarnation)?.map(|key| (number, key));
     let page = rows::scan::<NodeChunks>(ctx.kv(), &number, after.as_ref(), step)?;
     for ((_, key), ()) in &page {
         ctx.work_off::<NodeChunks>(&(number, *key));
@@ -46,15 +46,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::QueueNodeDeficits) -> OpResult {
     }
     let mut count = page.len();
     if page.len() == step {
-        let mut last = Vec::new();
-        page.last().expect("step is at least 1").0.1.write(&mut last);
-        ctx.incarnation(number)?.recheck_after = last.into();
+        recheck::set_cursor(ctx.incarnation(number)?, page.last().expect("step is at least 1").0.1);
     } else if incarnation.retired {
         count += clear(ctx, number, &c.incarnation, step - page.len())?;
     } else {
-        let incarnation = ctx.incarnation(number)?;
-        incarnation.recheck = false;
-        incarnation.recheck_after = Default::default();
+        recheck::end(ctx.incarnation(number)?);
     }
     Ok(v1::CommandResult { count: count as u64, ..Default::default() })
 }
@@ -74,12 +70,4 @@ fn clear(ctx: &mut Ctx<'_>, number: u32, incarnation: &[u8], step: usize) -> Res
     }
     // The last step counts as work, even if only the row was left.
     Ok(tickets.len().max(1))
-}
-
-fn cursor(incarnation: &v1::IncarnationRow) -> Result<Option<ChunkKey>, RowError> {
-    if incarnation.recheck_after.is_empty() {
-        return Ok(None);
-    }
-    let key = ChunkKey::read(&mut incarnation.recheck_after.as_ref());
-    key.map(Some).ok_or_else(|| RowError::inconsistent(Kind::Incarnation, "cursor"))
 }

@@ -12,6 +12,7 @@ use crate::rows::nodes::Nodes;
 use crate::rows::{self, Tail};
 use crate::rules::features::{RELEASE_0_2, RELEASE_0_3};
 use crate::rules::forms::{self, Check};
+use crate::rules::recheck;
 use crate::rules::replacement::{may_be_replaced, may_return};
 
 pub(super) fn check(c: &v1::RegisterNode) -> Check {
@@ -82,7 +83,7 @@ fn make_room(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
 /// because it talks.
 fn refresh(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, mut node: v1::NodeRow) -> OpResult {
     if node.state() == v1::NodeState::Down {
-        ctx.incarnation(node.incarnation_number)?.recheck_all();
+        recheck::begin(ctx, node.incarnation_number)?;
     }
     if matches!(node.state(), v1::NodeState::Down | v1::NodeState::Suspect) {
         node.state = v1::NodeState::Up.into();
@@ -117,7 +118,7 @@ fn replace(ctx: &mut Ctx<'_>, node: &v1::NodeRow) -> Result<(), Fault> {
         return refuse(ErrorCode::NodeConflict, message);
     }
     incarnation.retired = true;
-    incarnation.recheck_all();
+    recheck::begin(ctx, node.incarnation_number)?;
     Ok(())
 }
 
@@ -148,18 +149,6 @@ fn take_in(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, incarnation: Incarnation) ->
     };
     ctx.put_node(&node);
     Ok(v1::CommandResult { count: 1, ..Default::default() })
-}
-
-/// Asks for a new look at all chunks of an incarnation.
-pub(super) trait Recheck {
-    fn recheck_all(&mut self);
-}
-
-impl Recheck for v1::IncarnationRow {
-    fn recheck_all(&mut self) {
-        self.recheck = true;
-        self.recheck_after = Default::default();
-    }
 }
 
 #[cfg(test)]

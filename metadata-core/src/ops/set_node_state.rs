@@ -1,15 +1,15 @@
 //! SetNodeState: notes whether a node is up, suspect or down, or that an administrator drains it. What this
-//! means for its chunks is found out later, by QueueNodeDeficits.
+//! means for its chunks is found out later, by a recheck (`crate::recheck`).
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, OpResult, refuse};
-use super::register_node::Recheck;
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::nodes::Nodes;
 use crate::rules::forms::{self, Check, invalid};
+use crate::rules::recheck;
 
 pub(super) fn check(c: &v1::SetNodeState) -> Check {
     forms::node_id(&c.node_id)?;
@@ -39,7 +39,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetNodeState) -> OpResult {
         v1::NodeState::Down | v1::NodeState::Removed | v1::NodeState::Unspecified => 2,
     };
     if class(node.state()) != class(c.state()) {
-        ctx.incarnation(node.incarnation_number)?.recheck_all();
+        recheck::begin(ctx, node.incarnation_number)?;
     }
     node.state = c.state;
     node.state_since_ms = ctx.clock.cluster_ms;

@@ -73,7 +73,7 @@ pub fn node_by_incarnation(
     }
 }
 
-/// Incarnations whose chunks must be looked at again (QueueNodeDeficits), because their node went down, came
+/// Incarnations whose chunks must be looked at again (`crate::recheck`), because their node went down, came
 /// back, drains, or was replaced. It reads the rows of all incarnations, which are a few more than there are
 /// nodes.
 pub fn nodes_to_recheck(kv: &dyn KvRead) -> Result<Vec<v1::IncarnationRow>, DfsError> {

@@ -2,9 +2,11 @@
 //! or most urgent first.
 
 use dfs_proto::v1;
+use dfs_types::limits::MAX_DEFICITS_LOOKED_AT;
 use dfs_types::{ChunkId, DfsError, FileId, PrincipalId, RealmId, RequestId, UploadId};
 
 use super::chunks::{ChunkView, view_chunk};
+use super::unlisted::unlisted_deficits;
 use crate::inventory::ListedCopy;
 use crate::kv::KvRead;
 use crate::rows::chunks::Chunks;
@@ -82,16 +84,20 @@ pub struct DeficitClasses {
     pub lost: usize,
 }
 
-/// Counts the chunks of each class, but not beyond `most`.
+/// Counts the chunks of each class, but not beyond `most`. Those that a recheck has yet to list count too: as under
+/// target, if they were not examined.
 pub fn deficit_classes(kv: &dyn KvRead, most: usize) -> Result<DeficitClasses, DfsError> {
     let nothing = ChunkKey { realm: RealmId([0; 16]), chunk: ChunkId([0; 32]) };
+    let unlisted = unlisted_deficits(kv, MAX_DEFICITS_LOOKED_AT)?;
     let count = |from: u8, to: u8| -> Result<usize, DfsError> {
         let page = rows::scan::<Deficits>(kv, &(), Some(&(from, nothing)), most)?;
-        Ok(page.iter().take_while(|((priority, _), ())| *priority <= to).count())
+        let listed = page.iter().take_while(|((priority, _), ())| *priority <= to).count();
+        let found = unlisted.found.iter().filter(|deficit| (from..=to).contains(&deficit.priority));
+        Ok((listed + found.count()).min(most))
     };
     Ok(DeficitClasses {
         last_copy: count(1, 1)?,
-        under_target: count(2, LEAVING - 1)?,
+        under_target: (count(2, LEAVING - 1)? + unlisted.unexamined as usize).min(most),
         leaving: count(LEAVING, LEAVING)?,
         lost: count(LOST, LOST)?,
     })

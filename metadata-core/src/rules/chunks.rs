@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 
+use super::recheck::DeficitChange;
 use super::{lower, stripes};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::policy::copies_of;
@@ -235,6 +236,7 @@ fn settle_deficit(
     };
     row.deficit = deficit_mark(copies, leaving, wanted(row));
     if old.deficit != row.deficit {
+        ctx.deficit_changes.push(DeficitChange::new(key, old.deficit, row.deficit));
         if old.deficit != 0 {
             ctx.delete::<Deficits>(&((old.deficit - 1) as u8, key));
             lower(&mut ctx.count().deficits, 1);

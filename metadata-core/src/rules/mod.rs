@@ -26,6 +26,7 @@ pub(crate) mod published_data;
 pub(crate) mod publishing;
 pub(crate) mod purges;
 mod quota;
+pub(crate) mod recheck;
 pub(crate) mod recovery;
 pub(crate) mod replacement;
 pub(crate) mod requests;

@@ -1,13 +1,11 @@
-//! Decides which nodes are up, suspect or down, and proposes a state when it changes. When a node went down or came
-//! back, its chunks are looked at again, so that the list of deficits is right. A chunk that has only one copy left is
-//! copied at once. The others wait a while in [`super::repair`], because the node may come back.
+//! Decides which nodes are up, suspect or down, and proposes a state when it changes. [`super::recheck`] then finds out
+//! what that means for their chunks.
 
 use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_proto::v1::NodeState;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, Incarnation, NodeId};
 use metadata_core::query;
 use server_kit::Next;
@@ -67,19 +65,6 @@ pub async fn step(operations: &Operations, _timing: Timing) -> Result<Next, DfsE
         }
     }
     Ok(Next::After(Duration::from_millis((times.suspect_ms / LOOKS_PER_SUSPICION).clamp(10, 1000))))
-}
-
-/// Looks at the next chunks of a node whose copies have begun to count, or no longer count.
-pub async fn recheck(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
-    let incarnations = query::nodes_to_recheck(&operations.parts.consensus.local_view()?)?;
-    let Some(incarnation) = incarnations.into_iter().next() else { return Ok(timing.pause()) };
-    let kind = Kind::QueueNodeDeficits(v1::QueueNodeDeficits {
-        node_id: incarnation.node_id,
-        incarnation: incarnation.id,
-        count: MAX_CHUNKS_PER_BACKGROUND_COMMAND as u32,
-    });
-    propose(operations, kind).await?;
-    Ok(Next::Now)
 }
 
 #[cfg(test)]

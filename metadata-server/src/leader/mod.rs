@@ -16,6 +16,7 @@ pub mod lifecycle;
 pub mod liveness;
 pub mod lost_chunks;
 mod rebuild;
+mod recheck;
 mod recode;
 pub mod repair;
 mod resting;
@@ -205,8 +206,8 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("tickets", tickets::Tickets::new(operations.clone(), timing, term));
     workers.start("inventory", inventory::Inventory::new(operations.clone(), timing));
     workers.start("reservations", housekeeping::EndedUploads::new(operations.clone(), timing));
+    workers.start("recheck", recheck::Recheck::new(operations.clone(), timing));
     chore!(workers, "liveness", operations, timing, liveness::step);
-    chore!(workers, "recheck", operations, timing, liveness::recheck);
     chore!(workers, "faults", operations, timing, repair::settle_faults);
     chore!(workers, "trash", operations, timing, housekeeping::purge_trash);
     chore!(workers, "release", operations, timing, housekeeping::release_references);

@@ -73,9 +73,9 @@ impl Session {
         let looked_at = view.clone();
         let looking = self.scan(move |_| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
-            Ok((inconsistencies, query::deficits_by_copies(&looked_at, MAX_DEFICITS_LOOKED_AT)?))
+            Ok((inconsistencies, query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?))
         });
-        let (mut inconsistencies, lacking) = looking.await?;
+        let (mut inconsistencies, deficits) = looking.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
         if !self.viewer()?.is_admin() {
             inconsistencies.rows.clear();
@@ -90,15 +90,15 @@ impl Session {
             nodes: nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?,
             files: counters.files,
             chunks: counters.chunks,
-            deficits: counters.deficits,
             coded_chunks: counters.stripes,
             chunks_to_recode: counters.recodings,
+            deficits: deficits.chunks,
             uploads: counters.uploads,
             trash_chunks: counters.trash_chunks,
             pending_purges: counters.pending_purges,
             trash_bytes: counters.trash_bytes,
-            lacking,
-            lacking_partial: counters.deficits > MAX_DEFICITS_LOOKED_AT as u64,
+            lacking: deficits.by_copies,
+            lacking_partial: deficits.partial,
             feature_level: cluster.feature_level,
             feature_level_supported: supported(&members),
             members,

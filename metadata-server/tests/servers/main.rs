@@ -29,6 +29,7 @@ mod rest;
 mod rest_calls;
 mod rest_docs;
 mod rest_wire;
+mod restart;
 mod room;
 mod scrub;
 mod support;
