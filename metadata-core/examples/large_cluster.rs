@@ -158,7 +158,7 @@ fn repair(settings: &Settings) {
     let bytes = settings.chunk_kib << 10;
     let nodes: Vec<NodeId> = (1..settings.nodes).map(name).collect();
     let sample = settings.sample.min(settings.chunks);
-    let mut traffic = Traffic::new(settings.rate_mib << 20);
+    let mut traffic = Traffic::new(Some(settings.rate_mib << 20));
     let per_node = settings.per_node as usize;
     let round = (nodes.len() * 8).clamp(64, 1024);
     let mut waiting: BTreeMap<ChunkKey, Deficit> = BTreeMap::new();

@@ -6,15 +6,26 @@
 
 use std::collections::BTreeMap;
 
+use dfs_types::limits::REPAIR_BYTES_PER_SECOND;
 use dfs_types::{MonotonicMillis, NodeId};
+
+use crate::repair::LiveNode;
 
 /// How far a node may be ahead of its rate. Otherwise small chunks would have to go one by one.
 const BURST_MICROS: u64 = 1_000_000;
+/// By default a node may move its whole capacity in this time. That is about half of what a hard disk of 20 TB streams.
+const CAPACITY_SECONDS: u64 = 48 * 3600;
+
+/// Bytes a second that background work may read and write at a node, together; 0: no limit. An explicit setting wins.
+pub fn repair_rate(setting: Option<u64>, capacity: u64) -> u64 {
+    setting.unwrap_or((capacity / CAPACITY_SECONDS).max(REPAIR_BYTES_PER_SECOND))
+}
 
 #[derive(Debug)]
 pub struct Traffic {
-    /// Bytes read and written together; 0: no limit.
-    bytes_per_second: u64,
+    /// The setting for [`repair_rate`].
+    bytes_per_second: Option<u64>,
+    capacities: BTreeMap<NodeId, u64>,
     /// Nodes that have work, or are ahead of their rate.
     nodes: BTreeMap<NodeId, Load>,
 }
@@ -28,8 +39,13 @@ struct Load {
 }
 
 impl Traffic {
-    pub fn new(bytes_per_second: u64) -> Self {
-        Self { bytes_per_second, nodes: BTreeMap::new() }
+    pub fn new(bytes_per_second: Option<u64>) -> Self {
+        Self { bytes_per_second, capacities: BTreeMap::new(), nodes: BTreeMap::new() }
+    }
+
+    /// Replaces the capacities of all nodes. A node without one gets the rate of a small disk.
+    pub fn set_capacities(&mut self, nodes: &[LiveNode]) {
+        self.capacities = nodes.iter().map(|node| (node.node.clone(), node.capacity)).collect();
     }
 
     /// A chunk of `bytes` begins to be read from one node, written to another, or both.
@@ -42,11 +58,12 @@ impl Traffic {
     ) {
         let now_micros = now * 1000;
         self.nodes.retain(|_, load| load.reads + load.writes > 0 || load.spent_micros > now_micros);
-        let micros = match self.bytes_per_second {
-            0 => 0,
-            rate => (u128::from(bytes) * 1_000_000 / u128::from(rate)) as u64,
-        };
         for (node, writes) in source.map(|node| (node, 0)).into_iter().chain(target.map(|node| (node, 1))) {
+            let capacity = self.capacities.get(node).copied().unwrap_or(0);
+            let micros = match repair_rate(self.bytes_per_second, capacity) {
+                0 => 0,
+                rate => (u128::from(bytes) * 1_000_000 / u128::from(rate)) as u64,
+            };
             let load = self.nodes.entry(node.clone()).or_default();
             load.reads += 1 - writes;
             load.writes += writes;
@@ -89,7 +106,7 @@ mod tests {
     #[test]
     fn a_node_keeps_to_its_rate_over_any_while_with_chunks_of_any_size() {
         for bytes in [4 * MIB, 5_000] {
-            let (mut traffic, node) = (Traffic::new(10 * MIB), name("n1"));
+            let (mut traffic, node) = (Traffic::new(Some(10 * MIB)), name("n1"));
             let (mut now, mut sent) = (0, 0);
             while now < 100_000 {
                 while traffic.has_rate_left(&node, now) {
@@ -102,14 +119,38 @@ mod tests {
             assert!((990 * MIB..=1030 * MIB).contains(&sent), "{sent} in chunks of {bytes}");
             assert!(traffic.has_rate_left(&name("n2"), now));
         }
-        let mut free = Traffic::new(0);
+        let mut free = Traffic::new(Some(0));
         free.begin(Some(&name("n1")), None, u64::MAX, 0);
         assert!(free.has_rate_left(&name("n1"), 0));
     }
 
     #[test]
+    fn the_default_rate_follows_each_disk_and_a_setting_wins() {
+        let disk = |node: &str, capacity| LiveNode {
+            node: name(node),
+            domain: node.into(),
+            readable: true,
+            writable: true,
+            free: capacity,
+            capacity,
+            busy: false,
+            reads: 0,
+            writes: 0,
+        };
+        let (small, large) = (disk("small", 1 << 40), disk("large", 256 * MIB * 48 * 3600));
+        for (setting, expected) in [(None, [16, 4]), (Some(32 * MIB), [32, 32])] {
+            let mut traffic = Traffic::new(setting);
+            traffic.set_capacities(&[small.clone(), large.clone()]);
+            traffic.begin(Some(&small.node), Some(&large.node), 1024 * MIB, 0);
+            // The seconds that a GiB uses up, of which one is the burst.
+            let seconds = |node: &LiveNode| (1..).find(|s| traffic.has_rate_left(&node.node, (s - 1) * 1000));
+            assert_eq!([seconds(&small), seconds(&large)], expected.map(Some), "{setting:?}");
+        }
+    }
+
+    #[test]
     fn work_is_counted_at_both_ends_until_it_is_over() {
-        let mut traffic = Traffic::new(0);
+        let mut traffic = Traffic::new(Some(0));
         let (a, b) = (name("a"), name("b"));
         traffic.begin(Some(&a), Some(&b), 1, 0);
         traffic.begin(Some(&a), None, 1, 0);

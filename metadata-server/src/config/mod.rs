@@ -79,7 +79,7 @@ pub struct Settings {
     #[arg(long, value_name = "BYTES")]
     pub log_retention_bytes: Option<u64>,
     /// Bytes a second that repair and other background work may move to and from one chunk server; 0: no limit.
-    /// Default: 64 MiB
+    /// Default: its capacity in 48 hours, and at least 64 MiB
     #[arg(long, value_name = "BYTES")]
     pub repair_bytes_per_second: Option<u64>,
     /// Bytes of the audit log that this server keeps. Older records are deleted. Default: 1 GiB, or a sixteenth of a
@@ -212,7 +212,7 @@ impl Default for Settings {
             background_ms: None,
             repair_parallel: None,
             repair_per_node: None,
-            repair_bytes_per_second: Some(limits::REPAIR_BYTES_PER_SECOND),
+            repair_bytes_per_second: None,
             inventory_interval_ms: Some(limits::INVENTORY_INTERVAL_MS),
             state_scrub_interval_ms: Some(crate::leader::STATE_SCRUB_INTERVAL_MS),
             ticket_gate: None,

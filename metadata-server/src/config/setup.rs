@@ -122,7 +122,7 @@ impl Settings {
             upload_expiry_ms: ms(self.upload_expiry_ms, limits::UPLOAD_EXPIRY_MS),
             repair_parallel: self.repair_parallel.unwrap_or(limits::MAX_COPIES_UNDER_WAY),
             repair_per_node: self.repair_per_node.unwrap_or(4),
-            repair_bytes_per_second: self.repair_bytes_per_second.unwrap_or(limits::REPAIR_BYTES_PER_SECOND),
+            repair_bytes_per_second: self.repair_bytes_per_second,
             inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
             state_scrub_interval_ms: ms(self.state_scrub_interval_ms, STATE_SCRUB_INTERVAL_MS),
             rewrap_rows: self.rewrap_rows.unwrap_or(limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND),

@@ -30,8 +30,8 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Bytes a second that may be moved to and from one node; 0: without a limit.
-    pub fn new(bytes_per_second: u64) -> Self {
+    /// Bytes a second that may be moved to and from one node; 0: without a limit; None: by its capacity.
+    pub fn new(bytes_per_second: Option<u64>) -> Self {
         Self { traffic: Arc::new(Mutex::new(Traffic::new(bytes_per_second))) }
     }
 
@@ -160,7 +160,9 @@ pub(super) fn live_nodes(
             writes,
         }
     });
-    live.collect()
+    let live: Vec<LiveNode> = live.collect();
+    pace.lock().set_capacities(&live);
+    live
 }
 
 /// How long the copy of so many sealed bytes may take.

@@ -67,8 +67,8 @@ pub struct Timing {
     pub repair_parallel: usize,
     /// At most so many of them go to one node, and come from one. In a large cluster this is what bounds them.
     pub repair_per_node: usize,
-    /// Bytes that background copies may move to and from one node; 0: no limit.
-    pub repair_bytes_per_second: u64,
+    /// Bytes that background copies may move to and from one node; 0: no limit; None: by its capacity.
+    pub repair_bytes_per_second: Option<u64>,
     /// Between two looks at all that a node has.
     pub inventory_interval_ms: u64,
     /// Between two passes of the scrub over all rows of the state.
