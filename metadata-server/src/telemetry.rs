@@ -160,7 +160,7 @@ pub const METRICS: &[Metric] = &[
         "fs_repair_queue_chunks",
         Gauge,
         &["class"],
-        "Leader: chunks with too few copies: last_copy, under_target, leaving (on a node that drains), lost (none left); each counted up to 10,000",
+        "Leader: chunks with too few copies: last_copy, under_target, leaving (on a node that drains), lost (none left); each counted up to 10,000. Chunks of a down node that were not examined yet count as under_target",
     ),
     Metric::new("fs_repair_copies_total", Counter, &[], "Leader: copies made by repair"),
     Metric::new("fs_repair_failures_total", Counter, &[], "Leader: copies ordered by repair that failed"),
