@@ -114,7 +114,7 @@ fn draw(colour: bool, header: &[&str], rows: &[Vec<String>]) -> comfy_table::Tab
 /// States have colours: red if somebody must act, yellow if it will pass by itself, green if all is well.
 fn cell(text: &str, colour: bool, head: bool) -> Cell {
     let of_state = match text {
-        "down" | "no" | "removed" | "gone" | "stopped" => Some(Color::Red),
+        "down" | "no" | "removed" | "gone" | "stopped" | "full" | "read-only" => Some(Color::Red),
         "suspect" | "draining" | "starting" | "learner" => Some(Color::Yellow),
         "up" | "yes" | "ready" | "leader" => Some(Color::Green),
         _ => None,

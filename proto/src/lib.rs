@@ -9,6 +9,7 @@ mod chunk_key;
 #[cfg(feature = "grpc")]
 pub mod codec;
 mod describe;
+mod disk_state;
 mod erasure;
 mod errors;
 #[cfg(feature = "grpc")]

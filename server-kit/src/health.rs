@@ -30,6 +30,7 @@ struct Shared {
     role: &'static str,
     id: String,
     reasons: Mutex<Reasons>,
+    details: Mutex<BTreeMap<&'static str, Value>>,
     ready: watch::Sender<bool>,
     /// Counts changes of the reasons.
     changes: watch::Sender<u64>,
@@ -61,7 +62,8 @@ impl Health {
         let (ready, _) = watch::channel(not_ready.is_empty());
         let reasons = Mutex::new(Reasons { failed: None, not_ready });
         let changes = watch::Sender::new(0);
-        let shared = Shared { version, role, id: id.into(), reasons, ready, changes };
+        let shared =
+            Shared { version, role, id: id.into(), reasons, details: Mutex::default(), ready, changes };
         shared.record(*shared.ready.borrow());
         Self { shared: Arc::new(shared) }
     }
@@ -77,6 +79,11 @@ impl Health {
         self.change(|reasons| {
             reasons.not_ready.insert(component, reason.into());
         });
+    }
+
+    /// Sets a field of the responses that does not affect readiness. Callers without a credential can read it.
+    pub fn detail(&self, field: &'static str, value: Value) {
+        self.shared.details.lock().unwrap_or_else(PoisonError::into_inner).insert(field, value);
     }
 
     /// The server stops: it is alive, but not ready any more.
@@ -143,6 +150,9 @@ impl Health {
             "id": self.shared.id,
             "build": { "commit": build.commit, "rustc": build.rustc, "profile": build.profile },
         });
+        for (field, value) in self.shared.details.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            body[*field] = value.clone();
+        }
         if !reasons.is_null() {
             body["reasons"] = reasons;
         }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chunk_format::grant::NodeKeys;
-use dfs_proto::v1::{EmptyDirectory, HeartbeatRequest, RegisterNodeRequest, RevokedCertificates};
+use dfs_proto::v1::{DiskState, EmptyDirectory, HeartbeatRequest, RegisterNodeRequest, RevokedCertificates};
 use dfs_types::limits::{HEARTBEAT_DEADLINE_MS, NODE_HEARTBEAT_MS, NODE_SUSPECT_MS};
 use dfs_types::{ClusterId, DfsError, ErrorCode, Fingerprint, Position, RealmId, Secret};
 use server_kit::{Health, Next, Work};
@@ -21,7 +21,7 @@ use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
 use super::scrub_state::ScrubStatus;
-use super::{mounts, revoked};
+use super::{disk_state, mounts, revoked};
 use crate::blocking::BlockingPool;
 use crate::peers::{Peers, within};
 use crate::store::Usage;
@@ -72,6 +72,7 @@ pub struct Heartbeats {
     /// What the last heartbeats said about the founding of the cluster.
     founding: Option<RealmId>,
     usage: Usage,
+    disk_state: DiskState,
     interval: Duration,
     /// What was logged since the cluster last took a call. It is not logged every second.
     logged: BTreeSet<String>,
@@ -86,6 +87,7 @@ impl Heartbeats {
             revoked_position: 0,
             founding: None,
             usage: Usage::default(),
+            disk_state: DiskState::Unspecified,
             interval: Duration::from_millis(NODE_HEARTBEAT_MS),
             logged: BTreeSet::new(),
         }
@@ -266,6 +268,8 @@ impl Heartbeats {
             used: self.usage.used,
             chunks: self.usage.chunks,
             free: if node.is_draining() || rebuilding { 0 } else { self.usage.free },
+            reclaimable: self.usage.reclaimable,
+            disk_state: self.disk_state.into(),
             index_rebuilding: rebuilding,
             faults: faults.clone(),
             streams: node.user_streams(),
@@ -361,6 +365,10 @@ impl Heartbeats {
                     true => self.membership.health.not_ready(CHANGES, NO_CHANGES),
                     false => self.membership.health.ready(CHANGES),
                 }
+                let state = disk_state::disk_state(&usage, self.membership.node.write_probe());
+                disk_state::log_change(self.disk_state, state, &usage);
+                self.membership.health.detail("disk", disk_state::ready_detail(&usage, state));
+                self.disk_state = state;
                 self.usage = usage;
             }
             Ok(Err(error)) => tracing::warn!(error = %error.message, "the store does not say its usage"),

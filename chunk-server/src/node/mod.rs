@@ -2,6 +2,7 @@
 //! answered to heartbeats. Only the heartbeat worker writes the latter.
 
 pub mod clock;
+mod disk_state;
 pub mod domain;
 pub mod faults;
 pub mod heartbeat;
@@ -17,6 +18,7 @@ use std::sync::{Arc, RwLock};
 
 use chunk_format::grant::NodeKeys;
 use chunk_format::receipt::Receipt;
+use dfs_proto::v1::DiskState;
 use dfs_types::{
     ChunkId, Clock, ClusterId, DfsError, ErrorCode, Incarnation, MonotonicMillis, NodeId, Position, RealmId,
 };
@@ -39,6 +41,8 @@ pub struct Node {
     epoch_floor: AtomicU64,
     term: AtomicU64,
     draining: AtomicBool,
+    /// What the last write probe found. Probes are made only while the store is stopped.
+    probed: RwLock<DiskState>,
     /// Users' puts and gets under way.
     streams: AtomicU32,
     /// None while the index is opened or rebuilt.
@@ -58,6 +62,7 @@ impl Node {
             epoch_floor: AtomicU64::new(0),
             term: AtomicU64::new(0),
             draining: AtomicBool::new(false),
+            probed: RwLock::new(DiskState::Ok),
             streams: AtomicU32::new(0),
             store: RwLock::new(None),
         }
@@ -96,6 +101,14 @@ impl Node {
         keys.ok_or_else(|| {
             DfsError::new(ErrorCode::Unavailable, format!("node {} is not registered yet", self.id))
         })
+    }
+
+    pub fn note_write_probe(&self, found: DiskState) {
+        *self.probed.write().expect("no panic while the disk's state is held") = found;
+    }
+
+    pub fn write_probe(&self) -> DiskState {
+        *self.probed.read().expect("no panic while the disk's state is held")
     }
 
     /// From here on heartbeats offer no room for new chunks.

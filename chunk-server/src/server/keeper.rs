@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use dfs_proto::v1::DiskState;
 use dfs_types::{DfsError, ErrorCode};
 use server_kit::{Health, Shutdown};
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ use super::{OpenStore, Opened, STORE, failed};
 use crate::node::Node;
 use crate::node::identity::DataDir;
 use crate::store::Usage;
+use crate::store::disk::is_no_space;
 use crate::store::watched::{Trouble, Watch, WatchedStore};
 use crate::telemetry;
 
@@ -158,9 +160,14 @@ impl Keeper {
             writable(&path).map(|()| stopped)
         });
         match looking.await {
-            Ok(Ok(stopped)) => stopped,
+            Ok(Ok(stopped)) => {
+                self.node.note_write_probe(DiskState::Ok);
+                stopped
+            }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "the disk takes no writes yet");
+                let found = if is_no_space(&error) { DiskState::Full } else { DiskState::ReadOnly };
+                self.node.note_write_probe(found);
                 false
             }
             Err(_) => false,

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
 
 use crate::store::disk::FEW_INODES;
 use crate::store::segment::ballast_bytes;
@@ -20,6 +20,9 @@ const PROBE_BYTES: usize = 64 << 10;
 /// If the disk refuses, or has too little room to open the store.
 pub(super) fn writable(directory: &Path) -> io::Result<()> {
     let stat = rustix::fs::statvfs(directory)?;
+    if stat.f_flag.contains(StatVfsMountFlags::RDONLY) {
+        return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+    }
     let bytes = |blocks: u64| blocks.saturating_mul(stat.f_frsize);
     let inodes = stat.f_files == 0 || stat.f_favail >= FEW_INODES;
     // Opening the store takes room for its index. The ballast, when it was removed, is enough.

@@ -28,6 +28,23 @@ async fn http(tls: Tls, node: &TestNode, path: &str) -> (u16, String) {
     (answer.split(' ').nth(1).unwrap().parse().unwrap(), answer)
 }
 
+/// A full disk showed nowhere: the node was `up` and ready, and no more.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_node_says_so_and_stays_ready() {
+    use dfs_proto::v1::DiskState;
+    let cluster = TestCluster::start().await;
+    let n1 = cluster.node_in("n1", TestFolder::create(), Arc::new(MemoryStore::new(6_000_000))).await;
+    n1.server.health().until_ready().await;
+    let (_, body) = http(cluster.client_tls(), &n1, "/ready").await;
+    assert!(body.contains(r#""state":"ok""#) && body.contains(r#""free_percent":100"#), "{body}");
+    cluster.put(&[&n1], &chunk(3_000_000, 1), 5).await;
+    let is_full = |beat: &&dfs_proto::v1::HeartbeatRequest| beat.disk_state() == DiskState::Full;
+    cluster.metadata.until(|told| told.heartbeats.get("n1").filter(is_full).map(drop)).await;
+    let (status, body) = http(cluster.client_tls(), &n1, "/ready").await;
+    assert_eq!(status, 200);
+    assert!(body.contains(r#""state":"full""#) && body.contains(r#""free_percent":49"#), "{body}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_may_start_before_the_metadata_service() {
     // No server ever answers at the first address. At the second one a server starts late.

@@ -141,7 +141,9 @@ impl Transfer<'_> {
                     ErrorCode::VersionMismatch | ErrorCode::UploadNotFound | ErrorCode::Integrity => true,
                     // Until the next put, the bucket may want fewer copies. This upload would go on to want as many as
                     // before.
-                    ErrorCode::NotEnoughNodes => note.as_ref().is_none_or(|note| note.is_empty),
+                    ErrorCode::NotEnoughNodes | ErrorCode::NoSpace => {
+                        note.as_ref().is_none_or(|note| note.is_empty)
+                    }
                     _ => false,
                 };
                 if note.is_none() || useless {

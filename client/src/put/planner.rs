@@ -128,7 +128,7 @@ async fn answer(client: &Client, upload: UploadId, mut batch: Vec<Ask>) -> Optio
 }
 
 fn is_shortage<T>(response: &Result<T>) -> bool {
-    matches!(response, Err(error) if error.code == ErrorCode::NotEnoughNodes)
+    matches!(response, Err(error) if matches!(error.code, ErrorCode::NotEnoughNodes | ErrorCode::NoSpace))
 }
 
 fn secret_of(secrets: &Result<Vec<v1::ChunkSecret>>, index: u32) -> Result<Secret<32>> {

@@ -31,6 +31,9 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "trash_chunks": status.trash_chunks,
         "pending_purges": status.pending_purges,
         "trash_bytes": status.trash_bytes,
+        "kept_bytes": status.kept_bytes,
+        "free_bytes": free_bytes(&status),
+        "reclaimable_bytes": reclaimable_bytes(&status),
         "chunks_by_copies": status.lacking
             .iter()
             .map(|count| json!({ "present": count.present, "wanted": count.wanted, "chunks": count.chunks }))
@@ -75,6 +78,8 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
         ("files", status.files.to_string()),
         ("chunks", chunks(status)),
         ("space", space),
+        ("free", free(status)),
+        ("kept", kept(status)),
         ("trash", trash(status)),
         ("uploads", format!("{} open", status.uploads)),
         ("level", level(status)),
@@ -115,6 +120,44 @@ fn chunks(status: &v1::ClusterStatusResponse) -> String {
         parts.push(format!("{} wait to be encoded or decoded", status.chunks_to_recode));
     }
     parts.join("; ")
+}
+
+/// What new chunks may take on the nodes that are up. None if no node has a current figure.
+fn free_bytes(status: &v1::ClusterStatusResponse) -> Option<u64> {
+    let up = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Up);
+    up.filter_map(|node| node.free).reduce(u64::saturating_add)
+}
+
+fn reclaimable_bytes(status: &v1::ClusterStatusResponse) -> u64 {
+    status.nodes.iter().map(|node| node.reclaimable).fold(0, u64::saturating_add)
+}
+
+/// `1.00 GiB; compaction can reclaim 2.00 MiB; 3 of 4 nodes are full`
+fn free(status: &v1::ClusterStatusResponse) -> String {
+    let Some(free) = free_bytes(status) else { return "unknown".to_owned() };
+    let mut parts = vec![format::size(free)];
+    let reclaimable = reclaimable_bytes(status);
+    if reclaimable > 0 {
+        parts.push(format!("compaction can reclaim {}", format::size(reclaimable)));
+    }
+    let full = status.nodes.iter().filter(|node| node.disk_state() == v1::DiskState::Full).count();
+    if full > 0 {
+        parts.push(format!(
+            "{full} of {} nodes {} full",
+            status.nodes.len(),
+            if full == 1 { "is" } else { "are" }
+        ));
+    }
+    parts.join("; ")
+}
+
+/// What retention keeps.
+fn kept(status: &v1::ClusterStatusResponse) -> String {
+    match status.kept_bytes {
+        None => "unknown".to_owned(),
+        Some(0) => "nothing".to_owned(),
+        Some(bytes) => format!("{} of older versions and deleted files, for each copy", format::size(bytes)),
+    }
 }
 
 /// Chunks that no file uses any more and that still take space.
@@ -160,6 +203,23 @@ fn inconsistent(status: &v1::ClusterStatusResponse) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Three full nodes and an empty one read as `24% used`, while every put failed.
+    #[test]
+    fn full_nodes_are_counted_beside_the_free_space() {
+        let node = |state: v1::NodeState, free| v1::NodeInfo {
+            state: state.into(),
+            free: Some(free),
+            reclaimable: 512,
+            disk_state: v1::DiskState::with_free(free).into(),
+            ..Default::default()
+        };
+        let (up, draining) = (v1::NodeState::Up, v1::NodeState::Draining);
+        let nodes = vec![node(up, 0), node(up, 0), node(up, 1 << 30), node(draining, 1 << 30)];
+        let status = v1::ClusterStatusResponse { nodes, ..Default::default() };
+        assert_eq!(free(&status), "1.00 GiB; compaction can reclaim 2.00 KiB; 2 of 4 nodes are full");
+        assert_eq!(free(&v1::ClusterStatusResponse::default()), "unknown");
+    }
 
     #[test]
     fn a_cluster_that_is_well_says_little() {

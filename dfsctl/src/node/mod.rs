@@ -106,17 +106,20 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<(), CliErro
 
 /// A line for each node, and below them what the cluster waits for.
 pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
-    let header = ["NODE", "STATE", "ADDRESS", "DOMAIN", "USED", "CAPACITY", "FILL", "CHUNKS"];
-    let less = ["DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
+    let header =
+        ["NODE", "STATE", "ADDRESS", "DOMAIN", "USED", "RECLAIMABLE", "FREE", "CAPACITY", "FILL", "CHUNKS"];
+    let less = ["RECLAIMABLE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
     let row = |node: &v1::NodeInfo| {
         [
             node.node_id.clone(),
-            if node.waits_for.is_empty() { state(node.state) } else { "waiting" }.to_owned(),
+            shown_state(node).to_owned(),
             node.address.clone(),
             node.domain.clone(),
             format::size(node.used),
+            format::size(node.reclaimable),
+            node.free.map_or_else(|| "-".to_owned(), format::size),
             format::size(node.capacity),
-            format::percent(node.used, node.capacity),
+            format::percent(taken(node), node.capacity),
             node.chunks.to_string(),
         ]
     };
@@ -128,6 +131,21 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
         lines += &format!("\n{says}");
     }
     lines
+}
+
+/// The state of the disk replaces `up`, because such a node takes no chunks.
+fn shown_state(node: &v1::NodeInfo) -> &'static str {
+    match (node.state(), node.disk_state()) {
+        _ if !node.waits_for.is_empty() => "waiting",
+        (v1::NodeState::Up, disk @ (v1::DiskState::Full | v1::DiskState::ReadOnly)) => disk.word(),
+        _ => state(node.state),
+    }
+}
+
+/// Bytes that new chunks cannot have: chunks, other files on the disk, and the store's headroom.
+fn taken(node: &v1::NodeInfo) -> u64 {
+    let free = node.free.filter(|_| node.disk_state() != v1::DiskState::ReadOnly);
+    free.map_or(node.used, |free| node.capacity.saturating_sub(free))
 }
 
 /// What to do about a node that lacks so many chunks that the cluster makes no other copies of them by itself.
@@ -152,6 +170,9 @@ pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
         "last_heartbeat": format::time(node.last_heartbeat_unix_ms),
         "capacity": node.capacity,
         "used": node.used,
+        "free": node.free,
+        "reclaimable": node.reclaimable,
+        "disk_state": node.disk_state().word(),
         "chunks": node.chunks,
         "chunks_only_here": node.chunks_only_here,
         "absent_chunks": node.absent_chunks,
@@ -159,4 +180,33 @@ pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
         "version": node.version,
         "waits_for": node.waits_for,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A disk that other files had filled was listed as `up` and `2%`.
+    #[test]
+    fn a_full_disk_is_listed_as_full_whoever_filled_it() {
+        let node = |free, disk: v1::DiskState| v1::NodeInfo {
+            state: v1::NodeState::Up.into(),
+            capacity: 1000,
+            used: 20,
+            free,
+            disk_state: disk.into(),
+            ..Default::default()
+        };
+        for (node, state, fill) in [
+            (node(Some(0), v1::DiskState::Full), "full", "100%"),
+            (node(Some(600), v1::DiskState::Ok), "up", "40%"),
+            (node(Some(0), v1::DiskState::ReadOnly), "read-only", "2%"),
+            (node(None, v1::DiskState::Unspecified), "up", "2%"),
+        ] {
+            assert_eq!(node_json(&node)["state"], "up", "programs wait for this word");
+            let text = listed(&[node]);
+            let words: Vec<&str> = text.split_whitespace().collect();
+            assert!(words.contains(&state) && words.contains(&fill), "{text}");
+        }
+    }
 }

@@ -91,7 +91,9 @@ pub use sessions::{password_of, signing_key, signing_key_in_use, signing_keys, w
 pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
 pub use unlisted::{DeficitTotals, deficit_totals};
 pub use uploads::{multiparts_page, part, parts_page, upload, upload_chunks, upload_entries, upload_for};
-pub use usage::{bucket_usage, may_begin_multipart, owner_usage, usage_to_count, versions_without_room};
+pub use usage::{
+    bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,
+};
 pub use work::{
     Deficit, DeficitClasses, PendingPurge, chunks_of_node, deficit_classes, deficits_by_copies,
     deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_at, lost_page,

@@ -23,6 +23,19 @@ pub fn owner_usage(kv: &dyn KvRead, owner: PrincipalId) -> Result<Option<v1::Usa
     usage(kv, rows::get::<OwnerUsage>(kv, &owner)?)
 }
 
+/// Plaintext bytes of the older versions and deleted files that all buckets keep for a while. None below feature level 3, and
+/// if there are too many owners to add up.
+pub fn kept_bytes(kv: &dyn KvRead) -> Result<Option<u64>, DfsError> {
+    let most = MAX_LIST_ROWS_EXAMINED as usize;
+    let owners = rows::scan_each::<OwnerUsage>(kv, &(), None, most + 1)?;
+    if owners.len() > most || features::level(kv)? < RELEASE_0_3 {
+        return Ok(None);
+    }
+    let amounts =
+        owners.into_iter().filter_map(|(_, row)| row.ok()).flat_map(|row| [row.kept, row.protected]);
+    Ok(Some(amounts.flatten().fold(0, |sum: u64, amount| sum.saturating_add(amount.bytes))))
+}
+
 /// Refuses one more multipart upload if the caller has begun so many that are still open, in buckets of anybody. So somebody
 /// with whom a bucket is shared cannot use up what its owner may have. Below feature level 5 only those in all buckets of an
 /// owner are counted. Only the leader asks this, before it proposes. So requests that come at the same time can go a little

@@ -69,6 +69,13 @@ impl NodeRegistry {
             (life.capacity, life.used) = (heartbeat.capacity, heartbeat.used);
         }
         life.free = heartbeat.free;
+        life.reclaimable = heartbeat.reclaimable;
+        life.disk_state = match heartbeat.disk_state() {
+            _ if heartbeat.index_rebuilding => v1::DiskState::Unspecified,
+            // A chunk server of release 0.8.
+            v1::DiskState::Unspecified => v1::DiskState::with_free(heartbeat.free),
+            state => state,
+        };
         life.written = 0;
         life.chunks = heartbeat.chunks;
         life.index_rebuilding = heartbeat.index_rebuilding;

@@ -42,6 +42,10 @@ pub struct NodeLife {
     pub chunks: u64,
     /// Bytes the node is willing to take.
     pub free: u64,
+    /// The part of `used` that compaction can reclaim.
+    pub reclaimable: u64,
+    /// Unspecified until a heartbeat has said it.
+    pub disk_state: v1::DiskState,
     /// Its store is being opened, or its index made again: it takes nothing yet, and what it has room for is not known.
     pub index_rebuilding: bool,
     pub version: String,
@@ -142,6 +146,12 @@ impl NodeRegistry {
 }
 
 impl NodeLife {
+    /// Whether the disk itself has no space for a chunk of this length, whatever is reserved. A node that is read-only or
+    /// shuts down offers no space either, and is not full.
+    pub fn is_too_full_for(&self, sealed_length: u64) -> bool {
+        self.free < sealed_length && (self.free > 0 || self.disk_state == v1::DiskState::Full)
+    }
+
     pub(super) fn new(incarnation: Incarnation) -> Self {
         Self {
             incarnation,
@@ -151,6 +161,8 @@ impl NodeLife {
             used: 0,
             chunks: 0,
             free: 0,
+            reclaimable: 0,
+            disk_state: v1::DiskState::Unspecified,
             index_rebuilding: false,
             version: String::new(),
             streams: 0,

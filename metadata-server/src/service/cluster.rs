@@ -73,9 +73,10 @@ impl Session {
         let looked_at = view.clone();
         let looking = self.scan(move |_| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
-            Ok((inconsistencies, query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?))
+            let deficits = query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?;
+            Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?))
         });
-        let (mut inconsistencies, deficits) = looking.await?;
+        let (mut inconsistencies, deficits, kept_bytes) = looking.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
         if !self.viewer()?.is_admin() {
             inconsistencies.rows.clear();
@@ -97,6 +98,7 @@ impl Session {
             trash_chunks: counters.trash_chunks,
             pending_purges: counters.pending_purges,
             trash_bytes: counters.trash_bytes,
+            kept_bytes,
             lacking: deficits.by_copies,
             lacking_partial: deficits.partial,
             feature_level: cluster.feature_level,

@@ -37,6 +37,7 @@ mod cluster;
 mod cors;
 mod files;
 mod forwarded;
+mod full_nodes;
 mod grants;
 pub mod handed_out;
 mod inline;

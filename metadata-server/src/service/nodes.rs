@@ -31,6 +31,7 @@ impl Session {
     pub(super) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
         let at = self.operations.node_at(found.row.clone())?;
         let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
+        let current = life.as_ref().filter(|life| at.alive && life.disk_state != v1::DiskState::Unspecified);
         Ok(v1::NodeInfo {
             node_id: found.row.node_id.clone(),
             address: found.row.address.clone(),
@@ -41,6 +42,9 @@ impl Session {
             last_heartbeat_unix_ms: life.as_ref().map_or(0, |life| life.heard_unix_ms),
             capacity: life.as_ref().map_or(found.row.capacity, |life| life.capacity),
             used: life.as_ref().map_or(found.incarnation.bytes, |life| life.used),
+            free: current.map(|life| life.free),
+            reclaimable: current.map_or(0, |life| life.reclaimable),
+            disk_state: current.map_or(v1::DiskState::Unspecified, |life| life.disk_state).into(),
             chunks: found.incarnation.chunks,
             absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
             absence_held: life.as_ref().is_some_and(|life| life.absence.held),

@@ -191,8 +191,9 @@ impl Session {
     /// The nodes that shall store one chunk: as many as the policy wants if there are enough, and at least min_ack.
     ///
     /// # Errors
-    /// `not_enough_nodes`, with the number of nodes of each kind. `unavailable` if there would be enough nodes, and some of
-    /// them are still opening their stores, as after a power loss, or have not found a new leader yet: then waiting helps.
+    /// `no_space` if enough nodes are up and some of them are full. Otherwise `not_enough_nodes`, with the number of nodes of
+    /// each kind. `unavailable` if there would be enough nodes, and some of them are still opening their stores, as after a
+    /// power loss, or have not found a new leader yet: then waiting helps.
     pub(super) fn choose(
         &self,
         table: &NodeTable,
@@ -249,6 +250,7 @@ impl Session {
                 ),
             ));
         }
+        self.must_have_space(table, min_ack, sealed_length)?;
         let excluded = roomy.iter().filter(|candidate| exclude.contains(&candidate.node)).count();
         Err(DfsError::new(
             ErrorCode::NotEnoughNodes,

@@ -3,6 +3,7 @@
 
 mod access;
 mod audit;
+mod capacity;
 mod certificates;
 mod describe;
 mod disks;

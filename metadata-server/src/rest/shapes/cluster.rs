@@ -27,6 +27,12 @@ pub struct Node {
     pub capacity: u64,
     /// Bytes.
     pub used: u64,
+    /// Bytes that new chunks may take. Null while the leader has no current figure.
+    pub free: Option<u64>,
+    /// The part of `used` that compaction can reclaim.
+    pub reclaimable: u64,
+    /// `ok`, `full`, `read-only` or `unknown`.
+    pub disk_state: &'static str,
     pub chunks: u64,
     /// Build of the server.
     pub version: String,
@@ -98,6 +104,8 @@ pub struct ClusterStatus {
     pub uploads_open: u64,
     /// Chunks that no file needs any more and that are kept for the trash period.
     pub chunks_in_trash: u64,
+    /// Plaintext bytes of the older versions and deleted files that buckets keep for a while. Null if they are not counted.
+    pub kept_bytes: Option<u64>,
     /// Deletions that a node has not confirmed.
     pub purges_pending: u64,
 }
@@ -149,6 +157,7 @@ fn state_word(state: i32) -> &'static str {
 impl From<v1::NodeInfo> for Node {
     fn from(node: v1::NodeInfo) -> Self {
         Self {
+            disk_state: node.disk_state().word(),
             node_id: node.node_id,
             address: node.address,
             incarnation: incarnation(&node.incarnation),
@@ -158,6 +167,8 @@ impl From<v1::NodeInfo> for Node {
             last_heartbeat: (node.last_heartbeat_unix_ms > 0).then(|| rfc3339(node.last_heartbeat_unix_ms)),
             capacity: node.capacity,
             used: node.used,
+            free: node.free,
+            reclaimable: node.reclaimable,
             chunks: node.chunks,
             version: node.version,
         }
@@ -215,6 +226,7 @@ impl From<v1::ClusterStatusResponse> for ClusterStatus {
             chunks_under_target: status.deficits,
             uploads_open: status.uploads,
             chunks_in_trash: status.trash_chunks,
+            kept_bytes: status.kept_bytes,
             purges_pending: status.pending_purges,
         }
     }

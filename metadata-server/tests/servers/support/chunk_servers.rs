@@ -52,6 +52,8 @@ impl TestServer {
             let mut every = tokio::time::interval(Duration::from_millis(50));
             loop {
                 beat.scrub = fleet.scrub.lock().unwrap().get(&node).cloned();
+                beat.disk_state =
+                    fleet.disk_states.lock().unwrap().get(&node).map_or(0, |state| *state as i32);
                 // Only a refusal ends them. A leader that could not answer for a moment hears the next one.
                 if let Err(error) = client.heartbeat(beat.clone()).await
                     && !from_status(&error).is_retryable()

@@ -36,6 +36,8 @@ pub struct Fleet {
     pub damaged: Mutex<BTreeSet<(NodeId, ChunkId)>>,
     /// What nodes say of their scrub in heartbeats.
     pub scrub: Mutex<BTreeMap<NodeId, v1::ScrubProgress>>,
+    /// What nodes say of their disks in heartbeats. The others say nothing, as those of release 0.8.
+    pub disk_states: Mutex<BTreeMap<NodeId, v1::DiskState>>,
     /// No node answers when it is asked for its inventory.
     pub without_inventories: AtomicBool,
     /// Copies, and inventories, end only once so many of them are under way at the same time.

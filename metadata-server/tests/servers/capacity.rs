@@ -1,0 +1,69 @@
+//! What operators and clients learn about the space on chunk servers.
+
+use crate::support::uploads::{begin, bucket, data_on, plan, seal_chunk, stored_file};
+use crate::support::{TestServer, eventually};
+use dfs_proto::status::from_status;
+use dfs_proto::v1::{self, DiskState};
+use dfs_types::{DfsError, ErrorCode, NodeId};
+
+async fn status(server: &TestServer) -> v1::ClusterStatusResponse {
+    server.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner()
+}
+
+async fn until_disks_are(server: &TestServer, states: &[DiskState]) {
+    eventually("the disks' states", || async {
+        let nodes = status(server).await.nodes;
+        nodes.iter().map(v1::NodeInfo::disk_state).eq(states.iter().copied()).then_some(())
+    })
+    .await;
+}
+
+async fn refused_put(server: &TestServer) -> DfsError {
+    let mut admin = server.admin();
+    let upload = begin(&mut admin, "/data/more").await;
+    let chunk = seal_chunk(&mut admin, &upload, b"more").await;
+    from_status(&plan(&mut admin, &upload, &chunk).await.err().expect("refused"))
+}
+
+/// The put got `not_enough_nodes`, and all nodes were listed as `up` and nearly empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_put_into_a_full_cluster_names_the_full_nodes() {
+    let mut server = TestServer::start().await;
+    bucket(&mut server.admin(), "data").await;
+    for (name, free) in [("n1", 0), ("n2", 10), ("n3", 1 << 30)] {
+        server.add_node_with_room(name, name, free).await;
+    }
+    until_disks_are(&server, &[DiskState::Full, DiskState::Full, DiskState::Ok]).await;
+    let refused = refused_put(&server).await;
+    assert_eq!(refused.code, ErrorCode::NoSpace, "{refused}");
+    assert!(refused.message.contains("(full: n1, n2)"), "{refused}");
+    let listed = server.rest("GET", "/nodes", Some(server.admin_key.as_str()), String::new()).await.json;
+    assert_eq!(listed["nodes"][1]["state"], "up");
+    assert_eq!(listed["nodes"][1]["disk_state"], "full");
+    assert_eq!(listed["nodes"][1]["free"], 10);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_only_disk_is_not_called_full() {
+    let mut server = TestServer::start().await;
+    bucket(&mut server.admin(), "data").await;
+    server.fleet.disk_states.lock().unwrap().insert(NodeId::new("n1").unwrap(), DiskState::ReadOnly);
+    server.add_node_with_room("n1", "n1", 0).await;
+    server.add_node("n2", "n2").await;
+    until_disks_are(&server, &[DiskState::ReadOnly, DiskState::Ok]).await;
+    assert_eq!(refused_put(&server).await.code, ErrorCode::NotEnoughNodes);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_counts_what_retention_keeps() {
+    let mut server = TestServer::start().await;
+    let nodes = ["n1", "n2", "n3"];
+    data_on(&mut server, &nodes).await;
+    stored_file(&server, "/data/a", b"first", &nodes).await;
+    assert_eq!(status(&server).await.kept_bytes, Some(0));
+    stored_file(&server, "/data/a", b"the second", &nodes).await;
+    assert_eq!(status(&server).await.kept_bytes, Some(5));
+    server.stop().await;
+}
