@@ -74,6 +74,8 @@ pub struct Setup {
     /// If none is given, the address that the server listens on.
     pub advertise: Option<String>,
     pub domain: String,
+    /// Empty: none.
+    pub zone: String,
     pub metadata: Vec<String>,
     pub metrics_listen: Option<String>,
     pub strangers_per_address: usize,
@@ -184,6 +186,7 @@ impl ChunkServer {
             metadata,
             advertise: setup.advertise.unwrap_or_else(|| address.to_string()),
             domain: setup.domain,
+            zone: setup.zone,
         };
         let workers = start_workers(membership, setup.pace);
         tracing::info!(%address, %incarnation, "serving");

@@ -53,6 +53,9 @@ pub struct Settings {
     /// Failure domain; copies are spread over domains [default: the machine's host name]
     #[arg(long)]
     pub domain: Option<String>,
+    /// Zone of the failure domain, such as a site; copies are spread over zones first [default: none]
+    #[arg(long)]
+    pub zone: Option<String>,
     /// Certificate of the cluster's authority, PEM.
     #[arg(long)]
     pub ca: Option<PathBuf>,
@@ -115,6 +118,7 @@ impl Default for Settings {
             listen: Some("0.0.0.0:3001".to_owned()),
             advertise: None,
             domain: None,
+            zone: None,
             ca: None,
             cert: None,
             key: None,
@@ -170,6 +174,12 @@ impl Settings {
         if domain.is_empty() || domain.len() > MAX_DOMAIN_BYTES {
             return Err(wrong(format!("domain: 1 to {MAX_DOMAIN_BYTES} bytes are allowed")));
         }
+        let zone = self.zone.clone().unwrap_or_default();
+        if zone.len() > MAX_DOMAIN_BYTES || zone.contains(char::is_control) {
+            return Err(wrong(format!(
+                "zone: at most {MAX_DOMAIN_BYTES} bytes and no control characters are allowed"
+            )));
+        }
         if let Some(bytes) = self.segment_bytes
             && !(MIN_SEGMENT_BYTES..=MAX_SEGMENT_BYTES).contains(&bytes)
         {
@@ -192,6 +202,7 @@ impl Settings {
             listen,
             advertise: self.advertise.clone(),
             domain,
+            zone,
             metadata: self.metadata.clone(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
@@ -340,6 +351,7 @@ mod tests {
             ("--data-dir /d --id n1 --advertise 0.0.0.0:3001 --metadata m1:1", "advertise"),
             ("--data-dir /d --id n1 --advertise [::]:3001 --metadata m1:1", "advertise"),
             ("--id n1 --listen 127.0.0.1:0 --metadata m1:1", "data_dir"),
+            ("--data-dir /d --id n1 --advertise n1:1 --metadata m1:1 --zone a\u{7}", "zone"),
             (
                 "--data-dir /d --id n1 --advertise n1:1 --metadata m1:1 --scrub-period-days 0",
                 "scrub_period_days",

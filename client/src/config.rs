@@ -5,7 +5,7 @@
 //! metadata = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]
 //! ca = "ca.pem"                # relative to this file
 //! api_key_file = "admin.key"   # or session_file, a file that `Session::store` has written
-//! domain = "rack-7"            # optional: where this machine is, as in the chunk servers' `domain`
+//! domain = "rack-7"            # optional: where this machine is, as in the chunk servers' `domain` or `zone`
 //! web_url = "https://files.example.com"   # optional: where a gateway serves files over HTTP, for share links
 //! timeout_seconds = 60         # optional: how long a call may take, for slow or distant clusters (10)
 //! ```
@@ -58,8 +58,9 @@ pub struct Config {
     pub parallel_chunks: usize,
     /// A read waits at least this long for a node that sends nothing before it may also ask another one.
     pub hedge_delay: Duration,
-    /// The failure domain this process is in, as chunk servers name theirs. Reads prefer copies there unless
-    /// those nodes are busy. Empty: all nodes are equally near.
+    /// The failure domain this process is in, as chunk servers name theirs, or its zone if no chunk server
+    /// shares its domain. Reads prefer copies in the domain, then in the zone, unless those nodes are busy. Empty: all
+    /// nodes are equally near.
     pub domain: String,
     /// Where people reach a gateway's port for HTTP. Share links begin with it. Empty: not known.
     pub web_url: String,

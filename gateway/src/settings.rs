@@ -41,7 +41,7 @@ pub struct Settings {
     /// Addresses or networks of proxies whose X-Forwarded-For and X-Forwarded-Proto are believed, as in 10.1.0.0/16.
     #[arg(long, value_delimiter = ',')]
     pub trusted_proxies: Vec<String>,
-    /// Failure domain of this machine, as chunk servers name theirs; copies there are preferred [default: none]
+    /// Failure domain or zone of this machine, as chunk servers name theirs; copies there are preferred [default: none]
     #[arg(long)]
     pub domain: Option<String>,
     /// Region to report to S3 clients [default: us-east-1]

@@ -10,6 +10,7 @@
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
 //! - [`recheck`]: plans which deficits to list after a node went down or came back
+//! - [`spread`]: how copies are distributed over failure domains and zones
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
@@ -32,6 +33,7 @@ pub mod rights;
 pub mod rows;
 mod rules;
 pub mod stripes;
+pub mod spread;
 #[cfg(test)]
 mod testing;
 pub mod traffic;

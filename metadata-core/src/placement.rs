@@ -5,15 +5,18 @@
 //! node's id, and the node with the smallest -log(number) / free space wins. So a node gets chunks in
 //! proportion to its free space, and when a node comes or goes, only its own share moves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use dfs_types::NodeId;
+
+use crate::spread::Spread;
 
 /// A node that may get a copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
     pub node: NodeId,
     pub domain: String,
+    pub zone: String,
     /// Bytes that it is willing to take. A node with zero is full and is never chosen.
     pub free: u64,
     /// Bytes it has in all.
@@ -23,20 +26,20 @@ pub struct Candidate {
 /// Free space counts in steps of 1 MiB.
 const WEIGHT_UNIT: u64 = 1 << 20;
 
-/// Up to `want` different nodes, the best first: each in a domain of its own as long as there is one, then in
-/// the domains that have the fewest. There are fewer nodes in the result if not enough are suitable. Nodes of
+/// Up to `want` different nodes, the best first: each in a zone and a domain of its own as long as there is one,
+/// then in those that have the fewest. There are fewer nodes in the result if not enough are suitable. Nodes of
 /// `exclude` and full ones are not chosen, and a node with less than 1/64 of its capacity free is chosen only
 /// when nothing else is left.
 pub fn place(candidates: &[Candidate], want: usize, exclude: &BTreeSet<NodeId>, seed: &[u8]) -> Vec<NodeId> {
-    place_beside(candidates, want, exclude, &BTreeMap::new(), seed)
+    place_beside(candidates, want, exclude, &Spread::default(), seed)
 }
 
-/// The same for a chunk that has copies already. `used` says how many are in each domain.
+/// The same for a chunk that has copies already. `used` says where they are.
 pub fn place_beside(
     candidates: &[Candidate],
     want: usize,
     exclude: &BTreeSet<NodeId>,
-    used: &BTreeMap<String, usize>,
+    used: &Spread,
     seed: &[u8],
 ) -> Vec<NodeId> {
     let mut ranked: Vec<(bool, u128, &Candidate)> = candidates
@@ -50,18 +53,18 @@ pub fn place_beside(
     let mut used = used.clone();
     let mut chosen = Vec::new();
     while chosen.len() < want && !ranked.is_empty() {
-        // Take the best node in the domains with the fewest copies. Avoid nearly full nodes, even if copies
-        // then share a domain.
+        // Take the best node in the domains and zones with the fewest copies. Avoid nearly full nodes, even if
+        // copies then share a domain.
         let least = ranked
             .iter()
             .enumerate()
             .min_by_key(|(rank, (full, _, candidate))| {
-                (*full, used.get(&candidate.domain).copied().unwrap_or(0), *rank)
+                (*full, used.crowding(&candidate.domain, &candidate.zone), *rank)
             })
             .map(|(rank, _)| rank)
             .expect("not empty");
         let (_, _, candidate) = ranked.remove(least);
-        *used.entry(candidate.domain.clone()).or_default() += 1;
+        used.add(&candidate.domain, &candidate.zone);
         chosen.push(candidate.node.clone());
     }
     chosen
@@ -106,10 +109,11 @@ fn minus_log2(draw: u64) -> u64 {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::collections::BTreeMap;
 
     fn candidate(name: &str, domain: &str, gib: u64) -> Candidate {
         let node = NodeId::new(name).unwrap();
-        Candidate { node, domain: domain.into(), free: gib << 30, capacity: 1000 << 30 }
+        Candidate { node, domain: domain.into(), zone: String::new(), free: gib << 30, capacity: 1000 << 30 }
     }
 
     fn names(nodes: &[NodeId]) -> Vec<&str> {
@@ -160,7 +164,7 @@ mod tests {
 
     #[test]
     fn copies_that_exist_hold_their_domains() {
-        let used = BTreeMap::from([("a".to_owned(), 1), ("b".to_owned(), 1)]);
+        let used = Spread::of([("a", ""), ("b", "")]);
         for seed in 0..50u8 {
             let chosen = place_beside(&cluster(), 1, &BTreeSet::new(), &used, &[seed]);
             assert_eq!(names(&chosen), ["n5"]);
@@ -181,6 +185,21 @@ mod tests {
     }
 
     proptest! {
+        /// Zones cost no domain: `AppendPage` refuses copies in fewer domains than there are.
+        #[test]
+        fn copies_are_in_as_many_zones_and_domains_as_possible(
+            labels in prop::collection::vec((0u8..3, 0u8..3, 20u64..1000), 1..12), want in 1usize..7, seed: u64,
+        ) {
+            let nodes: Vec<Candidate> = labels.iter().enumerate().map(|(n, (zone, domain, gib))| {
+                Candidate { zone: format!("z{zone}"), ..candidate(&format!("n{n}"), &format!("d{zone}{domain}"), *gib) }
+            }).collect();
+            let chosen = place(&nodes, want, &BTreeSet::new(), &seed.to_be_bytes());
+            let all = Spread::of(nodes.iter().map(|node| (node.domain.as_str(), node.zone.as_str())));
+            let placed = nodes.iter().filter(|node| chosen.contains(&node.node));
+            let placed = Spread::of(placed.map(|node| (node.domain.as_str(), node.zone.as_str())));
+            prop_assert_eq!((placed.zones(), placed.domains()), (all.zones().min(want), all.domains().min(want)));
+        }
+
         /// When a node goes, only its own copies move. The copies are in different domains as long as there
         /// are enough domains.
         #[test]

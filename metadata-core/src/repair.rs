@@ -13,6 +13,7 @@ use dfs_types::NodeId;
 use crate::placement::{Candidate, place_beside};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
+use crate::spread::{Spread, can_spare};
 
 pub use recode::{RecodePlan, SplitOrder, plan_recode, room_for_decoding};
 pub use shards::{ShardSource, StripeSources};
@@ -22,6 +23,7 @@ pub use shards::{ShardSource, StripeSources};
 pub struct LiveNode {
     pub node: NodeId,
     pub domain: String,
+    pub zone: String,
     /// Copies can be read from it, because it answers.
     pub readable: bool,
     /// It may take copies, because it is up and does not drain.
@@ -89,7 +91,7 @@ pub struct Plan {
 struct Lack<'c> {
     chunk: &'c ChunkView,
     missing: usize,
-    /// The new copy must be in a domain that has none.
+    /// The new copy must add a domain or a zone.
     new_domain: bool,
 }
 
@@ -149,8 +151,8 @@ struct Present<'n> {
     sources: Vec<&'n LiveNode>,
     /// Nodes with a copy, good or bad. A node keeps one copy of a chunk, so none of them is a target.
     holders: BTreeSet<NodeId>,
-    /// How many copies that count are in each domain.
-    domains: BTreeMap<String, usize>,
+    /// Where the copies are that count.
+    spread: Spread,
 }
 
 impl<'n> Planner<'n> {
@@ -188,7 +190,7 @@ impl<'n> Planner<'n> {
     ) -> Vec<NodeId> {
         let place = |want: usize, refused: bool| {
             let candidates = self.candidates(chunk, possible, refused);
-            place_beside(&candidates, want, &present.holders, &present.domains, chunk.key.chunk.as_bytes())
+            place_beside(&candidates, want, &present.holders, &present.spread, chunk.key.chunk.as_bytes())
         };
         let mut targets = place(want, false);
         if targets.len() < want {
@@ -199,13 +201,13 @@ impl<'n> Planner<'n> {
 
     fn present(&self, chunk: &ChunkView) -> Present<'n> {
         let mut sources: Vec<(bool, bool, usize, &NodeId, &LiveNode)> = Vec::new();
-        let (mut holders, mut domains) = (BTreeSet::new(), BTreeMap::new());
+        let (mut holders, mut spread) = (BTreeSet::new(), Spread::default());
         for copy in chunk.copies.iter().filter(|copy| copy.holder.current) {
             let Some(budget) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
             let node = budget.node;
             holders.insert(node.node.clone());
             if copy.counts() {
-                *domains.entry(node.domain.clone()).or_default() += 1;
+                spread.add(&node.domain, &node.zone);
             }
             if node.readable {
                 let failed = self.avoid.sources.contains(&(chunk.key, node.node.clone()));
@@ -222,7 +224,7 @@ impl<'n> Planner<'n> {
         }
         sources.sort_by_key(|(doubted, failed, reads, name, _)| (*doubted, *failed, *reads, *name));
         let sources = sources.into_iter().map(|(_, _, _, _, node)| node).collect();
-        Present { sources, holders, domains }
+        Present { sources, holders, spread }
     }
 
     /// Nodes that could take a copy if none were under way.
@@ -231,7 +233,8 @@ impl<'n> Planner<'n> {
             node.writable
                 && node.free > lack.chunk.sealed_length
                 && !present.holders.contains(&node.node)
-                && !(lack.new_domain && present.domains.contains_key(&node.domain))
+                && (!lack.new_domain
+                    || present.spread.is_widened_by(&node.domain, &node.zone, lack.chunk.wanted))
         };
         self.nodes.values().map(|budget| budget.node).filter(fits).collect()
     }
@@ -247,6 +250,7 @@ impl<'n> Planner<'n> {
             .map(|budget| Candidate {
                 node: budget.node.node.clone(),
                 domain: budget.node.domain.clone(),
+                zone: budget.node.zone.clone(),
                 free: budget.free,
                 capacity: budget.node.capacity,
             })
@@ -301,14 +305,13 @@ pub fn surplus_copy(chunk: &ChunkView) -> Option<&CopyView> {
     }
     let domains = domains(chunk);
     let shares = |copy: &CopyView| domains.get(copy.holder.domain.as_str()).is_some_and(|count| *count > 1);
-    let spare_domain = domains.len() > chunk.wanted as usize;
     // Among equal copies the chunk's id decides. Otherwise one node would lose its copy of every chunk.
     let lot = |copy: &CopyView| chunk.key.chunk.0[copy.holder.number as usize % 32];
     let rank = |copy: &&CopyView| {
         (shares(copy), copy.holder.state == NodeState::Suspect, lot(copy), copy.holder.number)
     };
     let counting = chunk.copies.iter().filter(|copy| copy.counts());
-    counting.filter(|copy| spare_domain || shares(copy)).max_by_key(rank)
+    counting.filter(|copy| can_spare(chunk, copy)).max_by_key(rank)
 }
 
 #[cfg(test)]
@@ -322,6 +325,7 @@ mod tests {
         LiveNode {
             node: NodeId::new(name).unwrap(),
             domain: domain.into(),
+            zone: String::new(),
             readable: true,
             writable: true,
             free: 1 << 40,

@@ -291,6 +291,11 @@ impl World {
         self.ok(CLUSTER, register(name, domain, 1));
     }
 
+    pub fn node_in_zone(&mut self, name: &str, domain: &str, zone: &str) {
+        let Kind::RegisterNode(c) = register(name, domain, 1) else { unreachable!() };
+        self.ok(CLUSTER, Kind::RegisterNode(v1::RegisterNode { zone: zone.into(), ..c }));
+    }
+
     pub fn set_state(&mut self, name: &str, state: v1::NodeState) {
         let node = query::node(&self.kv, name).unwrap().unwrap().row;
         let c = v1::SetNodeState { node_id: name.into(), incarnation: node.incarnation, state: state.into() };
@@ -377,6 +382,7 @@ pub fn register(name: &str, domain: &str, n: u8) -> Kind {
         incarnation: incarnation(name, n),
         address: format!("{name}:3001"),
         domain: domain.into(),
+        zone: String::new(),
         capacity: 1 << 40,
         wrapped_secret: vec![2; 66].into(),
     })

@@ -59,6 +59,7 @@ pub struct Membership {
     /// host:port under which others reach this node.
     pub advertise: String,
     pub domain: String,
+    pub zone: String,
 }
 
 /// The loop's state: one owner, the worker that runs it.
@@ -208,6 +209,7 @@ impl Heartbeats {
             incarnation: node.incarnation.to_vec().into(),
             address: advertise.clone(),
             domain: domain.clone(),
+            zone: self.membership.zone.clone(),
             capacity,
             used: self.usage.used,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -276,6 +278,7 @@ impl Heartbeats {
             scrub: Some(self.membership.scrub.state().progress()),
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),
+            zone: self.membership.zone.clone(),
             address: advertise.clone(),
         };
         let mut client = peers.cluster(address)?;

@@ -160,6 +160,7 @@ impl TestCluster {
             listen: "127.0.0.1:0".to_owned(),
             advertise: None,
             domain: format!("rack-{id}"),
+            zone: "east".to_owned(),
             metadata: self.metadata_address.split(',').map(str::to_owned).collect(),
             metrics_listen: None,
             strangers_per_address: 256,

@@ -68,6 +68,7 @@ async fn a_node_may_start_before_the_metadata_service() {
     assert!(told.cluster_id.is_empty(), "registered for the first time");
     let beat = cluster.metadata.until(|told| told.heartbeats.get("n1").cloned()).await;
     assert!(beat.free > 0 && !beat.index_rebuilding);
+    assert_eq!([told.zone, beat.zone], ["east"; 2]);
 }
 
 /// Most nodes register before the first bucket is made. Only answers to registrations named the founding of the cluster, and

@@ -106,14 +106,26 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<(), CliErro
 
 /// A line for each node, and below them what the cluster waits for.
 pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
-    let header =
-        ["NODE", "STATE", "ADDRESS", "DOMAIN", "USED", "RECLAIMABLE", "FREE", "CAPACITY", "FILL", "CHUNKS"];
-    let less = ["RECLAIMABLE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
+    let header = [
+        "NODE",
+        "STATE",
+        "ADDRESS",
+        "ZONE",
+        "DOMAIN",
+        "USED",
+        "RECLAIMABLE",
+        "FREE",
+        "CAPACITY",
+        "FILL",
+        "CHUNKS",
+    ];
+    let less = ["RECLAIMABLE", "ZONE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
     let row = |node: &v1::NodeInfo| {
         [
             node.node_id.clone(),
             shown_state(node).to_owned(),
             node.address.clone(),
+            if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
             node.domain.clone(),
             format::size(node.used),
             format::size(node.reclaimable),
@@ -165,6 +177,7 @@ pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
         "address": node.address,
         "incarnation": format::id(&node.incarnation),
         "domain": node.domain,
+        "zone": node.zone,
         "state": state(node.state),
         "is_alive": node.is_alive,
         "last_heartbeat": format::time(node.last_heartbeat_unix_ms),

@@ -10,7 +10,7 @@ use crate::rights::Operation;
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, Tail};
-use crate::rules::features::{RELEASE_0_2, RELEASE_0_3};
+use crate::rules::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_9};
 use crate::rules::forms::{self, Check};
 use crate::rules::recheck;
 use crate::rules::replacement::{may_be_replaced, may_return};
@@ -79,7 +79,16 @@ fn make_room(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
     refuse(ErrorCode::LimitExceeded, format!("a cluster has at most {MAX_NODES} nodes"))
 }
 
-/// The same data directory again, perhaps with another address, domain or capacity. Its node is not down,
+/// Members below feature level 9 do not know the field. So it is checked only here, where the level is known.
+fn zone(ctx: &Ctx<'_>, c: &v1::RegisterNode) -> Result<String, Fault> {
+    if c.zone.is_empty() || ctx.feature_level()? < RELEASE_0_9 {
+        return Ok(String::new());
+    }
+    forms::domain(&c.zone).map_err(|error| error.context("zone"))?;
+    Ok(c.zone.clone())
+}
+
+/// The same data directory again, perhaps with another address, domain, zone or capacity. Its node is not down,
 /// because it talks.
 fn refresh(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, mut node: v1::NodeRow) -> OpResult {
     if node.state() == v1::NodeState::Down {
@@ -91,6 +100,7 @@ fn refresh(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, mut node: v1::NodeRow) -> Op
     }
     node.address = c.address.clone();
     node.domain = c.domain.clone();
+    node.zone = zone(ctx, c)?;
     node.capacity = c.capacity;
     // An operator gave it up, but it was not lost.
     node.given_up = false;
@@ -138,6 +148,7 @@ fn take_in(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, incarnation: Incarnation) ->
         incarnation: c.incarnation.clone(),
         address: c.address.clone(),
         domain: c.domain.clone(),
+        zone: zone(ctx, c)?,
         capacity: c.capacity,
         wrapped_secret: c.wrapped_secret.clone(),
         state: v1::NodeState::Up.into(),

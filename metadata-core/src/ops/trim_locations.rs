@@ -1,10 +1,13 @@
 //! TrimLocations: takes away copies that are too many, or are on a node that drains or is down. It does so only
-//! if enough copies remain, in as many domains as before or as are needed. A copy of a shard goes only if its
-//! stripe then survives as many failures as before.
+//! if enough copies remain, in as many domains and zones as before or as are needed. A copy of a shard goes only if
+//! its stripe then survives as many failures as before.
+
+use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
+use crate::rows::RowError;
 use crate::rules::chunks::{counting, is_shard, wanted};
 use crate::rules::forms::{self, Check};
 use crate::rules::locations::change_listed;
@@ -22,6 +25,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrimLocations) -> OpResult {
         if is_shard(&listed.row) && !ctx.view(listed.key, &listed.row)?.stripe_can_spare(listed.number) {
             return Ok(false);
         }
+        let zones_before = zones(ctx, &listed.row)?;
         listed.take();
         let (copies, spread) = counting(ctx, &listed.row)?;
         let target = wanted(&listed.row);
@@ -29,11 +33,26 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrimLocations) -> OpResult {
         if copies < target || spread < must_spread || (keeps_trash && target == 0) {
             return Ok(false);
         }
+        if zones(ctx, &listed.row)? < zones_before.min(target as usize) {
+            return Ok(false);
+        }
         if ctx.holder(listed.number)?.current {
             purges::order_purge(ctx, listed.key, listed.number)?;
         }
         Ok(true)
     })
+}
+
+/// In how many zones the copies are that count. Below feature level 9 no node has a zone, so this is 1 while a copy is left.
+fn zones(ctx: &mut Ctx<'_>, row: &v1::ChunkRow) -> Result<usize, RowError> {
+    let mut zones = BTreeSet::new();
+    for location in row.locations.iter().filter(|location| !location.doubted) {
+        let holder = ctx.holder(location.incarnation_number)?;
+        if holder.counts() {
+            zones.insert(holder.zone.clone());
+        }
+    }
+    Ok(zones.len())
 }
 
 #[cfg(test)]

@@ -75,7 +75,9 @@ pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
     to_erase,
 };
-pub use nodes::{NodeView, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck, redundancy};
+pub use nodes::{
+    NodeView, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
+};
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
     principals_page,

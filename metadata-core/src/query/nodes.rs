@@ -8,6 +8,7 @@ use crate::kv::KvRead;
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, Tail};
+use crate::rules::features::{self, RELEASE_0_9};
 
 /// A node, and what is counted of its present incarnation.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +35,11 @@ pub fn node(kv: &dyn KvRead, node_id: &str) -> Result<Option<NodeView>, DfsError
         Some(row) => Ok(Some(with_incarnation(kv, row)?)),
         None => Ok(None),
     }
+}
+
+/// What the state would store of the zone that a node names: nothing below feature level 9.
+pub fn zone_to_store<'a>(kv: &dyn KvRead, zone: &'a str) -> Result<&'a str, DfsError> {
+    Ok(if zone.is_empty() || features::level(kv)? < RELEASE_0_9 { "" } else { zone })
 }
 
 fn with_incarnation(kv: &dyn KvRead, row: v1::NodeRow) -> Result<NodeView, DfsError> {

@@ -20,6 +20,7 @@ pub struct Holder {
     pub incarnation: Incarnation,
     pub address: String,
     pub domain: String,
+    pub zone: String,
     pub state: v1::NodeState,
     /// The incarnation is the node's current one.
     pub current: bool,
@@ -83,6 +84,7 @@ fn load(kv: &dyn KvRead, number: u32) -> Result<Holder, RowError> {
         incarnation,
         address: node.address,
         domain: node.domain,
+        zone: node.zone,
         state,
         current,
         since: row.since,

@@ -151,6 +151,7 @@ pub(super) fn live_nodes(
         LiveNode {
             node: at.node.clone(),
             domain: at.row.domain.clone(),
+            zone: at.row.zone.clone(),
             readable: at.alive && may,
             writable: at.takes_chunks() && may,
             free: room(&operations.parts.registry, &at.node, now),

@@ -1,12 +1,11 @@
 //! Balance over failure domains. A chunk may have its copies in fewer domains than it could, because a domain was down
 //! when the chunk was written or repaired, or because it joined later. Such a chunk gets one more copy in a new domain,
 //! and then loses one of those that share a domain. The same walk takes off surplus copies that other workers left.
+//! Zones are treated like domains.
 //!
 //! Owner: [`DomainBalance`], in memory. It walks over all chunks when the set of domains with live nodes has changed,
 //! and once in an inventory interval. It is slow, and it waits while any chunk lacks copies, because that is more
 //! urgent.
-
-use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
@@ -16,6 +15,7 @@ use futures::{StreamExt as _, stream};
 use metadata_core::query::{self, ChunkView};
 use metadata_core::repair::{self, RepairOrder};
 use metadata_core::rows::{ChunkKey, deficits::LEAVING};
+use metadata_core::spread::{Spread, lacks_zones};
 use server_kit::{Next, Work};
 use tokio::time::Instant;
 
@@ -36,20 +36,20 @@ pub struct DomainBalance {
     pace: Pace,
     failures: Failures,
     /// The domains of the last walk, and when the next one is due even if the domains stay the same.
-    walked: BTreeSet<String>,
+    walked: Spread,
     due: MonotonicMillis,
     walk: Option<Walk>,
 }
 
 struct Walk {
-    domains: BTreeSet<String>,
+    domains: Spread,
     incarnation_numbers: Vec<u32>,
     after: Option<ChunkKey>,
 }
 
 impl DomainBalance {
     pub fn new(operations: Operations, timing: Timing, term: u64, pace: Pace) -> Self {
-        let (failures, walked) = (Failures::default(), BTreeSet::new());
+        let (failures, walked) = (Failures::default(), Spread::default());
         Self { operations, timing, term, pace, failures, walked, due: 0, walk: None }
     }
 
@@ -62,7 +62,7 @@ impl DomainBalance {
             return Ok(None);
         }
         let up = nodes.iter().filter(|found| found.row.state() == v1::NodeState::Up);
-        let domains: BTreeSet<String> = up.map(|found| found.row.domain.clone()).collect();
+        let domains = Spread::widest(up.map(|found| &found.row));
         match self.walk.take() {
             Some(walk) if walk.domains == domains => Ok(Some(walk)),
             _ if domains == self.walked && self.operations.now() < self.due => Ok(None),
@@ -143,7 +143,9 @@ impl Work for DomainBalance {
         let crowded: Vec<ChunkView> = page
             .iter()
             .filter(own)
-            .filter(|chunk| repair::crowded(chunk, walk.domains.len()))
+            .filter(|chunk| {
+                repair::crowded(chunk, walk.domains.domains()) || lacks_zones(chunk, &walk.domains)
+            })
             .cloned()
             .collect();
         match page.last() {

@@ -18,7 +18,8 @@ const STEP_BYTES: u64 = 4 * MIB;
 /// not plan, like puts, and nodes that are slower than others. It is little, because a heartbeat is up to a
 /// second old.
 const STREAM_BYTES: u64 = MIB;
-/// A reader gets a copy from its own failure domain until the node there has this much more to do.
+/// A reader gets a copy from its own failure domain until the node there has this much more to do. Another zone is
+/// twice as far.
 const DISTANCE_BYTES: u64 = 256 * MIB;
 /// Each second a quarter of the load is taken as done.
 const FADE_EVERY_MS: u64 = 1_000;
@@ -29,8 +30,23 @@ const FADE_PART: u64 = 4;
 pub struct ReadableCopy<'a> {
     pub node: &'a NodeId,
     pub domain: &'a str,
+    pub zone: &'a str,
     /// 0: a healthy node with an undoubted copy. Load matters only between copies that are alike in this.
     pub reluctance: u8,
+}
+
+/// Where a reader is. Empty: not known.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReaderLocation<'a> {
+    pub domain: &'a str,
+    pub zone: &'a str,
+}
+
+impl ReaderLocation<'_> {
+    fn distance(&self, copy: &ReadableCopy<'_>) -> u64 {
+        let differs = |own: &str, other: &str| u64::from(!own.is_empty() && own != other);
+        differs(self.domain, copy.domain) + differs(self.zone, copy.zone)
+    }
 }
 
 /// What a reader wants of one chunk.
@@ -50,12 +66,11 @@ pub struct ReadLoad {
 
 impl ReadLoad {
     /// Puts the copies of each chunk in the order in which the reader should ask for them, and counts the
-    /// chunk's bytes for the first. `streams`: what a node said it was serving; `domain`: the reader's, or
-    /// empty.
+    /// chunk's bytes for the first. `streams`: what a node said it was serving.
     pub fn order(
         &mut self,
         chunks: &mut [ChunkToRead<'_>],
-        domain: &str,
+        reader: ReaderLocation<'_>,
         streams: impl Fn(&NodeId) -> u32,
         now: MonotonicMillis,
     ) {
@@ -65,10 +80,9 @@ impl ReadLoad {
             wanted.copies.rotate_left(start);
             wanted.copies.sort_by_cached_key(|copy| {
                 let planned = self.bytes.get(copy.node).copied().unwrap_or(0);
-                let far = !domain.is_empty() && domain != copy.domain;
                 let load = planned
                     .saturating_add(u64::from(streams(copy.node)) * STREAM_BYTES)
-                    .saturating_add(if far { DISTANCE_BYTES } else { 0 });
+                    .saturating_add(reader.distance(copy) * DISTANCE_BYTES);
                 (copy.reluctance, load / STEP_BYTES)
             });
             let first = self.bytes.entry(wanted.copies[0].node.clone()).or_default();
@@ -114,7 +128,7 @@ mod tests {
                 .nodes
                 .iter()
                 .zip(domains)
-                .map(|(node, domain)| ReadableCopy { node, domain, reluctance: 0 })
+                .map(|(node, domain)| ReadableCopy { node, domain, zone: "", reluctance: 0 })
                 .collect();
             let mut wanted: Vec<_> = chunks
                 .map(|id| ChunkToRead { chunk: ChunkId([id; 32]), bytes: 4 * MIB, copies: copies.clone() })
@@ -123,7 +137,7 @@ mod tests {
                 let place = self.nodes.iter().position(|known| known == node).unwrap();
                 busy.get(place).copied().unwrap_or(0)
             };
-            self.load.order(&mut wanted, domain, streams, now);
+            self.load.order(&mut wanted, ReaderLocation { domain, zone: "" }, streams, now);
             for chunk in wanted {
                 *self.served.entry(chunk.copies[0].node.clone()).or_default() += chunk.bytes / MIB;
             }
@@ -184,10 +198,10 @@ mod tests {
         let mut load = ReadLoad::default();
         for _ in 0..50 {
             let copies = [(&good, 0), (&bad, 4)]
-                .map(|(node, reluctance)| ReadableCopy { node, domain: "", reluctance })
+                .map(|(node, reluctance)| ReadableCopy { node, domain: "", zone: "", reluctance })
                 .into();
             let mut wanted = [ChunkToRead { chunk: ChunkId([1; 32]), bytes: 64 * MIB, copies }];
-            load.order(&mut wanted, "", |_| 0, 0);
+            load.order(&mut wanted, ReaderLocation::default(), |_| 0, 0);
             assert_eq!(wanted[0].copies[0].node, &good);
         }
     }

@@ -14,7 +14,7 @@ use dfs_types::{Incarnation, MonotonicMillis, NodeId, UploadId};
 use metadata_core::rows::ChunkKey;
 
 use super::known_copies::Absence;
-use super::read_load::{ChunkToRead, ReadLoad};
+use super::read_load::{ChunkToRead, ReadLoad, ReaderLocation};
 use super::reservations::Reservations;
 
 /// No copy has such an epoch.
@@ -128,11 +128,16 @@ impl NodeRegistry {
         known.walk_wishes.remove(node);
     }
 
-    /// Puts the copies of each chunk in the order in which a reader in `domain` should ask for them.
-    pub fn order_reads(&self, chunks: &mut [ChunkToRead<'_>], domain: &str, now: MonotonicMillis) {
+    /// Puts the copies of each chunk in the order in which this reader should ask for them.
+    pub fn order_reads(
+        &self,
+        chunks: &mut [ChunkToRead<'_>],
+        reader: ReaderLocation<'_>,
+        now: MonotonicMillis,
+    ) {
         let Known { lives, reads, .. } = &mut *self.lock();
         let streams = |node: &NodeId| lives.get(node).map_or(0, |life| life.streams);
-        reads.order(chunks, domain, streams, now);
+        reads.order(chunks, reader, streams, now);
     }
 
     /// What the leader counted last; heartbeats are answered with it.

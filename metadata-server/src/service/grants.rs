@@ -14,7 +14,7 @@ use metadata_core::query::{self, ChunkView, CopyView};
 
 use super::Operations;
 use super::node_control::NodeTarget;
-use crate::node_registry::read_load::ReadableCopy;
+use crate::node_registry::read_load::{ReadableCopy, ReaderLocation};
 use crate::raft::StateView;
 
 /// Unwrapped node keys kept.
@@ -102,12 +102,20 @@ impl NodeTable {
         self.nodes.get(&node).filter(|at| copy.holder.current && at.incarnation == copy.holder.incarnation)
     }
 
+    /// Where a reader is that names a failure domain, or else a zone.
+    pub fn locate<'a>(&'a self, label: &'a str) -> ReaderLocation<'a> {
+        match self.iter().find(|at| at.row.domain == label) {
+            Some(at) => ReaderLocation { domain: label, zone: &at.row.zone },
+            None => ReaderLocation { domain: "", zone: label },
+        }
+    }
+
     /// Where a chunk can be read. Doubted copies come behind good ones, and silent nodes come last.
     pub fn readable<'a>(&'a self, chunk: &ChunkView) -> Vec<ReadableCopy<'a>> {
         let readable = |copy: &CopyView| {
             let at = self.holder(copy)?;
             let reluctance = 8 * u8::from(!at.alive) + 4 * u8::from(copy.doubted) + at.reluctance();
-            Some(ReadableCopy { node: &at.node, domain: &at.row.domain, reluctance })
+            Some(ReadableCopy { node: &at.node, domain: &at.row.domain, zone: &at.row.zone, reluctance })
         };
         chunk.copies.iter().filter_map(readable).collect()
     }

@@ -37,6 +37,7 @@ impl Session {
             address: found.row.address.clone(),
             incarnation: found.row.incarnation.clone(),
             domain: found.row.domain.clone(),
+            zone: found.row.zone.clone(),
             state: found.row.state,
             is_alive: at.alive,
             last_heartbeat_unix_ms: life.as_ref().map_or(0, |life| life.heard_unix_ms),

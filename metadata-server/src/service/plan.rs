@@ -221,6 +221,7 @@ impl Session {
                 roomy.push(Candidate {
                     node: at.node.clone(),
                     domain: at.row.domain.clone(),
+                    zone: at.row.zone.clone(),
                     free,
                     capacity: life.capacity,
                 });

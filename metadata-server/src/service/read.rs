@@ -195,7 +195,7 @@ impl Session {
             copies: table.readable(&chunk.chunk),
         });
         let mut wanted: Vec<_> = wanted.collect();
-        self.parts().registry.order_reads(&mut wanted, &request.domain, self.operations.now());
+        self.parts().registry.order_reads(&mut wanted, table.locate(&request.domain), self.operations.now());
         wanted
     }
 

@@ -26,13 +26,15 @@ const OLD_ADDRESS_LIMIT: Duration = Duration::from_secs(1);
 
 /// Whether the node is listed at the address where this heartbeat comes from. If another server ran for a moment on a
 /// copy of the data directory, everybody would look for the node at that server's address for ever. So the node has to
-/// register again, which is refused while the other server runs.
+/// register again, which is refused while the other server runs. So does a node whose zone is not listed, because it
+/// registered before the feature level was raised.
 fn is_at(kv: &dyn KvRead, heartbeat: &v1::HeartbeatRequest) -> Result<bool, DfsError> {
     if heartbeat.address.is_empty() {
         return Ok(true);
     }
     let listed = query::node(kv, &heartbeat.node_id)?;
-    Ok(listed.is_none_or(|listed| listed.row.address == heartbeat.address))
+    let zone = query::zone_to_store(kv, &heartbeat.zone)?;
+    Ok(listed.is_none_or(|listed| listed.row.address == heartbeat.address && listed.row.zone == zone))
 }
 
 /// The founding of this cluster, which nodes note for good. Empty while there is no bucket, because a new cluster may be
@@ -223,11 +225,12 @@ impl Session {
         request: v1::RegisterNodeRequest,
     ) -> Result<v1::RegisterNodeResponse, DfsError> {
         let incarnation = Incarnation::from_slice(&request.incarnation)?;
-        let bounded = request.address.len() <= MAX_ADDRESS_BYTES && request.domain.len() <= MAX_DOMAIN_BYTES;
+        let bounded = request.address.len() <= MAX_ADDRESS_BYTES
+            && [&request.domain, &request.zone].iter().all(|label| label.len() <= MAX_DOMAIN_BYTES);
         if !bounded || request.address.is_empty() || incarnation == Incarnation::default() {
             return Err(DfsError::new(
                 ErrorCode::InvalidArgument,
-                "a node registers with its incarnation, its address and at most 255 bytes of domain",
+                "a node registers with its incarnation, its address, and labels (domain, zone) of at most 255 bytes",
             ));
         }
         let cluster = self.parts().cluster;
@@ -268,9 +271,11 @@ impl Session {
             0 => same.map_or(0, |row| row.capacity),
             capacity => capacity,
         };
+        let zone = query::zone_to_store(&view, &request.zone)?;
         let unchanged = same.is_some_and(|row| {
             row.address == request.address
                 && row.domain == request.domain
+                && row.zone == zone
                 && row.capacity == capacity
                 && row.state() != v1::NodeState::Removed
                 // An operator gave this directory up, and it is back. So it is no longer given up.
@@ -293,6 +298,7 @@ impl Session {
                 incarnation: request.incarnation.clone(),
                 address: request.address.clone(),
                 domain: request.domain.clone(),
+                zone: zone.to_owned(),
                 capacity,
                 wrapped_secret,
             }))

@@ -36,3 +36,4 @@ mod scrub;
 mod support;
 mod tags;
 mod unreadable;
+mod zones;

@@ -17,6 +17,8 @@ pub struct Node {
     pub incarnation: String,
     /// Copies of a chunk go to different failure domains.
     pub domain: String,
+    /// The zone of that domain; empty if it has none.
+    pub zone: String,
     /// `up`, `suspect`, `down`, `draining` or `removed`.
     pub state: &'static str,
     pub is_alive: bool,
@@ -162,6 +164,7 @@ impl From<v1::NodeInfo> for Node {
             address: node.address,
             incarnation: incarnation(&node.incarnation),
             domain: node.domain,
+            zone: node.zone,
             state: state_word(node.state),
             is_alive: node.is_alive,
             last_heartbeat: (node.last_heartbeat_unix_ms > 0).then(|| rfc3339(node.last_heartbeat_unix_ms)),

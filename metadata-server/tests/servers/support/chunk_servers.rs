@@ -27,7 +27,7 @@ impl TestServer {
         register: v1::RegisterNodeRequest,
         free: u64,
     ) -> Result<(), tonic::Status> {
-        let name = register.node_id.clone();
+        let (name, zone) = (register.node_id.clone(), register.zone.clone());
         let mut client = self.as_server(Role::ChunkServer, &name);
         let incarnation = Incarnation::from_slice(&register.incarnation).unwrap();
         let registered = client.register_node(register).await?.into_inner();
@@ -46,6 +46,7 @@ impl TestServer {
             incarnation: incarnation.to_vec().into(),
             capacity: 1 << 40,
             free,
+            zone,
             ..Default::default()
         };
         self.beating.push(tokio::spawn(async move {

@@ -1,0 +1,185 @@
+//! How copies are distributed over failure domains and zones. A domain lies in one zone, and the nodes without a zone
+//! count as one zone. So in a cluster without zones, only the domains decide.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dfs_proto::v1;
+
+use crate::query::{ChunkView, CopyView};
+
+/// The number of copies in each failure domain and in each zone.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Spread {
+    domains: BTreeMap<String, usize>,
+    zones: BTreeMap<String, usize>,
+}
+
+impl Spread {
+    pub fn of_copies<'a>(copies: impl IntoIterator<Item = &'a CopyView>) -> Self {
+        Self::of(copies.into_iter().map(|copy| (copy.holder.domain.as_str(), copy.holder.zone.as_str())))
+    }
+
+    /// Of the copies that count.
+    pub fn of_chunk(chunk: &ChunkView) -> Self {
+        Self::of_copies(chunk.copies.iter().filter(|copy| copy.counts()))
+    }
+
+    /// The widest that these nodes allow: one copy in each of their domains.
+    pub fn widest<'a>(nodes: impl IntoIterator<Item = &'a v1::NodeRow>) -> Self {
+        let labels = nodes.into_iter().map(|node| (node.domain.as_str(), node.zone.as_str()));
+        Self::of(labels.collect::<BTreeSet<_>>())
+    }
+
+    /// Of copies in these domains and zones.
+    pub fn of<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        let mut spread = Self::default();
+        for (domain, zone) in labels {
+            spread.add(domain, zone);
+        }
+        spread
+    }
+
+    pub fn add(&mut self, domain: &str, zone: &str) {
+        *self.domains.entry(domain.to_owned()).or_default() += 1;
+        *self.zones.entry(zone.to_owned()).or_default() += 1;
+    }
+
+    pub fn domains(&self) -> usize {
+        self.domains.len()
+    }
+
+    pub fn zones(&self) -> usize {
+        self.zones.len()
+    }
+
+    /// The copies in this domain, and those in this zone. The next copy goes where the pair is least.
+    ///
+    /// An empty zone has only empty domains, so this order fills the zones first. With the zone in front, two copies
+    /// would share the one machine of a small zone while machines elsewhere have none.
+    pub fn crowding(&self, domain: &str, zone: &str) -> (usize, usize) {
+        (self.domains.get(domain).copied().unwrap_or(0), self.zones.get(zone).copied().unwrap_or(0))
+    }
+
+    /// Whether a copy there, in place of one of the `wanted` ones, would add a domain or a zone.
+    pub fn is_widened_by(&self, domain: &str, zone: &str, wanted: u32) -> bool {
+        let (in_domain, in_zone) = self.crowding(domain, zone);
+        in_domain == 0 && (in_zone == 0 || self.domains() < wanted as usize)
+    }
+
+    /// Whether this has as many domains and zones as `before`, or one for each wanted copy.
+    pub fn is_as_wide_as(&self, before: &Self, wanted: u32) -> bool {
+        let wanted = wanted as usize;
+        self.domains() >= before.domains().min(wanted) && self.zones() >= before.zones().min(wanted)
+    }
+}
+
+/// Whether a chunk has enough copies, but in fewer zones than the `widest` spread allows. Never while a node has no zone:
+/// an operator sets zones one node at a time, and the first node would get a copy of every chunk.
+pub fn lacks_zones(chunk: &ChunkView, widest: &Spread) -> bool {
+    let possible = widest.zones().min(chunk.wanted as usize);
+    !widest.zones.contains_key("")
+        && chunk.present >= chunk.wanted
+        && Spread::of_chunk(chunk).zones() < possible
+}
+
+/// Whether the chunk is spread as widely without this copy. `TrimLocations` refuses to take any other.
+pub fn can_spare(chunk: &ChunkView, spared: &CopyView) -> bool {
+    let others =
+        chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != spared.holder.number);
+    Spread::of_copies(others).is_as_wide_as(&Spread::of_chunk(chunk), chunk.wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::query;
+    use crate::repair::{self, Avoid, Limits, LiveNode};
+    use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
+    use crate::testing::{CLUSTER, World, change};
+    use dfs_proto::v1::command::Kind;
+    use dfs_types::{NodeId, PrincipalId};
+
+    const LIMITS: Limits = Limits { orders: 64, per_target: 64, per_source: 64 };
+    /// Each node is a domain of its own.
+    const NODES: [(&str, &str); 5] = [("n1", "a"), ("n2", "a"), ("n3", "a"), ("n4", "a"), ("n5", "b")];
+    const CHUNKS: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
+
+    /// Chunks on these nodes, in a bucket that wants three copies.
+    fn world(level: u32, holders: &[&str]) -> (World, PrincipalId) {
+        let (mut world, ann, bucket) = World::at_level(level).and_nodes(&[], 3);
+        for (name, zone) in NODES {
+            world.node_in_zone(name, name, zone);
+        }
+        world.file(ann, &bucket, "a", &CHUNKS, holders);
+        (world, ann)
+    }
+
+    fn live() -> Vec<LiveNode> {
+        let node = |(name, zone): (&str, &str)| LiveNode {
+            node: NodeId::new(name).unwrap(),
+            domain: name.into(),
+            zone: zone.into(),
+            readable: true,
+            writable: true,
+            free: 1 << 40,
+            capacity: 1 << 40,
+            busy: false,
+            reads: 0,
+            writes: 0,
+        };
+        NODES.map(node).into()
+    }
+
+    fn targets(plan: &repair::Plan) -> Vec<&str> {
+        plan.orders.iter().map(|order| order.target.as_str()).collect()
+    }
+
+    fn trim(world: &mut World, owner: PrincipalId, n: u8, node: &str) -> u64 {
+        let changes = vec![change(world.chunk_key(owner, n), world.at(node))];
+        world.ok(CLUSTER, Kind::TrimLocations(v1::TrimLocations { changes })).count
+    }
+
+    #[test]
+    fn repair_goes_to_the_zone_without_a_copy() {
+        let (world, _) = world(RELEASE_0_9, &["n1", "n2"]);
+        let deficits = query::deficits_page(&world.kv, None, 100).unwrap();
+        assert_eq!(targets(&repair::plan(&deficits, &live(), &Avoid::default(), LIMITS)), ["n5"; 8]);
+    }
+
+    #[test]
+    fn a_chunk_in_one_zone_moves_to_another_zone_or_not_at_all() {
+        let (world, ann) = world(RELEASE_0_9, &["n1", "n2", "n3"]);
+        let chunks = CHUNKS.map(|n| world.chunk(ann, n).unwrap());
+        let lacks = |zone_of_n5| lacks_zones(&chunks[0], &Spread::of([("n1", "a"), ("n5", zone_of_n5)]));
+        assert_eq!(["b", "a", ""].map(lacks), [true, false, false]);
+        let mut nodes = live();
+        assert_eq!(
+            targets(&repair::plan_domain_balance(&chunks, &nodes, &Avoid::default(), LIMITS)),
+            ["n5"; 8]
+        );
+        nodes[4].free = 0;
+        let plan = repair::plan_domain_balance(&chunks, &nodes, &Avoid::default(), LIMITS);
+        assert_eq!(plan.orders, [], "n4 would not help");
+    }
+
+    #[test]
+    fn the_only_copy_of_a_zone_is_never_the_surplus_one() {
+        let (mut world, ann) = world(RELEASE_0_9, &["n1", "n2", "n3", "n5"]);
+        for n in CHUNKS {
+            assert_eq!(trim(&mut world, ann, n, "n5"), 0);
+            let chunk = world.chunk(ann, n).unwrap();
+            let surplus = &repair::surplus_copy(&chunk).unwrap().holder.node_id;
+            assert_eq!(trim(&mut world, ann, n, surplus), 1, "chunk {n} on {surplus}");
+            assert!(!lacks_zones(&world.chunk(ann, n).unwrap(), &Spread::of(NODES)));
+        }
+    }
+
+    /// A member of release 0.8 ignores the field, and all members must have the same rows.
+    #[test]
+    fn below_level_9_zones_are_neither_stored_nor_kept() {
+        let (mut world, ann) = world(RELEASE_0_8, &["n1", "n2", "n3", "n5"]);
+        world.node_in_zone("n5", "n5", "b");
+        assert!(query::nodes(&world.kv).unwrap().iter().all(|node| node.row.zone.is_empty()));
+        assert_eq!(trim(&mut world, ann, 1, "n5"), 1);
+    }
+}
