@@ -10,7 +10,7 @@
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
 //! - [`recheck`]: plans which deficits to list after a node went down or came back
-//! - [`spread`]: how copies are distributed over failure domains and zones
+//! - [`spread`]: how copies are distributed over failure domains and zones; [`tolerance`]: how many of them may fail
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
@@ -36,6 +36,7 @@ pub mod stripes;
 pub mod spread;
 #[cfg(test)]
 mod testing;
+pub mod tolerance;
 pub mod traffic;
 pub mod walks;
 

@@ -4,8 +4,12 @@ use dfs_types::NodeId;
 
 /// This machine's host name, or the node's name if the machine has no name of its own.
 pub fn default_domain(node: &NodeId) -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    domain_of_host(&host).unwrap_or_else(|| node.to_string())
+    host_name().unwrap_or_else(|| node.to_string())
+}
+
+/// None if the machine has no name of its own.
+pub fn host_name() -> Option<String> {
+    domain_of_host(&std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default())
 }
 
 /// None for the names of unconfigured machines, which would make one domain of several machines.

@@ -210,6 +210,7 @@ impl Heartbeats {
             address: advertise.clone(),
             domain: domain.clone(),
             zone: self.membership.zone.clone(),
+            machine: super::domain::host_name().unwrap_or_default(),
             capacity,
             used: self.usage.used,
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -39,6 +39,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
             .map(|count| json!({ "present": count.present, "wanted": count.wanted, "chunks": count.chunks }))
             .collect::<Vec<_>>(),
         "chunks_by_copies_partial": status.lacking_partial,
+        "fault_tolerance": status.fault_tolerance.as_ref().map(tolerance_json),
         "feature_level": status.feature_level,
         "feature_level_supported": status.feature_level_supported,
         "public_access": !status.strangers_forbidden,
@@ -47,6 +48,10 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "recovery": status.recovery.as_ref().map(recover::recovery_json),
     });
     context.output.result(&value, || text(&status))
+}
+
+fn tolerance_json(may: &v1::FaultTolerance) -> Value {
+    json!({ "disks": may.disks, "machines": may.machines, "zones": may.zones, "age_ms": may.age_ms })
 }
 
 fn inconsistent_json(found: &v1::InconsistentRow) -> Value {
@@ -77,6 +82,7 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
         ("leader", format!("{leader} (term {})", status.term)),
         ("files", status.files.to_string()),
         ("chunks", chunks(status)),
+        ("may fail", may_fail(status)),
         ("space", space),
         ("free", free(status)),
         ("kept", kept(status)),
@@ -120,6 +126,23 @@ fn chunks(status: &v1::ClusterStatusResponse) -> String {
         parts.push(format!("{} wait to be encoded or decoded", status.chunks_to_recode));
     }
     parts.join("; ")
+}
+
+/// `2 disks or 1 machine`, and zones if there are any.
+fn may_fail(status: &v1::ClusterStatusResponse) -> String {
+    let Some(may) = &status.fault_tolerance else {
+        return if status.chunks > status.trash_chunks { "not counted yet" } else { "no chunks are stored" }
+            .to_owned();
+    };
+    let count = |count: u32, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let mut says = format!("{} or {}", count(may.disks, "disk"), count(may.machines, "machine"));
+    if status.nodes.iter().any(|node| !node.zone.is_empty()) {
+        says += &format!(" or {}", count(may.zones, "zone"));
+    }
+    if may.age_ms > 0 {
+        says += &format!(" (counted within the last {} min)", may.age_ms.div_ceil(60_000));
+    }
+    says
 }
 
 /// What new chunks may take on the nodes that are up. None if no node has a current figure.
@@ -219,6 +242,20 @@ mod tests {
         let status = v1::ClusterStatusResponse { nodes, ..Default::default() };
         assert_eq!(free(&status), "1.00 GiB; compaction can reclaim 2.00 KiB; 2 of 4 nodes are full");
         assert_eq!(free(&v1::ClusterStatusResponse::default()), "unknown");
+    }
+
+    #[test]
+    fn what_may_fail_is_said_only_when_it_is_known() {
+        let mut status = v1::ClusterStatusResponse::default();
+        assert_eq!(may_fail(&status), "no chunks are stored");
+        status.chunks = 7;
+        assert_eq!(may_fail(&status), "not counted yet");
+        let may = v1::FaultTolerance { disks: 2, machines: 1, zones: 0, age_ms: 0 };
+        status.fault_tolerance = Some(may);
+        assert_eq!(may_fail(&status), "2 disks or 1 machine");
+        status.nodes.push(v1::NodeInfo { zone: "east".into(), ..Default::default() });
+        status.fault_tolerance = Some(v1::FaultTolerance { age_ms: 61_000, ..may });
+        assert_eq!(may_fail(&status), "2 disks or 1 machine or 0 zones (counted within the last 2 min)");
     }
 
     #[test]

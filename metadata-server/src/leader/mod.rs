@@ -6,6 +6,7 @@
 //! again. So a leader that was replaced without noticing it does no harm.
 
 mod confirm;
+mod census;
 pub mod convert;
 pub mod copying;
 pub mod domain_balance;
@@ -205,6 +206,7 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
     workers.start("tickets", tickets::Tickets::new(operations.clone(), timing, term));
     workers.start("inventory", inventory::Inventory::new(operations.clone(), timing));
+    workers.start("census", census::CensusWalk::new(operations.clone(), timing));
     workers.start("reservations", housekeeping::EndedUploads::new(operations.clone(), timing));
     workers.start("recheck", recheck::Recheck::new(operations.clone(), timing));
     chore!(workers, "liveness", operations, timing, liveness::step);

@@ -42,6 +42,7 @@ impl NodeRegistry {
             (life.capacity, life.used, life.free) = (request.capacity, request.used, free);
         }
         life.version.clone_from(&request.version);
+        life.machine.clone_from(&request.machine);
         life.sure_after = ASK_FOR_ALL;
         life.no_questions_until = 0;
         life.scrub = None;

@@ -4,6 +4,7 @@
 //! - [`heartbeats`]: what nodes say of themselves, and what follows from silence
 //! - [`known_copies`]: whether the copies that the state lists on a node are there
 //! - [`verified_times`]: when copies were last verified
+//! - [`census`]: how many disks, machines and zones may fail
 //! - [`room_on_nodes`]: how much a node may still get
 //! - [`reservations`]: room on nodes that was promised to uploads and copies
 //! - [`read_load`]: which copy a reader is sent to first
@@ -13,6 +14,7 @@
 //!
 //! `service/` and `leader/` use this module; it uses neither of them.
 
+pub mod census;
 pub mod certificates;
 pub mod heartbeats;
 pub mod known_copies;

@@ -13,6 +13,7 @@ use dfs_proto::v1;
 use dfs_types::{Incarnation, MonotonicMillis, NodeId, UploadId};
 use metadata_core::rows::ChunkKey;
 
+use super::census::Census;
 use super::known_copies::Absence;
 use super::read_load::{ChunkToRead, ReadLoad, ReaderLocation};
 use super::reservations::Reservations;
@@ -49,6 +50,8 @@ pub struct NodeLife {
     /// Its store is being opened, or its index made again: it takes nothing yet, and what it has room for is not known.
     pub index_rebuilding: bool,
     pub version: String,
+    /// Its host name. Empty: not known.
+    pub machine: String,
     /// Users' streams it was serving at its last heartbeat.
     pub streams: u32,
     /// None: it has not reported any since it registered.
@@ -77,6 +80,7 @@ pub(super) struct Known {
     pub(super) reservations: Reservations,
     reads: ReadLoad,
     redundancy: Option<v1::Redundancy>,
+    pub(super) census: Option<Census>,
     /// Of how many chunks of an open upload, from its beginning on, the copies were confirmed.
     pub(super) confirmed: BTreeMap<UploadId, u32>,
 }
@@ -170,6 +174,7 @@ impl NodeLife {
             disk_state: v1::DiskState::Unspecified,
             index_rebuilding: false,
             version: String::new(),
+            machine: String::new(),
             streams: 0,
             scrub: None,
             absence: Absence::default(),

@@ -71,12 +71,13 @@ impl Session {
         let raft = self.parts().consensus.metrics_snapshot();
         let members = self.members_message().await;
         let looked_at = view.clone();
-        let looking = self.scan(move |_| {
+        let looking = self.scan(move |session| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
             let deficits = query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?;
-            Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?))
+            let fault_tolerance = session.operations.fault_tolerance(&looked_at)?;
+            Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?, fault_tolerance))
         });
-        let (mut inconsistencies, deficits, kept_bytes) = looking.await?;
+        let (mut inconsistencies, deficits, kept_bytes, fault_tolerance) = looking.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
         if !self.viewer()?.is_admin() {
             inconsistencies.rows.clear();
@@ -99,6 +100,7 @@ impl Session {
             pending_purges: counters.pending_purges,
             trash_bytes: counters.trash_bytes,
             kept_bytes,
+            fault_tolerance,
             lacking: deficits.by_copies,
             lacking_partial: deficits.partial,
             feature_level: cluster.feature_level,

@@ -35,6 +35,7 @@ mod check_copies;
 mod chunks;
 mod cluster;
 mod cors;
+mod fault_tolerance;
 mod files;
 mod forwarded;
 mod full_nodes;

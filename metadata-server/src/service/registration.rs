@@ -226,11 +226,13 @@ impl Session {
     ) -> Result<v1::RegisterNodeResponse, DfsError> {
         let incarnation = Incarnation::from_slice(&request.incarnation)?;
         let bounded = request.address.len() <= MAX_ADDRESS_BYTES
-            && [&request.domain, &request.zone].iter().all(|label| label.len() <= MAX_DOMAIN_BYTES);
+            && [&request.domain, &request.zone, &request.machine]
+                .iter()
+                .all(|label| label.len() <= MAX_DOMAIN_BYTES);
         if !bounded || request.address.is_empty() || incarnation == Incarnation::default() {
             return Err(DfsError::new(
                 ErrorCode::InvalidArgument,
-                "a node registers with its incarnation, its address, and labels (domain, zone) of at most 255 bytes",
+                "a node registers with its incarnation, its address, and labels (domain, zone, machine) of at most 255 bytes",
             ));
         }
         let cluster = self.parts().cluster;

@@ -1,7 +1,7 @@
-//! What operators and clients learn about the space on chunk servers.
+//! What operators and clients learn about the space on chunk servers, and about how many of them may fail.
 
-use crate::support::uploads::{begin, bucket, data_on, plan, seal_chunk, stored_file};
-use crate::support::{TestServer, eventually};
+use crate::support::uploads::{begin, bucket, data_on, file_of_many_chunks, plan, seal_chunk, stored_file};
+use crate::support::{TestServer, eventually, registration};
 use dfs_proto::status::from_status;
 use dfs_proto::v1::{self, DiskState};
 use dfs_types::{DfsError, ErrorCode, NodeId};
@@ -65,5 +65,55 @@ async fn the_status_counts_what_retention_keeps() {
     assert_eq!(status(&server).await.kept_bytes, Some(0));
     stored_file(&server, "/data/a", b"the second", &nodes).await;
     assert_eq!(status(&server).await.kept_bytes, Some(5));
+    server.stop().await;
+}
+
+async fn may_fail(server: &TestServer) -> Option<[u32; 3]> {
+    status(server).await.fault_tolerance.map(|may| [may.disks, may.machines, may.zones])
+}
+
+/// Each node has a domain of its own, and yet n1 and n2 are on one machine.
+async fn on_three_machines() -> TestServer {
+    let mut server = TestServer::start_with(|settings| {
+        settings.node_heartbeat_ms = Some(50);
+        settings.node_suspect_ms = Some(1_500);
+    })
+    .await;
+    bucket(&mut server.admin(), "data").await;
+    for (name, machine) in [("n1", "a"), ("n2", "a"), ("n3", "b"), ("n4", "c")] {
+        let register = v1::RegisterNodeRequest { machine: machine.into(), ..registration(name, name) };
+        server.start_node(register, 1 << 39).await.unwrap();
+    }
+    server
+}
+
+async fn until_may_fail(server: &TestServer, expected: [u32; 3]) {
+    eventually(&format!("{expected:?} may fail"), || async {
+        (may_fail(server).await? == expected).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_may_fail_follows_the_worst_chunk_and_the_live_nodes() {
+    let server = on_three_machines().await;
+    assert_eq!(may_fail(&server).await, None);
+    stored_file(&server, "/data/a", b"spread", &["n1", "n3", "n4"]).await;
+    until_may_fail(&server, [2, 2, 0]).await;
+    stored_file(&server, "/data/b", b"crowded", &["n1", "n2", "n3"]).await;
+    until_may_fail(&server, [2, 1, 0]).await;
+    server.silence(2);
+    until_may_fail(&server, [1, 0, 0]).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_chunks_than_one_page_are_counted_in_the_background() {
+    let server = on_three_machines().await;
+    let chunks = metadata_core::query::TOLERANCE_PAGE + 1;
+    file_of_many_chunks(&server, "/data/many", chunks, &["n1", "n3", "n4"]).await;
+    until_may_fail(&server, [2, 2, 0]).await;
+    stored_file(&server, "/data/b", b"crowded", &["n1", "n2", "n3"]).await;
+    until_may_fail(&server, [2, 1, 0]).await;
     server.stop().await;
 }

@@ -108,8 +108,20 @@ pub struct ClusterStatus {
     pub chunks_in_trash: u64,
     /// Plaintext bytes of the older versions and deleted files that buckets keep for a while. Null if they are not counted.
     pub kept_bytes: Option<u64>,
+    /// Null if there are no chunks, or a new leader has not looked at all of them yet.
+    pub fault_tolerance: Option<FaultTolerance>,
     /// Deletions that a node has not confirmed.
     pub purges_pending: u64,
+}
+
+/// How many disks, or machines, or zones may fail at once with every chunk still readable.
+#[derive(Serialize, ToSchema)]
+pub struct FaultTolerance {
+    pub disks: u32,
+    pub machines: u32,
+    pub zones: u32,
+    /// Chunks that were stored so recently may be left out.
+    pub age_ms: u64,
 }
 
 /// A metadata server.
@@ -230,6 +242,14 @@ impl From<v1::ClusterStatusResponse> for ClusterStatus {
             uploads_open: status.uploads,
             chunks_in_trash: status.trash_chunks,
             kept_bytes: status.kept_bytes,
+            fault_tolerance: status.fault_tolerance.map(
+                |v1::FaultTolerance { disks, machines, zones, age_ms }| FaultTolerance {
+                    disks,
+                    machines,
+                    zones,
+                    age_ms,
+                },
+            ),
             purges_pending: status.pending_purges,
         }
     }
