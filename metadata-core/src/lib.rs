@@ -10,6 +10,7 @@
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
 //! - [`recheck`]: plans which deficits to list after a node went down or came back
+//! - [`drain_trial`]: whether the other nodes can take all chunks of one
 //! - [`spread`]: how copies are distributed over failure domains and zones; [`tolerance`]: how many of them may fail
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
@@ -17,6 +18,7 @@
 pub mod access;
 pub mod apply;
 pub mod audit;
+pub mod drain_trial;
 pub mod invariants;
 pub mod inventory;
 pub mod kv;
@@ -32,8 +34,8 @@ pub mod repair;
 pub mod rights;
 pub mod rows;
 mod rules;
-pub mod stripes;
 pub mod spread;
+pub mod stripes;
 #[cfg(test)]
 mod testing;
 pub mod tolerance;

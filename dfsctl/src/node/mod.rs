@@ -139,6 +139,9 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
     for node in nodes.iter().filter(|node| !node.waits_for.is_empty()) {
         lines += &format!("\n{} waits: {}", node.node_id, node.waits_for);
     }
+    for node in nodes.iter().filter(|node| node.disk_state() == v1::DiskState::ReadOnly) {
+        lines += &format!("\nthe disk of {} takes no writes: repair or replace it", node.node_id);
+    }
     for says in nodes.iter().filter_map(missing_chunks) {
         lines += &format!("\n{says}");
     }

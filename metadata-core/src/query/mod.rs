@@ -23,8 +23,8 @@ mod published;
 mod read;
 mod sessions;
 mod stripes;
-mod unlisted;
 mod tolerance;
+mod unlisted;
 mod uploads;
 mod usage;
 mod work;
@@ -92,8 +92,8 @@ pub use published::{
 pub use read::{Window, WindowChunk, inline, window};
 pub use sessions::{password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key};
 pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
-pub use unlisted::{DeficitTotals, deficit_totals};
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
+pub use unlisted::{DeficitTotals, deficit_totals};
 pub use uploads::{multiparts_page, part, parts_page, upload, upload_chunks, upload_entries, upload_for};
 pub use usage::{
     bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,

@@ -82,6 +82,9 @@ pub struct Settings {
     /// Default: its capacity in 48 hours, and at least 64 MiB
     #[arg(long, value_name = "BYTES")]
     pub repair_bytes_per_second: Option<u64>,
+    /// Drain a chunk server whose disk is read-only for so long, or keeps damaging chunks; 0: never. Default: 600000
+    #[arg(long, value_name = "MS")]
+    pub auto_drain_ms: Option<u64>,
     /// Bytes of the audit log that this server keeps. Older records are deleted. Default: 1 GiB, or a sixteenth of a
     /// smaller disk
     #[arg(long, value_name = "BYTES")]
@@ -205,6 +208,7 @@ impl Default for Settings {
             node_down_ms: Some(limits::NODE_DOWN_MS),
             repair_delay_ms: Some(limits::REPAIR_DELAY_MS),
             trash_period_ms: Some(limits::TRASH_PERIOD_MS),
+            auto_drain_ms: Some(crate::leader::auto_drain::AUTO_DRAIN_MS),
             floor_lag_ms: Some(limits::EPOCH_FLOOR_LAG_MS),
             signing_key_ms: Some(limits::SIGNING_KEY_MS),
             upload_expiry_ms: Some(limits::UPLOAD_EXPIRY_MS),

@@ -5,8 +5,9 @@
 //! end with the leadership. Each unit of work is bounded. All that it leaves behind are commands, which apply checks
 //! again. So a leader that was replaced without noticing it does no harm.
 
-mod confirm;
+pub mod auto_drain;
 mod census;
+mod confirm;
 pub mod convert;
 pub mod copying;
 pub mod domain_balance;
@@ -58,6 +59,8 @@ pub struct Timing {
     /// Chunks of a node that went down are copied elsewhere after this time. Last copies do not wait.
     pub repair_delay_ms: u64,
     pub trash_period_ms: u64,
+    /// A disk that is read-only for so long is drained; 0: no disk is drained without an operator.
+    pub auto_drain_ms: u64,
     /// The epoch floor stays this far behind.
     pub floor_lag_ms: u64,
     /// The key that signs the tokens of sessions is replaced after this time.
@@ -206,6 +209,9 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
     workers.start("tickets", tickets::Tickets::new(operations.clone(), timing, term));
     workers.start("inventory", inventory::Inventory::new(operations.clone(), timing));
+    if timing.auto_drain_ms > 0 {
+        workers.start("auto drain", auto_drain::AutoDrain::new(operations.clone(), timing));
+    }
     workers.start("census", census::CensusWalk::new(operations.clone(), timing));
     workers.start("reservations", housekeeping::EndedUploads::new(operations.clone(), timing));
     workers.start("recheck", recheck::Recheck::new(operations.clone(), timing));

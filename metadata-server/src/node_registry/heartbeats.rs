@@ -2,6 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_types::{Incarnation, MonotonicMillis, NodeId};
+use metadata_core::rows::ChunkKey;
 
 use super::registry::{ASK_FOR_ALL, NodeLife, NodeRegistry};
 
@@ -77,6 +78,10 @@ impl NodeRegistry {
             v1::DiskState::Unspecified => v1::DiskState::with_free(heartbeat.free),
             state => state,
         };
+        // A missing chunk says nothing about the disk: a reader may have asked for one that was just moved.
+        if let Some(fault) = heartbeat.faults.iter().find(|fault| fault.corrupt) {
+            life.last_damaged = ChunkKey::from_slices(&fault.realm_id, &fault.chunk_id).ok();
+        }
         life.written = 0;
         life.chunks = heartbeat.chunks;
         life.index_rebuilding = heartbeat.index_rebuilding;

@@ -47,6 +47,8 @@ pub struct NodeLife {
     pub reclaimable: u64,
     /// Unspecified until a heartbeat has said it.
     pub disk_state: v1::DiskState,
+    /// The chunk that it last reported as damaged.
+    pub last_damaged: Option<ChunkKey>,
     /// Its store is being opened, or its index made again: it takes nothing yet, and what it has room for is not known.
     pub index_rebuilding: bool,
     pub version: String,
@@ -172,6 +174,7 @@ impl NodeLife {
             free: 0,
             reclaimable: 0,
             disk_state: v1::DiskState::Unspecified,
+            last_damaged: None,
             index_rebuilding: false,
             version: String::new(),
             machine: String::new(),

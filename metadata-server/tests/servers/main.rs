@@ -3,6 +3,7 @@
 
 mod access;
 mod audit;
+mod auto_drain;
 mod capacity;
 mod certificates;
 mod describe;
