@@ -24,9 +24,11 @@ impl DrainTrial {
     pub fn place(&mut self, chunk: &ChunkView) -> bool {
         let staying = chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != self.leaving);
         let missing = (chunk.wanted as usize).saturating_sub(staying.clone().count());
-        let mut spread = Spread::of_copies(staying);
+        let mut spread =
+            Spread::of_copies(staying.chain(chunk.sibling_copies().filter(|copy| copy.counts())));
         let holds = |node: &NodeId| {
-            chunk.copies.iter().any(|copy| copy.holder.current && copy.holder.node_id == node.as_str())
+            let mut copies = chunk.copies.iter().chain(chunk.sibling_copies());
+            copies.any(|copy| copy.holder.current && copy.holder.node_id == node.as_str())
         };
         let unfit =
             self.targets.iter().filter(|target| target.free <= chunk.sealed_length || holds(&target.node));
@@ -36,7 +38,8 @@ impl DrainTrial {
             target.free -= chunk.sealed_length;
             spread.add(&target.domain, &target.zone);
         }
-        chosen.len() == missing && spread.is_as_wide_as(&Spread::of_chunk(chunk), chunk.wanted)
+        let pieces = chunk.wanted * chunk.parent_stripe().map_or(1, |stripe| stripe.code.shards() as u32);
+        chosen.len() == missing && spread.is_as_wide_as(&Spread::of_chunk(chunk), pieces)
     }
 }
 

@@ -13,7 +13,7 @@ use dfs_types::NodeId;
 use crate::placement::{Candidate, place_beside};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
-use crate::spread::{Spread, can_spare};
+use crate::spread::{Spread, can_spare, crowding_of_shard, widens};
 
 pub use recode::{RecodePlan, SplitOrder, plan_recode, room_for_decoding};
 pub use shards::{ShardSource, StripeSources};
@@ -219,7 +219,7 @@ impl<'n> Planner<'n> {
             let Some(Budget { node, .. }) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
             holders.insert(node.node.clone());
             if copy.counts() {
-                *domains.entry(node.domain.clone()).or_default() += 1;
+                spread.add(&node.domain, &node.zone);
             }
         }
         sources.sort_by_key(|(doubted, failed, reads, name, _)| (*doubted, *failed, *reads, *name));
@@ -233,8 +233,7 @@ impl<'n> Planner<'n> {
             node.writable
                 && node.free > lack.chunk.sealed_length
                 && !present.holders.contains(&node.node)
-                && (!lack.new_domain
-                    || present.spread.is_widened_by(&node.domain, &node.zone, lack.chunk.wanted))
+                && (!lack.new_domain || widens(lack.chunk, &present.spread, &node.domain, &node.zone))
         };
         self.nodes.values().map(|budget| budget.node).filter(fits).collect()
     }
@@ -292,7 +291,11 @@ fn domains(chunk: &ChunkView) -> BTreeMap<&str, usize> {
 /// Whether a chunk has enough copies, but in fewer domains than it could. `eligible` is the number of domains
 /// that have nodes for new copies.
 pub fn crowded(chunk: &ChunkView, eligible: usize) -> bool {
+    if let Some((in_domain, _, shards)) = crowding_of_shard(chunk) {
+        return in_domain > shards.div_ceil(eligible.max(1));
+    }
     chunk.wanted > 0
+        && chunk.stripe.is_none()
         && chunk.present >= chunk.wanted
         && domains(chunk).len() < eligible.min(chunk.wanted as usize)
 }

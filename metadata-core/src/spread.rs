@@ -19,9 +19,9 @@ impl Spread {
         Self::of(copies.into_iter().map(|copy| (copy.holder.domain.as_str(), copy.holder.zone.as_str())))
     }
 
-    /// Of the copies that count.
+    /// Of the copies that count. For a shard, those of its whole stripe.
     pub fn of_chunk(chunk: &ChunkView) -> Self {
-        Self::of_copies(chunk.copies.iter().filter(|copy| copy.counts()))
+        Self::of_copies(chunk.copies.iter().chain(chunk.sibling_copies()).filter(|copy| copy.counts()))
     }
 
     /// The widest that these nodes allow: one copy in each of their domains.
@@ -76,14 +76,46 @@ impl Spread {
 /// Whether a chunk has enough copies, but in fewer zones than the `widest` spread allows. Never while a node has no zone:
 /// an operator sets zones one node at a time, and the first node would get a copy of every chunk.
 pub fn lacks_zones(chunk: &ChunkView, widest: &Spread) -> bool {
+    if widest.zones.contains_key("") {
+        return false;
+    }
+    if let Some((_, in_zone, shards)) = crowding_of_shard(chunk) {
+        return in_zone > shards.div_ceil(widest.zones().max(1));
+    }
     let possible = widest.zones().min(chunk.wanted as usize);
-    !widest.zones.contains_key("")
-        && chunk.present >= chunk.wanted
-        && Spread::of_chunk(chunk).zones() < possible
+    chunk.stripe.is_none() && chunk.present >= chunk.wanted && Spread::of_chunk(chunk).zones() < possible
 }
 
-/// Whether the chunk is spread as widely without this copy. `TrimLocations` refuses to take any other.
+/// For a shard with one copy: how many shards of its stripe are in its domain, in its zone, and in all.
+pub fn crowding_of_shard(shard: &ChunkView) -> Option<(usize, usize, usize)> {
+    let stripe = shard.parent_stripe().filter(|_| shard.wanted > 0 && shard.present == 1)?;
+    let own = &shard.copies.iter().find(|copy| copy.counts())?.holder;
+    let (in_domain, in_zone) = Spread::of_chunk(shard).crowding(&own.domain, &own.zone);
+    Some((in_domain, in_zone, stripe.code.shards()))
+}
+
+/// Whether a copy there, in place of another one, would improve the `spread` of a chunk, or of the stripe of a shard.
+pub fn widens(chunk: &ChunkView, spread: &Spread, domain: &str, zone: &str) -> bool {
+    let Some((own_domain, own_zone, _)) = crowding_of_shard(chunk) else {
+        return spread.is_widened_by(domain, zone, chunk.wanted);
+    };
+    let (in_domain, in_zone) = spread.crowding(domain, zone);
+    let same_zone = chunk.copies.iter().any(|copy| copy.counts() && copy.holder.zone == zone);
+    let evens_domains = in_domain + 1 < own_domain && (same_zone || in_zone < own_zone);
+    evens_domains || (in_domain < own_domain && in_zone + 1 < own_zone)
+}
+
+/// Whether the chunk is spread as widely without this copy. `TrimLocations` refuses to take one that costs spread.
 pub fn can_spare(chunk: &ChunkView, spared: &CopyView) -> bool {
+    if chunk.parent_stripe().is_some() {
+        // Of two that cost no failure, the one that leaves the stripe more even.
+        let spread = Spread::of_chunk(chunk);
+        let crowding = |copy: &CopyView| spread.crowding(&copy.holder.domain, &copy.holder.zone);
+        let spare =
+            chunk.copies.iter().filter(|copy| copy.counts() && chunk.stripe_can_spare(copy.holder.number));
+        return chunk.stripe_can_spare(spared.holder.number)
+            && spare.map(crowding).max() <= Some(crowding(spared));
+    }
     let others =
         chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != spared.holder.number);
     Spread::of_copies(others).is_as_wide_as(&Spread::of_chunk(chunk), chunk.wanted)

@@ -175,13 +175,15 @@ impl ChunkView {
         pieces.filter(|(key, _)| *key != self.key).map(|(_, copy)| copy)
     }
 
-    /// For a shard: whether its stripe survives as many nodes and domains without the copy on this incarnation.
+    /// For a shard: whether its stripe survives as many nodes, domains and zones without the copy on this incarnation.
     pub fn stripe_can_spare(&self, number: u32) -> bool {
         let Some(stripe) = self.parent_stripe().filter(|_| self.wanted > 0) else { return true };
         let all = |_, copy: &CopyView| copy.counts();
         let others = |key, copy: &CopyView| copy.counts() && (key, copy.holder.number) != (self.key, number);
         stripe.copies_where(others) >= stripe.copies_where(all)
             && stripe.domains_where(others) >= stripe.domains_where(all)
+            && stripe.failures(others, |copy| &copy.holder.zone)
+                >= stripe.failures(all, |copy| &copy.holder.zone)
     }
 
     /// How many replicas, in how many domains, must exist before its stripe goes: what its references want, but no more

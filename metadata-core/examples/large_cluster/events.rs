@@ -217,6 +217,7 @@ impl SimulatedLeader<'_> {
         LiveNode {
             node,
             domain: domain(settings, number),
+            zone: String::new(),
             readable: may,
             writable: may,
             free: (settings.capacity() - settings.stored_bytes()).max(1 << 40),

@@ -14,6 +14,7 @@ use crate::rows::pages::{Entry, clear_list};
 use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
 use crate::stripes::Form;
 use crate::testing::*;
+use crate::tolerance::{DiskLabels, Tolerance};
 
 pub(super) const LARGE: u32 = 4 << 20;
 pub(super) const LIMITS: Limits = Limits { orders: 64, per_target: 64, per_source: 64 };
@@ -170,6 +171,7 @@ impl Cluster {
         let live = |found: query::NodeView| LiveNode {
             node: NodeId::new(found.row.node_id.as_str()).unwrap(),
             domain: found.row.domain.clone(),
+            zone: found.row.zone.clone(),
             readable: found.row.state() != NodeState::Down,
             writable: found.row.state() == NodeState::Up,
             free: 1 << 39,
@@ -422,4 +424,35 @@ fn a_recovery_converts_nothing_and_takes_the_shards_of_a_lost_chunk() {
     assert_eq!(cluster.add_stripe(1, "2+1", &["n1", "", ""]), 0, "one shard gives nothing back");
     assert_eq!(cluster.add_stripe(1, "2+1", &["n1", "", "n3"]), 1, "whatever code the older state wants");
     assert_eq!((cluster.chunk(1).present, cluster.world.counters().pending_purges), (1, 0));
+}
+
+#[test]
+fn a_stripe_spreads_into_domains_that_join_later() {
+    let mut cluster = Cluster::coded("a a a a a a");
+    for (node, domain) in [("n7", "b"), ("n8", "b"), ("n9", "b"), ("n10", "c"), ("n11", "c")] {
+        cluster.world.node(node, domain);
+    }
+    let shard = |cluster: &Cluster, index| cluster.chunk(1).shard_views().nth(index).unwrap();
+    for index in 0..6 {
+        let crowded = Vec::from_iter(Some(shard(&cluster, index)).filter(|shard| repair::crowded(shard, 3)));
+        let plan = repair::plan_domain_balance(&crowded, &cluster.live_nodes(), &Avoid::default(), LIMITS);
+        let Some(order) = plan.orders.first() else { continue };
+        cluster.add(order.chunk, order.target.as_str());
+        let surplus = repair::surplus_copy(&shard(&cluster, index)).unwrap().holder.node_id.clone();
+        assert_eq!((cluster.trim(order.chunk, &surplus), surplus), (1, format!("n{}", index + 1)));
+    }
+    let chunk = cluster.chunk(1);
+    assert_eq!((chunk.present, chunk.own_stripe().unwrap().domains_where(|_, _| true)), (3, 2));
+}
+
+#[test]
+fn the_status_counts_the_failures_that_a_stripe_survives() {
+    let cluster = Cluster::coded("a a b b c c");
+    let labels = |node: query::NodeView| {
+        let domain = node.row.domain;
+        (node.row.incarnation_number, DiskLabels { machine: domain.clone(), domain, zone: String::new() })
+    };
+    let disks = query::nodes(&cluster.world.kv).unwrap().into_iter().map(labels).collect();
+    let least = query::tolerance_page(&cluster.world.kv, &disks, None).unwrap().least;
+    assert_eq!(least, Some(Tolerance { disks: 2, machines: 1, zones: 0 }));
 }

@@ -6,7 +6,9 @@ use dfs_types::DfsError;
 use crate::kv::KvRead;
 use crate::rows::chunks::Chunks;
 use crate::rows::deficits::Deficits;
-use crate::rows::{self, ChunkKey};
+use crate::rows::{self, ChunkKey, RowError};
+use crate::rules::chunks::is_shard;
+use crate::rules::stripes::shards_of;
 use crate::tolerance::{ReadableDisks, Tolerance};
 
 /// Chunks in one page.
@@ -29,7 +31,12 @@ pub fn tolerance_page(
     after: Option<ChunkKey>,
 ) -> Result<TolerancePage, DfsError> {
     let page = rows::scan_each::<Chunks>(kv, &(), after.as_ref(), TOLERANCE_PAGE)?;
-    let each = page.iter().filter_map(|(_, row)| of_row(row.as_ref().ok()?, disks));
+    let mut each = Vec::new();
+    for (key, row) in &page {
+        if let Ok(row) = row {
+            each.extend(of_row(kv, *key, row, disks)?);
+        }
+    }
     let next = page.last().filter(|_| page.len() == TOLERANCE_PAGE).map(|(key, _)| *key);
     Ok(TolerancePage { least: Tolerance::least(each), next })
 }
@@ -38,14 +45,41 @@ pub fn tolerance_page(
 pub fn tolerance_of_deficits(kv: &dyn KvRead, disks: &ReadableDisks) -> Result<Option<Tolerance>, DfsError> {
     let mut each = Vec::new();
     for ((_, key), ()) in rows::scan::<Deficits>(kv, &(), None, MOST_ENDANGERED)? {
-        each.extend(rows::get::<Chunks>(kv, &key)?.and_then(|row| of_row(&row, disks)));
+        if let Some(row) = rows::get::<Chunks>(kv, &key)? {
+            each.extend(of_row(kv, key, &row, disks)?);
+        }
     }
     Ok(Tolerance::least(each))
 }
 
-/// None for a chunk in trash.
-fn of_row(row: &v1::ChunkRow, disks: &ReadableDisks) -> Option<Tolerance> {
-    let good = row.locations.iter().filter(|location| !location.doubted);
-    let placed: Vec<_> = good.filter_map(|location| disks.get(&location.incarnation_number)).collect();
-    (!row.refs.is_empty()).then(|| Tolerance::of(&placed, 1))
+/// Of the better form of a chunk. None for a chunk in trash, and for a shard.
+fn of_row(
+    kv: &dyn KvRead,
+    key: ChunkKey,
+    row: &v1::ChunkRow,
+    disks: &ReadableDisks,
+) -> Result<Option<Tolerance>, DfsError> {
+    if row.refs.is_empty() || is_shard(row) {
+        return Ok(None);
+    }
+    let readable = |row: &v1::ChunkRow| -> Vec<u32> {
+        let good = row.locations.iter().filter(|location| !location.doubted);
+        good.map(|location| location.incarnation_number).filter(|number| disks.contains_key(number)).collect()
+    };
+    let of = |numbers: &[u32], needed| {
+        Tolerance::of(&numbers.iter().map(|number| &disks[number]).collect::<Vec<_>>(), needed)
+    };
+    let replicas = of(&readable(row), 1);
+    let Ok(Some((code, shards))) = shards_of(key, row) else { return Ok(Some(replicas)) };
+    // A disk counts for one shard, and a shard on one disk.
+    let mut placed = Vec::new();
+    for shard in shards {
+        let row = match rows::get::<Chunks>(kv, &shard) {
+            Err(RowError::Inconsistent { .. }) => None,
+            row => row?,
+        };
+        placed.extend(readable(&row.unwrap_or_default()).into_iter().find(|number| !placed.contains(number)));
+    }
+    let stripe = of(&placed, code.data_shards());
+    Ok(Some(if stripe.disks > replicas.disks { stripe } else { replicas }))
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
-use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, RealmId, UploadId};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
 use metadata_core::access::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place};
@@ -203,7 +203,7 @@ impl Session {
         planned: &BTreeMap<NodeId, u64>,
         seed: &[u8],
     ) -> Result<Vec<NodeId>, DfsError> {
-        let (user, now) = (self.principal_id()?, self.operations.now());
+        let user = self.principal_id()?;
         let (mut live, mut opening, mut roomy) = (0, 0, Vec::new());
         for at in table.iter().filter(|at| at.takes_chunks()) {
             live += 1;
@@ -212,20 +212,7 @@ impl Session {
                 opening += 1;
                 continue;
             }
-            let free = self
-                .parts()
-                .registry
-                .plannable(&at.node, user, now)
-                .saturating_sub(planned.get(&at.node).copied().unwrap_or(0));
-            if free >= sealed_length {
-                roomy.push(Candidate {
-                    node: at.node.clone(),
-                    domain: at.row.domain.clone(),
-                    zone: at.row.zone.clone(),
-                    free,
-                    capacity: life.capacity,
-                });
-            }
+            roomy.extend(self.candidate(at, user, sealed_length, planned));
         }
         let nodes = place(&roomy, policy.target as usize, exclude, seed);
         let min_ack = policy.min_ack.max(1) as usize;
@@ -262,6 +249,22 @@ impl Session {
                 roomy.len(),
             ),
         ))
+    }
+
+    /// The node as placement sees it, if this user can store so many bytes there beside those `planned`.
+    pub(super) fn candidate(
+        &self,
+        at: &NodeAt,
+        user: PrincipalId,
+        bytes: u64,
+        planned: &BTreeMap<NodeId, u64>,
+    ) -> Option<Candidate> {
+        let registry = &self.parts().registry;
+        let life = registry.life(&at.node).filter(|life| at.takes_chunks() && !life.index_rebuilding)?;
+        let planned = planned.get(&at.node).copied().unwrap_or(0);
+        let free = registry.plannable(&at.node, user, self.operations.now()).saturating_sub(planned);
+        let (node, domain, zone) = (at.node.clone(), at.row.domain.clone(), at.row.zone.clone());
+        (free >= bytes).then_some(Candidate { node, domain, zone, free, capacity: life.capacity })
     }
 
     /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,

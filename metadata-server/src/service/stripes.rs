@@ -8,7 +8,6 @@ use chunk_format::erasure::Stripe;
 use dfs_proto::v1;
 use dfs_types::erasure::MIN_CODED_BYTES;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, RealmId};
-use metadata_core::placement::Candidate;
 use metadata_core::query::{ChunkView, StripeView};
 use metadata_core::stripes::{place_stripe, shard_bytes};
 
@@ -44,20 +43,9 @@ impl Session {
         }
         let StripePlanning { code, table, exclude, domains_in_cluster } = *planning;
         let bytes = shard_bytes(code, chunk.sealed_length);
-        let (registry, user, now) = (&self.parts().registry, self.principal_id()?, self.operations.now());
-        let candidates = table.iter().filter(|at| at.takes_chunks()).filter_map(|at| {
-            let life = registry.life(&at.node).filter(|life| !life.index_rebuilding)?;
-            let free = registry
-                .plannable(&at.node, user, now)
-                .saturating_sub(planned.get(&at.node).copied().unwrap_or(0));
-            (free >= bytes).then(|| Candidate {
-                node: at.node.clone(),
-                domain: at.row.domain.clone(),
-                free,
-                capacity: life.capacity,
-            })
-        });
-        let candidates: Vec<Candidate> = candidates.collect();
+        let user = self.principal_id()?;
+        let candidates: Vec<_> =
+            table.iter().filter_map(|at| self.candidate(at, user, bytes, planned)).collect();
         Ok(place_stripe(code, &candidates, exclude, domains_in_cluster, seed).map(|nodes| (nodes, bytes)))
     }
 
