@@ -123,6 +123,8 @@ const SHOWN: &[&str] = &[
     "fingerprint",
     "setting",
     "forbidden",
+    "paused",
+    "start_now",
     "publish",
     "root",
     "below",

@@ -62,6 +62,7 @@ const REPAIR: &[&str] = &[
     "drain-and-remove",
     "orphans-collected",
     "read-only-disk",
+    "rebalance",
     "remove-dead-node",
     "spare-takes-over",
 ];

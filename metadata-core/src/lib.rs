@@ -12,12 +12,14 @@
 //! - [`recheck`]: plans which deficits to list after a node went down or came back
 //! - [`drain_trial`]: whether the other nodes can take all chunks of one
 //! - [`spread`]: how copies are distributed over failure domains and zones; [`tolerance`]: how many of them may fail
+//! - [`balance`]: each node's share of the stored bytes, and the moves that lead there
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
 pub mod access;
 pub mod apply;
 pub mod audit;
+pub mod balance;
 pub mod drain_trial;
 pub mod invariants;
 pub mod inventory;

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1::NodeState;
 use dfs_types::NodeId;
 
+use crate::balance::FillLevels;
 use crate::placement::{Candidate, place_beside};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
@@ -300,9 +301,9 @@ pub fn crowded(chunk: &ChunkView, eligible: usize) -> bool {
         && domains(chunk).len() < eligible.min(chunk.wanted as usize)
 }
 
-/// The copy to take away from a chunk that has too many: one that shares its domain with another, and
-/// preferably on a node that is suspect. None: no copy can go without harm, or the chunk is in trash.
-pub fn surplus_copy(chunk: &ChunkView) -> Option<&CopyView> {
+/// The copy to take away from a chunk that has too many: one that shares its domain with another, preferably on a
+/// node that is suspect, and else on the fullest. None: no copy can go without harm, or the chunk is in trash.
+pub fn surplus_copy<'c>(chunk: &'c ChunkView, fill: &FillLevels) -> Option<&'c CopyView> {
     if chunk.wanted == 0 || chunk.present <= chunk.wanted {
         return None;
     }
@@ -311,7 +312,8 @@ pub fn surplus_copy(chunk: &ChunkView) -> Option<&CopyView> {
     // Among equal copies the chunk's id decides. Otherwise one node would lose its copy of every chunk.
     let lot = |copy: &CopyView| chunk.key.chunk.0[copy.holder.number as usize % 32];
     let rank = |copy: &&CopyView| {
-        (shares(copy), copy.holder.state == NodeState::Suspect, lot(copy), copy.holder.number)
+        let number = copy.holder.number;
+        (shares(copy), copy.holder.state == NodeState::Suspect, fill.level(number), lot(copy), number)
     };
     let counting = chunk.copies.iter().filter(|copy| copy.counts());
     counting.filter(|copy| can_spare(chunk, copy)).max_by_key(rank)
@@ -478,12 +480,26 @@ mod tests {
     }
 
     #[test]
+    fn a_surplus_copy_leaves_the_fullest_node() {
+        for fullest in ["n1", "n2", "n3", "n4"] {
+            let (mut world, ann, bucket) = World::with_nodes(&["a", "b", "c", "d"], 3);
+            world.file(ann, &bucket, "a", &[1], &["n1", "n2", "n3", "n4"]);
+            let mut nodes = query::nodes(&world.kv).unwrap();
+            for node in &mut nodes {
+                node.row.capacity = if node.row.node_id == fullest { 1 << 20 } else { 1 << 30 };
+            }
+            let chunk = world.chunk(ann, 1).unwrap();
+            assert_eq!(surplus_copy(&chunk, &FillLevels::of(&nodes)).unwrap().holder.node_id, fullest);
+        }
+    }
+
+    #[test]
     fn a_crowded_chunk_gets_a_copy_in_a_new_domain_and_loses_one_of_the_crowd() {
         let (mut world, ann, bucket) = World::with_nodes(&["a", "b", "b"], 3);
         world.file(ann, &bucket, "a", &[1], &["n1", "n2", "n3"]);
         let chunk = world.chunk(ann, 1).unwrap();
         assert!(!crowded(&chunk, 2), "as spread as it can be");
-        assert_eq!(surplus_copy(&chunk), None);
+        assert_eq!(surplus_copy(&chunk, &FillLevels::default()), None);
         world.node("n4", "c");
         world.node("n5", "a");
         assert!(crowded(&chunk, 3));
@@ -501,7 +517,7 @@ mod tests {
         world.ok(crate::testing::CLUSTER, v1::command::Kind::AddLocations(add));
         let chunk = world.chunk(ann, 1).unwrap();
         assert!(!crowded(&chunk, 3));
-        let surplus = surplus_copy(&chunk).unwrap().holder.node_id.clone();
+        let surplus = surplus_copy(&chunk, &FillLevels::default()).unwrap().holder.node_id.clone();
         assert_eq!(surplus, "n3");
         let change = crate::testing::change(world.chunk_key(ann, 1), world.at(&surplus));
         let trim = v1::TrimLocations { changes: vec![change] };

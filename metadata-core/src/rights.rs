@@ -85,6 +85,8 @@ operations! {
     ReplaceNode: Administer,
     RemoveNode: Administer,
     AllowNode: Administer,
+    GetBalance: Observe,
+    SetBalance: Administer,
     ClusterStatus: Observe,
     ListMembers: Observe,
     AddMember: Administer,

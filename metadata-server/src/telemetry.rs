@@ -176,6 +176,26 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Leader: copies made so that the copies of a chunk are in more domains",
     ),
+    Metric::new("fs_rebalance_moved_bytes_total", Counter, &[], "Leader: sealed bytes copied by rebalancing"),
+    Metric::new(
+        "fs_rebalance_failures_total",
+        Counter,
+        &[],
+        "Leader: copies ordered by rebalancing that failed",
+    ),
+    Metric::new(
+        "fs_rebalance_pending_bytes",
+        Gauge,
+        &[],
+        "Leader: bytes that must move for every chunk server to have its share",
+    ),
+    Metric::new(
+        "fs_rebalance_deviation_ratio",
+        Gauge,
+        &[],
+        "Leader: the largest distance of a chunk server from its share, as a fraction of its capacity",
+    ),
+    Metric::new("fs_rebalance_running", Gauge, &[], "Leader: 1 while rebalancing runs or yields to repair"),
     Metric::new("fs_trimmed_copies_total", Counter, &[], "Leader: surplus copies taken off"),
     Metric::new(
         "fs_orphans_total",
@@ -308,8 +328,21 @@ pub fn witnesses_differ() {
     counter!("fs_shard_mismatches_total").increment(1);
 }
 
-pub fn copy_spread() {
-    counter!("fs_spread_copies_total").increment(1);
+pub fn copies_spread(copies: usize) {
+    counter!("fs_spread_copies_total").increment(copies as u64);
+}
+
+/// One round of rebalancing.
+pub fn rebalanced(bytes: u64, failures: usize) {
+    counter!("fs_rebalance_moved_bytes_total").increment(bytes);
+    counter!("fs_rebalance_failures_total").increment(failures as u64);
+}
+
+/// `deviation` is in basis points.
+pub fn balance(pending_bytes: u64, deviation: u32, running: bool) {
+    gauge!("fs_rebalance_pending_bytes").set(pending_bytes as f64);
+    gauge!("fs_rebalance_deviation_ratio").set(f64::from(deviation) / 1e4);
+    gauge!("fs_rebalance_running").set(f64::from(u8::from(running)));
 }
 
 pub fn copies_trimmed(copies: u64) {

@@ -87,6 +87,8 @@ cases! {
     replace_node: ReplaceNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     remove_node: RemoveNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     allow_node: AllowNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    get_balance: GetBalanceRequest, Whole, |t| {};
+    set_balance: SetBalanceRequest, Admin, |t| { mutation: mutation(), paused: Some(false) };
     list_certificates: ListCertificatesRequest, Admin, |t| {};
     revoke_certificate: RevokeCertificateRequest, Admin, |t| {
         mutation: mutation(), certificate: Some(a_certificate())

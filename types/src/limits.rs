@@ -314,6 +314,8 @@ pub const NODE_HEARTBEAT_MS: u64 = 1_000;
 pub const NODE_SUSPECT_MS: u64 = 5_000;
 pub const NODE_DOWN_MS: u64 = 15_000;
 pub const REPAIR_DELAY_MS: u64 = 30_000;
+/// Rebalancing starts when the same nodes have been uneven for this long.
+pub const REBALANCE_DELAY_MS: u64 = 600_000;
 /// Pause between two looks at everything that a chunk server has.
 pub const INVENTORY_INTERVAL_MS: u64 = 3_600 * 1000;
 /// The files of a metadata server may keep the key of a deleted bucket for so long. Erasing it makes a new snapshot

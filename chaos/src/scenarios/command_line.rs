@@ -61,6 +61,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("node ls", "node ls"),
     ("node show", "node show n1"),
     ("cluster status", "cluster status"),
+    ("cluster balance", "cluster balance --dry-run --add 1T,rack"),
     ("cluster members ls", "cluster members ls"),
     ("cluster feature-level", "cluster feature-level"),
     ("cluster public-access", "cluster public-access"),

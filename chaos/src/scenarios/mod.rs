@@ -55,6 +55,7 @@ mod power;
 mod printed;
 mod quotas;
 mod reads;
+mod rebalance;
 mod recovery;
 mod released;
 mod rest;
@@ -189,6 +190,7 @@ pub const SCENARIOS: &[Scenario] = &[
     plain_gateway::PLAIN_GATEWAY,
     quotas::QUOTA_EDGE,
     reads::READS_SPREAD,
+    rebalance::REBALANCE,
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,

@@ -55,6 +55,40 @@ impl Client {
         self.change(build).await
     }
 
+    /// Each node's share of the stored bytes, and what rebalancing does.
+    pub async fn balance(&self) -> Result<v1::BalanceReport> {
+        self.plan_balance(Vec::new(), Vec::new()).await
+    }
+
+    /// A dry run: the shares if these nodes were added and those drained. It changes nothing.
+    pub async fn plan_balance(
+        &self,
+        add: Vec<v1::HypotheticalNode>,
+        drain: Vec<String>,
+    ) -> Result<v1::BalanceReport> {
+        self.ask(v1::GetBalanceRequest { add, drain }).await
+    }
+
+    /// Admin: starts rebalancing without its delay, if a node is more than 1 point from its share. `failed_precondition` during
+    /// a pause or a recovery.
+    pub async fn start_rebalancing(&self) -> Result<v1::BalanceReport> {
+        self.set_balance(None, true).await
+    }
+
+    /// Admin: no further round of moves starts until [`Self::resume_rebalancing`]. Repair and drains go on.
+    pub async fn pause_rebalancing(&self) -> Result<v1::BalanceReport> {
+        self.set_balance(Some(true), false).await
+    }
+
+    /// Admin: ends a pause.
+    pub async fn resume_rebalancing(&self) -> Result<v1::BalanceReport> {
+        self.set_balance(Some(false), false).await
+    }
+
+    async fn set_balance(&self, paused: Option<bool>, start_now: bool) -> Result<v1::BalanceReport> {
+        self.change(|mutation| v1::SetBalanceRequest { mutation: Some(mutation), paused, start_now }).await
+    }
+
     pub async fn status(&self) -> Result<v1::ClusterStatusResponse> {
         self.ask(v1::ClusterStatusRequest {}).await
     }

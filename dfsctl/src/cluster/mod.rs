@@ -3,6 +3,7 @@
 mod backup;
 mod backup_folder;
 mod backup_list;
+mod balance;
 mod certificates;
 mod fsck;
 pub(crate) mod join;
@@ -28,6 +29,7 @@ enum ClusterCommand {
     /// Leader, members, nodes, and what is stored
     Status,
     Fsck(fsck::FsckArgs),
+    Balance(balance::BalanceArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
     Recover(recover::RecoverArgs),
@@ -108,6 +110,7 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
     let client = context.client().await?;
     match args.command {
         ClusterCommand::Fsck(args) => fsck::run(args, context).await,
+        ClusterCommand::Balance(args) => balance::run(args, &client, context).await,
         ClusterCommand::Backup(args) => backup::run(args, context).await,
         ClusterCommand::Restore(args) => restore::run(args, context).await,
         ClusterCommand::Recover(args) => recover::run(args, context).await,

@@ -1,5 +1,6 @@
 //! dfsctl as people use it, against a cluster in this process.
 
+mod balance;
 mod ipfs;
 
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@ use dfs_proto::v1::NodeState;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{ChunkId, ErasureCode, ErrorCode, NodeId, PrincipalId};
 
+use crate::balance::FillLevels;
 use crate::policy::{DEFAULT, complete};
 use crate::query::{self, ChunkView};
 use crate::repair::{self, Avoid, Limits, LiveNode};
@@ -438,7 +439,11 @@ fn a_stripe_spreads_into_domains_that_join_later() {
         let plan = repair::plan_domain_balance(&crowded, &cluster.live_nodes(), &Avoid::default(), LIMITS);
         let Some(order) = plan.orders.first() else { continue };
         cluster.add(order.chunk, order.target.as_str());
-        let surplus = repair::surplus_copy(&shard(&cluster, index)).unwrap().holder.node_id.clone();
+        let surplus = repair::surplus_copy(&shard(&cluster, index), &FillLevels::default())
+            .unwrap()
+            .holder
+            .node_id
+            .clone();
         assert_eq!((cluster.trim(order.chunk, &surplus), surplus), (1, format!("n{}", index + 1)));
     }
     let chunk = cluster.chunk(1);

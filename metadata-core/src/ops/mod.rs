@@ -31,6 +31,7 @@ mod forbid_strangers;
 mod forget_changes;
 mod forget_results;
 mod hash_rows;
+mod pause_rebalancing;
 mod publish;
 mod purge_chunks;
 mod purge_done;
@@ -243,6 +244,7 @@ operations! {
     DropForms => drop_forms,
     HashRows => hash_rows,
     SettleChunks => settle_chunks,
+    PauseRebalancing => pause_rebalancing,
     ScrubState => scrub_state,
   }
 }

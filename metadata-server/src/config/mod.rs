@@ -130,6 +130,9 @@ pub struct Settings {
     pub node_down_ms: Option<u64>,
     #[arg(long, hide = true)]
     pub repair_delay_ms: Option<u64>,
+    /// Rebalancing starts when the same chunk servers have been uneven for this long
+    #[arg(long, hide = true)]
+    pub rebalance_delay_ms: Option<u64>,
     #[arg(long, hide = true)]
     pub trash_period_ms: Option<u64>,
     #[arg(long, hide = true)]
@@ -207,6 +210,7 @@ impl Default for Settings {
             node_suspect_ms: Some(limits::NODE_SUSPECT_MS),
             node_down_ms: Some(limits::NODE_DOWN_MS),
             repair_delay_ms: Some(limits::REPAIR_DELAY_MS),
+            rebalance_delay_ms: Some(limits::REBALANCE_DELAY_MS),
             trash_period_ms: Some(limits::TRASH_PERIOD_MS),
             auto_drain_ms: Some(crate::leader::auto_drain::AUTO_DRAIN_MS),
             floor_lag_ms: Some(limits::EPOCH_FLOOR_LAG_MS),

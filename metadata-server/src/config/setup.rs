@@ -116,6 +116,7 @@ impl Settings {
             tick_ms: ms(self.tick_ms, limits::TICK_MS),
             background_ms: ms(self.background_ms, 1_000),
             repair_delay_ms: ms(self.repair_delay_ms, limits::REPAIR_DELAY_MS),
+            rebalance_delay_ms: ms(self.rebalance_delay_ms, limits::REBALANCE_DELAY_MS),
             trash_period_ms: ms(self.trash_period_ms, limits::TRASH_PERIOD_MS),
             auto_drain_ms: ms(self.auto_drain_ms, crate::leader::auto_drain::AUTO_DRAIN_MS),
             floor_lag_ms: ms(self.floor_lag_ms, limits::EPOCH_FLOOR_LAG_MS),

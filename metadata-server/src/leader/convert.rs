@@ -10,11 +10,9 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{BucketId, DfsError, ErrorCode};
 use metadata_core::query::{self, ConversionStep, ConversionWalk, FileCount};
-use metadata_core::repair::surplus_copy;
-use metadata_core::rows::ChunkKey;
 use server_kit::{Next, Work};
 
-use super::trim::shed;
+use super::trim::shed_surplus;
 use super::{Timing, propose};
 use crate::raft::StateView;
 use crate::service::Operations;
@@ -103,7 +101,7 @@ impl Work for Convert {
             let count = MAX_CHUNKS_PER_BACKGROUND_COMMAND as u32;
             propose(&self.operations, Kind::ConvertReferences(v1::ConvertReferences { count })).await?;
             for chunks in chunks.chunks(SHED_AT_ONCE) {
-                take_off_surplus(&self.operations, chunks).await?;
+                shed_surplus(&self.operations, chunks).await?;
             }
             return Ok(Next::Now);
         }
@@ -145,24 +143,5 @@ impl Work for Convert {
             None => self.walk = Some(walk),
         }
         Ok(Next::Now)
-    }
-}
-
-/// Takes copies off these chunks until none has more than are wanted. One that cannot be asked now is left to the
-/// walk of [`super::domain_balance`].
-async fn take_off_surplus(operations: &Operations, chunks: &[ChunkKey]) -> Result<(), DfsError> {
-    loop {
-        let view = operations.parts.consensus.local_view()?;
-        let mut surplus = Vec::new();
-        for key in chunks {
-            let Some(chunk) = query::chunk(&view, *key)? else { continue };
-            if let Some(number) = surplus_copy(&chunk).map(|copy| copy.holder.number) {
-                surplus.push((chunk, number));
-            }
-        }
-        drop(view);
-        if shed(operations, &surplus).await? == 0 {
-            return Ok(());
-        }
     }
 }

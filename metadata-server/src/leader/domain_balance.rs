@@ -7,33 +7,27 @@
 //! and once in an inventory interval. It is slow, and it waits while any chunk lacks copies, because that is more
 //! urgent.
 
-use dfs_proto::v1;
-use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, MonotonicMillis};
-use futures::{StreamExt as _, stream};
 use metadata_core::query::{self, ChunkView};
-use metadata_core::repair::{self, RepairOrder};
+use metadata_core::repair;
 use metadata_core::rows::{ChunkKey, deficits::LEAVING};
 use metadata_core::spread::{Spread, lacks_zones};
 use server_kit::{Next, Work};
 use tokio::time::Instant;
 
-use super::copying::{Failures, Pace, copy, limits, live_nodes};
-use super::trim::{shed, slow_pause};
-use super::{Timing, propose};
+use super::copying::Failures;
+use super::moving::{Mover, UNPACED};
+use super::trim::{shed_surplus, slow_pause, with_surplus};
 use crate::node_registry::registry::NodeRegistry;
 use crate::raft::StateView;
-use crate::service::{NodeTable, Operations};
+use crate::service::NodeTable;
 
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
 pub struct DomainBalance {
-    operations: Operations,
-    timing: Timing,
-    term: u64,
-    pace: Pace,
+    mover: Mover,
     failures: Failures,
     /// The domains of the last walk, and when the next one is due even if the domains stay the same.
     walked: Spread,
@@ -48,9 +42,8 @@ struct Walk {
 }
 
 impl DomainBalance {
-    pub fn new(operations: Operations, timing: Timing, term: u64, pace: Pace) -> Self {
-        let (failures, walked) = (Failures::default(), Spread::default());
-        Self { operations, timing, term, pace, failures, walked, due: 0, walk: None }
+    pub fn new(mover: Mover) -> Self {
+        Self { mover, failures: Failures::default(), walked: Spread::default(), due: 0, walk: None }
     }
 
     /// The walk to go on with. None if there is nothing to do now.
@@ -61,11 +54,14 @@ impl DomainBalance {
         if urgent || nodes.iter().any(|found| found.incarnation.recheck) {
             return Ok(None);
         }
-        let up = nodes.iter().filter(|found| found.row.state() == v1::NodeState::Up);
-        let domains = Spread::widest(up.map(|found| &found.row));
+        // A node that still opens its store takes no copy, so its domain joins only afterwards.
+        let table = NodeTable::load(&self.mover.operations, view)?;
+        let live = self.mover.unloaded_nodes(&table, NodeRegistry::unreserved);
+        let writable = live.iter().filter(|node| node.writable).filter_map(|node| table.get(&node.node));
+        let domains = Spread::widest(writable.map(|at| &at.row));
         match self.walk.take() {
             Some(walk) if walk.domains == domains => Ok(Some(walk)),
-            _ if domains == self.walked && self.operations.now() < self.due => Ok(None),
+            _ if domains == self.walked && self.mover.operations.now() < self.due => Ok(None),
             _ => {
                 let numbers = nodes
                     .iter()
@@ -76,70 +72,43 @@ impl DomainBalance {
         }
     }
 
-    /// Gives each of these chunks a copy in a new domain, and takes one away that shares its domain with another.
-    async fn balance(&mut self, table: &NodeTable, crowded: &[ChunkView]) -> Result<(), DfsError> {
-        let now = self.operations.now();
-        let nodes = live_nodes(&self.operations, table, &self.pace, NodeRegistry::unreserved);
-        let avoid = self.failures.avoid(now);
-        let plan = repair::plan_domain_balance(crowded, &nodes, &avoid, limits(self.timing, ROUND));
-        let (operations, pace, term) = (self.operations.clone(), self.pace.clone(), self.term);
-        let (operations, pace) = (&operations, &pace);
-        let copies = plan.orders.into_iter().map(|order| async move {
-            let done = copy(operations, table, term, pace, &order).await;
-            (order, done)
-        });
-        let copies = copies.collect::<Vec<_>>();
-        let outcomes: Vec<(RepairOrder, Result<v1::LocationChange, DfsError>)> =
-            stream::iter(copies).buffer_unordered(ROUND).collect().await;
-        let (mut changes, mut added) = (Vec::new(), Vec::new());
-        for (order, outcome) in outcomes {
-            match outcome {
-                Ok(change) => {
-                    crate::telemetry::copy_spread();
-                    changes.push(change);
-                    added.push(order.chunk);
-                }
-                Err(error) => {
-                    tracing::info!(chunk = %order.chunk.chunk, node = %order.target, code = %error.code, %error, "copy failed");
-                    self.failures.note(&order, &error, now);
-                }
-            }
+    /// Gives each of these chunks a copy in a new domain, and takes one away that shares its domain with another. Returns
+    /// the first chunk for which the nodes had no time.
+    async fn balance(
+        &mut self,
+        table: &NodeTable,
+        crowded: &[ChunkView],
+    ) -> Result<Option<ChunkKey>, DfsError> {
+        let now = self.mover.operations.now();
+        let nodes = self.mover.unloaded_nodes(table, NodeRegistry::unreserved);
+        let plan = repair::plan_domain_balance(crowded, &nodes, &self.failures.avoid(now), UNPACED);
+        let outcome = self.mover.copy_and_list(table, plan.orders).await?;
+        for (order, error) in &outcome.failed {
+            self.failures.note(order, error, now);
         }
-        if changes.is_empty() {
-            return Ok(());
-        }
-        propose(operations, Kind::AddLocations(v1::AddLocations { changes })).await?;
-        let view = operations.parts.consensus.local_view()?;
-        let mut surplus = Vec::new();
-        for key in added {
-            let Some(chunk) = query::chunk(&view, key)? else { continue };
-            if let Some(number) = repair::surplus_copy(&chunk).map(|copy| copy.holder.number) {
-                surplus.push((chunk, number));
-            }
-        }
-        drop(view);
-        shed(operations, &surplus).await?;
-        Ok(())
+        let added: Vec<ChunkKey> = outcome.listed.iter().map(|order| order.chunk).collect();
+        crate::telemetry::copies_spread(added.len());
+        shed_surplus(&self.mover.operations, &added).await?;
+        Ok(outcome.deferred.first().map(|order| order.chunk))
     }
 }
 
 impl Work for DomainBalance {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        let began = Instant::now();
-        let view = self.operations.parts.consensus.local_view()?;
-        let Some(mut walk) = self.walk(&view)? else { return Ok(self.timing.pause()) };
+        let (began, operations, timing) = (Instant::now(), self.mover.operations.clone(), self.mover.timing);
+        let view = operations.parts.consensus.local_view()?;
+        let Some(mut walk) = self.walk(&view)? else { return Ok(timing.pause()) };
         let Some(number) = walk.incarnation_numbers.last().copied() else {
             self.walked = walk.domains;
-            self.due = self.operations.now() + self.timing.inventory_interval_ms;
-            return Ok(self.timing.pause());
+            self.due = operations.now() + timing.inventory_interval_ms;
+            return Ok(timing.pause());
         };
         let page = query::chunks_of_node(&view, number, walk.after, ROUND)?;
-        let table = NodeTable::load(&self.operations, &view)?;
+        let table = NodeTable::load(&operations, &view)?;
         drop(view);
         // A chunk is listed at several nodes. It is looked at once, at the first of them.
         let own = |chunk: &&ChunkView| chunk.copies.first().is_some_and(|copy| copy.holder.number == number);
-        let surplus = |chunk: &ChunkView| Some((chunk.clone(), repair::surplus_copy(chunk)?.holder.number));
-        let surplus: Vec<(ChunkView, u32)> = page.iter().filter(own).filter_map(surplus).collect();
+        let surplus = with_surplus(page.iter().filter(own));
         let crowded: Vec<ChunkView> = page
             .iter()
             .filter(own)
@@ -148,6 +117,7 @@ impl Work for DomainBalance {
             })
             .cloned()
             .collect();
+        let (page_began, looked) = (walk.after, began.elapsed());
         match page.last() {
             Some(last) if page.len() == ROUND => walk.after = Some(last.key),
             _ => {
@@ -155,12 +125,18 @@ impl Work for DomainBalance {
                 walk.after = None;
             }
         }
+        let is_last_page = walk.after.is_none();
         self.walk = Some(walk);
-        let looked = began.elapsed();
-        shed(&self.operations, &surplus).await?;
-        if !crowded.is_empty() {
-            self.balance(&table, &crowded).await?;
+        shed_surplus(&operations, &surplus).await?;
+        if !crowded.is_empty()
+            && let Some(deferred) = self.balance(&table, &crowded).await?
+            && let Some(walk) = &mut self.walk
+        {
+            // The walk goes back to that chunk.
+            walk.incarnation_numbers.extend(is_last_page.then_some(number));
+            walk.after =
+                page.iter().map(|chunk| chunk.key).take_while(|key| *key != deferred).last().or(page_began);
         }
-        Ok(slow_pause(self.timing, looked))
+        Ok(slow_pause(timing, looked))
     }
 }

@@ -10,13 +10,15 @@ mod census;
 mod confirm;
 pub mod convert;
 pub mod copying;
-pub mod domain_balance;
+mod domain_balance;
 pub mod housekeeping;
 pub mod inventory;
 mod inventory_walk;
 pub mod lifecycle;
 pub mod liveness;
 pub mod lost_chunks;
+mod moving;
+mod rebalance;
 mod rebuild;
 mod recheck;
 mod recode;
@@ -58,6 +60,8 @@ pub struct Timing {
     pub background_ms: u64,
     /// Chunks of a node that went down are copied elsewhere after this time. Last copies do not wait.
     pub repair_delay_ms: u64,
+    /// Rebalancing starts when the same nodes have been uneven for this long, by the leader's clock.
+    pub rebalance_delay_ms: u64,
     pub trash_period_ms: u64,
     /// A disk that is read-only for so long is drained; 0: no disk is drained without an operator.
     pub auto_drain_ms: u64,
@@ -201,8 +205,9 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("repair", repair::Repair::new(operations.clone(), timing, term, pace.clone()));
     workers.start("recode", recode::Recode::new(operations.clone(), timing, term, pace.clone()));
     workers.start("stray shards", stray_shards::StrayShardCheck::new(operations.clone(), timing, term));
-    workers
-        .start("domain balance", domain_balance::DomainBalance::new(operations.clone(), timing, term, pace));
+    let mover = || moving::Mover::new(operations.clone(), timing, term, pace.clone());
+    workers.start("domain balance", domain_balance::DomainBalance::new(mover()));
+    workers.start("rebalance", rebalance::Rebalance::new(mover()));
     workers.start("lost chunks", lost_chunks::LostChunks::new(operations.clone(), timing, term));
     workers.start("trim", trim::Trim::new(operations.clone(), timing));
     workers.start("convert", convert::Convert::new(operations.clone(), timing));

@@ -1,4 +1,4 @@
-//! Takes away copies that are not needed: those that are too many after a dead node came back, and those on a draining
+//! Takes away copies that are not needed: a surplus after a dead node came back, from the fullest node; and those on a draining
 //! node once other nodes have all copies that are wanted. Before a copy goes, every copy that stays has just been
 //! touched by its node, and apply checks the number of copies and their domains once more.
 //!
@@ -13,7 +13,9 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, Incarnation, MonotonicMillis, NodeId};
 use futures::{StreamExt as _, stream};
+use metadata_core::balance::FillLevels;
 use metadata_core::query::{self, ChunkView, NodeView};
+use metadata_core::repair::surplus_copy;
 use metadata_core::rows::ChunkKey;
 use server_kit::{Next, Work};
 
@@ -100,14 +102,15 @@ impl Work for Trim {
         };
         let page = query::chunks_of_node(&view, walk.number, walk.after, ROUND)?;
         drop(view);
-        let unneeded = |chunk: &&ChunkView| match walk.draining {
+        if walk.draining {
             // The copy on a draining node is not counted in `present`.
-            true => chunk.present >= chunk.wanted,
-            false => chunk.wanted > 0 && chunk.present > chunk.wanted,
-        };
-        let unneeded: Vec<(ChunkView, u32)> =
-            page.iter().filter(unneeded).map(|chunk| (chunk.clone(), walk.number)).collect();
-        walk.trimmed += shed(&self.operations, &unneeded).await?;
+            let replaced = page.iter().filter(|chunk| chunk.present >= chunk.wanted);
+            let replaced: Vec<_> = replaced.map(|chunk| (chunk.key, walk.number)).collect();
+            walk.trimmed += shed(&self.operations, &replaced).await?;
+        } else {
+            let surplus = with_surplus(&page);
+            shed_surplus(&self.operations, &surplus).await?;
+        }
         match page.last() {
             Some(last) if page.len() == ROUND => {
                 walk.after = Some(last.key);
@@ -119,13 +122,60 @@ impl Work for Trim {
     }
 }
 
+/// Those of the chunks that have more copies than wanted.
+pub(super) fn with_surplus<'c>(chunks: impl IntoIterator<Item = &'c ChunkView>) -> Vec<ChunkKey> {
+    let surplus = chunks.into_iter().filter(|chunk| chunk.wanted > 0 && chunk.present > chunk.wanted);
+    surplus.map(|chunk| chunk.key).collect()
+}
+
+/// Takes copies off these chunks, from the fullest nodes, until none has more than are wanted. One whose nodes cannot be asked
+/// now is left to the walk of `domain_balance.rs`.
+pub(super) async fn shed_surplus(operations: &Operations, chunks: &[ChunkKey]) -> Result<(), DfsError> {
+    if chunks.is_empty() {
+        return Ok(());
+    }
+    loop {
+        let view = operations.parts.consensus.local_view()?;
+        let mut fill = FillLevels::of(&query::nodes(&view)?);
+        let mut surplus = Vec::new();
+        for key in chunks {
+            let Some(chunk) = query::chunk(&view, *key)? else { continue };
+            if let Some(number) = surplus_copy(&chunk, &fill).map(|copy| copy.holder.number) {
+                fill.remove(number, chunk.sealed_length);
+                surplus.push((*key, number));
+            }
+        }
+        drop(view);
+        if shed(operations, &surplus).await? == 0 {
+            return Ok(());
+        }
+    }
+}
+
 /// Takes one copy away from each of these chunks, the one at the given node, after as many others as are wanted have
 /// been touched. Answers how many were taken away. The others stay until a later walk looks at them.
-pub(super) async fn shed(operations: &Operations, chunks: &[(ChunkView, u32)]) -> Result<u64, DfsError> {
-    if chunks.is_empty() {
-        return Ok(0);
+pub(super) async fn shed(operations: &Operations, chunks: &[(ChunkKey, u32)]) -> Result<u64, DfsError> {
+    let mut trimmed = 0;
+    // One request to a node, and one command, takes no more chunks than this.
+    for chunks in chunks.chunks(MAX_CHUNKS_PER_BACKGROUND_COMMAND) {
+        trimmed += shed_batch(operations, chunks).await?;
     }
+    Ok(trimmed)
+}
+
+async fn shed_batch(operations: &Operations, copies: &[(ChunkKey, u32)]) -> Result<u64, DfsError> {
     let view = operations.parts.consensus.local_view()?;
+    // The rows come from the view that gives the touches their epoch. So a touch never revives a copy that another worker has
+    // just trimmed.
+    let mut chunks: Vec<(ChunkView, u32)> = Vec::new();
+    for (key, number) in copies {
+        let can_spare = |chunk: &ChunkView| {
+            let others = chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != *number);
+            others.count() >= chunk.wanted as usize
+        };
+        chunks.extend(query::chunk(&view, *key)?.filter(can_spare).map(|chunk| (chunk, *number)));
+    }
+    let chunks = &chunks;
     let table = NodeTable::load(operations, &view)?;
     let mut keepers: BTreeMap<&NodeId, Vec<usize>> = BTreeMap::new();
     for (place, (chunk, number)) in chunks.iter().enumerate() {
@@ -173,12 +223,11 @@ pub(super) async fn shed(operations: &Operations, chunks: &[(ChunkView, u32)]) -
             Some(location_change(&chunk.key, table.holder(own)?, own.epoch))
         })
         .collect();
-    let mut trimmed = 0;
-    for changes in trims.chunks(MAX_CHUNKS_PER_BACKGROUND_COMMAND) {
-        let changes = changes.to_vec();
-        // Apply decides. It keeps the copy if the others are in too few domains, or if one of them has gone meanwhile.
-        trimmed += propose(operations, Kind::TrimLocations(v1::TrimLocations { changes })).await?.count;
+    if trims.is_empty() {
+        return Ok(0);
     }
+    // Apply decides. It keeps the copy if the others are in too few domains, or if one of them has gone meanwhile.
+    let trimmed = propose(operations, Kind::TrimLocations(v1::TrimLocations { changes: trims })).await?.count;
     crate::telemetry::copies_trimmed(trimmed);
     Ok(trimmed)
 }

@@ -43,7 +43,7 @@ use crate::raft::{Consensus, RaftSettings};
 use crate::service::audit::{TickNotes, keep};
 use crate::service::login::{Attempts, Passwords};
 use crate::service::node_control::{NodeControl, RemoteNodes};
-use crate::service::{NodeKeyCache, Operations, Parts, UserPlaces, needed_keys};
+use crate::service::{NodeKeyCache, Operations, Parts, Rebalancing, UserPlaces, needed_keys};
 use crate::space::{self, Space};
 use crate::start_again::StartAgain;
 
@@ -134,6 +134,10 @@ impl Server {
             registry: NodeRegistry::default(),
             unclaimed: UnclaimedByNode::default(),
             strays: StrayShards::default(),
+            rebalancing: Rebalancing::new(
+                setup.timing.rebalance_delay_ms,
+                setup.timing.repair_bytes_per_second,
+            ),
             waiting: WaitingServers::default(),
             certificates: ShownCertificates::default(),
             liveness: setup.liveness,

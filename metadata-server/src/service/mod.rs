@@ -28,6 +28,7 @@ pub mod route;
 pub mod session;
 
 mod api_keys;
+mod balance;
 mod bucket_access;
 mod buckets;
 mod certificates;
@@ -93,6 +94,7 @@ use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::raft::Consensus;
 
+pub use balance::Rebalancing;
 pub use call::{Call, Who};
 pub(crate) use chunks::{Found, PROBE_LIMIT, location_change};
 pub(crate) use grants::{GrantFor, NodeAt, NodeKeyCache, NodeTable};
@@ -120,6 +122,7 @@ pub struct Parts {
     pub registry: NodeRegistry,
     pub unclaimed: UnclaimedByNode,
     pub strays: StrayShards,
+    pub rebalancing: Rebalancing,
     /// Chunk servers that were refused just now.
     pub waiting: WaitingServers,
     pub certificates: ShownCertificates,

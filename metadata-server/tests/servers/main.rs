@@ -4,6 +4,7 @@
 mod access;
 mod audit;
 mod auto_drain;
+mod balance;
 mod capacity;
 mod certificates;
 mod describe;

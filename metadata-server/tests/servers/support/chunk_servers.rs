@@ -28,6 +28,7 @@ impl TestServer {
         free: u64,
     ) -> Result<(), tonic::Status> {
         let (name, zone) = (register.node_id.clone(), register.zone.clone());
+        let capacity = if register.capacity == 0 { 1 << 40 } else { register.capacity };
         let mut client = self.as_server(Role::ChunkServer, &name);
         let incarnation = Incarnation::from_slice(&register.incarnation).unwrap();
         let registered = client.register_node(register).await?.into_inner();
@@ -44,7 +45,7 @@ impl TestServer {
         let mut beat = v1::HeartbeatRequest {
             node_id: name,
             incarnation: incarnation.to_vec().into(),
-            capacity: 1 << 40,
+            capacity,
             free,
             zone,
             ..Default::default()
