@@ -61,18 +61,23 @@ pub fn plan_round(plan: &BalancePlan, live: &[LiveNode], pages: &[ChunkPage]) ->
     Round { moves: planner.moves, examined }
 }
 
-/// Whether the copy `from` may be replaced by one on `target`: the chunk then survives the loss of any domain as well as before,
+/// Whether the copy `from` may be replaced by one on `target`: the chunk then survives the loss of any domain or zone as well as before,
 /// and apply will accept the trim.
 fn may_take(chunk: &ChunkView, from: &CopyView, target: &LiveNode) -> bool {
-    if chunk.copies.iter().any(|copy| copy.holder.current && copy.holder.node_id == target.node.as_str()) {
+    let all = || chunk.copies.iter().chain(chunk.sibling_copies());
+    if all().any(|copy| copy.holder.current && copy.holder.node_id == target.node.as_str()) {
         return false;
     }
-    let counting = || chunk.copies.iter().filter(|copy| copy.counts());
+    let counting = || all().filter(|copy| copy.counts());
+    let in_zone = |zone: &str| counting().filter(|copy| copy.holder.zone == zone).count();
+    if from.holder.zone != target.zone && in_zone(&target.zone) >= in_zone(&from.holder.zone) {
+        return false;
+    }
     let copies_in = |domain: &str| counting().filter(|copy| copy.holder.domain == domain).count();
     match (copies_in(&from.holder.domain), copies_in(&target.domain)) {
         _ if from.holder.domain == target.domain => true,
         // If two other copies share a domain, one of those must go to the new domain.
-        (1, 0) => counting().all(|copy| copies_in(&copy.holder.domain) == 1),
+        (1, 0) if chunk.stripe.is_none() => counting().all(|copy| copies_in(&copy.holder.domain) == 1),
         (left, joined) => joined < left,
     }
 }
@@ -135,6 +140,8 @@ impl<'a> MovePlanner<'a> {
     fn healthy_holders(&self, chunk: &ChunkView) -> Option<Vec<&NodeBudget<'a>>> {
         let settled = chunk.wanted > 0
             && chunk.present == chunk.wanted
+            // Beside a stripe, replicas are about to go or to multiply.
+            && chunk.own_stripe().is_none()
             && chunk.copies.len() < MAX_LOCATIONS_PER_CHUNK
             && !chunk.copies.iter().any(|copy| copy.doubted);
         if !settled {
@@ -157,7 +164,9 @@ impl<'a> MovePlanner<'a> {
         };
         let bytes = chunk.sealed_length;
         let gets_nearer = |distance: i128| 2 * distance > i128::from(bytes);
-        if !gets_nearer(from.excess()) || self.moving.contains(&chunk.key) {
+        // Two shards of one stripe could otherwise go to the same node.
+        let whole = chunk.parent_stripe().map_or(chunk.key, |stripe| stripe.chunk);
+        if !gets_nearer(from.excess()) || self.moving.contains(&whole) {
             return Verdict::Stays;
         }
         let domain_excess = |node: &NodeBudget<'_>| self.domain_excess[node.live.domain.as_str()];
@@ -186,7 +195,7 @@ impl<'a> MovePlanner<'a> {
         };
         let (from, to, source) = (from.live, to.live, holders[0].live);
         self.book(from, to, source, bytes);
-        self.moving.insert(chunk.key);
+        self.moving.insert(whole);
         self.moves.push(ChunkMove { order, from: own.holder.number });
         Verdict::Moves
     }

@@ -34,6 +34,7 @@ impl ModelCluster {
             node: NodeId::new(format!("n{}", self.nodes.len())).unwrap(),
             domain: domain.to_owned(),
             readable: true,
+            zone: String::new(),
             writable: true,
             free: capacity,
             capacity,

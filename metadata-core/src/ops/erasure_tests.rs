@@ -6,7 +6,7 @@ use dfs_proto::v1::NodeState;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{ChunkId, ErasureCode, ErrorCode, NodeId, PrincipalId};
 
-use crate::balance::FillLevels;
+use crate::balance::{BalancePlan, ChunkPage, FillLevels, NodeShare, NodeUsage, plan_round};
 use crate::policy::{DEFAULT, complete};
 use crate::query::{self, ChunkView};
 use crate::repair::{self, Avoid, Limits, LiveNode};
@@ -460,4 +460,28 @@ fn the_status_counts_the_failures_that_a_stripe_survives() {
     let disks = query::nodes(&cluster.world.kv).unwrap().into_iter().map(labels).collect();
     let least = query::tolerance_page(&cluster.world.kv, &disks, None).unwrap().least;
     assert_eq!(least, Some(Tolerance { disks: 2, machines: 1, zones: 0 }));
+}
+
+#[test]
+fn rebalancing_moves_a_shard_only_where_its_stripe_loses_nothing() {
+    for (domain, moves) in [("a", true), ("b", false), ("d", true)] {
+        let cluster = Cluster::coded(&format!("a a b b c c {domain}"));
+        let share = |node: &LiveNode| {
+            let (stored, share) = if node.node.as_str() == "n1" {
+                (1 << 30, 0)
+            } else {
+                (0, u64::from(node.node.as_str() == "n7") << 30)
+            };
+            let (node, domain) = (node.node.to_string(), node.domain.clone());
+            NodeShare {
+                usage: NodeUsage { node, domain, capacity: 1 << 40, stored, ..Default::default() },
+                share,
+            }
+        };
+        let live = cluster.live_nodes();
+        let plan = BalancePlan { nodes: live.iter().map(share).collect(), unplaced: 0 };
+        let chunks = cluster.chunk(1).shard_views().take(1).collect();
+        let round = plan_round(&plan, &live, &[ChunkPage { node: "n1".into(), chunks, is_last: true }]);
+        assert_eq!(round.moves.len(), usize::from(moves), "to a new node in {domain}");
+    }
 }

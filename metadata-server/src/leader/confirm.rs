@@ -12,6 +12,7 @@ use metadata_core::query::CopyView;
 use metadata_core::rows::ChunkKey;
 
 use super::propose;
+use crate::raft::StateView;
 use crate::service::{NodeAt, NodeTable, Operations, PROBE_LIMIT};
 
 /// Calls to nodes at once.
@@ -30,12 +31,13 @@ impl Confirmed {
     }
 }
 
-/// Asks the nodes of those of these copies that count. One that does not answer confirms nothing.
+/// Asks the nodes of those of these copies that count. One that does not answer confirms nothing. The position of `view` is the
+/// epoch of the touches.
 pub(super) async fn confirm(
     operations: &Operations,
+    view: StateView,
     copies: Vec<(ChunkKey, &CopyView)>,
 ) -> Result<Confirmed, DfsError> {
-    let view = operations.parts.consensus.local_view()?;
     let table = NodeTable::load(operations, &view)?;
     let mut by_node: BTreeMap<u32, (&NodeAt, Vec<ChunkKey>)> = BTreeMap::new();
     for (key, copy) in copies {

@@ -115,7 +115,8 @@ impl Recode {
                 Form::Stripe => command.stripe_of.push((*key).into()),
             }
         }
-        command.touched_since = confirm(&self.operations, staying).await?.epoch;
+        let view = self.operations.parts.consensus.local_view()?;
+        command.touched_since = confirm(&self.operations, view, staying).await?.epoch;
         let dropped = propose(&self.operations, Kind::DropForms(command)).await?.count;
         self.back_off_unless(dropped == drops.len() as u64, drops.iter().map(|(key, _)| *key));
         Ok(())

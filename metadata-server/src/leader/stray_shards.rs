@@ -115,7 +115,8 @@ impl StrayShardCheck {
             }
             return failed;
         }
-        let confirmed = confirm(operations, chunk.pieces().collect()).await?;
+        let view = operations.parts.consensus.local_view()?;
+        let confirmed = confirm(operations, view, chunk.pieces().collect()).await?;
         if chunk.copies_where(|key, copy| confirmed.has(key, copy)) < chunk.wanted {
             return Ok(false);
         }

@@ -12,20 +12,18 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, Incarnation, MonotonicMillis, NodeId};
-use futures::{StreamExt as _, stream};
 use metadata_core::balance::FillLevels;
 use metadata_core::query::{self, ChunkView, NodeView};
 use metadata_core::repair::surplus_copy;
 use metadata_core::rows::ChunkKey;
 use server_kit::{Next, Work};
 
+use super::confirm::confirm;
 use super::{Timing, propose};
-use crate::service::{NodeTable, Operations, PROBE_LIMIT, location_change};
+use crate::service::{NodeTable, Operations, location_change};
 
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-/// Nodes asked at once to touch the copies that stay.
-const NODES_AT_ONCE: usize = 64;
 
 /// Walks over the chunks of each node once after it came up under this leadership. Walks over the chunks of draining
 /// nodes until they have none.
@@ -175,50 +173,19 @@ async fn shed_batch(operations: &Operations, copies: &[(ChunkKey, u32)]) -> Resu
         };
         chunks.extend(query::chunk(&view, *key)?.filter(can_spare).map(|chunk| (chunk, *number)));
     }
-    let chunks = &chunks;
     let table = NodeTable::load(operations, &view)?;
-    let mut keepers: BTreeMap<&NodeId, Vec<usize>> = BTreeMap::new();
-    for (place, (chunk, number)) in chunks.iter().enumerate() {
-        // A chunk in trash is not wanted, so no copy has to stay.
-        let stay = chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != *number);
-        for at in stay.filter(|_| chunk.wanted > 0).filter_map(|copy| table.holder(copy)) {
-            if at.alive {
-                keepers.entry(&at.node).or_default().push(place);
-            }
-        }
+    let mut staying = Vec::new();
+    // A chunk in trash is not wanted, so no copy has to stay.
+    for (chunk, number) in chunks.iter().filter(|(chunk, _)| chunk.wanted > 0) {
+        let others = chunk.copies.iter().filter(|copy| copy.holder.number != *number);
+        staying.extend(others.map(|copy| (chunk.key, copy)));
     }
-    let mut touched = vec![0; chunks.len()];
-    let mut changes = Vec::new();
-    let (nodes, seen) = (&table, &view);
-    let touching = keepers.into_iter().map(|(node, places)| async move {
-        let at = nodes.get(node).expect("holders are in the table");
-        let keys: Vec<ChunkKey> = places.iter().map(|place| chunks[*place].0.key).collect();
-        (node, places, operations.touch_all(nodes, at, &keys, seen, PROBE_LIMIT).await)
+    let confirmed = confirm(operations, view, staying).await?;
+    let safe = chunks.iter().filter(|(chunk, _)| {
+        chunk.copies.iter().filter(|copy| confirmed.has(chunk.key, copy)).count() >= chunk.wanted as usize
     });
-    let touching = touching.collect::<Vec<_>>();
-    let mut answers = stream::iter(touching).buffer_unordered(NODES_AT_ONCE);
-    while let Some((node, places, answer)) = answers.next().await {
-        match answer {
-            Ok(answers) => {
-                for (place, change) in places.into_iter().zip(answers) {
-                    touched[place] += u32::from(change.is_some());
-                    changes.extend(change);
-                }
-            }
-            Err(error) => {
-                tracing::info!(node = %node, code = %error.code, %error, "the node could not confirm copies, so surplus ones are kept for now")
-            }
-        }
-    }
-    drop(answers);
-    drop(view);
-    for changes in changes.chunks(MAX_CHUNKS_PER_BACKGROUND_COMMAND) {
-        let changes = changes.to_vec();
-        propose(operations, Kind::AddLocations(v1::AddLocations { changes })).await?;
-    }
-    let safe = chunks.iter().zip(touched).filter(|((chunk, _), touched)| *touched >= chunk.wanted);
     let trims: Vec<v1::LocationChange> = safe
-        .filter_map(|((chunk, number), _)| {
+        .filter_map(|(chunk, number)| {
             let own = chunk.copies.iter().find(|copy| copy.holder.number == *number)?;
             Some(location_change(&chunk.key, table.holder(own)?, own.epoch))
         })

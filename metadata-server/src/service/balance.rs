@@ -9,6 +9,7 @@ use dfs_types::limits::MAX_DOMAIN_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::balance::{self, BalancePlan, NodeUsage, Phase, START_DEVIATION, Schedule};
 use metadata_core::query;
+use metadata_core::traffic::repair_rate;
 
 use super::Operations;
 use super::nodes::find;
@@ -21,7 +22,7 @@ const MAX_PLANNED_NODES: usize = 1024;
 /// What the leader's worker and the calls share. Each leadership begins with a new run.
 pub struct Rebalancing {
     delay_ms: u64,
-    bytes_per_second: u64,
+    bytes_per_second: Option<u64>,
     run: Mutex<RebalanceRun>,
 }
 
@@ -36,8 +37,8 @@ pub(crate) struct RebalanceRun {
 }
 
 impl Rebalancing {
-    /// `bytes_per_second`: the limit for each node, from which a report estimates the time.
-    pub fn new(delay_ms: u64, bytes_per_second: u64) -> Self {
+    /// `bytes_per_second`: the setting of the limit for each node, from which a report estimates the time.
+    pub fn new(delay_ms: u64, bytes_per_second: Option<u64>) -> Self {
         Self { delay_ms, bytes_per_second, run: Mutex::new(RebalanceRun::new(0, Schedule::new(delay_ms))) }
     }
 }
@@ -185,7 +186,8 @@ impl Session {
             nodes: nodes.collect(),
             bytes_to_move: plan.bytes_to_move(),
             unplaced_bytes: plan.unplaced,
-            seconds: plan.seconds(|_| self.parts().rebalancing.bytes_per_second),
+            seconds: plan
+                .seconds(|node| repair_rate(self.parts().rebalancing.bytes_per_second, node.capacity)),
             deviation: plan.deviation(),
             above_threshold: plan.deviation() > START_DEVIATION,
             position: view.position().0,
