@@ -14,4 +14,5 @@ mod metadata;
 mod put;
 mod put_memory;
 mod rebuild;
+mod shards;
 mod untaken;

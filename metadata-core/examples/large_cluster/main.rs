@@ -8,6 +8,7 @@
 //! ```
 
 mod events;
+mod growth;
 mod inventory;
 mod state;
 
@@ -115,7 +116,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         if settings.busy == 1 { "all serving users" } else { "idle" }
     );
     inventory::inventory(&settings);
-    Ok(events::report(&settings)?)
+    events::report(&settings)?;
+    growth::report(&settings);
+    Ok(())
 }
 
 fn name(number: u64) -> NodeId {

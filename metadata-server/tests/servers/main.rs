@@ -9,6 +9,7 @@ mod capacity;
 mod certificates;
 mod describe;
 mod disks;
+mod erasure;
 mod gateway;
 mod heartbeats;
 mod inconsistent;
