@@ -15,7 +15,7 @@ use crate::options::{Policy, PutOptions};
 use crate::retry::Backoff;
 use crate::{Client, Result};
 
-/// How long a put that failed tries to drop its upload. If that does not work, the upload expires.
+/// How long a put that failed keeps its caller waiting while it drops its upload. If that does not work, the upload expires.
 const ABORT_TIME: Duration = Duration::from_secs(2);
 
 /// A new upload.
@@ -110,6 +110,13 @@ pub(crate) async fn abort(client: &Client, upload: UploadId) {
     let dropped = tokio::time::timeout(ABORT_TIME, client.abort_upload(upload)).await;
     if !matches!(dropped, Ok(Ok(_))) {
         tracing::debug!(%upload, "the upload was not dropped and will expire");
+    }
+}
+
+/// Drops an upload whose owner is gone. Nobody waits for that, so it tries for as long as any call may.
+pub(crate) async fn abort_in_background(client: Client, upload: UploadId) {
+    if let Err(error) = client.abort_upload(upload).await {
+        tracing::debug!(%upload, %error, "the upload was not dropped");
     }
 }
 

@@ -195,8 +195,7 @@ impl Drop for OpenMultipart {
         if !*self.ended.get_mut()
             && let Ok(runtime) = Handle::try_current()
         {
-            let (client, upload) = (self.client.clone(), self.target.upload);
-            runtime.spawn(async move { calls::abort(&client, upload).await });
+            runtime.spawn(calls::abort_in_background(self.client.clone(), self.target.upload));
         }
     }
 }

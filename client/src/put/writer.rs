@@ -263,8 +263,7 @@ impl Drop for Writer {
         if !self.ended
             && let Ok(runtime) = Handle::try_current()
         {
-            let upload = Arc::clone(&self.upload);
-            runtime.spawn(async move { calls::abort(&upload.client, upload.id).await });
+            runtime.spawn(calls::abort_in_background(self.upload.client.clone(), self.upload.id));
         }
     }
 }

@@ -484,3 +484,18 @@ async fn errors_keep_their_codes() {
         ErrorCode::NotFound
     );
 }
+
+/// A gateway lost 300 slow clients at once, on a busy machine. It gave up each abort after two seconds, and 236 uploads stayed
+/// open and counted against their quota.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_whose_writer_is_dropped_is_aborted_also_after_a_short_outage() {
+    let cluster = Cluster::start(3).await;
+    let writer = cluster.client.write("/bucket/f", 0, None).await.unwrap();
+    cluster.world.lock().metadata.unavailable = u32::MAX;
+    drop(writer);
+    // The length of the outage.
+    tokio::time::sleep(Duration::from_millis(2500)).await;
+    cluster.world.lock().metadata.unavailable = 0;
+    let aborted = cluster.world.until(|world| world.metadata.open_uploads() == 0);
+    tokio::time::timeout(Duration::from_secs(20), aborted).await.expect("the upload stays open");
+}
