@@ -89,7 +89,7 @@ fn refused(cluster: &Cluster, args: &[&str], says: &str) -> Result<()> {
 }
 
 fn losses(context: &Context) -> Result<()> {
-    let cluster = Cluster::start(&options(6).metadata(1).gateways(1))?;
+    let cluster = Cluster::start(&options(6).gateways(1))?;
     let seed = context.seed;
     refused(&cluster, &["bucket", "create", "coded", "--erasure", "8+3"], "needs 11 chunk servers")?;
     refused(&cluster, &["bucket", "create", "coded", "--erasure", "5+1"], "use 5+2")?;
@@ -142,7 +142,7 @@ fn through_the_gateway(cluster: &Cluster, seed: u64) -> Result<()> {
     let web = cluster.role("gateway")?.pop().context("a gateway")?.addresses["web"].clone();
     let link = cluster.json(["share", FILE])?["url"].as_str().context("url")?.to_owned();
     let cid = cluster.json(["publish", FILE])?["cid"].as_str().context("cid")?.to_owned();
-    for url in [link, format!("https://{web}/ipfs/{cid}")] {
+    for url in [format!("{link}/file"), format!("https://{web}/ipfs/{cid}")] {
         until("the file at the gateway", PATIENCE, || {
             content::check_reader(&stranger::get(cluster, &url, &[])?[..], seed, "file", LENGTH)
         })?;
@@ -234,7 +234,7 @@ fn convert(cluster: &Cluster, seed: u64) -> Result<()> {
 }
 
 fn restore(context: &Context) -> Result<()> {
-    let cluster = Cluster::start(&options(4).metadata(1).set("DFS_INVENTORY_INTERVAL_MS", 500))?;
+    let cluster = Cluster::start(&options(4).set("DFS_INVENTORY_INTERVAL_MS", 500))?;
     let folder = cluster.scratch().join("backup");
     cluster.dfsctl(["bucket", "create", "coded"])?;
     put(&cluster, context.seed)?;
