@@ -200,7 +200,7 @@ mod tests {
         for n in CHUNKS {
             assert_eq!(trim(&mut world, ann, n, "n5"), 0);
             let chunk = world.chunk(ann, n).unwrap();
-            let surplus = &repair::surplus_copy(&chunk).unwrap().holder.node_id;
+            let surplus = &repair::surplus_copy(&chunk, &Default::default()).unwrap().holder.node_id;
             assert_eq!(trim(&mut world, ann, n, surplus), 1, "chunk {n} on {surplus}");
             assert!(!lacks_zones(&world.chunk(ann, n).unwrap(), &Spread::of(NODES)));
         }

@@ -127,6 +127,7 @@ mod tests {
     #[test]
     fn the_default_rate_follows_each_disk_and_a_setting_wins() {
         let disk = |node: &str, capacity| LiveNode {
+            zone: String::new(),
             node: name(node),
             domain: node.into(),
             readable: true,

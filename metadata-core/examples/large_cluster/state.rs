@@ -105,7 +105,7 @@ impl SimulatedState {
             let nodes = [draw(2, failing), on_machine(second, 3), on_machine(third, 4)];
             entries.push(Entry { chunk: ChunkId(id), plain: (settings.chunk_kib << 10) as u32 });
             let stored = nodes.iter().map(|node| stored_at(name(*node).as_str(), epoch)).collect();
-            locations.push(v1::StoredAtList { stored });
+            locations.push(v1::StoredAtList { stored, stripe: None });
         }
         let page = v1::AppendPage {
             upload_id: Bytes::from_static(&ID),
@@ -151,6 +151,7 @@ pub fn domain(settings: &Settings, number: u64) -> String {
 pub fn registration(settings: &Settings, number: u64) -> Kind {
     let node = name(number);
     Kind::RegisterNode(v1::RegisterNode {
+        zone: String::new(),
         node_id: node.to_string(),
         incarnation: incarnation(node.as_str()),
         address: format!("{node}:3001"),

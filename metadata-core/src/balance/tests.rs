@@ -47,6 +47,7 @@ impl ModelCluster {
     fn copy_on(&self, node: &NodeId) -> CopyView {
         let number = self.nodes.iter().position(|known| known.node == *node).unwrap();
         let holder = Holder {
+            zone: String::new(),
             number: number as u32,
             node_id: node.to_string(),
             incarnation: Incarnation([number as u8; 16]),
@@ -62,6 +63,7 @@ impl ModelCluster {
     /// Places chunks as puts do.
     fn put(&mut self, count: usize, sealed_length: u64, wanted: u32) {
         let candidate = |node: &LiveNode| Candidate {
+            zone: String::new(),
             node: node.node.clone(),
             domain: node.domain.clone(),
             free: node.free,
@@ -73,7 +75,16 @@ impl ModelCluster {
             let key = ChunkKey { realm: RealmId([1; 16]), chunk: ChunkId(id) };
             let nodes = place(&candidates, wanted as usize, &BTreeSet::new(), &id);
             let copies = nodes.iter().map(|node| self.copy_on(node)).collect();
-            let chunk = ChunkView { key, sealed_length, wanted, present: wanted, trash_since: 0, copies };
+            let chunk = ChunkView {
+                key,
+                sealed_length,
+                wanted,
+                present: wanted,
+                trash_since: 0,
+                copies,
+                erasure: None,
+                stripe: None,
+            };
             self.chunks.insert(key, chunk);
         }
     }

@@ -16,11 +16,13 @@ use metadata_core::repair::{RepairOrder, SplitOrder, plan_recode};
 use metadata_core::rows::ChunkKey;
 use metadata_core::stripes::Form;
 use server_kit::{Next, Work};
+use tokio::time::Instant;
 
 use super::confirm::confirm;
 use super::copying::{Failures, Pace, copy, limits, live_nodes, nodes_to_ask};
 use super::resting::Resting;
 use super::split::split;
+use super::trim::slow_pause;
 use super::{Timing, propose};
 use crate::node_registry::registry::NodeRegistry;
 use crate::service::{NodeTable, Operations};
@@ -135,6 +137,7 @@ impl Recode {
 
 impl Work for Recode {
     async fn step(&mut self) -> Result<Next, DfsError> {
+        let began = Instant::now();
         let view = self.operations.parts.consensus.local_view()?;
         if query::counters(&view)?.recodings == 0 || query::open_recovery(&view)?.is_some() {
             return Ok(self.timing.pause());
@@ -160,6 +163,6 @@ impl Work for Recode {
             return Ok(Next::After(BUSY_PAUSE));
         }
         self.after = next_page;
-        Ok(if self.after.is_some() { Next::After(BUSY_PAUSE / 10) } else { self.timing.pause() })
+        Ok(if self.after.is_some() { slow_pause(self.timing, began.elapsed()) } else { self.timing.pause() })
     }
 }

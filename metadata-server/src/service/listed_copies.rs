@@ -238,8 +238,16 @@ mod tests {
     #[test]
     fn a_chunk_that_no_node_has_is_lost_although_nobody_was_asked() {
         let key = ChunkKey { realm: RealmId([1; 16]), chunk: ChunkId([2; 32]) };
-        let chunk =
-            ChunkView { key, sealed_length: 9, wanted: 2, present: 0, trash_since: 0, copies: Vec::new() };
+        let chunk = ChunkView {
+            key,
+            sealed_length: 9,
+            wanted: 2,
+            present: 0,
+            trash_since: 0,
+            copies: Vec::new(),
+            erasure: None,
+            stripe: None,
+        };
         assert!(Unconfirmed::default().is_lost(&chunk, 2, Position(9)));
     }
 }

@@ -165,7 +165,7 @@ async fn moves_wait_for_a_repair_that_can_be_done() {
 async fn moves_do_not_wait_for_a_repair_that_cannot_be_done() {
     let mut server = filled(OLD, |_| {}).await;
     add(&mut server, "n4", "n4").await;
-    let policy = Some(v1::Policy { target: 5, min_ack: 2 });
+    let policy = Some(v1::Policy { target: 5, min_ack: 2, ..Default::default() });
     let five =
         v1::CreateBucketRequest { mutation: mutation(), name: "five".into(), policy, ..Default::default() };
     server.admin().create_bucket(five).await.unwrap();
