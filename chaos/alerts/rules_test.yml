@@ -214,6 +214,27 @@ tests:
             exp_annotations:
               summary: "n1 found stored chunks corrupt"
               description: "New copies are made from the other ones. Look at the disk of this server."
+  - name: the first shard mismatch, and one more later
+    interval: 1m
+    input_series:
+      - {series: 'fs_shard_mismatches_total{instance="m1"}', values: '_x5 1x94 2x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DfsShardMismatch, exp_alerts: []}
+      - eval_time: 6m
+        alertname: DfsShardMismatch
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: m1}
+            exp_annotations:
+              summary: Two chunk servers computed different shards of one chunk
+              description: The chunk keeps its copies. The leader's log names both servers. Check their memory and CPUs.
+      - {eval_time: 90m, alertname: DfsShardMismatch, exp_alerts: []}
+      - eval_time: 102m
+        alertname: DfsShardMismatch
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: m1}
+            exp_annotations:
+              summary: Two chunk servers computed different shards of one chunk
+              description: The chunk keeps its copies. The leader's log names both servers. Check their memory and CPUs.
   - name: absence is held until the lead changes
     interval: 1m
     input_series:
