@@ -31,6 +31,8 @@ pub struct LiveNode {
     pub writable: bool,
     /// Bytes it is willing to take.
     pub free: u64,
+    /// Bytes that its store takes. Other files on the disk are not counted.
+    pub used: u64,
     pub capacity: u64,
     /// It serves users now, so repair asks less of it.
     pub busy: bool,
@@ -335,6 +337,7 @@ mod tests {
             writable: true,
             free: 1 << 40,
             capacity: 1 << 40,
+            used: 0,
             busy: false,
             reads: 0,
             writes: 0,

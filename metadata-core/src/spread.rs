@@ -155,6 +155,7 @@ mod tests {
             writable: true,
             free: 1 << 40,
             capacity: 1 << 40,
+            used: 0,
             busy: false,
             reads: 0,
             writes: 0,

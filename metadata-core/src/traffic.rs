@@ -134,6 +134,7 @@ mod tests {
             writable: true,
             free: capacity,
             capacity,
+            used: 0,
             busy: false,
             reads: 0,
             writes: 0,

@@ -222,6 +222,7 @@ impl SimulatedLeader<'_> {
             writable: may,
             free: (settings.capacity() - settings.stored_bytes()).max(1 << 40),
             capacity: settings.capacity(),
+            used: 0,
             busy: settings.busy == 1,
             reads,
             writes,

@@ -63,6 +63,7 @@ fn live_node(number: u64, usage: &NodeUsage) -> LiveNode {
         writable: true,
         free: usage.free,
         capacity: usage.capacity,
+        used: 0,
         busy: false,
         reads: 0,
         writes: 0,

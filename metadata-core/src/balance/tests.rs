@@ -38,6 +38,7 @@ impl ModelCluster {
             writable: true,
             free: capacity,
             capacity,
+            used: 0,
             busy: false,
             reads: 0,
             writes: 0,

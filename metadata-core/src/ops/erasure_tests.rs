@@ -177,6 +177,7 @@ impl Cluster {
             writable: found.row.state() == NodeState::Up,
             free: 1 << 39,
             capacity: 1 << 40,
+            used: 0,
             busy: false,
             reads: 0,
             writes: 0,
@@ -351,6 +352,20 @@ fn a_stripe_goes_only_for_replicas_that_were_just_confirmed() {
     assert_eq!(cluster.drop_now(Form::Stripe, now), 1);
     let counters = cluster.world.counters();
     assert_eq!((counters.stripes, counters.recodings, counters.pending_purges - purges), (0, 0, 6));
+}
+
+#[test]
+fn decoding_stops_at_nine_tenths_of_what_a_node_can_hold() {
+    let mut cluster = Cluster::coded("a a b b c c");
+    cluster.set("photos", "3");
+    let chunks = query::recodings_page(&cluster.world.kv, None, 64).unwrap();
+    // Of 1 TiB, 64 GiB are free. The rest is either ours or not.
+    for (used, orders) in [(960 << 30, 0), (1 << 30, 1)] {
+        let nodes: Vec<LiveNode> =
+            cluster.live_nodes().into_iter().map(|node| LiveNode { free: 64 << 30, used, ..node }).collect();
+        let plan = repair::plan_recode(&chunks, &nodes, 3, &Avoid::default(), LIMITS);
+        assert_eq!(plan.replicas.len(), orders, "{used} bytes are used");
+    }
 }
 
 #[test]

@@ -18,9 +18,10 @@ use crate::query::{ChunkView, CopyView, StripeView};
 use crate::rows::ChunkKey;
 use crate::stripes::{Form, fits, place_stripe, shard_bytes};
 
-/// The bytes that a node may take for replicas that replace a stripe. They need more space, so this ends at 90 % full.
-pub fn room_for_decoding(free: u64, capacity: u64) -> u64 {
-    free.saturating_sub(capacity / 10)
+/// The bytes that a node may take for replicas that replace a stripe. They need more space, so this ends at 90 % of
+/// what the node can hold. On a disk that it shares with other files, that is less than its capacity.
+pub fn room_for_decoding(free: u64, used: u64) -> u64 {
+    free.saturating_sub(free.saturating_add(used) / 10)
 }
 
 /// Encode a replica, and store its shards.
@@ -142,7 +143,7 @@ impl Planner<'_> {
         // If there are enough, they are in too few domains.
         let new_domain = chunk.copies.iter().filter(|copy| copy.counts()).count() >= copies as usize;
         let mut possible = self.possible_targets(&Lack { chunk, missing: 1, new_domain }, &present);
-        possible.retain(|node| room_for_decoding(node.free, node.capacity) > chunk.sealed_length);
+        possible.retain(|node| room_for_decoding(node.free, node.used) > chunk.sealed_length);
         self.add_one(chunk, stripe, &present, &possible)
     }
 }

@@ -156,6 +156,7 @@ pub(super) fn live_nodes(
             writable: at.takes_chunks() && may,
             free: room(&operations.parts.registry, &at.node, now),
             busy: life.as_ref().is_some_and(|life| life.streams > 0),
+            used: life.as_ref().map_or(0, |life| life.used),
             capacity: life.map_or(at.row.capacity, |life| life.capacity),
             reads,
             writes,

@@ -77,13 +77,13 @@ impl Session {
         let mut room = 0;
         for node in nodes {
             let life = self.parts().registry.life(&NodeId::new(node.row.node_id.as_str())?);
-            room += life.map_or(0, |life| room_for_decoding(life.free, life.capacity));
+            room += life.map_or(0, |life| room_for_decoding(life.free, life.used));
         }
         if growth <= room {
             return Ok(());
         }
         let message = format!(
-            "the converted files need about {} MiB more, and {} MiB are free before the disks are 90 % full: add chunk \
+            "the converted files need about {} MiB more, and {} MiB are free before the nodes are 90 % full: add chunk \
              servers, delete files, or choose a policy that takes less space",
             growth.div_ceil(MIB),
             room / MIB
