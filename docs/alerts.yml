@@ -82,10 +82,7 @@ groups:
           summary: "{{ $labels.node }} found stored chunks {{ $labels.kind }}"
           description: New copies are made from the other ones. Look at the disk of this server.
       - alert: DfsShardMismatch
-        # The series begins at 1, which is no increase.
-        expr: >
-          increase(fs_shard_mismatches_total[1h]) > 0
-          or (fs_shard_mismatches_total unless fs_shard_mismatches_total offset 1h)
+        expr: increase(fs_shard_mismatches_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: Two chunk servers computed different shards of one chunk

@@ -217,7 +217,7 @@ tests:
   - name: the first shard mismatch, and one more later
     interval: 1m
     input_series:
-      - {series: 'fs_shard_mismatches_total{instance="m1"}', values: '_x5 1x94 2x10'}
+      - {series: 'fs_shard_mismatches_total{instance="m1"}', values: '0x4 1x94 2x10'}
     alert_rule_test:
       - {eval_time: 4m, alertname: DfsShardMismatch, exp_alerts: []}
       - eval_time: 6m
