@@ -20,7 +20,20 @@ pub async fn strangers(world: &World<'_>) -> Result<()> {
             let json = answer.json();
             let fields: BTreeSet<&str> =
                 json.as_object().with_context(|| path.to_owned())?.keys().map(String::as_str).collect();
-            let coarse = BTreeSet::from(["build", "id", "role", "status", "version"]);
+            let mut coarse = BTreeSet::from(["build", "id", "role", "status", "version"]);
+            if process.role == "chunk-server" {
+                // Whole percents, which do not show the size of a put.
+                let disk = json["disk"].as_object().with_context(|| answer.text.clone())?;
+                let is_percent = |field| disk[field].as_u64().is_some_and(|percent| percent <= 100);
+                ensure!(
+                    disk.keys().eq(["free_percent", "reclaimable_percent", "state"])
+                        && is_percent("free_percent")
+                        && is_percent("reclaimable_percent"),
+                    "{}",
+                    answer.text
+                );
+                coarse.insert("disk");
+            }
             ensure!(fields == coarse && !told(&answer.text), "{} {path}: {}", process.id, answer.text);
         }
         let is_node = process.role == "chunk-server";
