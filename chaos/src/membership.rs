@@ -143,3 +143,24 @@ pub fn start_damaged(cluster: &Cluster, name: &str) -> Result<(Outcome, Starting
     .with_context(|| cluster.log_tails(12))?;
     Ok((outcome, starting))
 }
+
+/// Kills all metadata servers except `left` and deletes their data.
+pub fn lose_others(cluster: &Cluster, left: &str) -> Result<Vec<String>> {
+    let mut lost = cluster.names("metadata-server")?;
+    lost.retain(|name| name != left);
+    cluster.kill_these(&lost)?;
+    for name in &lost {
+        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
+    }
+    Ok(lost)
+}
+
+/// Starts all metadata servers again without their data.
+pub fn replace_all_members(cluster: &Cluster) -> Result<()> {
+    let names = cluster.names("metadata-server")?;
+    cluster.kill_these(&names)?;
+    for name in &names {
+        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
+    }
+    cluster.start_all(&names).with_context(|| cluster.log_tails(12))
+}

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use super::recovery::replace_all_members;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::curl::Curl;
 use crate::ledger::Ledger;
+use crate::membership::replace_all_members;
 use crate::wait::until;
 use crate::{census, content, disks, is_full_size, stranger};
 

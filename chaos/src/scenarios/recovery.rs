@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks;
 use crate::ledger::Ledger;
-use crate::membership::{PATIENCE, answering_members, until_blank};
+use crate::membership::{PATIENCE, answering_members, lose_others, replace_all_members, until_blank};
 use crate::shapes::Shapes;
 use crate::wait::until;
 
@@ -39,17 +39,6 @@ pub const RESTORE_WITH_REPLACED_KEY: Scenario = Scenario {
             members are back, and the audit log is sound until a record is changed.",
     run: restore_with_replaced_key,
 };
-
-/// Kills all metadata servers except `left` and deletes their data.
-fn lose_others(cluster: &Cluster, left: &str) -> Result<Vec<String>> {
-    let mut lost = cluster.names("metadata-server")?;
-    lost.retain(|name| name != left);
-    cluster.kill_these(&lost)?;
-    for name in &lost {
-        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
-    }
-    Ok(lost)
-}
 
 /// Always loses the same node, so that the others must have copies of everything.
 fn repair_works(cluster: &Cluster) -> Result<()> {
@@ -140,16 +129,6 @@ fn fsck(cluster: &Cluster) -> Result<Value> {
 fn counter(cluster: &Cluster, name: &str) -> Result<u64> {
     let status = cluster.json(["cluster", "status"])?;
     status[name].as_u64().with_context(|| format!("no {name} in {status}"))
-}
-
-/// Starts all metadata servers again without their data.
-pub(super) fn replace_all_members(cluster: &Cluster) -> Result<()> {
-    let names = cluster.names("metadata-server")?;
-    cluster.kill_these(&names)?;
-    for name in &names {
-        std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
-    }
-    cluster.start_all(&names).with_context(|| cluster.log_tails(12))
 }
 
 fn restore_with_replaced_key(_: &Context) -> Result<()> {
