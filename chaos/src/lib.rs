@@ -16,6 +16,7 @@ mod audit_log;
 pub mod calls;
 pub mod census;
 pub mod cluster;
+mod coded;
 pub mod collector;
 mod content;
 mod curl;

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
 use super::{Context, Scenario};
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::Cluster;
+use crate::coded::{FILE, LENGTH, PATIENCE, at_rest, options, put, read_back, refused};
 use crate::curl::Curl;
 use crate::ledger::Ledger;
 use crate::membership::replace_all_members;
@@ -34,59 +35,6 @@ pub const ERASURE_RESTORE: Scenario = Scenario {
             recovery is ended at once.",
     run: restore,
 };
-
-const PATIENCE: Duration = Duration::from_secs(90);
-const MIB: u64 = 1 << 20;
-/// Two whole chunks, and one whose last frame is short.
-const LENGTH: u64 = 10 * MIB + 12_345;
-const FILE: &str = "dfs://coded/file";
-
-fn options(chunk_servers: usize) -> ClusterOptions {
-    ClusterOptions::default()
-        .chunk_servers(chunk_servers)
-        .set("DFS_BACKGROUND_MS", 100)
-        .set("DFS_TICK_MS", 100)
-}
-
-fn put(cluster: &Cluster, seed: u64) -> Result<()> {
-    let source = cluster.scratch().join("file");
-    content::write_file(&source, seed, "file", LENGTH)?;
-    cluster.dfsctl([Path::new("put"), &source, Path::new(FILE)]).map(drop)
-}
-
-/// Reads the whole file, a few bytes inside one frame, and a range across shards and chunks.
-fn read_back(cluster: &Cluster, seed: u64) -> Result<()> {
-    let expected = content::bytes(seed, "file", LENGTH as usize);
-    ensure!(cluster.dfsctl(["cat", FILE])? == expected, "other bytes came back");
-    for (offset, length) in [(content::number(seed, "offset", LENGTH - 9), 9), (3 * MIB - 5, 2 * MIB)] {
-        let part =
-            cluster.dfsctl(["cat", FILE, &format!("--offset={offset}"), &format!("--length={length}")])?;
-        ensure!(part == expected[offset as usize..][..length as usize], "other bytes at {offset}");
-    }
-    Ok(())
-}
-
-/// Waits until no chunk lacks anything or waits for another form, and all delete orders are carried out. Returns how many
-/// chunks are coded.
-fn at_rest(cluster: &Cluster) -> Result<u64> {
-    until("the conversion to end", PATIENCE, || {
-        let status = cluster.json(["cluster", "status"])?;
-        for counter in ["deficits", "chunks_to_recode", "pending_purges"] {
-            ensure!(status[counter] == 0, "{counter} is {}", status[counter]);
-        }
-        status["coded_chunks"].as_u64().context("coded_chunks")
-    })
-    .with_context(|| cluster.log_tails(12))
-}
-
-fn refused(cluster: &Cluster, args: &[&str], says: &str) -> Result<()> {
-    let output = cluster.command(args).output()?;
-    ensure!(
-        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(says),
-        "{args:?}: {output:?}"
-    );
-    Ok(())
-}
 
 fn losses(context: &Context) -> Result<()> {
     let cluster = Cluster::start(&options(6).gateways(1))?;
