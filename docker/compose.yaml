@@ -1,5 +1,5 @@
 # A cluster of three metadata servers, three chunk servers and a gateway on one machine, for trying it out and for development.
-# It does not protect against the loss of the machine. Use `make docker-up` and `make docker-down`, and read docs/docker.md.
+# It does not protect against the loss of the machine. Use `make docker-up` and `make docker-down`, and read docs/operations/docker.md.
 # With IPFS=1 there is a bridge to IPFS too.
 #
 # Works with `docker compose` and with docker-compose 1.29. The REST interface is on

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Writes the documents that are made from the code: docs/rest.md, and docs/metrics.md from the tables in the programs of
+# Writes the documents that are made from the code: docs/reference/rest.md, and docs/reference/metrics.md from the tables in the programs of
 # ./bin/. A test and a scenario fail when one of them is out of date.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -8,5 +8,5 @@ use_target
 use_rocksdb
 cd "$here"
 DFS_WRITE_DOCS=1 cargo test --locked -q -p metadata-server --test servers the_committed_reference
-"$here/scripts/metrics-doc.sh" > "$here/docs/metrics.md"
-say "Wrote docs/rest.md and docs/metrics.md"
+"$here/scripts/metrics-doc.sh" > "$here/docs/reference/metrics.md"
+say "Wrote docs/reference/rest.md and docs/reference/metrics.md"

@@ -119,7 +119,13 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
     Coverage {
-        paths: &["traces/", "chaos/alerts/", "docs/alerts", "docs/grafana-dashboard.json", "docs/metrics.md"],
+        paths: &[
+            "traces/",
+            "chaos/alerts/",
+            "docs/alerts",
+            "docs/grafana-dashboard.json",
+            "docs/reference/metrics.md",
+        ],
         scenarios: &[MONITORING],
     },
     Coverage {
@@ -127,10 +133,13 @@ pub const COVERAGE: &[Coverage] = &[
         scenarios: &[CONTAINERS],
     },
     // Scenarios run the commands that these documents print.
-    Coverage { paths: &["README.md", "docs/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
-    Coverage { paths: &["chaos/s3/", "docs/s3.md", "docs/http.md"], scenarios: &[S3, &["printed-commands"]] },
-    Coverage { paths: &["chaos/ipfs/", "docs/ipfs.md"], scenarios: &[IPFS] },
-    Coverage { paths: &["chaos/openapi-walk/", "docs/rest.md"], scenarios: &[REST] },
+    Coverage { paths: &["README.md", "docs/reference/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
+    Coverage {
+        paths: &["chaos/s3/", "docs/s3.md", "docs/guides/http-and-links.md"],
+        scenarios: &[S3, &["printed-commands"]],
+    },
+    Coverage { paths: &["chaos/ipfs/", "docs/guides/ipfs.md"], scenarios: &[IPFS] },
+    Coverage { paths: &["chaos/openapi-walk/", "docs/reference/rest.md"], scenarios: &[REST] },
 ];
 
 /// Files that no scenario runs or reads, unless a row names the file itself.

@@ -58,7 +58,7 @@ pub fn data_records(data_dir: &Path) -> Result<Vec<DataRecord>> {
 }
 
 /// The chunk files of a flat store that have a valid header slot; none for a segment store. They are read as
-/// docs/formats.md describes them, without the server's code.
+/// docs/reference/formats.md describes them, without the server's code.
 pub fn chunk_files(data_dir: &Path) -> Result<Vec<DataRecord>> {
     let chunks = data_dir.join("chunks");
     let files = if chunks.is_dir() { files_below(&chunks)? } else { Vec::new() };

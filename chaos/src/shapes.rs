@@ -1,11 +1,11 @@
-//! Reads the tables of docs/dfsctl.md, which say what `--output json` prints, and compares an answer with them.
+//! Reads the tables of docs/reference/dfsctl.md, which say what `--output json` prints, and compares an answer with them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-const DOCUMENT: &str = include_str!("../../docs/dfsctl.md");
+const DOCUMENT: &str = include_str!("../../docs/reference/dfsctl.md");
 
 pub struct Shapes {
     /// For each row its commands and their fields. Rows in parentheses promise no JSON.
@@ -15,12 +15,13 @@ pub struct Shapes {
 
 impl Shapes {
     pub fn documented() -> Result<Self> {
-        let (_, tables) = DOCUMENT.split_once("\n## JSON\n").context("docs/dfsctl.md has no part JSON")?;
+        let (_, tables) =
+            DOCUMENT.split_once("\n## JSON\n").context("docs/reference/dfsctl.md has no part JSON")?;
         let mut shapes = Self { rows: Vec::new(), named: BTreeMap::new() };
         for line in tables.lines().filter(|line| line.starts_with("| ")) {
             let cells: Vec<&str> = line.trim_matches('|').split(" | ").map(str::trim).collect();
             let [name, fields] = cells[..] else {
-                bail!("a row of docs/dfsctl.md has not two cells: {line}")
+                bail!("a row of docs/reference/dfsctl.md has not two cells: {line}")
             };
             // The text after a semicolon is for people.
             let fields = fields.split(';').next().unwrap_or_default().to_owned();
@@ -31,14 +32,17 @@ impl Shapes {
                 shapes.named.insert(name.to_owned(), fields);
             }
         }
-        ensure!(shapes.rows.len() > 30 && shapes.named.len() > 15, "docs/dfsctl.md lost its tables");
+        ensure!(
+            shapes.rows.len() > 30 && shapes.named.len() > 15,
+            "docs/reference/dfsctl.md lost its tables"
+        );
         Ok(shapes)
     }
 
     /// The fields that the row of `command` promises.
     pub fn of(&self, command: &str) -> Result<&str> {
         let row = self.rows.iter().find(|(commands, _)| commands.iter().any(|name| name == command));
-        Ok(&row.with_context(|| format!("docs/dfsctl.md has no row for {command}"))?.1)
+        Ok(&row.with_context(|| format!("docs/reference/dfsctl.md has no row for {command}"))?.1)
     }
 
     /// Fails unless `answer` has exactly these fields, also in its inner objects. It may have those in `more` too.
@@ -91,7 +95,7 @@ impl Shapes {
         self.named
             .get(name)
             .map(String::as_str)
-            .with_context(|| format!("docs/dfsctl.md does not say what {name} is"))
+            .with_context(|| format!("docs/reference/dfsctl.md does not say what {name} is"))
     }
 }
 

@@ -2,7 +2,7 @@
 //! version roots, grants, receipts and the records in segments.
 //!
 //! The crate is pure: it turns bytes into bytes, and has no I/O, no clock and no async code. Randomness is passed in. Integers
-//! are big-endian, and every format begins with a version. docs/formats.md describes the formats, with test vectors.
+//! are big-endian, and every format begins with a version. docs/reference/formats.md describes the formats, with test vectors.
 
 mod aead;
 pub mod erasure;

@@ -78,7 +78,7 @@ mod tests {
         }
     }
 
-    /// The values of docs/formats.md.
+    /// The values of docs/reference/formats.md.
     #[test]
     fn vectors() {
         let secret = LinkSecret::from_slice(&std::array::from_fn::<u8, 16, _>(|place| place as u8)).unwrap();

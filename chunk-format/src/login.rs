@@ -152,7 +152,7 @@ mod tests {
         assert!(open_private_key(&secret, &id, &sealed[1..]).is_none());
     }
 
-    /// The values of docs/formats.md.
+    /// The values of docs/reference/formats.md.
     #[test]
     fn vectors() {
         let secret = Secret::new(std::array::from_fn(|place| place as u8));

@@ -1,4 +1,4 @@
-//! What must not open, and by which check: every negative of docs/formats.md, each with the name of
+//! What must not open, and by which check: every negative of docs/reference/formats.md, each with the name of
 //! the error that fires.
 
 use bytes::{Bytes, BytesMut};

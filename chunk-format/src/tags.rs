@@ -82,7 +82,7 @@ mod tests {
         all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
     }
 
-    /// The vector of docs/formats.md, which another implementation has computed.
+    /// The vector of docs/reference/formats.md, which another implementation has computed.
     #[test]
     fn the_format_stays_as_it_is() {
         let kek = Kek { generation: 1, secret: run(0x20) };

@@ -1,4 +1,4 @@
-//! Golden vectors of docs/formats.md. The first table was computed by two implementations (Rust and Python)
+//! Golden vectors of docs/reference/formats.md. The first table was computed by two implementations (Rust and Python)
 //! before this crate; if you change a value here, you have changed a format.
 
 use std::collections::BTreeMap;

@@ -177,12 +177,16 @@ mod tests {
         lines.map(first).collect()
     }
 
+    fn files_below(folder: &std::path::Path) -> Vec<std::path::PathBuf> {
+        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
+    }
+
     #[test]
     fn commands_in_documents_are_commands() {
         use clap::error::ErrorKind;
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let mut documents: Vec<_> =
-            std::fs::read_dir(root.join("docs")).unwrap().map(|entry| entry.unwrap().path()).collect();
+        let mut documents = files_below(&root.join("docs"));
         documents.push(root.join("README.md"));
         documents.retain(|path| path.extension().is_some_and(|end| end == "md"));
         let (mut count, mut wrong) = (0, Vec::new());
@@ -210,10 +214,10 @@ mod tests {
         assert!(count > 60, "only {count} commands were found");
     }
 
-    /// docs/dfsctl.md says what each command prints as JSON; the scenario `command-line` holds it to that.
+    /// docs/reference/dfsctl.md says what each command prints as JSON; the scenario `command-line` holds it to that.
     #[test]
     fn what_every_command_prints_is_documented() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/dfsctl.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/dfsctl.md");
         let page = std::fs::read_to_string(page).unwrap();
         let first_cells = page.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
         let documented: Vec<&str> =
@@ -222,12 +226,15 @@ mod tests {
         names(&crate::command(), &[], &mut all);
         let is = |row: &str, name: &str| row == name || row.starts_with(&format!("{name} "));
         for name in &all {
-            assert!(documented.iter().any(|row| is(row, name)), "docs/dfsctl.md has no row for {name}");
+            assert!(
+                documented.iter().any(|row| is(row, name)),
+                "docs/reference/dfsctl.md has no row for {name}"
+            );
         }
         for row in documented {
             assert!(
                 all.iter().any(|name| is(row, name)),
-                "docs/dfsctl.md describes {row}, which is not a command"
+                "docs/reference/dfsctl.md describes {row}, which is not a command"
             );
         }
     }

@@ -43,7 +43,7 @@ pub fn digest_of(cid: &Cid) -> Option<Digest> {
 }
 
 /// The first 8 bytes of a digest. A request that publishes a folder names the blocks of the folder by them. The fingerprints
-/// in the index of the state are others: they come from a hash of the digest (docs/formats.md).
+/// in the index of the state are others: they come from a hash of the digest (docs/reference/formats.md).
 pub fn fingerprint(digest: &Digest) -> u64 {
     let [a, b, c, d, e, f, g, h, ..] = *digest;
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

@@ -6,7 +6,7 @@
 //!
 //! A published file is not stored as blocks. `FileDigester` computes the digests of its blocks from the content, and
 //! `Layout` says for each of them which bytes of the file it holds or to which others it links. So every block can be made
-//! again from the content and the digests. docs/formats.md describes how they are kept.
+//! again from the content and the digests. docs/reference/formats.md describes how they are kept.
 
 mod block;
 pub mod car;

@@ -2,7 +2,7 @@
 # their number follows the load. All have the same name and certificate.
 #
 # One address for all clients in the Kubernetes cluster. To let others in, make it a LoadBalancer or put an Ingress before it:
-# see docs/kubernetes.md.
+# see docs/operations/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:

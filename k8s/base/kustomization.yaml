@@ -1,5 +1,5 @@
 # Three metadata servers, three chunk servers, and as many gateways as are needed. Do not apply this folder itself, but an overlay (kubectl apply -k
-# k8s/overlays/small), after you have made the Secrets: see docs/kubernetes.md.
+# k8s/overlays/small), after you have made the Secrets: see docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dfs

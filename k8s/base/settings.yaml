@@ -1,5 +1,5 @@
 # The settings that an operator may want to change. Each program lists all of them with `--help`. A change takes effect when
-# the pods restart: see "Changing things" in docs/kubernetes.md.
+# the pods restart: see "Changing things" in docs/operations/kubernetes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

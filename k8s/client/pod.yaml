@@ -1,6 +1,6 @@
 # A pod with dfsctl for an administrator: kubectl apply -f k8s/client/pod.yaml, then
 #   kubectl -n dfs-client exec -it dfsctl -- dfsctl cluster status
-# Make the Secret dfsctl first: see docs/kubernetes.md.
+# Make the Secret dfsctl first: see docs/operations/kubernetes.md.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -54,7 +54,7 @@ use object_store::{
 /// The examples of the guide, compiled by `cargo test --doc`. They are here because this crate has all the types they
 /// use.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/sdk.md")]
+#[doc = include_str!("../../docs/guides/sdk.md")]
 mod guide {}
 
 /// The name of this store in errors.

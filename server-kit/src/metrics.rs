@@ -2,7 +2,7 @@
 //! macros of the `metrics` crate; nothing is served before [`install`].
 //!
 //! Each crate that records has a table of what it records ([`Metric`]); the tables are what
-//! `--print-metrics` prints and what `docs/metrics.md` is made of. A name outside the tables of its
+//! `--print-metrics` prints and what `docs/reference/metrics.md` is made of. A name outside the tables of its
 //! server is found by the scenario `metrics-walk`.
 //!
 //! Beside what is recorded, every rendering has the process' own figures: resident memory, CPU

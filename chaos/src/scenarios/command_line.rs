@@ -23,7 +23,7 @@ pub const COMMAND_LINE: Scenario = Scenario {
 
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// A row of the table in docs/dfsctl.md and a command line of that row, in an order that works. `@` is the
+/// A row of the table in docs/reference/dfsctl.md and a command line of that row, in an order that works. `@` is the
 /// scenario's folder, `#` the chunk of the file `a`.
 const SHOWN: &[(&str, &str)] = &[
     ("put", "put @/a dfs://photos/a"),

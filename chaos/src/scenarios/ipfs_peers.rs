@@ -172,7 +172,7 @@ impl Meeting<'_> {
         Ok((site, large, add(self.cluster, &args)?))
     }
 
-    /// Runs a command that says what docs/dfsctl.md promises.
+    /// Runs a command that says what docs/reference/dfsctl.md promises.
     fn json(&self, row: &str, args: &[&str]) -> Result<Value> {
         let (shapes, printed) = (Shapes::documented()?, self.cluster.json(args)?);
         shapes.check(shapes.of(row)?, &printed, &[]).with_context(|| row.to_owned())?;

@@ -191,8 +191,8 @@ fn walk(context: &Context) -> Result<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/metrics-doc.sh");
     let output = Command::new(script).env("DFS_BIN_DIR", binaries()?).output()?;
     let should = checked("metrics-doc.sh", output)?;
-    let is = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/metrics.md"))?;
-    ensure!(is == should, "docs/metrics.md is not what the programs say: make docs");
+    let is = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md"))?;
+    ensure!(is == should, "docs/reference/metrics.md is not what the programs say: make docs");
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub const FLIPPED_AND_VERIFIED: Scenario = Scenario {
 
 const LENGTH: u64 = 9 << 20;
 
-/// The regions of docs/formats.md, each with the offset of one byte in the segment file.
+/// The regions of docs/reference/formats.md, each with the offset of one byte in the segment file.
 fn regions(record: &DataRecord, seed: u64) -> Vec<(&'static str, u64)> {
     let sealed = record.header.sealed_length;
     let pick = |label: &str, from: u64, length: u64| from + content::number(seed, label, length);

@@ -1,5 +1,5 @@
 //! Reed-Solomon over GF(2^8), and the only place that names the library which computes it. The format is the formula in
-//! docs/formats.md: `tests/oracle.rs` and the self-test hold the library to it.
+//! docs/reference/formats.md: `tests/oracle.rs` and the self-test hold the library to it.
 
 use dfs_types::limits::FRAME_BYTES;
 use rusty_erasure::Matrix;

@@ -1,5 +1,5 @@
 //! Erasure coding: a sealed chunk as a stripe of k data shards and m parity shards, of which any k give the chunk back.
-//! docs/formats.md has the format.
+//! docs/reference/formats.md has the format.
 //!
 //! | to | use |
 //! |---|---|

@@ -9,7 +9,7 @@ use crate::error::FormatError;
 
 /// Long enough for two turns of the widest SIMD loop, and with a rest for each narrower one.
 const SHARD_BYTES: usize = 2 * 128 + 64 + 32 + 16 + 7;
-/// BLAKE3 of the parity of all codes (docs/formats.md).
+/// BLAKE3 of the parity of all codes (docs/reference/formats.md).
 const PARITY_HASH: &str = "7ffefae90814779d6473a9c9620e88f250fb5cefb4af41fb204cb370f8767213";
 
 /// Encodes with every code, compares with the golden vector, and decodes from the parity. A program calls this before it

@@ -1,4 +1,4 @@
-//! Files over plain HTTP, for curl and for programs without an S3 library. `docs/http.md` shows how to use it. Callers show
+//! Files over plain HTTP, for curl and for programs without an S3 library. `docs/guides/http-and-links.md` shows how to use it. Callers show
 //! an API key or the access token of a session, as to the metadata service. Callers who show neither get files that everybody
 //! may read, by their names.
 //!

@@ -1,5 +1,5 @@
 //! The pins of a user, each in a folder of the user's own bucket: `pins/ID/pin.json` says what is wanted and how far it is,
-//! and the content is beside it, unless the user has named another place. The JSON is described in docs/formats.md.
+//! and the content is beside it, unless the user has named another place. The JSON is described in docs/reference/formats.md.
 //!
 //! A program that works on a pin writes the file again from time to time, and only if nobody else has written it meanwhile.
 //! So two gateways do not both do the same for long, and a pin that was removed is not brought back.
@@ -445,7 +445,7 @@ mod tests {
 
     #[test]
     fn notes_of_earlier_releases_can_be_read() {
-        // The format of this file never changes: see docs/formats.md.
+        // The format of this file never changes: see docs/reference/formats.md.
         let text = r#"{"format":1,"created_unix_ms":1766566800000,"pin":{"cid":"QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn","name":"a","meta":{"b":"c"}},"state":"pinned","path":"/ipfs-ann/pins/019b4f962a80/Qm","size":4}"#;
         let record: Record = serde_json::from_str(text).unwrap();
         assert_eq!(

@@ -123,7 +123,7 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     Ok(())
 }
 
-/// The generation of the master key that wrapped a record; None if this is not one (docs/formats.md, wrapped keys).
+/// The generation of the master key that wrapped a record; None if this is not one (docs/reference/formats.md, wrapped keys).
 pub(crate) fn generation(record: &[u8]) -> Option<u32> {
     let bytes = record.get(2..6)?.try_into().ok()?;
     Some(u32::from_be_bytes(bytes))

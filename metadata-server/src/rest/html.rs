@@ -137,8 +137,8 @@ fn link(text: &str) -> Option<(String, usize)> {
     }
     let length = 1 + name.len() + 2 + target.len() + 1;
     let target_html = match target {
-        "troubleshooting.md" => "/docs/errors",
-        "rest.md" => "/docs",
+        "../troubleshooting.md" => "/docs/errors",
+        "reference/rest.md" => "/docs",
         place if place.starts_with('#') => place,
         // Servers do not have the other documents, so these are only named.
         other if other.contains(".md") => return Some((inline(name), length)),

@@ -2,7 +2,7 @@
 //! one or a few operations, and shapes the answer; it decides nothing itself.
 //!
 //! - [`api`]: the route table and the OpenAPI document, both from one list. [`openapi_markdown`]: the same document as
-//!   Markdown, which is docs/rest.md. [`docs`]: serves them, and the entries of error codes.
+//!   Markdown, which is docs/reference/rest.md. [`docs`]: serves them, and the entries of error codes.
 //! - [`guard`]: checks that every request passes before a handler sees it.
 //! - [`shapes`]: the JSON. [`problems`]: which errors each route can answer. [`asked`]: what a handler takes from a
 //!   request; [`input`]: query strings and bodies. [`conditional`]: etags. [`time`]: RFC 3339.

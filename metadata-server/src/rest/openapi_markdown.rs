@@ -1,4 +1,4 @@
-//! The OpenAPI document as Markdown: docs/rest.md, and the page at `/docs`.
+//! The OpenAPI document as Markdown: docs/reference/rest.md, and the page at `/docs`.
 
 use std::fmt::Write as _;
 

@@ -241,12 +241,12 @@ async fn a_server_that_gives_its_data_up_starts_again_by_itself() {
 #[test]
 fn every_metric_is_documented() {
     let output = Command::new(env!("CARGO_BIN_EXE_metadata-server")).arg("--print-metrics").output().unwrap();
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let page = std::fs::read_to_string(page).unwrap();
     for line in std::str::from_utf8(&output.stdout).unwrap().lines() {
         assert!(
             page.lines().any(|there| there == line),
-            "docs/metrics.md lacks this, see `make docs`: {line}"
+            "docs/reference/metrics.md lacks this, see `make docs`: {line}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The documents about REST: the OpenAPI document and docs/rest.md, which is made from it, agree with the routes.
+//! The documents about REST: the OpenAPI document and docs/reference/rest.md, which is made from it, agree with the routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,13 @@ fn document() -> Value {
 /// `make docs` writes the file. This test finds out when it is out of date.
 #[test]
 fn the_committed_reference_is_that_of_the_code() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/rest.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/rest.md");
     let made = metadata_server::rest::openapi_markdown::markdown(&document());
     if std::env::var_os("DFS_WRITE_DOCS").is_some() {
         std::fs::write(file, &made).unwrap();
     }
     let committed = std::fs::read_to_string(file).unwrap();
-    assert!(committed == made, "docs/rest.md is not what the code says: run `make docs`");
+    assert!(committed == made, "docs/reference/rest.md is not what the code says: run `make docs`");
 }
 
 #[test]

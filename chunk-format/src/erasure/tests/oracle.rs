@@ -1,4 +1,4 @@
-//! The formula of docs/formats.md, byte by byte and without the library, and the library held to it.
+//! The formula of docs/reference/formats.md, byte by byte and without the library, and the library held to it.
 
 use super::*;
 use crate::erasure::codec::reconstruct;

@@ -1,4 +1,4 @@
-//! The golden vectors of docs/formats.md, which a Python program computed from the formula there. If you change a value
+//! The golden vectors of docs/reference/formats.md, which a Python program computed from the formula there. If you change a value
 //! here, you have changed the format.
 
 use dfs_types::ids::hex;

@@ -1,4 +1,4 @@
-//! The bytes of a chunk file (docs/formats.md). Pure.
+//! The bytes of a chunk file (docs/reference/formats.md). Pure.
 //!
 //! ```text
 //! slot 4096 | slot 4096 | sealed bytes | group hashes 32 each

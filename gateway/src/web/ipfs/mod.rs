@@ -1,4 +1,4 @@
-//! Published files by their CID, as gateways to IPFS give them out. `docs/ipfs.md` shows how to use it. Nobody needs a credential.
+//! Published files by their CID, as gateways to IPFS give them out. `docs/guides/ipfs.md` shows how to use it. Nobody needs a credential.
 //!
 //! - `GET /ipfs/CID/PATH`: a file, or the page or the list of a folder. `/ipns/NAME/PATH`: the same behind a name.
 //! - `?format=raw`, `car` or `tar`: one block, many blocks, or a folder for `tar`.

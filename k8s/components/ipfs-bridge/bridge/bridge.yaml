@@ -32,7 +32,7 @@ spec:
     - { name: gateways, port: 9002, targetPort: gateways }
     - { name: metrics, port: 9090, targetPort: metrics }
 ---
-# For other peers of IPFS. Those outside of Kubernetes reach it if it is a LoadBalancer: see docs/kubernetes.md.
+# For other peers of IPFS. Those outside of Kubernetes reach it if it is a LoadBalancer: see docs/operations/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
