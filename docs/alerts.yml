@@ -44,7 +44,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No majority of the metadata servers confirms the leader's state
-          description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations.md says what to do when their states differ."
+          description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations/metadata-servers.md says what to do when their states differ."
       - alert: DfsLastCopies
         expr: max(fs_repair_queue_chunks{class="last_copy"}) > 0
         for: 2m
@@ -119,19 +119,19 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Security event {{ $labels.event }} on {{ $labels.node }}"
-          description: "`dfsctl audit search --events --since 1h` shows who it is about, and docs/operations.md what to do."
+          description: "`dfsctl audit search --events --since 1h` shows who it is about, and docs/operations/audit-log.md what to do."
       - alert: DfsCertificateExpiresSoon
         expr: fs_certificate_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 30 days"
-          description: Replace it and send SIGHUP, as docs/operations.md says under Keys.
+          description: Replace it and send SIGHUP, as docs/operations/keys-and-certificates.md says.
       - alert: DfsCertificateExpiresThisWeek
         expr: fs_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.node }} expires within 7 days, or has expired"
-          description: Connections fail from then on. Replace it and send SIGHUP, as docs/operations.md says under Keys.
+          description: Connections fail from then on. Replace it and send SIGHUP, as docs/operations/keys-and-certificates.md says.
       - alert: DfsAuditNotWritten
         expr: fs_audit_writable < 1
         for: 1m

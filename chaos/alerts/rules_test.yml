@@ -116,7 +116,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "No majority of the metadata servers confirms the leader's state"
-              description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations.md says what to do when their states differ."
+              description: "No chunk is deleted meanwhile. Start the metadata servers that are down. If all are up, docs/operations/metadata-servers.md says what to do when their states differ."
   - name: a last copy is not repaired
     interval: 1m
     input_series:
@@ -304,7 +304,7 @@ tests:
           - exp_labels: {severity: critical, node: m1, event: guessing}
             exp_annotations:
               summary: "Security event guessing on m1"
-              description: "`dfsctl audit search --events --since 1h` shows who it is about, and docs/operations.md what to do."
+              description: "`dfsctl audit search --events --since 1h` shows who it is about, and docs/operations/audit-log.md what to do."
       - {eval_time: 20m, alertname: DfsSecurityEvent, exp_alerts: []}
   - name: a certificate has 30 days left, and is renewed
     interval: 1m
@@ -319,7 +319,7 @@ tests:
           - exp_labels: {severity: warning, node: n1, certificate: server}
             exp_annotations:
               summary: "The server certificate of n1 expires within 30 days"
-              description: "Replace it and send SIGHUP, as docs/operations.md says under Keys."
+              description: "Replace it and send SIGHUP, as docs/operations/keys-and-certificates.md says."
       - {eval_time: 10m, alertname: DfsCertificateExpiresSoon, exp_alerts: []}
   - name: the CA has 7 days left
     interval: 1m
@@ -333,7 +333,7 @@ tests:
           - exp_labels: {severity: critical, node: m1, certificate: ca}
             exp_annotations:
               summary: "The ca certificate of m1 expires within 7 days, or has expired"
-              description: "Connections fail from then on. Replace it and send SIGHUP, as docs/operations.md says under Keys."
+              description: "Connections fail from then on. Replace it and send SIGHUP, as docs/operations/keys-and-certificates.md says."
   - name: the audit log takes no records
     interval: 1m
     input_series:

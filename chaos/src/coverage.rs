@@ -135,7 +135,13 @@ pub const COVERAGE: &[Coverage] = &[
     // Scenarios run the commands that these documents print.
     Coverage { paths: &["README.md", "docs/reference/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
     Coverage {
-        paths: &["chaos/s3/", "docs/s3.md", "docs/guides/http-and-links.md"],
+        paths: &[
+            "chaos/s3/",
+            "docs/guides/s3-clients.md",
+            "docs/reference/s3-compatibility.md",
+            "docs/operations/gateways.md",
+            "docs/guides/http-and-links.md",
+        ],
         scenarios: &[S3, &["printed-commands"]],
     },
     Coverage { paths: &["chaos/ipfs/", "docs/guides/ipfs.md"], scenarios: &[IPFS] },

@@ -38,7 +38,7 @@ impl ExpiryMonitor {
 
     pub fn report(&self) {
         const ADVICE: &str = "a certificate expires soon, and connections fail from then on: replace it and send SIGHUP \
-                              (docs/operations.md, Keys)";
+                              (docs/operations/keys-and-certificates.md)";
         let now_ms = SystemClock::new().unix_millis();
         for (certificate, expires_ms) in (self.0)() {
             metrics::gauge!("fs_certificate_expiry_timestamp_seconds", "certificate" => certificate)

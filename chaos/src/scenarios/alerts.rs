@@ -110,7 +110,7 @@ impl Prometheus {
     }
 }
 
-/// Reads metrics as docs/operations.md says: with an API key from metadata servers, and with a server's certificate
+/// Reads metrics as docs/operations/monitoring.md says: with an API key from metadata servers, and with a server's certificate
 /// from chunk servers.
 fn configuration(cluster: &Cluster, key: &Path) -> Result<Value> {
     let targets = |role: &str| -> Result<Vec<String>> {

@@ -1,4 +1,4 @@
-//! S3 tools that many people have. Each runs the lines that docs/s3.md shows for it, and then more of what its users do
+//! S3 tools that many people have. Each runs the lines that docs/guides/s3-clients.md shows for it, and then more of what its users do
 //! (`chaos/s3/tools/`). They share a cluster, and each has a folder, a user and a bucket of its own.
 
 use std::ffi::OsString;
@@ -17,12 +17,12 @@ use crate::faults::needs::{self, Missing};
 
 pub const S3_TOOLS: Scenario = Scenario {
     name: "s3-tools",
-    about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, minio-py and pyarrow work as docs/s3.md says: what they store, change, \
+    about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, minio-py and pyarrow work as docs/guides/s3-clients.md says: what they store, change, \
             move and read back has the same bytes. On a machine without FUSE, s3fs is left out.",
     run,
 };
 
-const DOCUMENT: &str = include_str!("../../../docs/s3.md");
+const DOCUMENT: &str = include_str!("../../../docs/guides/s3-clients.md");
 
 struct Tool {
     /// The heading in the document, and the name of the program.
@@ -172,9 +172,9 @@ fn apart(program: &str) -> Command {
 fn lines_of<'d>(document: &'d str, heading: &str) -> Result<&'d str> {
     let (_, below) = document
         .split_once(&format!("\n### {heading}\n"))
-        .with_context(|| format!("docs/s3.md has no heading {heading}"))?;
+        .with_context(|| format!("docs/guides/s3-clients.md has no heading {heading}"))?;
     let lines = below.split("```\n").nth(1).unwrap_or_default();
-    ensure!(!lines.is_empty(), "docs/s3.md has no lines for {heading}");
+    ensure!(!lines.is_empty(), "docs/guides/s3-clients.md has no lines for {heading}");
     Ok(lines)
 }
 

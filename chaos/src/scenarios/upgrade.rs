@@ -1,5 +1,5 @@
-//! A running cluster of a former release gets the programs of this one, in the order that docs/operations.md names under
-//! "Restart or upgrade". Meanwhile a client of each release works. `make test-upgrade` builds the former programs.
+//! A running cluster of a former release gets the programs of this one, in the order of docs/operations/upgrade.md.
+//! Meanwhile a client of each release works. `make test-upgrade` builds the former programs.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -194,7 +194,7 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// Whether the cluster sees this server, in the lists that docs/operations.md names.
+    /// Whether the cluster sees this server, in the lists that docs/operations/upgrade.md names.
     fn is_seen(&self, server: &Process) -> Result<()> {
         let (list, rows, name, state, wanted) = match server.role.as_str() {
             "metadata-server" => ("cluster members ls", "members", "name", "reachable", json!(true)),

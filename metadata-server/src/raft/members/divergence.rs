@@ -178,7 +178,7 @@ pub async fn watch(raft: Raft, greeter: Greeter, state: Arc<StateStore>, status:
                 index,
                 hash = dfs_types::ids::hex(&hash),
                 "the state hashes of the members differ and none has a majority, so no chunk is deleted: start the members \
-                 that are down, or see docs/operations.md"
+                 that are down, or see docs/operations/metadata-servers.md"
             ),
             _ => {}
         }
