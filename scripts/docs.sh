@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Writes the documents that are made from the code: docs/reference/rest.md, and docs/reference/metrics.md from the tables in the programs of
-# ./bin/. A test and a scenario fail when one of them is out of date.
+# Writes the documents that are made from the code: docs/reference/rest.md, and docs/reference/metrics.md from the tables in
+# the programs of ./bin/. A test and a scenario fail when one of them is out of date.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

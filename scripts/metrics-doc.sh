@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Prints docs/reference/metrics.md from the tables in the programs of ./bin/ (or DFS_BIN_DIR). The scenario metrics-walk fails when the
-# document is out of date.
+# Prints docs/reference/metrics.md from the tables in the programs of ./bin/ (or DFS_BIN_DIR). The scenario metrics-walk
+# fails when the document is out of date.
 set -euo pipefail
 bin=${DFS_BIN_DIR:-$(cd "$(dirname "$0")/.." && pwd -P)/bin}
 cat <<'TEXT'

@@ -122,7 +122,7 @@ def routes(sources: Path) -> Iterator[Name]:
 
 
 def dfsctl_json(sources: Path) -> Iterator[Name]:
-    """From the tables of docs/reference/dfsctl.md, which the scenario `command-line` compares with what dfsctl prints."""
+    """From the tables of dfsctl.md, which the scenario `command-line` compares with what dfsctl prints."""
     tables = next(sources.glob("docs/**/dfsctl.md")).read_text().split("\n## JSON\n")[1]
     rows = {name: cell.split(";")[0] for name, cell in re.findall(r"(?m)^\| (.+?) \| (.+) \|$", tables)}
 
