@@ -37,8 +37,13 @@ fn tree(root: &Path) -> BTreeMap<String, String> {
 
 /// Documents about the code. All others are for people who run or use a cluster.
 fn is_about_code(name: &str) -> bool {
-    const THEIR_NAMES: &[&str] =
-        &["ARCHITECTURE.md", "CONTRIBUTING.md", "docs/decisions.md", "docs/reference/performance.md"];
+    const THEIR_NAMES: &[&str] = &[
+        "ARCHITECTURE.md",
+        "CONTRIBUTING.md",
+        "docs/decisions.md",
+        "docs/glossary.md",
+        "docs/reference/performance.md",
+    ];
     THEIR_NAMES.contains(&name) || name.ends_with("OVERVIEW.md")
 }
 
