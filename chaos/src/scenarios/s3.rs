@@ -18,9 +18,9 @@ use crate::wait::until;
 
 pub const S3: Scenario = Scenario {
     name: "s3",
-    about: "boto3 and the AWS command line do everything that docs/reference/s3-compatibility.md has. An upload whose parts went to a gateway \
-            that was killed goes on through another one. A presigned URL works until it expires. Who has no key gets \
-            what is public, and nothing else.",
+    about: "boto3 and the AWS command line do everything that docs/reference/s3-compatibility.md has. An upload \
+            whose parts went to a gateway that was killed goes on through another one. A presigned URL works until it \
+            expires. Who has no key gets what is public, and nothing else.",
     run,
 };
 
