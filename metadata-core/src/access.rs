@@ -1,5 +1,5 @@
-//! Who may do what. [`access`] is the only place that decides it: queries ask it before they answer, and commands ask it
-//! again when they are applied.
+//! Who may do what. [`access`] decides it: queries ask it before they answer, and commands ask it again when they are
+//! applied. It does not check the key of a ticket: callers do that with [`Viewer::covers`].
 //!
 //! The order of the decision:
 //! 1. A principal that is disabled, and a credential that was revoked or has expired, may do nothing. [`Viewer::load`]
