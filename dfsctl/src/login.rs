@@ -37,7 +37,7 @@ fn place(context: &Context) -> Result<(Config, PathBuf), CliError> {
     let file = context.config_file()?;
     let config = context.read_config(&file)?;
     let place = login_file(config.cluster_id, &file).ok_or_else(|| {
-        CliError::usage("neither HOME nor XDG_STATE_HOME is set, so there is no place for a session")
+        CliError::usage("neither HOME nor XDG_STATE_HOME is set, so the session cannot be saved")
     })?;
     Ok((config, place))
 }

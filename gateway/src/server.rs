@@ -135,12 +135,12 @@ impl Server {
             refused_body: Some(REFUSED_BODY),
             ..ServeOptions::default()
         };
-        let places = Places::new(MAX_GATEWAY_REQUESTS, "places for requests at this gateway");
+        let places = Places::new(MAX_GATEWAY_REQUESTS, "free request slot at this gateway");
         let s3_requests = Requests::new(places.clone(), |fault| S3Error::from(fault).into_response());
         let web_requests = Requests::new(places, |fault| Problem::from(fault).into_response());
-        let for_visitors = Places::new(MAX_LINK_REQUESTS, "places for people with links at this gateway");
+        let for_visitors = Places::new(MAX_LINK_REQUESTS, "free slot for share links at this gateway");
         let link_requests = Requests::new(for_visitors, web::links::refuse);
-        let for_readers = Places::new(MAX_IPFS_REQUESTS, "places for published files at this gateway");
+        let for_readers = Places::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
         let ipfs_requests = Requests::new(for_readers, ipfs::refuse);
         let s3_routes = observed(s3::router(gateway.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);

@@ -50,7 +50,7 @@ pub struct Settings {
     /// Domains for virtual-hosted-style requests: s3.example.com for BUCKET.s3.example.com.
     #[arg(long, value_delimiter = ',')]
     pub s3_hosts: Vec<String>,
-    /// Names of this gateway before which a CID may stand, as in CID.ipfs.example.com.
+    /// Domains for IPFS subdomain requests, as in CID.ipfs.example.com.
     #[arg(long, value_delimiter = ',')]
     pub ipfs_hosts: Vec<String>,
     /// Address of the port for HTTP as others reach it, such as https://files.example.com [default: as each caller names it]

@@ -218,7 +218,7 @@ impl Reader {
             return Ok(());
         }
         let length = bytes.len() as u64;
-        let gone = |_| DfsError::new(ErrorCode::Unavailable, "nobody takes the content any more");
+        let gone = |_| DfsError::new(ErrorCode::Unavailable, "the caller stopped reading the content");
         self.send.send(Ok(bytes)).await.map_err(gone)?;
         self.at += length;
         Ok(())

@@ -179,7 +179,7 @@ impl Seen {
     fn add(&mut self, cid: &Cid, whole: bool) -> Result<bool> {
         if self.blocks.len() + self.partly.len() >= FREE + self.permits.len() * AT_ONCE {
             let none =
-                "nobody can remember now which blocks were sent: ask for them with duplicates, or later";
+                "no memory to track which blocks were sent: ask for them with duplicates, or retry later";
             let permit = self.memory.try_take(BYTES_AT_ONCE);
             self.permits.push(permit.ok_or_else(|| DfsError::new(ErrorCode::Overloaded, none))?);
         }

@@ -189,7 +189,7 @@ async fn next(watch: Option<Watch>) -> Option<(Result<HealthCheckResponse, Statu
             // The sender lives as long as the health that this watch holds.
             changed = watch.changes.changed() => changed.ok()?,
             () = watch.place.leave.notified() => {
-                let why = "others need the place of this watch: use Check, or watch again later";
+                let why = "watch ended to free its slot for other callers: use Check, or watch again later";
                 return Some((Err(Status::resource_exhausted(why)), None));
             }
         }

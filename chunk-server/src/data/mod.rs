@@ -90,7 +90,7 @@ impl DataPlane {
             memory: std::array::from_fn(|_| Places::new(CLASS_KIB, "memory for incoming chunks")),
             early: Places::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
             coding: Places::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
-            reads: Places::new(MAX_GET_STREAMS as u64, "place among the reads"),
+            reads: Places::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
             reads_for_copies: Arc::new(Semaphore::new(MAX_GETS_FOR_COPIES)),
             copies: Arc::new(Semaphore::new(MAX_COPIES)),
         }
@@ -143,14 +143,14 @@ impl DataPlane {
     /// As for memory.
     pub(crate) async fn reserve_copy(&self) -> Result<OwnedSemaphorePermit, DfsError> {
         let places = if self.node.user_streams() > 0 { MAX_COPIES / COPIES_BESIDE_USERS } else { 1 };
-        permit(self.copies.clone(), places as u32, "place for another copy").await
+        permit(self.copies.clone(), places as u32, "free slot for another replication").await
     }
 
     async fn reserve_read(&self, caller: PrincipalId) -> Result<ReadPlace, DfsError> {
         if caller != PrincipalId::default() {
             return Ok(ReadPlace::User(self.reads.take(caller, 1, Instant::now() + IDLE).await?));
         }
-        let place = permit(self.reads_for_copies.clone(), 1, "place for another read of a node").await?;
+        let place = permit(self.reads_for_copies.clone(), 1, "free slot for a read by another node").await?;
         Ok(ReadPlace::Copy { _place: place })
     }
 }
@@ -166,7 +166,10 @@ async fn permit(semaphore: Arc<Semaphore>, count: u32, what: &str) -> Result<Own
 
 /// The error of a call that held something for long that others need more.
 fn recalled() -> DfsError {
-    DfsError::new(ErrorCode::Overloaded, "others wait, and you have most of what there is: retry later")
+    DfsError::new(
+        ErrorCode::Overloaded,
+        "call canceled because you use more than your fair share: retry later",
+    )
 }
 
 /// Logs that a call was refused. A call without a valid credential leaves no line at the usual level, because anybody who

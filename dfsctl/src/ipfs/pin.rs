@@ -163,7 +163,7 @@ async fn begin(
         && (is_file(pins.client(), place).await? || is_directory(pins.client(), place).await?)
     {
         let error = DfsError::new(ErrorCode::AlreadyExists, format!("there is something at {place} already"));
-        return Err(CliError::from(error).with_hint("name a free place"));
+        return Err(CliError::from(error).with_hint("give --to a path that does not exist yet"));
     }
     let pin = Pin { cid: cid.to_string(), name, ..Pin::default() };
     Ok((pins.add(pin, State::Pinning, SystemClock::new().unix_millis(), path).await?, true))

@@ -88,7 +88,7 @@ pub async fn document(user: PrincipalId, incoming: &mut Incoming) -> Result<Docu
         })??,
         () = recalled => {
             telemetry::refused("memory");
-            let message = "others need the memory of this document: retry later";
+            let message = "request canceled to free its memory for other callers: retry later";
             return Err(DfsError::new(ErrorCode::Overloaded, message).into());
         }
     };

@@ -133,7 +133,7 @@ async fn in_pieces(response: Response) -> Response {
 }
 
 fn recalled() -> DfsError {
-    DfsError::new(ErrorCode::Overloaded, "others need the place of this request: retry later")
+    DfsError::new(ErrorCode::Overloaded, "request canceled to free its slot for other callers: retry later")
 }
 
 /// Refuses heads that are longer than those of any client. They are read before anybody knows who calls, and what was

@@ -40,6 +40,6 @@ where
 /// # Errors
 /// If nobody takes the answer any more.
 pub async fn send(out: &mpsc::Sender<Bytes>, bytes: Bytes) -> Result<(), DfsError> {
-    let gone = |_| DfsError::new(ErrorCode::Unavailable, "nobody takes the answer any more");
+    let gone = |_| DfsError::new(ErrorCode::Unavailable, "the client stopped reading the response");
     out.send(bytes).await.map_err(gone)
 }

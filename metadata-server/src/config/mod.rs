@@ -62,12 +62,12 @@ pub struct Settings {
     /// Clients that have shown a key do not count, also if they share a proxy [default: 256]
     #[arg(long, value_name = "COUNT")]
     pub strangers_per_address: Option<usize>,
-    /// If the disk with this server's log and state has less free room than this, the cluster takes no new data. 0
+    /// If the disk with this server's log and state has less free space than this, the cluster takes no new data. 0
     /// turns this off. Default: 1 GiB, or 2 % of a smaller disk
     #[arg(long, value_name = "BYTES")]
     pub reserve_bytes: Option<u64>,
     /// Length of the file `ballast` in the data directory. It is deleted when the disk is nearly full, so that the
-    /// server has some room left. 0: no such file. Default: 64 MiB, or a sixteenth of a smaller disk
+    /// server has some space left. 0: no such file. Default: 64 MiB, or a sixteenth of a smaller disk
     #[arg(long, value_name = "BYTES")]
     pub ballast_bytes: Option<u64>,
     /// Memory for blocks of the metadata's tables. Raise it with the number of files, so that indexes and filters stay

@@ -81,8 +81,7 @@ impl Call {
     /// # Errors
     /// `unauthenticated` if there is none. So nothing runs without a caller, even if a route should ever miss the check.
     pub fn of(extensions: &http::Extensions) -> Result<Self, DfsError> {
-        let refused =
-            || DfsError::new(ErrorCode::Unauthenticated, "nobody has checked the credential of this request");
+        let refused = || DfsError::new(ErrorCode::Unauthenticated, "this request was not authenticated");
         extensions.get::<Self>().cloned().ok_or_else(refused)
     }
 

@@ -24,8 +24,7 @@ impl ChangesOfStrangers {
         let mut over = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let next = now.max(*over) + MS_PER_CHANGE_OF_STRANGERS;
         if next > now + MAX_CHANGES_OF_STRANGERS * MS_PER_CHANGE_OF_STRANGERS {
-            let message =
-                "callers without an account make too many changes now: retry later, or use a credential";
+            let message = "too many changes by anonymous callers: retry later, or use a credential";
             return Err(DfsError::new(ErrorCode::Overloaded, message));
         }
         *over = next;

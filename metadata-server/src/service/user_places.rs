@@ -29,9 +29,12 @@ impl Default for UserPlaces {
         // The other half of the cores is for Raft and for everything short.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            requests: Places::new(MAX_USER_REQUESTS, "place among the requests"),
-            passed_on: Places::new(MAX_USER_REQUESTS_PASSED_ON, "place among the calls to the leader"),
-            scans: Places::new((cores as u64 / 2).max(2), "place for a long look at the metadata"),
+            requests: Places::new(MAX_USER_REQUESTS, "free slot for another concurrent request"),
+            passed_on: Places::new(
+                MAX_USER_REQUESTS_PASSED_ON,
+                "free slot to forward a request to the leader",
+            ),
+            scans: Places::new((cores as u64 / 2).max(2), "free slot for another concurrent metadata scan"),
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct Foreign(Places);
 
 impl Default for Foreign {
     fn default() -> Self {
-        Self(Places::new(MAX_FOREIGN_REQUESTS, "places for content of other peers at this gateway"))
+        Self(Places::new(MAX_FOREIGN_REQUESTS, "free slot to fetch from IPFS peers at this gateway"))
     }
 }
 
@@ -43,7 +43,7 @@ pub fn with_place(response: Response, place: Place) -> Response {
         if ends.as_mut().is_some_and(|ends| ends.as_mut().poll(cx).is_ready()) {
             ends = None;
             telemetry::refused("places");
-            let message = "others need the place of this request: retry later";
+            let message = "request canceled to free its slot for other callers: retry later";
             return Poll::Ready(Some(Err(axum::Error::new(DfsError::new(ErrorCode::Overloaded, message)))));
         }
         frame

@@ -307,7 +307,7 @@ impl Ipfs {
         let unknown = || Problem::new(ErrorCode::NotFound, "this gateway has no bridge to look up names");
         // It may lead somewhere soon, so this is no 404.
         let nowhere = || {
-            let detail = "this name leads nowhere now, or nobody has answered who knows it";
+            let detail = "this name does not resolve, or no peer that knows it has responded";
             Problem::new(ErrorCode::Unavailable, detail).with_status(StatusCode::BAD_GATEWAY)
         };
         let bridge = self.bridge.as_ref().ok_or_else(unknown)?;

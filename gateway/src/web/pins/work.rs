@@ -57,7 +57,7 @@ impl Work {
         let inner = Inner {
             ipfs: Arc::clone(ipfs),
             memory: Memory::new(PINNING_BYTES),
-            places: Places::new(AT_ONCE, "places for pins at this gateway"),
+            places: Places::new(AT_ONCE, "free slot for pins at this gateway"),
             known: Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
@@ -204,7 +204,7 @@ impl Inner {
             tracing::info!(%id, code = %error.code, error = %error.message, "a pin has failed");
             (record.state, record.details) = (State::Failed, error.message);
             if let Err(error) = pins.save(&mut record).await {
-                tracing::warn!(%id, %error, "nobody could write down that a pin has failed");
+                tracing::warn!(%id, %error, "cannot record that a pin has failed");
             }
             return;
         }

@@ -158,7 +158,7 @@ pub(super) fn reason(error: &DialError) -> String {
                 tried.iter().map(|(address, error)| format!("{address}: {error}")).collect();
             tried.join("; ")
         }
-        DialError::NoAddresses => "nobody knows an address of it in the network of this bridge".to_owned(),
+        DialError::NoAddresses => "no address of this peer is known in the network of this bridge".to_owned(),
         DialError::Denied { cause } => match cause.downcast_ref::<Refused>() {
             Some(refused) => refused.to_string(),
             None => cause.to_string(),
