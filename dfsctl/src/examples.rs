@@ -188,6 +188,14 @@ mod tests {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
         let mut documents = files_below(&root.join("docs"));
         documents.push(root.join("README.md"));
+        for package in std::fs::read_dir(&root).unwrap().map(|entry| entry.unwrap().path()) {
+            if package.join("src").is_dir() {
+                let mut files = files_below(&package.join("src"));
+                files.push(package.join("OVERVIEW.md"));
+                documents
+                    .extend(files.into_iter().filter(|file| file.ends_with("OVERVIEW.md") && file.exists()));
+            }
+        }
         documents.retain(|path| path.extension().is_some_and(|end| end == "md"));
         let (mut count, mut wrong) = (0, Vec::new());
         for path in documents {
