@@ -235,6 +235,22 @@ impl Cluster {
         Ok(self.file()?.ca)
     }
 
+    /// The variables of `s3.env`: the first gateway, and the administrator's key.
+    pub fn s3_variables(&self) -> Result<BTreeMap<String, String>> {
+        let lines = std::fs::read_to_string(self.data_dir().join("s3.env")).context("s3.env")?;
+        let variable = |line: &str| {
+            let (name, value) = line.strip_prefix("export ")?.split_once('=')?;
+            Some((name.to_owned(), value.trim_matches(['\'', '"']).to_owned()))
+        };
+        let variables: BTreeMap<String, String> = lines.lines().filter_map(variable).collect();
+        for name in
+            ["AWS_ENDPOINT_URL", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_CA_BUNDLE"]
+        {
+            ensure!(variables.contains_key(name), "s3.env has no {name}");
+        }
+        Ok(variables)
+    }
+
     pub fn admin_key(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.file()?.admin_key_file)?.trim().to_owned())
     }

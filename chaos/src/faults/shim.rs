@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 
 use super::needs;
+use crate::cluster::{Cluster, ClusterOptions};
 
 const SOURCE: &str = include_str!("shim.c");
 
@@ -91,6 +92,18 @@ impl Shim {
             Err(error) => Err(error).context("the shim's hits"),
         }
     }
+}
+
+/// Starts a cluster in which all servers have loaded the library. There is no rule yet.
+pub fn shimmed(mut options: ClusterOptions) -> Result<(tempfile::TempDir, Shim, Cluster)> {
+    let folder = tempfile::Builder::new().prefix("dfs-shim-").tempdir()?;
+    let shim = Shim::new(folder.path())?;
+    shim.set(&[])?;
+    for (name, value) in shim.environment() {
+        options = options.set(&name, value);
+    }
+    let cluster = Cluster::start(&options)?;
+    Ok((folder, shim, cluster))
 }
 
 impl Rule<'_> {

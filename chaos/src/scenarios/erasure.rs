@@ -1,4 +1,4 @@
-//! Erasure-coded buckets: lost nodes and rotten shards, conversion under load, and a backup from before a conversion.
+//! Erasure-coded buckets: lost nodes and rotten shards, conversion under load, and a state from before a conversion.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::coded::{FILE, LENGTH, PATIENCE, at_rest, options, put, read_back, refused};
 use crate::curl::Curl;
 use crate::ledger::Ledger;
-use crate::membership::replace_all_members;
+use crate::membership::{lose_others, replace_all_members};
 use crate::wait::until;
 use crate::{census, content, disks, is_full_size, stranger};
 
@@ -36,6 +36,12 @@ pub const ERASURE_RESTORE: Scenario = Scenario {
     run: restore,
 };
 
+pub const ERASURE_LOST_MAJORITY: Scenario = Scenario {
+    name: "erasure-lost-majority",
+    about: "The only member that is left missed a conversion, and lists replicas that are gone. The cluster finds the shards.",
+    run: lost_majority,
+};
+
 fn losses(context: &Context) -> Result<()> {
     let cluster = Cluster::start(&options(6).gateways(1))?;
     let seed = context.seed;
@@ -53,6 +59,7 @@ fn losses(context: &Context) -> Result<()> {
     ensure!(again["copies"] == 3 && at_rest(&cluster)? == 3, "the same content again: {again}");
     read_back(&cluster, seed)?;
     through_the_gateway(&cluster, seed)?;
+    over_s3(&cluster, seed)?;
     rot_in_every_stripe(&cluster, seed).with_context(|| cluster.log_tails(12))?;
 
     let nodes = cluster.names("chunk-server")?;
@@ -100,6 +107,53 @@ fn through_the_gateway(cluster: &Cluster, seed: u64) -> Result<()> {
     ensure!(file["chunks"][0]["shard_locations"].as_array().is_some_and(|nodes| nodes.len() == 6), "{file}");
     let bucket = rest.ok("PATCH", "/buckets/coded", Some(&json!({"erasure": "2+1", "dry_run": true})))?;
     ensure!(bucket["erasure"] == "4+2" && bucket["estimate"]["nodes_may_fail"] == 1, "{bucket}");
+    Ok(())
+}
+
+/// A put, a multipart upload and a copy are stored as shards, and read whole and in part.
+fn over_s3(cluster: &Cluster, seed: u64) -> Result<()> {
+    let variables = cluster.s3_variables()?;
+    let user = format!("{}:{}", variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]);
+    let signed =
+        ["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", &user, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"];
+    let s3 = |path: &str, args: &[&str]| {
+        let url = format!("{}/coded/{path}", variables["AWS_ENDPOINT_URL"]);
+        stranger::get(cluster, &url, &[&signed[..], args].concat())
+    };
+    let field = |xml: Vec<u8>, name: &str| -> Result<String> {
+        let xml = String::from_utf8(xml)?;
+        let rest = xml.split(&format!("<{name}>")).nth(1).with_context(|| xml.clone())?;
+        Ok(rest.split('<').next().unwrap_or("").to_owned())
+    };
+    let source = cluster.scratch().join("file").display().to_string();
+    s3("put", &["-T", &source])?;
+    s3("copy", &["-X", "PUT", "-H", "x-amz-copy-source: /coded/put"])?;
+    let upload = field(s3("parts?uploads=", &["-X", "POST"])?, "UploadId")?;
+    let mut parts = String::new();
+    for number in [1, 2] {
+        let sent = ["-T", &source, "-w", "%header{etag}\n%{http_code}"];
+        let etag = String::from_utf8(s3(&format!("parts?partNumber={number}&uploadId={upload}"), &sent)?)?;
+        parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>");
+    }
+    let list = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+    field(
+        s3(&format!("parts?uploadId={upload}"), &["-H", "content-type: application/xml", "-d", &list])?,
+        "ETag",
+    )?;
+
+    let once = content::bytes(seed, "file", LENGTH as usize);
+    for (key, expected) in [("put", once.clone()), ("copy", once.clone()), ("parts", once.repeat(2))] {
+        let address = format!("dfs://coded/{key}");
+        let shown = String::from_utf8(cluster.dfsctl(["stat", &address])?)?;
+        ensure!(shown.contains("4+2 shards"), "{shown}");
+        ensure!(s3(key, &[])? == expected, "other bytes of {key}");
+        let middle = expected.len() / 2;
+        let range = format!("{}-{}", middle - 70_000, middle + 69_999);
+        ensure!(s3(key, &["-r", &range])? == expected[middle - 70_000..][..140_000], "{range} of {key}");
+        cluster.dfsctl(["rm", "--purge", &address])?;
+    }
+    // The gateway cuts content as the SDK does, so it was all there already.
+    ensure!(at_rest(cluster)? == 3, "the same content was stored again");
     Ok(())
 }
 
@@ -195,6 +249,31 @@ fn restore(context: &Context) -> Result<()> {
     cluster
         .dfsctl([Path::new("cluster"), Path::new("restore"), &folder])
         .with_context(|| cluster.log_tails(12))?;
+    file_comes_back(&cluster, context.seed)?;
+    println!("  {:?}", census::take(&cluster)?);
+    Ok(())
+}
+
+fn lost_majority(context: &Context) -> Result<()> {
+    let cluster = Cluster::start(&options(4).set("DFS_INVENTORY_INTERVAL_MS", 500))?;
+    cluster.dfsctl(["bucket", "create", "coded"])?;
+    put(&cluster, context.seed)?;
+    at_rest(&cluster)?;
+    census::at_rest(&cluster)?;
+    let left = format!("m{}", 1 + content::number(context.seed, "left", 3));
+    cluster.stop_process(&left)?;
+    cluster.dfsctl(["bucket", "set", "coded", "--erasure=2+1", "--wait"])?;
+    ensure!(at_rest(&cluster)? == 3 && disks::chunk_bytes(&cluster)? < 2 * LENGTH, "replicas are left");
+
+    let lost = lose_others(&cluster, &left)?.join(",");
+    let _starting = cluster.begin_start(&left)?;
+    until("the recovery", PATIENCE, || cluster.dfsctl(["cluster", "recover", "--lost", &lost]))
+        .with_context(|| cluster.log_tails(12))?;
+    file_comes_back(&cluster, context.seed)
+}
+
+/// Ends a recovery from a state that lists replicas where the disks have shards.
+fn file_comes_back(cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl(["cluster", "end-recovery"])?;
     // The older state wants three copies, so the chunks are decoded once their shards are found.
     until("the file to come back", PATIENCE, || {
@@ -202,14 +281,12 @@ fn restore(context: &Context) -> Result<()> {
             // Outside a recovery the leader waits for this before it believes that a node has lost all its chunks.
             cluster.command(["node", "confirm-loss", &node]).output()?;
         }
-        read_back(&cluster, context.seed)
+        read_back(cluster, seed)
     })
     .with_context(|| cluster.log_tails(12))?;
     until("three copies", PATIENCE, || {
-        ensure!(at_rest(&cluster)? == 0, "stripes are left");
+        ensure!(at_rest(cluster)? == 0, "stripes are left");
         Ok(())
     })?;
-    read_back(&cluster, context.seed)?;
-    println!("  {:?}", census::take(&cluster)?);
-    Ok(())
+    read_back(cluster, seed)
 }

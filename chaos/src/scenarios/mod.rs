@@ -20,6 +20,7 @@ mod copies;
 mod damaged;
 mod diverged;
 mod erasure;
+mod erasure_faults;
 mod flat;
 mod full;
 mod greedy_user;
@@ -157,6 +158,10 @@ pub const SCENARIOS: &[Scenario] = &[
     erasure::ERASURE_LOSSES,
     erasure::ERASURE_CONVERSION,
     erasure::ERASURE_RESTORE,
+    erasure::ERASURE_LOST_MAJORITY,
+    erasure_faults::ERASURE_CRASHES,
+    erasure_faults::ERASURE_POWER_LOSS,
+    erasure_faults::ERASURE_BAD_DISKS,
     flat::FLAT_STORE,
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,

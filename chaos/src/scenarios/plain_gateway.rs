@@ -202,14 +202,8 @@ impl Gateway {
         };
         let (s3, web, metrics) = (logged("s3")?, logged("web")?, logged("address")?);
 
-        let variables = std::fs::read_to_string(cluster.data_dir().join("s3.env"))?;
-        let variable = |name: &str| {
-            let value = variables.lines().find_map(|line| line.strip_prefix(&format!("export {name}=")));
-            value
-                .map(|value| value.trim_matches(['\'', '"']))
-                .with_context(|| format!("s3.env has no {name}"))
-        };
-        let user = format!("{}:{}", variable("AWS_ACCESS_KEY_ID")?, variable("AWS_SECRET_ACCESS_KEY")?);
+        let variables = cluster.s3_variables()?;
+        let user = format!("{}:{}", variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]);
         let gateway = Self { _process: process, s3, web, metrics, user };
         until("the gateway to serve a signed request", PATIENCE, || {
             let said = gateway.signed("/", &[])?;

@@ -92,16 +92,8 @@ struct Users {
 impl Users {
     /// The administrator's key is the one in `s3.env`. Somebody else gets a key too.
     fn new(cluster: &Cluster, python: &Path) -> Result<Self> {
-        let lines = std::fs::read_to_string(cluster.data_dir().join("s3.env")).context("s3.env")?;
-        let variable = |line: &str| {
-            let (name, value) = line.strip_prefix("export ")?.split_once('=')?;
-            Some((name.to_owned(), value.trim_matches(['\'', '"']).to_owned()))
-        };
-        let mut variables: BTreeMap<String, String> = lines.lines().filter_map(variable).collect();
-        for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_CA_BUNDLE"] {
-            ensure!(variables.contains_key(name), "s3.env has no {name}");
-        }
-        let endpoint = variables.get("AWS_ENDPOINT_URL").context("s3.env has no AWS_ENDPOINT_URL")?;
+        let mut variables = cluster.s3_variables()?;
+        let endpoint = &variables["AWS_ENDPOINT_URL"];
         let (host, port) = endpoint.rsplit_once(':').context("an endpoint without a port")?;
         let gateways = cluster.role("gateway")?;
         let port_of = |gateway: &Process| gateway.addresses["s3"].rsplit(':').next().map(str::to_owned);

@@ -114,18 +114,13 @@ struct Caller {
 
 impl Caller {
     fn new(cluster: &Cluster, gateway: &Process) -> Result<Self> {
-        let lines = std::fs::read_to_string(cluster.data_dir().join("s3.env")).context("s3.env")?;
-        let value = |name: &str| {
-            let line = format!("export {name}=");
-            let value = lines.lines().find_map(|text| text.strip_prefix(line.as_str()));
-            value.map(str::to_owned).with_context(|| format!("s3.env has no {name}"))
-        };
+        let variables = cluster.s3_variables()?;
         let tls = Tls::client(&std::fs::read(cluster.ca()?)?, None).map_err(DfsError::from)?;
         Ok(Self {
             dialer: Dialer::new(tls),
             address: gateway.addresses["s3"].clone(),
-            access_key: value("AWS_ACCESS_KEY_ID")?,
-            secret_key: value("AWS_SECRET_ACCESS_KEY")?,
+            access_key: variables["AWS_ACCESS_KEY_ID"].clone(),
+            secret_key: variables["AWS_SECRET_ACCESS_KEY"].clone(),
         })
     }
 

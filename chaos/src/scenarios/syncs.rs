@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
-use crate::faults::shim::{Action, Op, Rule, Shim};
+use crate::faults::shim::{Action, Op, Rule, Shim, shimmed};
 use crate::ledger::Ledger;
 use crate::membership::{Member, PATIENCE, answering_members, other_member, victim};
 use crate::wait::until;
@@ -27,19 +27,6 @@ pub const CRASH_AT_EACH_SYNC: Scenario = Scenario {
 };
 
 const WRITERS: usize = 3;
-
-/// Starts a cluster in which all servers have loaded the library. There is no rule yet.
-fn shimmed(chunk_servers: usize) -> Result<(tempfile::TempDir, Shim, Cluster)> {
-    let folder = tempfile::Builder::new().prefix("dfs-shim-").tempdir()?;
-    let shim = Shim::new(folder.path())?;
-    shim.set(&[])?;
-    let mut options = ClusterOptions::default().chunk_servers(chunk_servers);
-    for (name, value) in shim.environment() {
-        options = options.set(&name, value);
-    }
-    let cluster = Cluster::start(&options)?;
-    Ok((folder, shim, cluster))
-}
 
 fn path_text(path: &Path) -> Result<String> {
     Ok(path.to_str().context("a UTF-8 folder")?.to_owned())
@@ -61,7 +48,7 @@ fn same_members(cluster: &Cluster, before: &[Member]) -> Result<()> {
 }
 
 fn fsync_fails(context: &Context) -> Result<()> {
-    let (_folder, shim, cluster) = shimmed(4)?;
+    let (_folder, shim, cluster) = shimmed(ClusterOptions::default().chunk_servers(4))?;
     let ledger = Ledger::new(&cluster, context.seed)?;
     ledger.put(3)?;
     for (round, part) in ["log/", "slots"].into_iter().enumerate() {
@@ -178,7 +165,7 @@ fn reads_fail(cluster: &Cluster, shim: &Shim, ledger: &Ledger<'_>) -> Result<()>
 
 /// Calls are counted from the start of the process, so the first syncs belong to its recovery.
 fn crash_at_each_sync(context: &Context) -> Result<()> {
-    let (_folder, shim, cluster) = shimmed(3)?;
+    let (_folder, shim, cluster) = shimmed(ClusterOptions::default().chunk_servers(3))?;
     let ledger = Ledger::new(&cluster, context.seed)?;
     ledger.put(3)?;
     let before = answering_members(&cluster)?;
