@@ -1,12 +1,14 @@
-//! Direct writes of stripes, as the leader checks them, and readers that know no shards.
+//! Stripes of clients and of encoders, as the leader checks them, and readers that know no shards.
+
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chunk_format::erasure::Stripe;
 use dfs_proto::v1;
 use dfs_types::{ChunkId, ErasureCode, ErrorCode, RealmId};
 
-use crate::support::uploads::{begin, by_path, commit, data_on, page, plan, seal_chunk};
-use crate::support::{TestServer, code, mutation};
+use crate::support::uploads::{begin, by_path, commit, data_on, page, plan, seal_chunk, stored_file};
+use crate::support::{TestServer, code, eventually, mutation};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stripe_counts_only_with_a_witness_of_its_shard_ids() {
@@ -61,4 +63,27 @@ async fn a_stripe_counts_only_with_a_witness_of_its_shard_ids() {
     let read =
         admin.open_read(v1::OpenReadRequest { reads_stripes: true, ..read }).await.unwrap().into_inner();
     assert_eq!((read.chunks[0].nodes.len(), read.chunks[0].stripe.as_ref().unwrap().shards.len()), (0, 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunk_keeps_its_replicas_while_its_encoder_lies() {
+    let mut server = TestServer::start().await;
+    let nodes = ["n1", "n2", "n3"];
+    let mut admin = data_on(&mut server, &nodes).await;
+    let file = stored_file(&server, "/data/f", &vec![7; 1 << 20], &nodes).await;
+    server.fleet.encoders_lie.store(true, Ordering::Relaxed);
+    let policy = Some(v1::Policy::coded("2+1".parse().unwrap()));
+    let set =
+        v1::SetBucketRequest { mutation: mutation(), name: "data".into(), policy, ..Default::default() };
+    admin.set_bucket(set).await.unwrap();
+    let replicas = || nodes.iter().filter(|node| file.is_at(&server, node)).count();
+    eventually("a second attempt", || async {
+        // 2+1 survives the loss of one node, as two replicas do.
+        assert!(replicas() >= 2, "the replicas went for wrong parity");
+        (*server.fleet.splits.lock().unwrap() >= 2).then_some(())
+    })
+    .await;
+    server.fleet.encoders_lie.store(false, Ordering::Relaxed);
+    eventually("the replicas to go", || async { (replicas() == 0).then_some(()) }).await;
+    server.stop().await;
 }

@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chunk_format::erasure::Stripe;
 use chunk_format::receipt::{NodeKeys, Receipt};
 use dfs_proto::v1;
-use dfs_types::{ChunkId, DfsError, ErrorCode, Incarnation, NodeId, Position, RealmId, Secret};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, Incarnation, NodeId, Position, RealmId, Secret};
 use metadata_server::service::node_control::{NodeControl, NodeTarget};
 use tokio::sync::Barrier;
 
@@ -38,6 +39,10 @@ pub struct Fleet {
     pub scrub: Mutex<BTreeMap<NodeId, v1::ScrubProgress>>,
     /// What nodes say of their disks in heartbeats. The others say nothing, as those of release 0.8.
     pub disk_states: Mutex<BTreeMap<NodeId, v1::DiskState>>,
+    /// Nodes that store shards compute wrong parity, and nodes that only compute the ids do not.
+    pub encoders_lie: AtomicBool,
+    /// How many stripes were stored.
+    pub splits: Mutex<usize>,
     /// No node answers when it is asked for its inventory.
     pub without_inventories: AtomicBool,
     /// Copies, and inventories, end only once so many of them are under way at the same time.
@@ -159,16 +164,36 @@ impl NodeControl for Fleet {
         _: v1::CopyChunkRequest,
         _: Duration,
     ) -> Result<v1::CopyChunkResponse, DfsError> {
-        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they have no shards"))
+        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they decode nothing"))
     }
 
     async fn split(
         &self,
         _: &NodeTarget,
-        _: v1::SplitRequest,
+        request: v1::SplitRequest,
         _: Duration,
     ) -> Result<v1::SplitResponse, DfsError> {
-        Err(DfsError::new(ErrorCode::Internal, "these nodes have no bytes, so they have no shards"))
+        let (order, code) =
+            (request.chunk.unwrap(), ErasureCode::new(request.data_shards, request.parity_shards)?);
+        let (realm, chunk) = ids(&order.realm_id, &order.chunk_id);
+        let (stripe, stores) =
+            (Stripe::of_sealed(chunk, order.sealed_length, code)?, !request.targets.is_empty());
+        let lies = stores && self.encoders_lie.load(Ordering::Relaxed);
+        let id = |index: usize| {
+            let is_wrong = lies && index >= code.data_shards();
+            ChunkId(*blake3::hash(format!("{chunk} {index} {is_wrong}").as_bytes()).as_bytes())
+        };
+        let scope = order.task_id.as_ref().try_into().unwrap();
+        let store = |(index, to): (usize, &v1::ForwardTo)| {
+            let (node, length) = (&to.node.as_ref().unwrap().node_id, stripe.shard_length(index).unwrap());
+            self.receipt(node, realm.of_shards(), scope, order.epoch, id(index), length).into()
+        };
+        *self.splits.lock().unwrap() += usize::from(stores);
+        Ok(v1::SplitResponse {
+            shard_ids: v1::StripeShape::new(code, (0..code.shards()).map(id)).shard_ids,
+            receipts: request.targets.iter().enumerate().map(store).collect(),
+            ..Default::default()
+        })
     }
 
     async fn describe_shards(
