@@ -44,11 +44,11 @@ for ((round = 0; round < rounds; round++)); do
   done
 done
 
-median() { cut -d' ' -f"$2" "$work/$1.rates" | sort -n | sed -n "$((rounds / 2 + 1))p"; }
+rate() { cut -d' ' -f"$2" "$work/$1.rates" | median; }
 printf '\n%-8s %9s %9s\n' median "${files[small]}" "${files[big]}"
 column=2
 for name in gets/s stats/s lists/s; do
-  few=$(median small $column) many=$(median big $column)
+  few=$(rate small $column) many=$(rate big $column)
   printf '%-8s %9d %9d %5d %%\n' $name "$few" "$many" $((100 * many / few))
   column=$((column + 1))
 done

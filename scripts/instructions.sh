@@ -103,7 +103,6 @@ each() { # MANY UNIT, and the benchmark up to the number
   cost=$(((of_many - cost) / (many - 1)))
 }
 
-median() { sort -n "$1" | sed -n "$((runs / 2 + 1))p"; }
 
 # Sets `small` and `large` to the cost of a small put and of a GiB.
 measure() { # FOLDER
@@ -123,7 +122,7 @@ measure() { # FOLDER
     each "$size" M write --size
     echo $((cost * 1024)) >> "$work/large"
   done
-  small=$(median "$work/small") large=$(median "$work/large")
+  small=$(median <"$work/small") large=$(median <"$work/large")
   down
 }
 

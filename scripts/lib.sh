@@ -113,3 +113,9 @@ running_pids() {
     if grep -qzF "$data_dir/" "/proc/$pid/cmdline" 2>/dev/null; then echo "$pid"; fi
   done
 }
+
+# The first number under this name in the JSON on standard input.
+json_number() { grep -o "\"$1\": *[0-9][0-9.]*" | sed -n '1s/.*: *//p'; }
+
+# Of the numbers on standard input, one a line.
+median() { sort -n | awk '{ all[NR] = $1 } END { print all[int(NR / 2) + 1] }'; }

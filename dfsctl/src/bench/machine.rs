@@ -42,7 +42,8 @@ pub(super) struct CpuSeconds {
 
 impl CpuMeter {
     pub fn start(servers: &[u32]) -> Self {
-        let servers = servers.iter().map(|pid| (*pid, cpu_seconds(*pid).unwrap_or(f64::NAN))).collect();
+        // A server that is stopped spends nothing.
+        let servers = servers.iter().filter_map(|pid| Some((*pid, cpu_seconds(*pid)?))).collect();
         Self { client: cpu_seconds(std::process::id()).unwrap_or(0.0), servers }
     }
 
