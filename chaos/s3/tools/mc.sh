@@ -1,4 +1,4 @@
-# What the scenario `s3-tools` does after the lines in docs/s3.md.
+# What the scenario `s3-tools` does after the lines in docs/guides/s3-clients.md.
 diff -r files copy
 
 mc cp dfs/music/film 'dfs/music/copied +'

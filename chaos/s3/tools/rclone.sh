@@ -1,4 +1,4 @@
-# What the scenario `s3-tools` does after the lines in docs/s3.md. It has stored 2,000 files and more.
+# What the scenario `s3-tools` does after the lines in docs/guides/s3-clients.md. It has stored 2,000 files and more.
 rclone copy dfs:photos ./copy --transfers 32
 diff -r files copy
 

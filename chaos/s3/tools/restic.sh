@@ -1,4 +1,4 @@
-# What the scenario `s3-tools` does after the lines in docs/s3.md.
+# What the scenario `s3-tools` does after the lines in docs/guides/s3-clients.md.
 diff -r files restored/files
 
 # A backup that was killed in the middle is in nobody's way. Its lock is that of a dead process.

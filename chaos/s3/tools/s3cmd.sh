@@ -1,4 +1,4 @@
-# What the scenario `s3-tools` does after the lines in docs/s3.md.
+# What the scenario `s3-tools` does after the lines in docs/guides/s3-clients.md.
 diff -r files copy
 
 # Without content of its own, a file is copied from another one. After each copy s3cmd sets the access list.

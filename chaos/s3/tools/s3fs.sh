@@ -1,4 +1,4 @@
-# What the scenario `s3-tools` does after the lines in docs/s3.md, in a mount namespace of its own.
+# What the scenario `s3-tools` does after the lines in docs/guides/s3-clients.md, in a mount namespace of its own.
 trap 'umount --lazy mounted' EXIT
 diff -r files mounted
 
