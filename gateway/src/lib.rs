@@ -6,7 +6,7 @@
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
 //! - [`cors`]: which web pages may use a bucket in a browser.
-//! - [`fault`]: why a request fails. [`etag`], [`dates`], [`percent`]: small things that both faces write alike.
+//! - [`fault`]: why a request fails. [`etag`], [`dates`]: small things that both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
 //! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 
@@ -16,7 +16,6 @@ pub mod cors;
 pub mod dates;
 pub mod etag;
 pub mod fault;
-pub mod percent;
 pub mod plain_http;
 pub mod program;
 pub mod publishing;
@@ -28,6 +27,7 @@ pub mod telemetry;
 pub mod virtual_host;
 pub mod web;
 
+use dfs_types::percent;
 use std::sync::Arc;
 
 use dfs_client::{Client, Memory};

@@ -1,6 +1,6 @@
 //! S3 as clients speak it, on the fake cluster of the SDK. What boto3 does on a real cluster is in the scenario `s3`.
 
-use gateway::percent;
+use dfs_types::percent;
 use gateway::s3::xml::Element;
 
 use crate::bench::{self, Bench};

@@ -6,6 +6,7 @@
 use dfs_proto::v1;
 use dfs_types::Action;
 use dfs_types::limits::{MAX_BUCKET_NAME_BYTES, MAX_FACTS_BYTES, MAX_KEY_BYTES, SHORT_TICKET_MS, TICKET_MS};
+use dfs_types::percent::decode;
 use metadata_core::access::{S3Action, is_looked_at};
 
 /// A read goes on with the same version if the file is written over meanwhile.
@@ -347,22 +348,6 @@ pub fn split(path: &str) -> Option<(&str, &str)> {
     let path = path.strip_prefix('/')?;
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     (!bucket.is_empty() || path.is_empty()).then_some((bucket, key))
-}
-
-/// Undoes percent encoding. A plus sign stays one.
-pub fn decode(text: &str) -> Option<String> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte == b'%' {
-            let mut digit = || (bytes.next()? as char).to_digit(16);
-            let (high, low) = (digit()?, digit()?);
-            decoded.push((high * 16 + low) as u8);
-        } else {
-            decoded.push(byte);
-        }
-    }
-    String::from_utf8(decoded).ok()
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@
 use aws_lc_rs::hmac;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_SIGNED_BYTES;
+use dfs_types::percent::decode;
 use server_kit::credentials::equal;
 
-use super::scope::{Signed, decode, split};
+use super::scope::{Signed, split};
 use super::time::{self, Life};
 
 /// When the request is good, and what it says. None: this is not a request to S3.

@@ -5,10 +5,11 @@ use aws_lc_rs::{digest, hmac};
 use dfs_proto::v1;
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_SIGNED_BYTES;
+use dfs_types::percent::decode;
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
-use super::scope::{Signed, decode, split};
+use super::scope::{Signed, split};
 use super::time::{Life, basic};
 
 /// When the request is good, and what it says. None: this is not a request to S3.
