@@ -128,8 +128,8 @@ fn time(headers: &HeaderMap) -> Result<String, Fault> {
 /// Each name must stand once and in its order, as clients write them. Otherwise a short request could name a long header
 /// thousands of times, and the text that was signed would take all memory.
 fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), Fault> {
-    let is_name = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.;".contains(&byte);
-    if !signed.bytes().all(is_name) || !signed.split(';').is_sorted_by(|name, next| name < next) {
+    let is_name = |name: &str| HeaderName::from_lowercase(name.as_bytes()).is_ok();
+    if !signed.split(';').all(is_name) || !signed.split(';').is_sorted_by(|name, next| name < next) {
         return Err(malformed());
     }
     let is_signed = |name: &str| signed.split(';').any(|signed| signed == name);
@@ -156,7 +156,8 @@ fn fold(name: &str, value: &str) -> String {
     words.join(" ")
 }
 
-/// Method, path, query, headers and hash of the body. The path stays as it came, because S3 does not encode it twice.
+/// Method, path, query, headers and hash of the body. The path stays as it came. The metadata service tries its canonical
+/// encoding too.
 fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]) -> String {
     let query = query.iter().filter(|(name, _)| name != "X-Amz-Signature");
     let mut query: Vec<_> =

@@ -4,7 +4,7 @@
 use aws_lc_rs::hmac;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_SIGNED_BYTES;
-use dfs_types::percent::decode;
+use dfs_types::percent::{decode, encode};
 use server_kit::credentials::equal;
 
 use super::scope::{Signed, split};
@@ -54,8 +54,18 @@ pub fn signature(shown: &v1::SignatureV2, secret: &str) -> hmac::Tag {
     hmac::sign(&key, &shown.text)
 }
 
+/// The path may be signed as it was sent or in its canonical encoding, as with version 4.
 pub fn is_signed(shown: &v1::SignatureV2, secret: &str) -> bool {
-    equal(signature(shown, secret).as_ref(), &shown.signature)
+    let is_good = |shown: &v1::SignatureV2| equal(signature(shown, secret).as_ref(), &shown.signature);
+    is_good(shown)
+        || with_canonical_path(&shown.text)
+            .is_some_and(|text| is_good(&v1::SignatureV2 { text: text.into(), ..shown.clone() }))
+}
+
+fn with_canonical_path(text: &[u8]) -> Option<String> {
+    let (before, resource) = std::str::from_utf8(text).ok()?.rsplit_once('\n')?;
+    let (path, query) = resource.split_at(resource.find('?').unwrap_or(resource.len()));
+    Some(format!("{before}\n{}{query}", encode(&decode(path)?, false)))
 }
 
 #[cfg(test)]

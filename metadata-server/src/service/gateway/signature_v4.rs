@@ -5,7 +5,7 @@ use aws_lc_rs::{digest, hmac};
 use dfs_proto::v1;
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_SIGNED_BYTES;
-use dfs_types::percent::decode;
+use dfs_types::percent::{decode, encode};
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
@@ -70,8 +70,21 @@ pub fn signature(shown: &v1::SignatureV4, secret: &str) -> Option<hmac::Tag> {
     Some(hmac::sign(&signing_key(secret, &shown.scope, &shown.time)?, text.as_bytes()))
 }
 
+/// A client signs the path as it sends it, or in its canonical encoding. Browsers and proxies change the encoding on the way.
 pub fn is_signed(shown: &v1::SignatureV4, secret: &str) -> bool {
-    signature(shown, secret).is_some_and(|signature| equal(signature.as_ref(), &shown.signature))
+    let is_good = |shown: &v1::SignatureV4| {
+        signature(shown, secret).is_some_and(|signature| equal(signature.as_ref(), &shown.signature))
+    };
+    is_good(shown)
+        || with_canonical_path(&shown.request)
+            .is_some_and(|text| is_good(&v1::SignatureV4 { request: text.into(), ..shown.clone() }))
+}
+
+/// The same request for the same key.
+fn with_canonical_path(request: &[u8]) -> Option<String> {
+    let (method, rest) = std::str::from_utf8(request).ok()?.split_once('\n')?;
+    let (path, rest) = rest.split_once('\n')?;
+    Some(format!("{method}\n{}\n{rest}", encode(&decode(path)?, false)))
 }
 
 /// Whether this secret has signed each of the pieces, in this order, behind the signature that came before them.
@@ -172,6 +185,23 @@ mod tests {
         let read = read_example(&list);
         assert_eq!((read.key.as_str(), read.parameter("prefix")), ("", Some("J")));
         assert_eq!(read_example(&lifecycle).parameter("lifecycle"), Some(""));
+    }
+
+    #[test]
+    fn a_path_is_signed_in_any_encoding_and_is_never_folded() {
+        let request = |path: &str| format!("GET\n{path}\n\nhost:h\n\nhost\nUNSIGNED-PAYLOAD");
+        let good =
+            hex(signature(&shown(&request("/b/day%3D1//a%2Bb~%2541"), EMPTY), SECRET).unwrap().as_ref());
+        for (path, is_same) in [
+            ("/b/day=1//a+b%7e%2541", true),
+            ("/b/%64ay%3d1%2F/a%2bb~%2541", true),
+            ("/b/day=1/a+b~%2541", false),
+            ("/b/day=1//a%20b~%2541", false),
+            ("/b/day=1//a+b~%41", false),
+            ("/b/x/../day=1//a+b~%2541", false),
+        ] {
+            assert_eq!(is_signed(&shown(&request(path), &good), SECRET), is_same, "{path}");
+        }
     }
 
     #[test]
