@@ -49,12 +49,15 @@ const DELETABLE: &[&str] = &["encryption", "replication", "website"];
 
 /// Other names that S3 has. They are not supported at all, or not with this method.
 const OTHERS: &[&str] = &[
+    "abac",
     "analytics",
     "intelligent-tiering",
     "inventory",
     "legal-hold",
     "lifecycle",
     "metadataConfiguration",
+    "metadataInventoryTable",
+    "metadataJournalTable",
     "metadataTable",
     "metrics",
     "object-lock",
@@ -67,6 +70,13 @@ const OTHERS: &[&str] = &[
     "versioning",
 ];
 
+/// Whether this name in a query asks for something that cannot be set or done here.
+pub fn is_subresource(place: Place, name: &str) -> bool {
+    // With this one MinIO's client listens for changes.
+    let listens = name == "events" && place != Place::Object;
+    listens || OTHERS.contains(&name) || SETTINGS.iter().any(|setting| setting.name == name)
+}
+
 /// What a request with this name in its query asks for.
 ///
 /// # Errors
@@ -76,7 +86,7 @@ pub fn setting_of(method: &Method, place: Place, name: &str) -> Result<&'static 
     match found {
         Some(setting) if *method == Method::GET => Ok(setting),
         Some(setting) if *method == Method::DELETE && DELETABLE.contains(&name) => Ok(setting),
-        None if !OTHERS.contains(&name) => {
+        None if !is_subresource(place, name) => {
             Err(S3Error::new("InvalidArgument", format!("this request cannot have {name:?} in its query")))
         }
         _ => Err(S3Error::new("NotImplemented", format!("{name} is not supported"))),

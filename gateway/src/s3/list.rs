@@ -33,6 +33,13 @@ impl<'r> Asked<'r> {
     /// `InvalidArgument`.
     pub fn new(request: &'r Request) -> Result<Self, S3Error> {
         let text = |name| request.asked(name).unwrap_or_default();
+        // Ceph's clients may do without an order. A sorted list serves them, but Ceph has no common prefixes then.
+        if text("allow-unordered") == "true" && !text("delimiter").is_empty() {
+            return Err(S3Error::new(
+                "InvalidArgument",
+                "allow-unordered cannot go together with a delimiter",
+            ));
+        }
         Ok(Self {
             request,
             prefix: text("prefix"),

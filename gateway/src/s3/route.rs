@@ -1,6 +1,6 @@
 //! Which operation a request is. Operations of S3 differ in their method, in what the path names, and in names of the query.
-//! One table has all that are supported. What it does not have is refused. Of the names of a query, only those that begin with
-//! `x-` are ignored.
+//! One table has all that are supported. What it does not have is refused. A read ignores names in its query that ask for no
+//! other operation, such as `?v=4`. A write ignores only those that begin with `x-`.
 
 use dfs_client::v1::AccessSetting;
 use http::{HeaderName, Method};
@@ -152,10 +152,7 @@ const fn row(
     Row { method, place, needs, takes, operation }
 }
 
-// With `bucket`, `key` and `etag` a browser comes here from a form. `metadata` is a wish of MinIO's client for more than S3
-// has in lists. S3 takes it too, and lists what it always does.
-const LIST: &[&str] =
-    &["prefix", "delimiter", "marker", "max-keys", "encoding-type", "bucket", "key", "etag", "metadata"];
+const LIST: &[&str] = &["prefix", "delimiter", "marker", "max-keys", "encoding-type", "metadata"];
 const LIST_V2: &[&str] = &[
     "prefix",
     "delimiter",
@@ -179,10 +176,6 @@ const READ: &[&str] = &[
     "response-content-language",
     "response-content-type",
     "response-expires",
-    // With these a browser comes here from a form.
-    "bucket",
-    "key",
-    "etag",
 ];
 
 /// The first row that fits counts, so rows that need more names stand first.
@@ -261,10 +254,12 @@ pub fn operation(
     let fits = |row: &&Row| row.method == method && row.place == place && row.needs.iter().all(has);
     let row = ROWS.iter().find(fits);
     let known = |name: &str| row.is_some_and(|row| row.needs.contains(&name) || row.takes.contains(&name));
-    let other = query.iter().map(|(name, _)| name.as_str()).find(|name| !known(name) && !is_signers(name));
+    let reads = [Method::GET, Method::HEAD].contains(method);
+    let is_ignored = |name: &str| is_signers(name) || (reads && !changes_read(place, name));
+    let other = query.iter().map(|(name, _)| name.as_str()).find(|name| !known(name) && !is_ignored(name));
     if let Some(name) = other {
         let setting = absent::setting_of(method, place, name)?;
-        let alone = query.iter().all(|(known, _)| known == name || known == "versionId" || is_signers(known));
+        let alone = query.iter().all(|(known, _)| known == name || known == "versionId" || is_ignored(known));
         if alone && *method == Method::DELETE {
             return Ok(Operation::DeleteSetting);
         }
@@ -283,6 +278,13 @@ pub fn operation(
         }
         None => Err(S3Error::new("MethodNotAllowed", "S3 has no such method for this path")),
     }
+}
+
+/// Whether a read that ignored this name would answer another question than its caller asks.
+fn changes_read(place: Place, name: &str) -> bool {
+    // A client that lists a bucket by its host name would take the list of buckets for an empty bucket.
+    let lists_objects = place == Place::Service && [LIST, LIST_V2].iter().any(|names| names.contains(&name));
+    lists_objects || absent::is_subresource(place, name) || ROWS.iter().any(|row| row.needs.contains(&name))
 }
 
 /// Whether this name belongs to a presigned URL, or is a program's own. S3 ignores names that begin with `x-`.
@@ -322,7 +324,10 @@ mod tests {
         for (line, want) in [
             ("GET /", Operation::ListBuckets),
             ("GET /?x-id=ListBuckets&max-buckets=3", Operation::ListBuckets),
+            ("GET /?bucket-region=us-east-1", Operation::ListBuckets),
             ("GET /photos", Operation::ListObjects),
+            ("GET /photos?lifecycle&withUpdatedAt=true", Operation::GetLifecycle),
+            ("HEAD /photos/font.woff?v=4&events", Operation::GetObject),
             ("GET /photos?x-source=backup", Operation::ListObjects),
             ("GET /photos/?prefix=a&delimiter=%2F&max-keys=0", Operation::ListObjects),
             ("GET /photos?list-type=2&encoding-type=url&fetch-owner=true", Operation::ListObjectsV2),
@@ -379,8 +384,13 @@ mod tests {
             ("POST /photos/a?select&select-type=2", "NotImplemented"),
             ("GET /photos/a?torrent", "NotImplemented"),
             ("POST /photos", "RequestIsNotMultiPartContent"),
-            ("GET /photos?colour=red", "InvalidArgument"),
-            ("GET /photos?acl&prefix=a", "InvalidArgument"),
+            ("GET /photos?events=s3:ObjectCreated:*&ping=10", "NotImplemented"),
+            ("GET /photos?inventory&id=1", "NotImplemented"),
+            ("GET /photos?acl&policy", "InvalidArgument"),
+            ("GET /?list-type=2", "InvalidArgument"),
+            ("GET /?delimiter=/", "InvalidArgument"),
+            ("PUT /photos/a?v=4", "InvalidArgument"),
+            ("DELETE /photos/a?versionid=4", "InvalidArgument"),
             ("PUT /photos/a?uploads", "InvalidArgument"),
             ("DELETE /photos?prefix=a", "InvalidArgument"),
             ("DELETE /", "MethodNotAllowed"),

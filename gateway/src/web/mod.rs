@@ -239,15 +239,18 @@ fn at_version(file: FileRef, version: Option<String>) -> Result<FileRef, Fault> 
     Ok(file.at_version(version.get()))
 }
 
-/// The values of these parameters. All others are refused, because a misspelt one would change what is done.
+/// The values of these parameters. A read ignores all others, such as the `?v=4` of a web page. A change refuses them,
+/// because a misspelt one would change what is done.
 fn query<const N: usize>(head: &Parts, names: [&str; N]) -> Result<[Option<String>; N], Fault> {
     let given = percent::query(head.uri.query().unwrap_or_default());
     let given = given.ok_or_else(|| Fault::malformed("the query cannot be decoded"))?;
     let mut found = [const { None }; N];
     for (name, value) in given {
-        let place = names.iter().position(|known| *known == name);
-        let place = place.ok_or_else(|| Fault::malformed(format!("there is no parameter {name:?} here")))?;
-        found[place] = Some(value);
+        match names.iter().position(|known| *known == name) {
+            Some(place) => found[place] = Some(value),
+            None if head.method.is_safe() => {}
+            None => return Err(Fault::malformed(format!("there is no parameter {name:?} here"))),
+        }
     }
     Ok(found)
 }

@@ -154,16 +154,20 @@ impl Signed {
     }
 
     /// The name in the query that says which operation this is; empty if there is none. None: S3 does not have it, or there
-    /// are two.
+    /// are two. A read ignores names that S3 does not have.
     fn operation(&self) -> Option<&str> {
-        let mut found = "";
+        let (mut found, reads) = ("", ["GET", "HEAD"].contains(&self.method.as_str()));
         for name in self.query.iter().map(|(name, _)| name.as_str()) {
             if OF_BUCKETS.contains(&name) || OF_OBJECTS.contains(&name) || OPERATIONS.contains(&name) {
                 if !found.is_empty() {
                     return None;
                 }
                 found = name;
-            } else if !PARAMETERS.contains(&name) && !is_header(name) && !name.starts_with("response-") {
+            } else if !(reads
+                || PARAMETERS.contains(&name)
+                || is_header(name)
+                || name.starts_with("response-"))
+            {
                 return None;
             }
         }
@@ -403,6 +407,7 @@ mod tests {
             ("POST /photos?delete", ("photos", "a", History), ("photos", "", Manage)),
             ("POST /photos?delete", ("photos", "", List), ("photos", "a", Read)),
             ("GET /photos/a", ("photos", "a", Read), ("photos", "b", Read)),
+            ("GET /photos/a?v=4", ("photos", "a", Read), ("photos", "a", Write)),
             ("GET /photos/a", ("photos", "a", History), ("photos", "a", Write)),
             ("HEAD /photos/a/", ("photos", "a/", Read), ("photos", "a", Read)),
             (
