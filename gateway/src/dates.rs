@@ -19,6 +19,11 @@ pub fn iso(unix_ms: u64) -> String {
     at(unix_ms).format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string()
 }
 
+/// The same in whole seconds, as [`http`] has them. Tools compare the time in a list with that in a header.
+pub fn last_modified(unix_ms: u64) -> String {
+    iso(unix_ms / 1000 * 1000)
+}
+
 /// What [`http`] writes, in milliseconds since 1970. Python's library for mails writes the zone as a number.
 pub fn read_http(text: &str) -> Option<u64> {
     let (time, zone) = text.trim().rsplit_once(' ')?;

@@ -161,7 +161,7 @@ fn about_content(info: &FileInfo) -> BTreeMap<String, String> {
 fn write(document: &mut Writer, element: &str, tag: &EntityTag, unix_ms: u64) {
     let unix_ms = if unix_ms == 0 { SystemClock::default().unix_millis() } else { unix_ms };
     document.open_answer(element);
-    document.text("LastModified", &dates::iso(unix_ms));
+    document.text("LastModified", &dates::last_modified(unix_ms));
     document.text("ETag", &etag::quoted(tag));
 }
 

@@ -112,7 +112,7 @@ impl<'r> Asked<'r> {
     /// What is listed of an object.
     pub fn file(&self, document: &mut Writer, info: &FileInfo, owner: bool) {
         self.key(document, "Key", key_of(&info.path));
-        document.text("LastModified", &dates::iso(info.updated_unix_ms));
+        document.text("LastModified", &dates::last_modified(info.updated_unix_ms));
         document.text("ETag", &etag::quoted(&etag::of(info)));
         document.text("Size", &info.size.to_string());
         document.text("StorageClass", "STANDARD");
@@ -174,14 +174,12 @@ pub fn fold<'k>(key: &'k str, prefix: &str, delimiter: &str) -> Option<&'k str> 
     key.get(..prefix.len() + rest.find(delimiter)? + delimiter.len())
 }
 
-/// The key behind which a list goes on. A client can give the last prefix of a page, and then means: behind all keys that begin
-/// with it. Otherwise it would get that prefix again and again.
+/// The key behind which a list goes on. A common prefix sorts before its keys, so a list that begins at it or at one of them
+/// does not have it, and goes on behind all of them.
 pub fn behind(after: &str, prefix: &str, delimiter: &str) -> String {
-    if fold(after, prefix, delimiter) != Some(after) {
-        return after.to_owned();
-    }
+    let Some(common) = fold(after, prefix, delimiter) else { return after.to_owned() };
     // The last key that can begin with it.
-    let mut last = after.to_owned();
+    let mut last = common.to_owned();
     for character in ['\u{10ffff}', '\u{ffff}', '\u{7ff}', '\u{7f}'] {
         while last.len() + character.len_utf8() <= MAX_KEY_BYTES {
             last.push(character);
@@ -248,16 +246,12 @@ mod tests {
 
     #[test]
     fn a_marker_that_is_a_prefix_stands_for_all_its_keys() {
-        for (after, prefix, delimiter) in [
-            ("", "", "/"),
-            ("a", "", "/"),
-            ("a/b", "", "/"),
-            ("a/", "a/", "/"),
-            ("a/", "", ""),
-            ("b/", "a/", "/"),
-        ] {
+        for (after, prefix, delimiter) in
+            [("", "", "/"), ("a", "", "/"), ("a/", "a/", "/"), ("a/", "", ""), ("b/", "a/", "/")]
+        {
             assert_eq!(behind(after, prefix, delimiter), after, "{after} {prefix} {delimiter}");
         }
+        assert_eq!(behind("a/1", "", "/"), behind("a/", "", "/"));
         for (after, prefix, delimiter) in [("a/", "", "/"), ("a/b/", "a/", "/"), ("cab", "c", "ab")] {
             let last = behind(after, prefix, delimiter);
             assert!(last.starts_with(after) && last.len() == MAX_KEY_BYTES);

@@ -167,7 +167,7 @@ pub async fn parts(request: &Request) -> Result<Response, S3Error> {
 fn write_part(document: &mut Writer, part: &PartInfo) {
     document.open("Part");
     document.text("PartNumber", &part.number.to_string());
-    document.text("LastModified", &dates::iso(part.unix_ms));
+    document.text("LastModified", &dates::last_modified(part.unix_ms));
     document.text("ETag", &part.etag.as_ref().map(etag::quoted).unwrap_or_default());
     document.text("Size", &part.size.to_string());
     if let Some(checksum) = &part.checksum {
