@@ -11,7 +11,8 @@
 //! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers that ask for such things.
 //! - [`versioning`]: whether a bucket keeps all versions. [`list_versions`]: lists them. [`versions`]: how they are named.
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
-//! - [`own_headers`]: what users say of their objects. [`attributes`]: what is known of an object.
+//! - [`own_headers`]: what users say of their objects, in `encoded_words` if it is not ASCII.
+//! - [`attributes`]: what is known of an object.
 //! - [`error`]: what goes wrong, in the words of S3. [`xml`]: its documents, in and out.
 
 pub mod absent;
@@ -23,6 +24,7 @@ pub mod complete;
 pub mod copy;
 pub mod cors;
 pub mod delete_many;
+mod encoded_words;
 pub mod error;
 pub mod kept_parts;
 pub mod lifecycle;

@@ -7,6 +7,7 @@ use dfs_client::v1::FileInfo;
 use dfs_types::limits::MAX_USER_METADATA_BYTES;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
+use super::encoded_words;
 use super::error::S3Error;
 use super::kept_parts::MAX_KEPT_BYTES;
 use crate::content::headers;
@@ -35,7 +36,8 @@ pub fn kept(given: &HeaderMap) -> Result<(String, BTreeMap<String, String>), S3E
     let mut bytes = 0;
     for name in given.keys() {
         let Some(own) = name.as_str().strip_prefix(OWN).filter(|own| !own.is_empty()) else { continue };
-        let value = given.get_all(name).iter().map(signed::text).collect::<Vec<_>>().join(",");
+        let values = given.get_all(name).iter().map(|value| encoded_words::decode(&signed::text(value)));
+        let value = values.collect::<Vec<_>>().join(",");
         bytes += own.len() + value.len();
         kept.insert(headers::own(own), value);
     }
@@ -57,7 +59,7 @@ pub fn show(info: &FileInfo, answer: &mut HeaderMap) {
         let Some(own) = headers::shown(name) else { continue };
         let name = HeaderName::try_from(format!("{OWN}{own}"));
         // Other programs can write what no header can have.
-        let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value.as_bytes())) else {
+        let (Ok(name), Ok(value)) = (name, HeaderValue::try_from(encoded_words::encode(value))) else {
             missing += 1;
             continue;
         };
