@@ -16,6 +16,9 @@ use crate::dates;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const CONFIGURATION: &str = "LifecycleConfiguration";
+/// Which objects are too small for another storage class. There is none, but Terraform waits until it reads S3's default.
+const MINIMUM_SIZE: (&str, &str) =
+    ("x-amz-transition-default-minimum-object-size", "all_storage_classes_128K");
 
 fn malformed(why: &str) -> S3Error {
     S3Error::new("MalformedXML", why)
@@ -31,14 +34,21 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     document.open_answer(CONFIGURATION);
     rules.iter().for_each(|rule| write(&mut document, rule));
     document.close(CONFIGURATION);
-    Ok(document.into_response())
+    Ok(([MINIMUM_SIZE], document).into_response())
 }
 
 /// PUT ?lifecycle.
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
+    let (header, usual) = MINIMUM_SIZE;
+    if request.header(header).is_some_and(|asked| asked != usual) {
+        return Err(S3Error::new(
+            "NotImplemented",
+            format!("the header {header} can only be {usual:?} here"),
+        ));
+    }
     let rules = read(&request.document(body).await?)?;
     request.client().set_lifecycle(&request.address.bucket, &rules).await?;
-    Ok(StatusCode::OK.into_response())
+    Ok([MINIMUM_SIZE].into_response())
 }
 
 /// DELETE ?lifecycle.
@@ -105,7 +115,8 @@ fn read_rule(element: &Element) -> Result<LifecycleRule, S3Error> {
         (None, Some(prefix)) if prefix.children.is_empty() => {
             (rule.prefix, rule.old_form) = (prefix.text.clone(), true);
         }
-        _ => return Err(malformed("a rule needs either a Filter or a Prefix")),
+        (None, None) => {}
+        _ => return Err(malformed("a rule has a Filter or a Prefix, which is a text, and not both")),
     }
     for action in &element.children {
         match action.name.as_str() {
@@ -364,7 +375,8 @@ mod tests {
     fn what_cannot_be_done_is_refused() {
         for (inside, code) in [
             ("<Prefix/><Status>enabled</Status>", "MalformedXML"),
-            ("<Status>Enabled</Status>", "MalformedXML"),
+            ("<Status>Enabled</Status><Prefix/><Filter/>", "MalformedXML"),
+            ("<Status>Enabled</Status><Fliter><Prefix>tmp/</Prefix></Fliter>", "NotImplemented"),
             ("<Prefix/><Status>Enabled</Status><Expiration><Days>0</Days></Expiration>", "InvalidArgument"),
             (
                 "<Prefix/><Status>Enabled</Status><Expiration><Date>2030-01-01T01:00:00Z</Date></Expiration>",

@@ -44,6 +44,16 @@ fn read(document: &Element) -> Result<Versioning, S3Error> {
     if text("MfaDelete").is_some_and(|says| says != "Disabled") {
         return Err(S3Error::new("NotImplemented", "MFA delete is not supported"));
     }
+    let asks_nothing = |part: &Element| match part.name.as_str() {
+        "Status" | "MfaDelete" => true,
+        "MFADelete" => part.text.trim() == "Disabled",
+        "ExcludeFolders" => part.text.trim() == "false",
+        _ => false,
+    };
+    if let Some(other) = document.children.iter().find(|part| !asks_nothing(part)) {
+        let message = format!("{} is not supported: versioning holds for the whole bucket", other.name);
+        return Err(S3Error::new("NotImplemented", message));
+    }
     match text("Status") {
         Some("Enabled") => Ok(Versioning::On),
         Some("Suspended") => Ok(Versioning::Suspended),
@@ -72,6 +82,12 @@ mod tests {
         }
         let with_factor = "<MfaDelete>Enabled</MfaDelete><Status>Enabled</Status>";
         assert_eq!(check(with_factor), Err("NotImplemented"));
+        for part in [
+            "<ExcludedPrefixes><Prefix>tmp/</Prefix></ExcludedPrefixes>",
+            "<ExcludeFolders>true</ExcludeFolders>",
+        ] {
+            assert_eq!(check(&format!("<Status>Enabled</Status>{part}")), Err("NotImplemented"), "{part}");
+        }
         let other = Element::read(b"<Other><Status>Enabled</Status></Other>").unwrap();
         assert_eq!(read(&other).map_err(|error| error.code()), Err("MalformedXML"));
     }
