@@ -62,6 +62,8 @@ async fn a_file_is_read_by_its_cid_while_it_is_published() {
     assert_eq!(get(&bench, &path, "cache-control: only-if-cached\r\n").await.status, 412);
     assert_eq!(publish(&bench, "f", &content).await, file.cid());
 
+    let named = get(&bench, &format!("{path}?filename=style.css"), "").await;
+    assert_eq!(named.header("content-type"), Some("text/css; charset=utf-8"), "it was stored as text/plain");
     let whole = get(&bench, &path, "").await;
     assert!(whole.status == 200 && whole.body == content, "{}", whole.status);
     let etag = format!("\"{}\"", file.cid());

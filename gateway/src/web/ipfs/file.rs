@@ -37,15 +37,15 @@ pub async fn answer(head: &Parts, file: &File, name: &str, etag: &str) -> Result
     Ok(response)
 }
 
-/// The content type of a file. The one that was given when the file was stored counts first, and then the one that its name
-/// tells. Only if there is neither, the first bytes are read.
+/// The content type of a file. The name in the URL counts first, because equal content has one CID under all its names. Then
+/// comes the type with which one of those files was stored. Only if there is neither, the first bytes are read.
 async fn kind_of(file: &File, name: &str) -> Result<String, DfsError> {
+    if let Some(kind) = types::by_name(name) {
+        return Ok(kind.to_owned());
+    }
     let said = file.content_type();
     if !SAYS_NOTHING.contains(&said) {
         return Ok(said.to_owned());
-    }
-    if let Some(kind) = types::by_name(name) {
-        return Ok(kind.to_owned());
     }
     let (mut content, mut begin) = (file.read(0..types::LOOKED_AT).await?, BytesMut::new());
     while let Some(bytes) = content.next().await {

@@ -1,5 +1,4 @@
-//! What the content of a file is, so that browsers show it. Files that came through a gateway or `dfsctl` can say it
-//! themselves. Of all others the name tells it, and without a name the first bytes.
+//! What the content of a file is, so that browsers show it: by its name, or by its first bytes.
 
 use serde::de::IgnoredAny;
 
