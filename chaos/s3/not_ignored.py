@@ -72,13 +72,6 @@ def names_of_downloads(s3):
     assert signed("HEAD", f"/{BUCKET}/named").send()[1]["content-disposition"].encode("latin-1").decode() == name
 
 
-def tags_of_a_new_bucket(s3):
-    tags = b"<Tags><Tag><Key>a</Key><Value>1</Value></Tag></Tags>"
-    body = b"<CreateBucketConfiguration>%s</CreateBucketConfiguration>" % tags
-    assert answer(signed("PUT", "/with-tags", body=body)) == (501, "NotImplemented")
-    assert answer(lambda: s3.head_bucket(Bucket="with-tags"))[0] == 404
-
-
 def an_empty_version_id(s3):
     s3.put_object(Bucket=BUCKET, Key="versioned", Body=b"current")
     assert answer(lambda: s3.delete_object(Bucket=BUCKET, Key="versioned", VersionId="")) == (400, "InvalidArgument")
@@ -128,7 +121,6 @@ def main():
     step(a_part_of_a_file, s3)
     step(dates_of_writes, s3)
     step(names_of_downloads, s3)
-    step(tags_of_a_new_bucket, s3)
     step(an_empty_version_id, s3)
     step(headers_in_a_url, s3)
     step(a_checksum_that_no_part_has, s3)

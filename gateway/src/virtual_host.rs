@@ -39,6 +39,16 @@ pub fn bucket(uri: &Uri, headers: &HeaderMap, domains: &[String]) -> Result<Opti
     Ok(bucket)
 }
 
+/// For a client that may have put its bucket into the host name, at a gateway that does not look there.
+pub const HINT: &str = "If the bucket is in the host name, use path-style addressing, or have the gateway's setting s3_hosts \
+                        name the domain";
+
+/// Whether the host name has a label before a domain.
+pub fn could_name_bucket(headers: &HeaderMap) -> bool {
+    let host = headers.get(HOST).map(|host| normalized(host.as_bytes())).unwrap_or_default();
+    host.contains('.') && host.parse::<std::net::Ipv4Addr>().is_err()
+}
+
 /// Of nested domains the longest counts, so a host that is itself a domain names no bucket.
 fn bucket_in(host: &[u8], domains: &[String]) -> Option<String> {
     let host = normalized(host);

@@ -76,6 +76,19 @@ pub fn allow_part(headers: &HeaderMap, info: &FileInfo) -> bool {
     }
 }
 
+/// The header to which a 412 is due. `reads`: then `If-None-Match` gives 304 instead.
+pub fn failed(headers: &HeaderMap, reads: bool) -> Option<&'static str> {
+    const ALL: [&str; 6] = [
+        "If-Match",
+        "If-Unmodified-Since",
+        "If-None-Match",
+        "If-Modified-Since",
+        "x-amz-if-match-last-modified-time",
+        "x-amz-if-match-size",
+    ];
+    ALL[..if reads { 2 } else { ALL.len() }].iter().copied().find(|name| headers.contains_key(*name))
+}
+
 /// Whether [`for_read`] or [`allow_part`] have anything to look at.
 pub fn has_any(headers: &HeaderMap) -> bool {
     const ALL: [&str; 5] = ["if-match", "if-none-match", "if-modified-since", UNCHANGED, "if-range"];

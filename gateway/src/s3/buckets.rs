@@ -9,8 +9,9 @@ use dfs_client::v1::{
     list_entry,
 };
 use dfs_client::{BucketOptions, Client, ErrorCode, Listing};
-use dfs_types::BucketName;
 use dfs_types::ids::hex;
+use dfs_types::limits::MAX_BUCKET_TAGS;
+use dfs_types::{BucketName, Tags};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use http::header::LOCATION;
@@ -18,8 +19,9 @@ use tokio::time::Instant;
 
 use super::error::S3Error;
 use super::request::Request;
+use super::tagging;
 use super::xml::Writer;
-use crate::dates;
+use crate::{dates, virtual_host};
 
 /// Buckets in one answer, as in S3.
 const MAX_BUCKETS: u32 = 10_000;
@@ -58,11 +60,15 @@ pub async fn list(request: &Request) -> Result<Response, S3Error> {
         document.open("Bucket");
         document.text("Name", &bucket.name);
         document.text("CreationDate", &dates::iso(bucket.created_unix_ms));
+        document.text("BucketRegion", &request.gateway.behaviour.region);
         document.close("Bucket");
     }
     document.close("Buckets");
     if let Some(last) = page.last().filter(|_| more) {
         document.text("ContinuationToken", &last.name);
+    }
+    if !prefix.is_empty() {
+        document.text("Prefix", prefix);
     }
     document.close("ListAllMyBucketsResult");
     Ok(document.into_response())
@@ -74,21 +80,7 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
     if !is_host_name(name) {
         return Err(S3Error::new("InvalidBucketName", "a new bucket needs a name that a host can have too"));
     }
-    let document = request.optional_document(body).await?;
-    let wanted = document.as_ref().and_then(|document| document.text_of("LocationConstraint"));
-    if wanted.is_some_and(|wanted| !["", region].contains(&wanted.trim())) {
-        let message = format!("all buckets of this cluster are in the region {region}");
-        return Err(S3Error::new("IllegalLocationConstraintException", message));
-    }
-    let tags = document.as_ref().and_then(|document| document.child("Tags"));
-    if tags.is_some_and(|tags| !tags.children.is_empty()) {
-        return Err(S3Error::new(
-            "NotImplemented",
-            "a new bucket has no tags: set them with PutBucketTagging",
-        ));
-    }
-    // The tree takes much more memory than the text did.
-    drop(document);
+    let tags = configuration(request, body).await?;
     let wants_lock = request.header("x-amz-bucket-object-lock-enabled").unwrap_or("false");
     let object_lock = match wants_lock.to_ascii_lowercase().as_str() {
         "false" => None,
@@ -115,7 +107,41 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
         }
         Err(error) => return Err(error.into()),
     }
+    if !tags.is_empty() {
+        request.client().set_bucket_tags(name, &tags).await?;
+    }
     Ok((StatusCode::OK, [(LOCATION, format!("/{name}"))]).into_response())
+}
+
+/// Reads the body of a CreateBucket, and returns the bucket's tags. Any region will do, because a cluster has only one.
+async fn configuration(request: &Request, body: Body) -> Result<Tags, S3Error> {
+    // With the bucket in a host name that the gateway does not know, the PUT of an object has the path of a bucket.
+    let may_be_object = virtual_host::could_name_bucket(request.headers());
+    let hinted = |error: S3Error| if may_be_object { error.with_hint(virtual_host::HINT) } else { error };
+    let Some(document) = request.optional_document(body).await.map_err(hinted)? else {
+        // Content-MD5 says nothing, because some libraries send it with every request.
+        let describes_content = |name: &str| {
+            ["x-amz-copy-source", "x-amz-trailer"].contains(&name)
+                || name.starts_with("x-amz-meta-")
+                || name.starts_with("x-amz-checksum-")
+        };
+        let is_object = request.asked("x-id") == Some("PutObject")
+            || request.headers().keys().any(|name| describes_content(name.as_str()));
+        return match may_be_object && is_object {
+            true => Err(hinted(S3Error::new(
+                "InvalidRequest",
+                "this puts an object, and its path names only a bucket",
+            ))),
+            false => Ok(Tags::new()),
+        };
+    };
+    if !document.name.starts_with("CreateBucket") {
+        return Err(hinted(S3Error::new("MalformedXML", "the body is not a CreateBucketConfiguration")));
+    }
+    if document.child("Location").or(document.child("Bucket")).is_some() {
+        return Err(S3Error::new("NotImplemented", "directory buckets are not supported"));
+    }
+    document.child("Tags").map_or(Ok(Tags::new()), |tags| tagging::of_set(tags, MAX_BUCKET_TAGS))
 }
 
 /// S3 allows no names that would be mistaken for an address, or that no host can have.

@@ -42,10 +42,16 @@ impl Source {
         request.check_owner("x-amz-source-expected-bucket-owner", bucket).await?;
         let names_version = version.is_some();
         let info = info(request.client(), versions::file(&path, version), names_version).await?;
-        if conditions::for_read(&conditions_of(request.headers()), &info) == Verdict::Content {
-            return Ok(Self { path, names_version, info });
-        }
-        Err(S3Error::new("PreconditionFailed", "the source is not the object that the request wants to copy"))
+        let given = conditions_of(request.headers());
+        let failed = match conditions::for_read(&given, &info) {
+            Verdict::Content => return Ok(Self { path, names_version, info }),
+            Verdict::Failed => conditions::failed(&given, true).unwrap_or_default(),
+            Verdict::NotModified if given.contains_key("if-none-match") => "If-None-Match",
+            Verdict::NotModified => "If-Modified-Since",
+        };
+        let error =
+            S3Error::new("PreconditionFailed", "the source is not the object that the request wants to copy");
+        Err(error.with("Condition", format!("{SOURCE}-{failed}")))
     }
 
     fn file(&self) -> FileRef {

@@ -24,7 +24,6 @@ const CODES: &[(&str, u16)] = &[
     ("BucketNotEmpty", 409),
     ("EntityTooLarge", 400),
     ("EntityTooSmall", 400),
-    ("IllegalLocationConstraintException", 400),
     ("IllegalVersioningConfigurationException", 400),
     ("IncompleteBody", 400),
     ("InternalError", 500),
@@ -82,8 +81,8 @@ pub struct S3Error {
     message: String,
     /// The path that was asked for.
     resource: String,
-    /// How long the object is, if it has none of the bytes that were asked for.
-    object_size: Option<u64>,
+    /// Further elements of the document, such as `Condition`, with their texts.
+    details: Vec<(&'static str, String)>,
     /// The version id of the delete marker that is there instead of an object. Empty: there is none.
     delete_marker: String,
 }
@@ -96,7 +95,7 @@ impl S3Error {
             code,
             message: message.into(),
             resource: String::new(),
-            object_size: None,
+            details: Vec::new(),
             delete_marker: String::new(),
         }
     }
@@ -113,8 +112,17 @@ impl S3Error {
         Self { resource: resource.into(), ..self }
     }
 
-    pub fn with_object_size(self, bytes: u64) -> Self {
-        Self { object_size: Some(bytes), ..self }
+    /// Adds an element to the document, unless it has one of this name.
+    pub fn with(mut self, element: &'static str, text: impl Into<String>) -> Self {
+        if self.details.iter().all(|(known, _)| *known != element) {
+            self.details.push((element, text.into()));
+        }
+        self
+    }
+
+    /// Adds a sentence for people.
+    pub fn with_hint(self, hint: &str) -> Self {
+        Self { message: format!("{}. {hint}", self.message), ..self }
     }
 
     pub fn with_delete_marker(self, version_id: String) -> Self {
@@ -132,9 +140,7 @@ impl S3Error {
         document.text("Code", self.code);
         document.text("Message", &self.message);
         document.text("Resource", &self.resource);
-        if let Some(bytes) = self.object_size {
-            document.text("ActualObjectSize", &bytes.to_string());
-        }
+        self.details.iter().for_each(|(element, text)| document.text(element, text));
         if let Some(id) = id {
             document.text("RequestId", id.as_str());
         }

@@ -54,7 +54,7 @@ use http::{HeaderValue, Method};
 use server_kit::request_id;
 
 use crate::signed::{caller, caller_of_one_call};
-use crate::{Gateway, percent, telemetry};
+use crate::{Gateway, percent, telemetry, virtual_host};
 
 use address::Address;
 use error::S3Error;
@@ -71,7 +71,16 @@ async fn answer(State(gateway): State<Gateway>, request: axum::extract::Request)
     let path = head.uri.path().to_owned();
     let page = cors::page(&gateway, &head);
     let mut name = None;
-    let answer = serve(gateway.clone(), head, body, &mut name).await;
+    let may_be_hosted = gateway.behaviour.hosts.is_empty() && virtual_host::could_name_bucket(&head.headers);
+    let answer = serve(gateway.clone(), head, body, &mut name).await.map_err(|error| {
+        let names_nothing = ["NoSuchBucket", "InvalidBucketName"].contains(&error.code());
+        let is_for_bucket = path == "/" && ["MethodNotAllowed", "InvalidArgument"].contains(&error.code());
+        if may_be_hosted && (names_nothing || is_for_bucket) {
+            error.with_hint(virtual_host::HINT)
+        } else {
+            error
+        }
+    });
     let mut answer = answer.unwrap_or_else(|error| error.about(path).into_response());
     if let Some((page, bucket)) = page {
         crate::cors::show(&gateway, &bucket, &page, answer.headers_mut()).await;
@@ -116,7 +125,7 @@ async fn serve(
     let answer = check_and_run(operation, &request, body).await;
     // Whatever else went wrong does not matter to somebody whose signature is not good.
     request.caller.check(&request.head)?;
-    answer
+    answer.map_err(|error| request.described(error))
 }
 
 async fn check_and_run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {

@@ -129,7 +129,10 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     };
     if answer.status() == StatusCode::RANGE_NOT_SATISFIABLE {
         let error = S3Error::new("InvalidRange", "the object has no such bytes").about(request.path());
-        let mut refusal = error.with_object_size(info.size).into_response();
+        let mut refusal = error
+            .with("RangeRequested", request.header("range").unwrap_or_default())
+            .with("ActualObjectSize", info.size.to_string())
+            .into_response();
         // It says how long the object is, too.
         if let Some(range) = answer.headers_mut().remove(CONTENT_RANGE) {
             refusal.headers_mut().insert(CONTENT_RANGE, range);

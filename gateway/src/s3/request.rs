@@ -21,10 +21,10 @@ use super::route::{self, Query};
 use super::versions;
 use super::xml::Element;
 use crate::Gateway;
-use crate::content::checksums;
 use crate::content::digests::{Digests, Wanted};
 use crate::content::document;
 use crate::content::store::Claims;
+use crate::content::{checksums, conditions};
 use crate::fault::Fault;
 use crate::signed::{Caller, Incoming};
 
@@ -171,6 +171,25 @@ impl Request {
         digests.update(&document.bytes);
         claims.check(&digests.finish(), &incoming)?;
         Ok(document.bytes)
+    }
+
+    /// Adds what S3 says of the request in an error of this kind.
+    pub fn described(&self, error: S3Error) -> S3Error {
+        let asked = |name| self.asked(name).unwrap_or_default();
+        match error.code() {
+            "NoSuchBucket" if !self.headers().contains_key(super::copy::SOURCE) => {
+                error.with("BucketName", &self.address.bucket)
+            }
+            "NoSuchKey" if !self.headers().contains_key(super::copy::SOURCE) => {
+                error.with("Key", &self.address.key)
+            }
+            "NoSuchUpload" => error.with("UploadId", asked("uploadId")),
+            "PreconditionFailed" => match conditions::failed(self.headers(), self.head.method.is_safe()) {
+                Some(header) => error.with("Condition", header),
+                None => error,
+            },
+            _ => error,
+        }
     }
 
     /// Compares the owner of a bucket with the one that a header names, if it is there.

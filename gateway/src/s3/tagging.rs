@@ -42,8 +42,18 @@ pub fn in_header(document: &Element) -> Result<String, S3Error> {
 /// # Errors
 /// `MalformedXML`, `InvalidTag`.
 pub fn of_document(document: &Element, most: usize) -> Result<Tags, S3Error> {
-    let malformed = || S3Error::new("MalformedXML", "the body is not a list of tags");
-    let set = document.child("TagSet").filter(|_| document.name == "Tagging").ok_or_else(malformed)?;
+    of_set(document.child("TagSet").filter(|_| document.name == "Tagging").ok_or_else(malformed)?, most)
+}
+
+fn malformed() -> S3Error {
+    S3Error::new("MalformedXML", "the body is not a list of tags")
+}
+
+/// The same for the element that holds the tags.
+///
+/// # Errors
+/// `MalformedXML`, `InvalidTag`.
+pub fn of_set(set: &Element, most: usize) -> Result<Tags, S3Error> {
     let pair = |tag: &Element| Some((tag.text_of("Key")?.to_owned(), tag.text_of("Value")?.to_owned()));
     let pairs: Option<Vec<_>> = set.all("Tag").map(pair).collect();
     checked(pairs.ok_or_else(malformed)?, most)
@@ -79,20 +89,25 @@ fn shown(tags: &Tags) -> Response {
 /// GET ?tagging of an object.
 pub async fn get(request: &Request) -> Result<Response, S3Error> {
     let tags = request.client().tags(request.file()?).await;
-    Ok(shown(&tags.map_err(|error| versions::refusal(request, error))?))
+    Ok(of_version(request, shown(&tags.map_err(|error| versions::refusal(request, error))?)))
 }
 
 /// PUT ?tagging of an object.
 pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
     let tags = of_document(&request.document(body).await?, MAX_TAGS)?;
     set(request, &tags).await?;
-    Ok(StatusCode::OK.into_response())
+    Ok(of_version(request, StatusCode::OK.into_response()))
 }
 
 /// DELETE ?tagging of an object.
 pub async fn delete(request: &Request) -> Result<Response, S3Error> {
     set(request, &Tags::new()).await?;
-    Ok(StatusCode::NO_CONTENT.into_response())
+    Ok(of_version(request, StatusCode::NO_CONTENT.into_response()))
+}
+
+fn of_version(request: &Request, mut answer: Response) -> Response {
+    versions::show(request.asked("versionId").unwrap_or_default(), answer.headers_mut());
+    answer
 }
 
 async fn set(request: &Request, tags: &Tags) -> Result<(), S3Error> {

@@ -112,7 +112,7 @@ pub fn absent(request: &Request, fault: Fault) -> Result<Response, S3Error> {
         Fault::Cluster(error) if error.code == ErrorCode::NotFound => refusal(request, error),
         fault => return Err(fault.into()),
     };
-    let mut answer = error.about(request.path()).into_response();
+    let mut answer = request.described(error).about(request.path()).into_response();
     // Without a delete marker S3 leaves this out, and some programs want to read it.
     answer.headers_mut().entry(DELETE_MARKER).or_insert(HeaderValue::from_static("false"));
     Ok(answer)

@@ -195,7 +195,8 @@ impl Session {
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (bucket, _) = self.bucket_to_write(&name, Action::Manage).await?;
-        self.ticket_changes(&name, "tagging")?;
+        // CreateBucket can bring tags, in a body that the ticket says nothing about.
+        self.ticket_changes(&name, "tagging").or_else(|_| self.ticket_changes(&name, "create"))?;
         let given = request.tags.into_iter().collect();
         let kind = Kind::SetBucketTags(v1::SetBucketTags {
             name: name.to_string(),
