@@ -19,7 +19,7 @@
 //! quotes it is also the ETag, as in the REST interface. The cluster decides conditional puts, copies and renames in
 //! one step. Copies send no content, and a rename keeps the history. Files that were deleted or replaced can be read by
 //! their version for the bucket's keep time. Attributes are encrypted and become the content type and the user
-//! metadata. Tags are refused as not implemented.
+//! metadata. Tags become those of the file. The folder markers of S3 tools show as common prefixes, and not as objects.
 //!
 //! # Memory
 //! A transfer holds at most the client's `memory_bytes`. In addition, parts of a multipart upload stay in memory until

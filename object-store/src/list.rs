@@ -32,7 +32,7 @@ impl DfsObjectStore {
         self.client
             .list_all(listing)
             .map(move |entry| match entry.map_err(|failed| error(failed, bucket.clone()))?.kind {
-                Some(Kind::File(info)) => object(&info).map(Some),
+                Some(Kind::File(info)) => object(&info),
                 Some(Kind::CommonPrefix(_)) | None => Ok(None),
             })
             .try_filter_map(futures::future::ok)
@@ -81,7 +81,7 @@ impl PaginatedListStore for DfsObjectStore {
 
 fn add(to: &mut ListResult, kind: Option<Kind>) -> Result<()> {
     match kind {
-        Some(Kind::File(info)) => to.objects.push(object(&info)?),
+        Some(Kind::File(info)) => to.objects.extend(object(&info)?),
         Some(Kind::CommonPrefix(prefix)) => {
             to.common_prefixes.push(location(prefix.strip_suffix(DELIMITER).unwrap_or(&prefix))?);
         }
@@ -90,10 +90,14 @@ fn add(to: &mut ListResult, kind: Option<Kind>) -> Result<()> {
     Ok(())
 }
 
-fn object(info: &FileInfo) -> Result<ObjectMeta> {
+/// None: it is the empty object with which S3 tools make a folder exist.
+fn object(info: &FileInfo) -> Result<Option<ObjectMeta>> {
+    if info.size == 0 && info.path.ends_with(DELIMITER) {
+        return Ok(None);
+    }
     let key = info.path.strip_prefix('/').and_then(|path| path.split_once('/')).map(|(_, key)| key);
     let key = key.ok_or_else(|| generic(format!("{:?} is not the path of a file", info.path)))?;
-    meta::object_meta(location(key)?, info)
+    meta::object_meta(location(key)?, info).map(Some)
 }
 
 /// The location for a key. Fails if the location would mean another key.

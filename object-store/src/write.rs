@@ -12,8 +12,8 @@ use object_store::{
 };
 use tokio_util::io::StreamReader;
 
-use crate::error::{error, taken};
-use crate::{DfsObjectStore, STORE, attributes, meta};
+use crate::error::{error, generic, taken};
+use crate::{DfsObjectStore, attributes, meta};
 
 /// Payloads with several pieces are joined up to this size. Longer ones are streamed.
 const JOIN_BYTES: usize = 1 << 20;
@@ -87,13 +87,13 @@ fn changed(failed: dfs_client::DfsError, create: bool, from: &Path, to: &Path) -
     error(failed, from.to_string())
 }
 
-/// The options of the SDK for these attributes. Tags are refused: they are set with the SDK.
+/// The options of the SDK for these attributes and tags.
 pub(crate) fn put_options(attributes: &Attributes, tags: &TagSet) -> Result<dfs_client::PutOptions> {
-    if !tags.is_empty() {
-        return Err(Error::NotImplemented { operation: "tags".into(), implementer: STORE.into() });
-    }
+    let tags =
+        dfs_types::percent::query(tags.encoded()).ok_or_else(|| generic("the tags cannot be decoded"))?;
+    let tags = tags.into_iter().collect();
     let (content_type, user_metadata) = attributes::stored(attributes)?;
-    Ok(dfs_client::PutOptions { content_type, user_metadata, ..Default::default() })
+    Ok(dfs_client::PutOptions { content_type, user_metadata, tags, ..Default::default() })
 }
 
 /// A single piece is used as it is. Several are joined if they are small, and read one by one otherwise.
@@ -133,12 +133,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tags_are_refused_rather_than_lost() {
+    fn tags_are_passed_on_as_they_were_given() {
         let mut tags = TagSet::default();
-        tags.push("a", "b");
-        let refused = put_options(&Attributes::new(), &tags).err();
-        assert!(matches!(refused, Some(Error::NotImplemented { .. })));
-        assert!(put_options(&Attributes::new(), &TagSet::default()).is_ok());
+        tags.push("a b", "c+d=é");
+        let passed = put_options(&Attributes::new(), &tags).unwrap().tags;
+        assert_eq!(passed.into_iter().collect::<Vec<_>>(), [("a b".to_owned(), "c+d=é".to_owned())]);
+        assert!(put_options(&Attributes::new(), &TagSet::default()).unwrap().tags.is_empty());
     }
 
     #[test]

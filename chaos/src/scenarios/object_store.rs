@@ -200,11 +200,20 @@ async fn changes_say_what_they_found(store: Arc<DfsObjectStore>) -> Result<()> {
     ensure!(names(&store).await? == ["b", "c"]);
     let tagged: PutOptions = {
         let mut tags = TagSet::default();
-        tags.push("team", "blue");
+        tags.push("team", "blue = ü+");
         tags.into()
     };
-    let refused = store.put_opts(&a, "a".into(), tagged).await;
-    ensure!(matches!(refused, Err(Error::NotImplemented { .. })), "tags: {refused:?}");
+    store.put_opts(&a, "a".into(), tagged).await?;
+    let tags = store.client().tags(format!("/{}/a", store.bucket()).as_str()).await?;
+    ensure!(tags == [("team".to_owned(), "blue = ü+".to_owned())].into(), "{tags:?}");
+
+    for marker in ["t/", "t/empty/"] {
+        store.client().put(&format!("/{}/{marker}", store.bucket()), Vec::new(), Default::default()).await?;
+    }
+    store.put(&Path::from("t/a"), "a".into()).await?;
+    ensure!(names(&store).await? == ["a", "b", "c", "t/a"], "a folder marker is no object");
+    let folder = store.list_with_delimiter(Some(&Path::from("t"))).await?;
+    ensure!(folder.objects.len() == 1 && folder.common_prefixes == [Path::from("t/empty")], "{folder:?}");
     Ok(())
 }
 

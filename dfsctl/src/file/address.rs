@@ -68,6 +68,11 @@ impl std::fmt::Display for Address {
     }
 }
 
+/// Whether this is the empty object with which S3 tools make a folder exist: its key ends with a slash.
+pub(crate) fn is_folder_marker(info: &dfs_client::v1::FileInfo) -> bool {
+    info.size == 0 && info.path.ends_with('/') && !info.deleted
+}
+
 /// The last name of a local path: `None` for `.`, `..`, `/` and `dir/.`, whose content is meant.
 pub(crate) fn local_name(path: &Path) -> Option<&OsStr> {
     // `Path::file_name` ignores a trailing `/.`, which for cp means "the content of".

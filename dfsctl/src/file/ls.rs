@@ -6,7 +6,7 @@ use dfs_client::{Client, ErrorCode, FileRef, Listing, v1};
 use futures::TryStreamExt;
 use serde_json::{Value, json};
 
-use super::address::Address;
+use super::address::{Address, is_folder_marker};
 use crate::{CliError, Context, Exit, format};
 
 /// List buckets, or files
@@ -89,7 +89,11 @@ async fn list(
             Some(v1::list_entry::Kind::File(info)) => {
                 let key = Address::parse(&info.path)?.key;
                 let name = key.strip_prefix(&prefix).unwrap_or(&key).to_owned();
-                printer.file(&info, &name)?;
+                match is_folder_marker(&info) {
+                    true if name.is_empty() => {}
+                    true => printer.directory(&address.bucket, &key, &name)?,
+                    false => printer.file(&info, &name)?,
+                }
             }
             Some(v1::list_entry::Kind::CommonPrefix(path)) => {
                 // Prefixes come as a part of the key or with the bucket in front.

@@ -1,10 +1,10 @@
 //! `dfsctl rm`.
 
-use dfs_client::{ErrorCode, FileRef, Listing, v1};
-use futures::TryStreamExt;
+use dfs_client::{Client, ErrorCode, FileRef, Listing, v1};
+use futures::{StreamExt, TryStreamExt};
 use serde_json::json;
 
-use super::address::Address;
+use super::address::{Address, is_folder_marker};
 use super::batch::{Failure, run_all};
 use super::not_found::{explained, nothing_under};
 use crate::{CliError, Context};
@@ -38,13 +38,25 @@ pub(crate) struct RmArgs {
     if_version: Option<u64>,
 }
 
+/// Whether a folder marker is all that is at this address. Then it goes without -r, as with rmdir.
+async fn is_empty_folder(client: &Client, address: &Address) -> Result<bool, CliError> {
+    let listing = Listing { limit: 2, ..Listing::under(&address.bucket, address.prefix()) };
+    let entries: Vec<v1::ListEntry> = client.list_all(listing).take(2).try_collect().await?;
+    Ok(matches!(
+        &entries[..],
+        [v1::ListEntry { kind: Some(v1::list_entry::Kind::File(info)) }]
+            if is_folder_marker(info) && info.path == address.path()
+    ))
+}
+
 pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let (mut jobs, mut missing) = (Vec::new(), Vec::new());
     for file in &args.files {
         let address = Address::parse(file)?;
         if !args.recursive {
-            jobs.push(address.file()?.to_string());
+            let is_empty = address.key.ends_with('/') && is_empty_folder(&client, &address).await?;
+            jobs.push(if is_empty { address.path() } else { address.file()?.to_string() });
             continue;
         }
         let before = jobs.len();

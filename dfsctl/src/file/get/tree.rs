@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use serde_json::json;
 
 use super::{GetArgs, fetch, get_file, plain_name};
-use crate::file::address::{Address, joined, local_parts};
+use crate::file::address::{Address, is_folder_marker, joined, local_parts};
 use crate::file::batch::{Failure, check_names, longest_call_ms, run_all, share_memory};
 use crate::file::interrupted;
 use crate::file::not_found::{explained, nothing_under};
@@ -32,11 +32,11 @@ pub(super) async fn get_trees(
     into: bool,
     context: &Context,
 ) -> Result<(), CliError> {
-    let (mut jobs, mut missing) = (Vec::new(), Vec::new());
+    let (mut jobs, mut folders, mut missing) = (Vec::new(), Vec::new(), Vec::new());
     for source in sources {
-        let before = jobs.len();
-        collect(client, source, into || sources.len() > 1, &mut jobs).await?;
-        if jobs.len() == before {
+        let before = jobs.len() + folders.len();
+        collect(client, source, into || sources.len() > 1, &mut jobs, &mut folders).await?;
+        if jobs.len() + folders.len() == before {
             // Nothing is under it, so it may be a file.
             if source.is_directory() {
                 client.bucket(&source.bucket).await?;
@@ -51,7 +51,7 @@ pub(super) async fn get_trees(
         }
     }
     check_names(jobs.iter().map(|job| (job.key.as_str(), &job.address)))?;
-    if let (Some(source), true) = (missing.first(), jobs.is_empty()) {
+    if let (Some(source), true) = (missing.first(), jobs.is_empty() && folders.is_empty()) {
         if !source.key.is_empty() {
             return Err(nothing_under(source));
         }
@@ -85,11 +85,29 @@ pub(super) async fn get_trees(
     drop(bar);
     report.longest_call_ms = Some(longest_call_ms(client));
     report.failed.extend(missing);
+    report.failed.extend(blocking(move || make_folders(&root, folders)).await?);
     report.finish(context.output, "fetched")
 }
 
-/// Every file under `source`, with the path it gets below the target.
-async fn collect(client: &Client, source: &Address, into: bool, jobs: &mut Vec<Job>) -> Result<(), CliError> {
+/// Makes the directories for folder markers, which may be empty. Returns those that failed.
+fn make_folders(root: &Root, markers: Vec<Job>) -> Vec<Failure> {
+    let make = |key: &str| {
+        // Without a key, it is the marker of the target itself.
+        let Some(key) = key.strip_suffix('/') else { return Ok(()) };
+        let made = root.make(&local_parts(key).map_err(CliError::failed)?);
+        made.map(drop).map_err(|error| CliError::io(format_args!("making {key}"), error))
+    };
+    markers.into_iter().filter_map(|job| Some(Failure::new(job.address, make(&job.key).err()?))).collect()
+}
+
+/// Every file and folder marker under `source`, with the path it gets below the target.
+async fn collect(
+    client: &Client,
+    source: &Address,
+    into: bool,
+    files: &mut Vec<Job>,
+    folders: &mut Vec<Job>,
+) -> Result<(), CliError> {
     let prefix = source.prefix();
     let mut entries = std::pin::pin!(client.list_all(Listing::under(&source.bucket, &prefix)));
     while let Some(entry) = entries.try_next().await? {
@@ -97,6 +115,7 @@ async fn collect(client: &Client, source: &Address, into: bool, jobs: &mut Vec<J
         let address = Address::parse(&info.path)?;
         let Some(rest) = address.key.strip_prefix(&prefix) else { continue };
         let key = if into { format!("{}/{rest}", source.name()) } else { rest.to_owned() };
+        let jobs = if is_folder_marker(&info) { &mut *folders } else { &mut *files };
         jobs.push(job(address.to_string(), key, &info));
     }
     Ok(())
