@@ -228,6 +228,14 @@ impl Viewer {
         self.scope.as_ref().is_none_or(|scope| scope.places.iter().any(covers))
     }
 
+    /// Whether the caller has a ticket that was given for this setting of a bucket.
+    fn ticket_names(&self, bucket: &str, setting: &str) -> bool {
+        self.scope
+            .iter()
+            .flat_map(|scope| &scope.places)
+            .any(|place| place.bucket == bucket && place.setting == setting)
+    }
+
     /// Whether the caller's ticket is good for this change of a bucket, by the name that tickets have for it. Who may manage
     /// the bucket is decided elsewhere.
     pub fn covers_change(&self, bucket: &str, change: &str) -> bool {
@@ -479,6 +487,16 @@ fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Answe
         return Ok(if allowed == Actions::NONE { Answer::Hidden } else { Answer::Yes });
     };
     let (most, target) = (viewer.most(bucket), Target::of(bucket));
+    // These settings are in the bucket's row, so to read one is to see the bucket.
+    let mut settings = S3Action::ALL.iter().copied().filter(|action| action.comes_with_listing());
+    if let Some(called) = settings.find(|action| viewer.ticket_names(&bucket.name, action.as_str())) {
+        if rules.deny(viewer, &target, called) {
+            return Ok(Answer::No(forbidden(bucket, called)));
+        }
+        if most.has(Action::List) && rules.allow(viewer, &target, called) {
+            return Ok(Answer::Yes);
+        }
+    }
     let may = |action: Action| {
         let Some(called) = of_bucket(action) else { return allowed.has(action) };
         let is_allowed = allowed.has(action) || (most.has(action) && rules.allow(viewer, &target, called));

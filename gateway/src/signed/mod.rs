@@ -28,7 +28,7 @@ use dfs_client::{Client, DfsError, ErrorCode};
 use dfs_types::PrincipalId;
 use dfs_types::ids::from_hex;
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, REFERER};
 use http::request::Parts;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -96,7 +96,7 @@ fn question(gateway: &Gateway, head: &Parts) -> Result<(AdmitRequest, BodySignat
     let host_bucket =
         virtual_host::bucket(&head.uri, &head.headers, &gateway.behaviour.hosts)?.unwrap_or_default();
     let (shown, body) = shown(head, &host_bucket)?;
-    let request = AdmitRequest { shown: Some(shown), host_bucket, client_address: client_address(head) };
+    let request = AdmitRequest { host_bucket, ..showing(shown, head) };
     Ok((request, body))
 }
 
@@ -109,9 +109,12 @@ pub async fn caller_of_form(
     head: &Parts,
     form: SignedForm,
 ) -> Result<(Caller, AdmitResponse), Fault> {
-    let client_address = client_address(head);
-    let request = AdmitRequest { shown: Some(Shown::Form(form)), client_address, ..Default::default() };
-    admit(gateway, head, request, BodySignature::Nothing).await
+    admit(gateway, head, showing(Shown::Form(form), head), BodySignature::Nothing).await
+}
+
+fn showing(shown: Shown, head: &Parts) -> AdmitRequest {
+    let referer = head.headers.get(REFERER).map(text).unwrap_or_default();
+    AdmitRequest { shown: Some(shown), client_address: client_address(head), referer, ..Default::default() }
 }
 
 async fn admit(
@@ -163,12 +166,7 @@ fn proven(head: &Parts, answer: &AdmitResponse, is_signed: bool) -> Result<Princ
 pub async fn stranger(gateway: &Gateway, head: &Parts, path: &str) -> Result<Option<Client>, Fault> {
     transport::serve_for(&head.extensions, PrincipalId::EVERYONE);
     let request = format!("{}\n{path}\n\n\n\nUNSIGNED-PAYLOAD", head.method).into();
-    let request = AdmitRequest {
-        shown: Some(Shown::Unsigned(Unsigned { request })),
-        client_address: client_address(head),
-        ..Default::default()
-    };
-    let answer = gateway.client.admit(request).await?;
+    let answer = gateway.client.admit(showing(Shown::Unsigned(Unsigned { request }), head)).await?;
     if answer.ticket.is_empty() {
         Ok(None)
     } else {

@@ -3,9 +3,11 @@
 
 // The type alone: `std::net` has sockets too.
 use core::net::IpAddr;
+use std::borrow::Cow;
 
 use dfs_proto::v1;
 use dfs_proto::v1::PolicyTest;
+use dfs_types::ids::hex;
 use dfs_types::limits::{MAX_POLICY_BYTES, MAX_POLICY_TEXTS};
 
 use super::tags::Found;
@@ -15,10 +17,21 @@ use crate::rules::forms::{self, Check, invalid};
 /// Begins the name of a fact about a tag that a file has.
 pub const TAG_FACT: &str = "s3:ExistingObjectTag/";
 pub(super) const SECURE_TRANSPORT: &str = "aws:SecureTransport";
+/// A request has these two among its headers, under these names.
+pub const REFERER: &str = "aws:Referer";
+pub const DELIMITER: &str = "s3:delimiter";
+const USER_ID: &str = "aws:userid";
+const USER_NAME: &str = "aws:username";
+/// The facts that can stand in a resource or a value, as in `${aws:username}`. Neither has a star.
+pub const VARIABLES: [&str; 2] = [USER_ID, USER_NAME];
 /// The facts that conditions can name, beside tags. Those that begin with `s3:x-amz-` are headers of the request.
 pub const FACTS: &[&str] = &[
+    REFERER,
     SECURE_TRANSPORT,
     "aws:SourceIp",
+    USER_ID,
+    USER_NAME,
+    DELIMITER,
     "s3:prefix",
     "s3:x-amz-acl",
     "s3:x-amz-copy-source",
@@ -64,7 +77,8 @@ pub(crate) fn check(policy: &v1::BucketPolicy) -> Check {
 
 /// Refuses actions that cannot depend on tags, because they do not need a version that exists.
 fn check_actions_on_tagged(patterns: &[String]) -> Check {
-    let mut others = S3Action::ALL.iter().filter(|action| !action.is_of_version());
+    let mut others =
+        S3Action::ALL.iter().filter(|action| !action.is_of_version() && !action.comes_with_listing());
     match others.find(|action| names(patterns, **action)) {
         Some(other) => Err(invalid(format!("{} cannot depend on the tags of a file", other.as_str()))),
         None => Ok(()),
@@ -94,6 +108,43 @@ fn check_condition(condition: &v1::PolicyCondition) -> Check {
     Ok(())
 }
 
+/// Whether members below feature level 9 would refuse this statement, or not enforce it.
+pub fn is_of_level_9(statement: &v1::PolicyStatement) -> bool {
+    let is_new = |fact: &str| [REFERER, DELIMITER, USER_ID, USER_NAME].contains(&fact);
+    let values = statement.conditions.iter().flat_map(|condition| &condition.values);
+    let is_named = |action: &S3Action| statement.actions.contains(&action.as_str().to_ascii_lowercase());
+    statement.resources.iter().chain(values).any(|text| text.contains("${"))
+        || statement.conditions.iter().any(|condition| is_new(&condition.fact))
+        || (S3Action::ALL.iter().any(|action| action.comes_with_listing() && is_named(action))
+            && !names(&statement.actions, S3Action::ListBucket))
+}
+
+/// A text with the values of its variables. None: one has no value, and the text then equals nothing.
+pub fn substituted<'t>(text: &'t str, value_of: impl Fn(&str) -> Option<String>) -> Option<Cow<'t, str>> {
+    let mut pieces = text.split("${");
+    let mut result = Cow::Borrowed(pieces.next()?);
+    for piece in pieces {
+        let (variable, rest) = piece.split_once('}')?;
+        result = Cow::Owned(format!("{result}{}{rest}", value_of(variable)?));
+    }
+    Some(result)
+}
+
+/// Anonymous callers have no name and no id.
+fn variable(viewer: &Viewer, name: &str) -> Option<String> {
+    let user = (!viewer.is_stranger()).then(|| viewer.row())?;
+    match name.to_ascii_lowercase().as_str() {
+        USER_NAME => Some(user.name.clone()),
+        USER_ID => Some(hex(&user.principal_id)),
+        _ => None,
+    }
+}
+
+fn any_matches(texts: &[String], viewer: &Viewer, found: &str, compare: fn(&str, &str) -> bool) -> bool {
+    let mut texts = texts.iter().filter_map(|text| substituted(text, |name| variable(viewer, name)));
+    texts.any(|text| compare(&text, found))
+}
+
 /// Whether a statement is about what the viewer wants to do.
 pub(super) fn holds(
     statement: &v1::PolicyStatement,
@@ -107,7 +158,7 @@ pub(super) fn holds(
             let bucket = &target.bucket.name;
             let file = called.is_of_file().then(|| format!("{bucket}/{}", target.key));
             let resource = file.as_ref().unwrap_or(bucket);
-            statement.resources.iter().any(|pattern| fits(pattern, resource))
+            any_matches(&statement.resources, viewer, resource, fits)
         }
         && statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, target, called))
 }
@@ -149,7 +200,7 @@ fn is_met(
         let is_there = condition.values.iter().any(|text| is_in(text, address));
         return is_there == (test == PolicyTest::InNetwork);
     }
-    let tags;
+    let (tags, of_user);
     let found = match condition.fact.strip_prefix(TAG_FACT) {
         Some(name) => {
             tags = match viewer.tags_of(target) {
@@ -159,10 +210,14 @@ fn is_met(
             };
             tags.get(name).map(String::as_str)
         }
+        None if VARIABLES.contains(&condition.fact.as_str()) => {
+            of_user = variable(viewer, &condition.fact);
+            of_user.as_deref()
+        }
         None => value_of(&condition.fact, viewer, target, called),
     };
     let any = |compare: fn(&str, &str) -> bool| {
-        found.is_some_and(|found| condition.values.iter().any(|value| compare(value, found)))
+        found.is_some_and(|found| any_matches(&condition.values, viewer, found, compare))
     };
     match test {
         PolicyTest::Absent => {
@@ -180,7 +235,12 @@ fn is_met(
 
 fn value_of<'a>(fact: &str, viewer: &'a Viewer, target: &Target<'a>, called: S3Action) -> Option<&'a str> {
     if fact == "s3:prefix" {
-        return matches!(called, S3Action::ListBucket | S3Action::ListBucketVersions).then_some(target.key);
+        let lists =
+            [S3Action::ListBucket, S3Action::ListBucketVersions, S3Action::ListBucketMultipartUploads];
+        return lists.contains(&called).then_some(target.key);
+    }
+    if [REFERER, DELIMITER].contains(&fact) {
+        return viewer.header(fact);
     }
     if fact == SECURE_TRANSPORT {
         // Only gateways have ports without TLS.

@@ -26,12 +26,18 @@ impl Rules {
     pub(super) fn allow(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
         let to_everyone = Actions::known(self.0.everyone);
         let shared = called.action().is_some_and(|action| to_everyone.has(action)) && !self.is_restricted();
-        shared || self.lists_allow(viewer, target, called) || self.policy_allows(viewer, target, called)
+        shared
+            || self.lists_allow(viewer, target, called)
+            || self.policy_allows(viewer, target, called)
+            || (called == S3Action::ListBucketMultipartUploads
+                && self.allow(viewer, target, S3Action::ListBucket))
     }
 
     /// Whether the policy forbids this.
     pub(super) fn deny(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
         self.statements().any(|one| one.denies && policies::holds(one, viewer, target, called))
+            || (called == S3Action::ListBucketMultipartUploads
+                && self.deny(viewer, target, S3Action::ListBucket))
     }
 
     /// Adds the way out to a refusal that may be due to a missing TLS. Behind a proxy the caller cannot see that.

@@ -54,6 +54,10 @@ s3_actions! {
     BypassGovernanceRetention, File, Some(Action::Manage);
     ListBucket, Bucket, Some(Action::List);
     ListBucketVersions, Bucket, Some(Action::History);
+    ListBucketMultipartUploads, Bucket, Some(Action::List);
+    GetBucketLocation, Bucket, Some(Action::List);
+    GetBucketVersioning, Bucket, Some(Action::List);
+    GetBucketObjectLockConfiguration, Bucket, Some(Action::List);
     DeleteBucket, Bucket, Some(Action::Manage);
     /// Any change of a bucket. A policy can also forbid the changes that follow here by their own names.
     PutBucketSettings, Bucket, Some(Action::Manage);
@@ -106,6 +110,11 @@ impl S3Action {
                 | Self::GetObjectAcl
                 | Self::PutObjectAcl
         )
+    }
+
+    /// Whether `s3:ListBucket` allows it too. Only the leader asks for these, and apply never does.
+    pub fn comes_with_listing(self) -> bool {
+        self.action() == Some(Action::List) && self != Self::ListBucket
     }
 
     /// Whether it changes nothing.

@@ -73,6 +73,14 @@ pub(crate) fn permit_policy(ctx: &Ctx<'_>, policy: Option<v1::Policy>) -> Result
     Ok(permitted(if is_coded { RELEASE_0_9 } else { 0 }, ctx.feature_level()?)?)
 }
 
+/// Refuses, before it is proposed, what members below this level would not understand.
+///
+/// # Errors
+/// `failed_precondition`, with the way out.
+pub fn require_level(kv: &dyn KvRead, needed: u32) -> Result<(), DfsError> {
+    rows::get::<ClusterMeta>(kv, &Field)?.map_or(Ok(()), |row| permitted(needed, row.feature_level))
+}
+
 fn permitted(introduced: u32, level: u32) -> Result<(), DfsError> {
     if introduced <= level {
         return Ok(());

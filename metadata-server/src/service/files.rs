@@ -112,11 +112,11 @@ impl Session {
         view: &StateView,
         name: &BucketName,
         prefix: &str,
-        action: Action,
+        called: impl Into<S3Action>,
     ) -> Result<v1::BucketRow, DfsError> {
-        let viewer = self.viewer()?;
-        let bucket = query::bucket_for_key(view, viewer, name.as_str(), prefix, action.into())?;
-        if viewer.covers_names(name.as_str(), prefix, action) {
+        let (viewer, called) = (self.viewer()?, called.into());
+        let bucket = query::bucket_for_key(view, viewer, name.as_str(), prefix, called)?;
+        if called.action().is_some_and(|action| viewer.covers_names(name.as_str(), prefix, action)) {
             return Ok(bucket);
         }
         Err(DfsError::new(ErrorCode::PermissionDenied, "the ticket was not given for listing this bucket"))

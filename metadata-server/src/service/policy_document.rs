@@ -14,8 +14,11 @@ use dfs_proto::v1::PolicyTest;
 use dfs_types::ids::from_hex;
 use dfs_types::limits::MAX_POLICY_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::policies::{FACTS, TAG_FACT, fits};
+use metadata_core::access::policies::{
+    DELIMITER, FACTS, TAG_FACT, VARIABLES, fits, is_of_level_9, substituted,
+};
 use metadata_core::access::{EVERYONE, S3Action};
+use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use serde::Deserialize;
@@ -26,16 +29,12 @@ use serde::de::{Deserializer, Error, IntoDeserializer, MapAccess, SeqAccess, Une
 const IMPLIED: &[(&str, S3Action)] = &[
     ("s3:abortmultipartupload", S3Action::PutObject),
     ("s3:deleteobjectversiontagging", S3Action::DeleteObjectTagging),
-    ("s3:getbucketlocation", S3Action::ListBucket),
-    ("s3:getbucketobjectlockconfiguration", S3Action::ListBucket),
-    ("s3:getbucketversioning", S3Action::ListBucket),
     ("s3:getobjectattributes", S3Action::GetObject),
     ("s3:getobjectlegalhold", S3Action::GetObject),
     ("s3:getobjectretention", S3Action::GetObject),
     ("s3:getobjectversionacl", S3Action::GetObjectAcl),
     ("s3:getobjectversionattributes", S3Action::GetObjectVersion),
     ("s3:getobjectversiontagging", S3Action::GetObjectTagging),
-    ("s3:listbucketmultipartuploads", S3Action::ListBucket),
     ("s3:listmultipartuploadparts", S3Action::PutObject),
     ("s3:putobjectversionacl", S3Action::PutObjectAcl),
     ("s3:putobjectversiontagging", S3Action::PutObjectTagging),
@@ -51,8 +50,8 @@ const TESTS: &[(&str, PolicyTest)] = &[
     ("NotIpAddress", PolicyTest::NotInNetwork),
     ("Null", PolicyTest::Absent),
 ];
-/// Facts that only copies made with S3 have.
-const ONLY_OF_S3: &[&str] = &["s3:x-amz-copy-source", "s3:x-amz-metadata-directive"];
+/// Facts that only copies and lists made with S3 have.
+const ONLY_OF_S3: &[&str] = &[DELIMITER, "s3:x-amz-copy-source", "s3:x-amz-metadata-directive"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
@@ -202,9 +201,15 @@ pub(super) fn read(kv: &dyn KvRead, bucket: &str, text: &str) -> Result<v1::Buck
     if text.len() > MAX_POLICY_BYTES {
         return Err(refused(format!("it has {} bytes, and {MAX_POLICY_BYTES} are allowed", text.len())));
     }
+    // Some editors begin a file with a byte order mark.
+    let text = text.trim_start_matches('\u{feff}');
     let document: Document = serde_json::from_str(text).map_err(refused)?;
     let statements = document.statement.0.iter().map(|one| statement(kv, bucket, one));
-    Ok(v1::BucketPolicy { document: text.to_owned(), statements: statements.collect::<Result<_, _>>()? })
+    let statements: Vec<v1::PolicyStatement> = statements.collect::<Result<_, _>>()?;
+    if statements.iter().any(is_of_level_9) {
+        require_level(kv, RELEASE_0_9)?;
+    }
+    Ok(v1::BucketPolicy { document: text.to_owned(), statements })
 }
 
 fn statement(kv: &dyn KvRead, bucket: &str, read: &Statement) -> Result<v1::PolicyStatement, DfsError> {
@@ -290,7 +295,7 @@ fn actions(denies: bool, texts: &[String]) -> Result<Vec<String>, DfsError> {
 
 fn resource(bucket: &str, text: &str) -> Result<String, DfsError> {
     no_question_mark(text)?;
-    no_variable(text)?;
+    check_variables(text)?;
     let pattern = if text == "*" { text } else { text.strip_prefix("arn:aws:s3:::").unwrap_or_default() };
     let of_bucket = pattern.split('/').next().unwrap_or_default();
     if pattern.is_empty() || !fits(of_bucket, bucket) {
@@ -320,7 +325,7 @@ fn condition(
     let of_network = matches!(test, PolicyTest::InNetwork | PolicyTest::NotInNetwork);
     let fits_fact = of_network == (fact == "aws:SourceIp")
         && (operator.starts_with("Bool") == (fact == "aws:SecureTransport"))
-        && (plain.is_none() || !(of_network || test == PolicyTest::Absent));
+        && (plain.is_none() || test != PolicyTest::Absent);
     if !fits_fact || values.is_empty() {
         return Err(refused(format!("{operator} cannot be used with {fact}")));
     }
@@ -331,7 +336,7 @@ fn condition(
             Value::Flag(flag) => flag.to_string(),
         })
         .collect();
-    values.iter().try_for_each(|text| no_variable(text))?;
+    values.iter().try_for_each(|text| check_variables(text))?;
     if matches!(test, PolicyTest::Like | PolicyTest::NotLike) {
         values.iter().try_for_each(|text| no_question_mark(text))?;
     }
@@ -339,7 +344,7 @@ fn condition(
         || (test == PolicyTest::Absent && values.iter().any(|value| value == "false"));
     if denies && needs_it && ONLY_OF_S3.contains(&fact.as_str()) {
         return Err(refused(format!(
-            "copies that are not made with S3 have no {fact}, so a policy cannot forbid them by it"
+            "requests that are not made with S3 have no {fact}, so a policy cannot forbid them by it"
         )));
     }
     Ok(v1::PolicyCondition { test: test.into(), if_exists: plain.is_some(), fact, values })
@@ -352,13 +357,15 @@ fn no_question_mark(text: &str) -> Result<(), DfsError> {
     Ok(())
 }
 
-/// S3 puts a text of each request in the place of a variable. Here the statement would be about files that have the variable
-/// in their names, and forbid nothing.
-fn no_variable(text: &str) -> Result<(), DfsError> {
-    if text.contains("${") {
-        return Err(refused(format!("{text:?} has a variable, and those are not supported")));
+/// A statement with an unknown variable would match nothing, and so forbid nothing.
+fn check_variables(text: &str) -> Result<(), DfsError> {
+    let known = |name: &str| VARIABLES.iter().any(|known| known.eq_ignore_ascii_case(name)).then(String::new);
+    match substituted(text, known) {
+        Some(_) => Ok(()),
+        None => Err(refused(format!(
+            "{text:?} can have the variables ${{aws:username}} and ${{aws:userid}}, and no others"
+        ))),
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -430,6 +437,7 @@ mod tests {
             r#"["s3:PutObject", "s3:AbortMultipartUpload"]"#,
             r#"["s3:GetObject", "s3:GetObjectRetention"]"#,
             r#""s3:Get*""#,
+            r#""s3:GetBucketLocation""#,
         ] {
             assert!(with("Action", actions).is_ok(), "{actions}");
         }
@@ -453,14 +461,14 @@ mod tests {
             ("Action", r#""s3:GetObjec?""#),
             ("Resource", r#""arn:aws:s3:::other/*""#),
             ("Resource", r#""photos/*""#),
-            ("Resource", r#""arn:aws:s3:::photos/home/${aws:username}/*""#),
-            ("Condition", r#"{"StringEquals": {"aws:Referer": "here"}}"#),
+            ("Resource", r#""arn:aws:s3:::photos/home/${aws:PrincipalTag/team}/*""#),
+            ("Condition", r#"{"StringEquals": {"aws:SourceVpc": "here"}}"#),
             ("Condition", r#"{"StringEquals": {"s3:RequestObjectTag/a": "b"}}"#),
             ("Condition", r#"{"StringEquals": {"aws:SourceIp": "10.0.0.1"}}"#),
-            ("Condition", r#"{"IpAddressIfExists": {"aws:SourceIp": "10.0.0.1"}}"#),
+            ("Condition", r#"{"NullIfExists": {"s3:prefix": true}}"#),
             ("Condition", r#"{"DateLessThan": {"aws:CurrentTime": "2030-01-01"}}"#),
             ("Condition", r#"{"StringLike": {"s3:prefix": "a?"}}"#),
-            ("Condition", r#"{"StringNotEquals": {"s3:prefix": "home/${aws:username}"}}"#),
+            ("Condition", r#"{"StringNotEquals": {"s3:prefix": "home/${aws:username"}}"#),
             ("Condition", r#"{"Null": {"s3:prefix": true}, "Null": {"s3:x-amz-acl": true}}"#),
         ] {
             let error = with(part, value).expect_err(value);

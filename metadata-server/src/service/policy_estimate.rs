@@ -2,9 +2,9 @@
 //! carry out. Both come before anything moves.
 
 use dfs_proto::v1;
-use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MIB;
 use dfs_types::{BucketId, DfsError, ErasureCode, ErrorCode, NodeId};
+use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, NodeView};
 use metadata_core::repair::room_for_decoding;
@@ -43,8 +43,7 @@ impl Session {
         let domains = || nodes.iter().map(|node| node.row.domain.as_str());
         let mut warnings = Vec::new();
         if let Some(code) = after.erasure() {
-            let kind = Some(Kind::AddStripes(v1::AddStripes::default()));
-            metadata_core::apply::permit(kv, &v1::Command { kind, ..Default::default() })?;
+            require_level(kv, RELEASE_0_9)?;
             let in_cluster = query::domains_in_cluster(kv)?;
             if !fits(code, domains(), in_cluster) {
                 return Err(cannot_place(code, nodes.len(), in_cluster));

@@ -151,7 +151,7 @@ fn ticket(
         credential_id: viewer.credential().to_vec().into(),
         scope: Some(scope::scope(read).ok_or(AdmitRefusal::Malformed)?),
         client_address: address_of(&request.client_address).map_or_else(Bytes::new, address_bytes),
-        facts: Some(scope::facts(read).ok_or(AdmitRefusal::Malformed)?),
+        facts: Some(scope::facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?),
         ..Default::default()
     };
     Ok(v1::AdmitResponse {
@@ -356,7 +356,8 @@ mod tests {
         let other = shown.request.iter().map(|byte| if *byte == b'a' { b'b' } else { *byte });
         let other = v1::SignatureV4 { request: other.collect::<Vec<u8>>().into(), ..shown };
         assert_eq!(world.decide(Shown::V4(other)).err(), Some(AdmitRefusal::WrongSignature));
-        assert_eq!(world.decide(world.v4("/photos/a", "unknown=")).err(), Some(AdmitRefusal::Malformed));
+        let two_operations = world.v4("/photos/a", "acl=&tagging=");
+        assert_eq!(world.decide(two_operations).err(), Some(AdmitRefusal::Malformed));
         assert_eq!(world.decide(world.v4("photos", "")).err(), Some(AdmitRefusal::Malformed));
 
         world.put::<Principals>(&ANN, &ann(true));

@@ -7,6 +7,7 @@ use dfs_proto::v1;
 use dfs_types::Action;
 use dfs_types::limits::{MAX_BUCKET_NAME_BYTES, MAX_FACTS_BYTES, MAX_KEY_BYTES, SHORT_TICKET_MS, TICKET_MS};
 use dfs_types::percent::decode;
+use metadata_core::access::policies::{DELIMITER, REFERER};
 use metadata_core::access::{S3Action, is_looked_at};
 
 /// A read goes on with the same version if the file is written over meanwhile.
@@ -27,6 +28,8 @@ const LOCK: &str = "object-lock";
 /// Changes of a bucket that have no name in the query.
 const CREATE: &str = "create";
 const REMOVE: &str = "delete";
+/// Policies see so much of the address of a web page. Tickets and commands carry it.
+const MAX_REFERER_BYTES: usize = 256;
 /// No file can have this key, and an empty one would mean all files.
 const NO_KEY: &str = "\0";
 
@@ -225,6 +228,7 @@ pub fn scope(request: &Signed) -> Option<v1::Scope> {
     let locks_new = names.any(|name| name.to_ascii_lowercase().contains(LOCK));
     let begins_locks = locks_new || (method == "PUT" && ["legal-hold", "retention"].contains(&operation));
     let setting = match actions & MANAGE {
+        0 if request.key.is_empty() && method == "GET" => read_setting(request, operation).to_owned(),
         0 => String::new(),
         _ => change(method, operation).to_owned(),
     };
@@ -248,6 +252,16 @@ pub fn is_for_strangers(request: &Signed) -> bool {
         ("GET" | "HEAD", _) | ("POST", "delete") => true,
         ("PUT" | "DELETE", "") => !request.key.is_empty() && request.header(SOURCE).is_none(),
         _ => false,
+    }
+}
+
+/// What a read of a bucket asks for, if a policy can allow that by itself.
+fn read_setting(_request: &Signed, operation: &str) -> &'static str {
+    match operation {
+        "location" => S3Action::GetBucketLocation.as_str(),
+        "versioning" => S3Action::GetBucketVersioning.as_str(),
+        "object-lock" => S3Action::GetBucketObjectLockConfiguration.as_str(),
+        _ => "",
     }
 }
 
@@ -285,11 +299,11 @@ fn setting(request: &Signed, operation: &str) -> Option<Option<S3Action>> {
 }
 
 /// What policies and access lists look at in the request. None: it is more than a ticket can take.
-pub fn facts(request: &Signed) -> Option<v1::RequestFacts> {
+pub fn facts(request: &Signed, referer: &str) -> Option<v1::RequestFacts> {
     // A URL can have its headers in the query.
     let in_query = request.query.iter().filter(|(name, _)| is_header(name));
     let all = request.headers.iter().chain(in_query);
-    let headers: Vec<_> = all
+    let mut headers: Vec<_> = all
         .filter_map(|(name, value)| {
             let name = name.to_ascii_lowercase();
             // Otherwise any write could pass for a copy from a source that a policy allows.
@@ -301,6 +315,12 @@ pub fn facts(request: &Signed) -> Option<v1::RequestFacts> {
             is_looked_at(&name).then(|| v1::RequestHeader { name, value: value.to_owned() })
         })
         .collect();
+    let referer =
+        Some(&referer[..referer.floor_char_boundary(MAX_REFERER_BYTES)]).filter(|text| !text.is_empty());
+    for (name, value) in [(REFERER, referer), (DELIMITER, request.parameter("delimiter"))] {
+        headers
+            .extend(value.map(|value| v1::RequestHeader { name: name.to_owned(), value: value.to_owned() }));
+    }
     let bytes: usize = headers.iter().map(|header| header.name.len() + header.value.len()).sum();
     // The caller's address stands in the ticket.
     let facts = v1::RequestFacts { by_s3: true, headers, ..Default::default() };
@@ -472,7 +492,7 @@ mod tests {
     #[test]
     fn what_policies_look_at_is_kept() {
         let shown = |line: &str, header| {
-            let facts = facts(&request(line, header))?;
+            let facts = facts(&request(line, header), "")?;
             Some(facts.headers.iter().map(|one| format!("{}={}", one.name, one.value)).collect::<Vec<_>>())
         };
         assert_eq!(shown("PUT /photos/a", Some(("x-amz-acl", "private"))).unwrap(), ["x-amz-acl=private"]);

@@ -12,7 +12,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, UploadId};
-use metadata_core::access::Action;
+use metadata_core::access::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
@@ -139,7 +139,8 @@ impl Session {
     ) -> Result<v1::ListMultipartsResponse, DfsError> {
         let limit = list_limit(request.limit)?;
         let name = BucketName::new(request.bucket.as_str())?;
-        let bucket = self.bucket_to_list(view, &name, &request.prefix, Action::List)?;
+        let bucket =
+            self.bucket_to_list(view, &name, &request.prefix, S3Action::ListBucketMultipartUploads)?;
         if request.prefix.len().max(request.after_key.len()) > MAX_KEY_BYTES {
             let message = format!("a key has at most {MAX_KEY_BYTES} bytes");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
