@@ -232,6 +232,9 @@ pub struct Listing {
     pub include_deleted: bool,
     /// Lists only keys that come after this one in byte order. Empty: all.
     pub start_after: String,
+    /// Files that the caller may read come with their content type, user metadata and tags. A page then has at most 100
+    /// entries.
+    pub with_metadata: bool,
 }
 
 impl Listing {

@@ -59,6 +59,9 @@ pub const EVERYONE_NAME: &str = "everyone";
 /// The same, if somebody without a credential has done something. No principal can have this name either.
 pub const STRANGER_NAME: &str = "(anonymous)";
 
+/// The setting in a ticket for a list with metadata.
+pub const LISTED_METADATA: &str = "metadata";
+
 /// A caller whose credential is good at the moment of the state that was looked at.
 #[derive(Clone, Debug)]
 pub struct Viewer {
@@ -226,6 +229,13 @@ impl Viewer {
             place.setting == called.as_str() && place.bucket == target.bucket.name && place.key == target.key
         };
         self.scope.as_ref().is_none_or(|scope| scope.places.iter().any(covers))
+    }
+
+    /// The same caller, for opening the metadata of the files in a list. A ticket for a list is good for no file, so it does not
+    /// count then. None: the ticket was given for a list without metadata.
+    pub fn for_listed_metadata(&self, bucket: &str) -> Option<Self> {
+        let is_asked_for = self.scope.is_none() || self.ticket_names(bucket, LISTED_METADATA);
+        is_asked_for.then(|| Self { scope: None, ..self.clone() })
     }
 
     /// Whether the caller has a ticket that was given for this setting of a bucket.

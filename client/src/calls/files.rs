@@ -53,6 +53,7 @@ impl Client {
             limit: listing.limit,
             include_deleted: listing.include_deleted,
             start_after: listing.start_after,
+            with_metadata: listing.with_metadata,
         };
         self.ask(request).await
     }

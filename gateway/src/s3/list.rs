@@ -9,7 +9,9 @@ use dfs_types::limits::{MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 
 use super::error::S3Error;
 use super::request::Request;
+use super::tagging;
 use super::xml::Writer;
+use crate::content::headers;
 use crate::{dates, etag, percent};
 
 /// The cluster looks at a bounded number of names in each call, deleted ones too. A page ends early after so many calls, unless
@@ -26,6 +28,8 @@ pub struct Asked<'r> {
     pub most: u32,
     /// Keys in the answer are percent-encoded, because XML cannot show all characters.
     encoded: bool,
+    /// MinIO's `metadata=true`.
+    pub with_metadata: bool,
 }
 
 impl<'r> Asked<'r> {
@@ -46,6 +50,7 @@ impl<'r> Asked<'r> {
             delimiter: text("delimiter"),
             most: request.number("max-keys", MAX_LIST_ENTRIES, MAX_LIST_ENTRIES)?,
             encoded: is_encoded(request)?,
+            with_metadata: text("metadata") == "true",
         })
     }
 
@@ -75,6 +80,7 @@ impl<'r> Asked<'r> {
             delimiter: self.delimiter.to_owned(),
             cursor: token.to_owned(),
             start_after: behind(after, self.prefix, self.delimiter),
+            with_metadata: self.with_metadata,
             ..Listing::all(self.request.address.bucket.as_str())
         };
         let mut page = Page::default();
@@ -119,6 +125,9 @@ impl<'r> Asked<'r> {
         if owner {
             document.person("Owner", &hex(&info.owner), &info.owner_name);
         }
+        if self.with_metadata {
+            write_metadata(document, info);
+        }
     }
 
     pub fn prefixes(&self, document: &mut Writer, prefixes: &[String]) {
@@ -138,6 +147,32 @@ struct Page {
     last: String,
     /// Where the next page begins; empty: there is none.
     next: String,
+}
+
+/// As MinIO lists it: an element for each header, in Go's spelling.
+fn write_metadata(document: &mut Writer, info: &FileInfo) {
+    document.open("UserMetadata");
+    for (name, value) in &info.user_metadata {
+        let is_xml_name =
+            |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        if let Some(own) = headers::shown(name).filter(|own| is_xml_name(own)) {
+            let capital = |word: &str| {
+                let (first, rest) = word.split_at(word.len().min(1));
+                first.to_ascii_uppercase() + rest
+            };
+            document.text(
+                &format!("X-Amz-Meta-{}", own.split_inclusive('-').map(capital).collect::<String>()),
+                value,
+            );
+        }
+    }
+    if !info.content_type.is_empty() {
+        document.text("content-type", &info.content_type);
+    }
+    document.close("UserMetadata");
+    if !info.tags.is_empty() {
+        document.text("UserTags", &tagging::as_query(&info.tags));
+    }
 }
 
 /// `encoding-type`.

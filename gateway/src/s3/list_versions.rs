@@ -70,6 +70,7 @@ async fn find(asked: &Asked<'_>, key_marker: &str, version_marker: &str) -> Resu
         limit: asked.most.max(1),
         after_key,
         after_version,
+        with_metadata: asked.with_metadata,
         ..Default::default()
     };
     loop {

@@ -31,10 +31,14 @@ pub fn of_headers(given: &HeaderMap) -> Result<Tags, S3Error> {
 /// # Errors
 /// As [`of_document`].
 pub fn in_header(document: &Element) -> Result<String, S3Error> {
-    let tags = of_document(document, MAX_TAGS)?;
+    Ok(as_query(&of_document(document, MAX_TAGS)?))
+}
+
+/// `NAME=VALUE&NAME=VALUE`
+pub fn as_query<'t>(tags: impl IntoIterator<Item = (&'t String, &'t String)>) -> String {
     let encode = |text: &String| percent::encode(text, true);
-    let pairs = tags.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value)));
-    Ok(pairs.collect::<Vec<_>>().join("&"))
+    let pairs = tags.into_iter().map(|(name, value)| format!("{}={}", encode(name), encode(value)));
+    pairs.collect::<Vec<_>>().join("&")
 }
 
 /// The tags in a document.

@@ -56,7 +56,7 @@ pub async fn list_files(asked: Asked) -> Answer<FileList> {
         cursor: query.cursor(),
         limit: query.limit()?,
         include_deleted: query.parse("include_deleted")?.unwrap_or(false),
-        start_after: String::new(),
+        ..Default::default()
     };
     let page = asked.call(request).await?;
     let (mut files, mut common_prefixes) = (Vec::with_capacity(page.entries.len()), Vec::new());

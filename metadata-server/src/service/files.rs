@@ -14,6 +14,7 @@ use metadata_core::query::{self, FileView, ListParams, Listed};
 
 use super::buckets::list_limit;
 use super::labels::{Etags, seal_etag};
+use super::listed_metadata::page_limit;
 use super::principals::name_of;
 use super::read::clear_info;
 use super::session::{Session, path_of};
@@ -58,7 +59,7 @@ impl Session {
 
     fn list_in(&self, view: &StateView, request: &v1::ListRequest) -> Result<v1::ListResponse, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        let limit = list_limit(request.limit)?;
+        let limit = page_limit(request.limit, request.with_metadata)?;
         let action = if request.include_deleted { Action::History } else { Action::List };
         let bucket = self.bucket_to_list(view, &name, &request.prefix, action)?;
         let params = ListParams {
@@ -101,6 +102,9 @@ impl Session {
                 }),
             };
             entries.push(v1::ListEntry { kind: Some(kind) });
+        }
+        if request.with_metadata {
+            self.add_metadata(view, name.as_str(), &mut entries, false)?;
         }
         Ok(v1::ListResponse { entries, next_cursor: page.next_cursor, position })
     }

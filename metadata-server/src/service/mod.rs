@@ -47,6 +47,7 @@ mod labels;
 mod lifecycle;
 pub mod links;
 mod listed_copies;
+mod listed_metadata;
 mod locks;
 mod master_key;
 mod member_questions;

@@ -104,6 +104,10 @@ impl Session {
         }
     }
 
+    pub(super) fn as_viewer(&self, viewer: Viewer) -> Self {
+        Self { who: Admitted::Principal(Box::new(viewer)), ..self.clone() }
+    }
+
     /// The caller's row.
     pub(super) fn principal(&self) -> Result<&v1::PrincipalRow, DfsError> {
         Ok(self.viewer()?.row())

@@ -5,9 +5,9 @@ use dfs_types::{BucketId, BucketName, DfsError};
 use metadata_core::access::Action;
 use metadata_core::query::{self, ListParams, ListedVersion};
 
-use super::buckets::list_limit;
 use super::files::OwnerNames;
 use super::labels::Etags;
+use super::listed_metadata::page_limit;
 use super::session::Session;
 use crate::raft::StateView;
 
@@ -26,7 +26,7 @@ impl Session {
         request: &v1::ListBucketVersionsRequest,
     ) -> Result<v1::ListBucketVersionsResponse, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        let limit = list_limit(request.limit)?;
+        let limit = page_limit(request.limit, request.with_metadata)?;
         let mut bucket = self.bucket_to_list(view, &name, &request.prefix, Action::List)?;
         if query::has_versions(&bucket) {
             bucket = self.bucket_to_list(view, &name, &request.prefix, Action::History)?;
@@ -73,6 +73,9 @@ impl Session {
                 }
             };
             entries.push(v1::ListEntry { kind: Some(kind) });
+        }
+        if request.with_metadata {
+            self.add_metadata(view, name.as_str(), &mut entries, true)?;
         }
         Ok(v1::ListBucketVersionsResponse { entries, next_cursor: page.next_cursor, position })
     }

@@ -8,7 +8,7 @@ use dfs_types::Action;
 use dfs_types::limits::{MAX_BUCKET_NAME_BYTES, MAX_FACTS_BYTES, MAX_KEY_BYTES, SHORT_TICKET_MS, TICKET_MS};
 use dfs_types::percent::decode;
 use metadata_core::access::policies::{DELIMITER, REFERER};
-use metadata_core::access::{S3Action, is_looked_at};
+use metadata_core::access::{LISTED_METADATA, S3Action, is_looked_at};
 
 /// A read goes on with the same version if the file is written over meanwhile.
 const READ: u32 = Action::Read as u32 | Action::History as u32;
@@ -255,12 +255,13 @@ pub fn is_for_strangers(request: &Signed) -> bool {
     }
 }
 
-/// What a read of a bucket asks for, if a policy can allow that by itself.
-fn read_setting(_request: &Signed, operation: &str) -> &'static str {
+/// What a read of a bucket asks for, if that is more than a list, or a policy can allow it by itself.
+fn read_setting(request: &Signed, operation: &str) -> &'static str {
     match operation {
         "location" => S3Action::GetBucketLocation.as_str(),
         "versioning" => S3Action::GetBucketVersioning.as_str(),
         "object-lock" => S3Action::GetBucketObjectLockConfiguration.as_str(),
+        "" | "versions" if request.parameter("metadata") == Some("true") => LISTED_METADATA,
         _ => "",
     }
 }
