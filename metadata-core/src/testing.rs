@@ -77,6 +77,7 @@ impl World {
             shared_realm_id: vec![0x5a; 16].into(),
             wrapped_shared_realm_secret: vec![1; 66].into(),
             feature_level,
+            lifecycle_day_ms: 0,
         };
         world.ok(CLUSTER, Kind::Bootstrap(bootstrap));
         world

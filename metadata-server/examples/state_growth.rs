@@ -181,6 +181,7 @@ impl Member {
             shared_realm_id: self.clients.id(),
             wrapped_shared_realm_secret: self.clients.bytes(66),
             feature_level: LATEST_FEATURE_LEVEL,
+            lifecycle_day_ms: 0,
         };
         let bucket = v1::PutBucket {
             bucket_id: id(BUCKET),

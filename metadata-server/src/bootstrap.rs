@@ -27,6 +27,7 @@ pub async fn run(
     operations: Operations,
     initial: BTreeMap<String, String>,
     admin_key_file: Option<PathBuf>,
+    lifecycle_day_ms: u64,
     shutdown: Shutdown,
 ) -> Result<(), DfsError> {
     tokio::select! {
@@ -44,7 +45,7 @@ pub async fn run(
         if made.is_ok() && operations.leads() {
             let proposed = tokio::select! {
                 () = shutdown.wait() => return Ok(()),
-                proposed = propose(&operations, admin_key_file.as_ref()) => proposed,
+                proposed = propose(&operations, admin_key_file.as_ref(), lifecycle_day_ms) => proposed,
             };
             match proposed {
                 Ok(()) => tracing::info!("cluster made"),
@@ -61,7 +62,11 @@ pub async fn run(
     }
 }
 
-async fn propose(operations: &Operations, admin_key_file: Option<&PathBuf>) -> Result<(), DfsError> {
+async fn propose(
+    operations: &Operations,
+    admin_key_file: Option<&PathBuf>,
+    lifecycle_day_ms: u64,
+) -> Result<(), DfsError> {
     let path = admin_key_file.ok_or_else(|| {
         DfsError::new(ErrorCode::InvalidArgument, "admin_key_file is needed to make a cluster")
     })?;
@@ -77,6 +82,12 @@ async fn propose(operations: &Operations, admin_key_file: Option<&PathBuf>) -> R
         members.iter().map(|member| member.feature_level).collect::<Vec<_>>()
     };
     let feature_level = known_to_all(levels).await;
+    if lifecycle_day_ms > 0 {
+        tracing::warn!(
+            lifecycle_day_ms,
+            "lifecycle rules will have short days for good: this cluster is only for tests"
+        );
+    }
     let kind = Kind::Bootstrap(v1::Bootstrap {
         cluster_id: parts.cluster.to_vec().into(),
         admin_id: admin.id.to_vec().into(),
@@ -88,6 +99,7 @@ async fn propose(operations: &Operations, admin_key_file: Option<&PathBuf>) -> R
         shared_realm_id: shared_realm.to_vec().into(),
         wrapped_shared_realm_secret: wrapped(&shared_realm),
         feature_level,
+        lifecycle_day_ms,
     });
     operations.propose_as_cluster(kind, Instant::now() + PROPOSE_LIMIT).await?;
     Ok(())

@@ -25,6 +25,9 @@ pub(super) struct Plan {
     /// proxy that makes faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listen_ip: Option<Ipv4Addr>,
+    /// A day of lifecycle rules, if it is not 24 hours.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifecycle_day_ms: Option<u64>,
     pub servers: Vec<Server>,
 }
 
@@ -139,7 +142,14 @@ impl Server {
 
 impl Plan {
     pub fn new(cluster_id: String) -> Self {
-        Self { format: FORMAT, cluster_id, initial_members: Vec::new(), listen_ip: None, servers: Vec::new() }
+        Self {
+            format: FORMAT,
+            cluster_id,
+            initial_members: Vec::new(),
+            listen_ip: None,
+            lifecycle_day_ms: None,
+            servers: Vec::new(),
+        }
     }
 
     /// The plan of a folder, or `None` if there is no cluster yet.

@@ -112,6 +112,9 @@ fn arguments(
             add("initial-members", members(plan).into());
             // These are all members that there ever were, so no older cluster can be anywhere else.
             add("founding-pause-ms", "0".into());
+            if let Some(day_ms) = plan.lifecycle_day_ms {
+                add("lifecycle-day-ms", day_ms.to_string().into());
+            }
         }
         Role::ChunkServer => {
             add("metadata", plan.metadata_addresses().join(",").into());

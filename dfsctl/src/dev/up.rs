@@ -37,6 +37,10 @@ pub(super) struct UpArgs {
     /// started
     #[arg(long)]
     ipfs: bool,
+    /// For tests: how long a day of a lifecycle rule is in a new cluster, such as 2s. It never changes, and locks keep real
+    /// days [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = parse_day)]
+    lifecycle_day: Option<u64>,
     /// Return when the cluster is ready and leave it running
     #[arg(long)]
     detach: bool,
@@ -50,6 +54,11 @@ pub(super) struct UpArgs {
     /// their callers, such as a proxy that makes faults
     #[arg(long, hide = true, value_name = "IP")]
     listen_ip: Option<Ipv4Addr>,
+}
+
+fn parse_day(text: &str) -> Result<u64, String> {
+    let ms = crate::format::parse_keep(text)?;
+    (1_000..=86_400_000).contains(&ms).then_some(ms).ok_or_else(|| "a day has 1s to 24h".to_owned())
 }
 
 pub(super) async fn run(args: UpArgs, mut layout: Layout, output: Output) -> Result<(), CliError> {
@@ -202,6 +211,7 @@ fn create(args: &UpArgs, layout: &Layout) -> Result<Plan, CliError> {
     let cluster = credentials::create(layout)?;
     let mut plan = Plan::new(cluster.to_string());
     plan.listen_ip = args.listen_ip;
+    plan.lifecycle_day_ms = args.lifecycle_day;
     let pairs = gateways + usize::from(args.ipfs);
     let ports = ports::choose(metadata + chunk_servers + 2 * pairs, &plan.ports(), layout.is_default())?;
     let (for_metadata, others) = ports.split_at(metadata);
@@ -232,6 +242,10 @@ fn grow(mut plan: Plan, args: &UpArgs, layout: &Layout) -> Result<Plan, CliError
     if args.metadata.is_some_and(|wanted| usize::from(wanted) != metadata) {
         return Err(conflict(format!("this cluster has {metadata} metadata servers"))
             .with_hint("`dfsctl dev add --metadata` adds one to a running cluster"));
+    }
+    if args.lifecycle_day.is_some() && args.lifecycle_day != plan.lifecycle_day_ms {
+        return Err(conflict("this cluster was founded with another day for lifecycle rules")
+            .with_hint("--data-dir with a new folder makes another cluster"));
     }
     let have = plan.of(Role::ChunkServer).count();
     let wanted = args.chunk_servers.map_or(have, usize::from);
@@ -340,6 +354,7 @@ mod tests {
             wait: 1,
             die_with_parent: false,
             listen_ip: None,
+            lifecycle_day: None,
         }
     }
 

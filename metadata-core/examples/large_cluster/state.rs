@@ -53,6 +53,7 @@ impl SimulatedState {
             shared_realm_id: vec![0x5a; 16].into(),
             wrapped_shared_realm_secret: wrapped.clone(),
             feature_level: LATEST_FEATURE_LEVEL,
+            lifecycle_day_ms: 0,
         }))?;
         for number in 0..settings.nodes {
             state.apply(registration(settings, number))?;

@@ -7,6 +7,7 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::put_principal;
 use crate::rights::Operation;
 use crate::rows::meta::{ClusterMeta, Field};
+use crate::rules::clocks::DAY_MS;
 use crate::rules::features;
 use crate::rules::forms::{self, Check};
 
@@ -34,6 +35,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::Bootstrap) -> OpResult {
         wrapped_shared_realm_secret: c.wrapped_shared_realm_secret.clone(),
         feature_level,
         created_unix_ms: ctx.unix_ms,
+        lifecycle_day_ms: if feature_level >= features::RELEASE_0_9 {
+            c.lifecycle_day_ms.min(DAY_MS)
+        } else {
+            0
+        },
         ..Default::default()
     };
     ctx.put::<ClusterMeta>(&Field, &row);

@@ -16,7 +16,7 @@ use crate::rows::uploads::Uploads;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::lifecycle::Due;
+use crate::rules::lifecycle::{Due, lifecycle_day_ms};
 use crate::rules::versions::{file_of, head};
 use crate::rules::{locks, uploads, versioning};
 
@@ -39,7 +39,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ExpireObjects) -> OpResult {
     let (Some(bucket), Some(rules)) = (ctx.get::<Buckets>(&id)?, ctx.get::<Lifecycles>(&id)?) else {
         return Ok(v1::CommandResult::default());
     };
-    let due = Due::new(&rules, ctx.clock);
+    let due = Due::new(&rules, ctx.clock, lifecycle_day_ms(ctx.kv())?);
     let same_rules = rules.position == c.rules_position;
     let mut count = 0;
     for named in &c.versions {

@@ -17,7 +17,7 @@ use crate::rows::manifests::Manifests;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError};
-use crate::rules::lifecycle::Due;
+use crate::rules::lifecycle::{Due, lifecycle_day_ms};
 use crate::rules::locks;
 use crate::rules::versions::file_of;
 
@@ -148,7 +148,7 @@ impl LifecycleWalk {
             self.ended = true;
             return Ok(found);
         };
-        let asked = Asked { due: Due::new(&row, clock(kv)?), bucket, keys };
+        let asked = Asked { due: Due::new(&row, clock(kv)?, lifecycle_day_ms(kv)?), bucket, keys };
         self.place = match std::mem::take(&mut self.place) {
             Place::Begin => self.names(kv, &asked, &prefix, (String::new(), String::new()), &mut found)?,
             Place::Names { after, cursor } => self.names(kv, &asked, &prefix, (after, cursor), &mut found)?,

@@ -17,6 +17,9 @@ use dfs_types::{Tags, tags};
 
 use super::clocks::{DAY_MS, both_passed};
 use super::forms::{Check, invalid};
+use crate::kv::KvRead;
+use crate::rows::meta::{ClusterMeta, Field};
+use crate::rows::{self, RowError};
 
 /// Whether a bucket can have these rules.
 pub(crate) fn check(rules: &[v1::LifecycleRule]) -> Check {
@@ -74,15 +77,22 @@ pub(crate) fn check(rules: &[v1::LifecycleRule]) -> Check {
     Ok(())
 }
 
+/// How long a day of a rule is. A cluster for tests can be founded with a short one.
+pub fn lifecycle_day_ms(kv: &dyn KvRead) -> Result<u64, RowError> {
+    let own = rows::get::<ClusterMeta>(kv, &Field)?.map(|row| row.lifecycle_day_ms);
+    Ok(own.filter(|ms| *ms > 0).unwrap_or(DAY_MS))
+}
+
 /// The rules of a bucket, and the time at which they are asked.
 pub(crate) struct Due<'r> {
     row: &'r v1::LifecycleRow,
     pub clock: v1::ClockRow,
+    day_ms: u64,
 }
 
 impl<'r> Due<'r> {
-    pub fn new(row: &'r v1::LifecycleRow, clock: v1::ClockRow) -> Self {
-        Self { row, clock }
+    pub fn new(row: &'r v1::LifecycleRow, clock: v1::ClockRow, day_ms: u64) -> Self {
+        Self { row, clock, day_ms }
     }
 
     /// The places of the rules with tags that are about a version with these ones.
@@ -127,7 +137,7 @@ impl<'r> Due<'r> {
     /// Whether so many days have passed since a moment. `cluster_ms` is 0 for what is from before feature level 5.
     fn is_older(&self, days: u32, cluster_ms: u64, unix_ms: u64) -> bool {
         let cluster_ms = if cluster_ms == 0 { self.row.since_ms } else { cluster_ms };
-        let span = u64::from(days) * DAY_MS;
+        let span = u64::from(days) * self.day_ms;
         days > 0 && both_passed(&self.clock, cluster_ms.saturating_add(span), unix_ms.saturating_add(span))
     }
 
@@ -145,7 +155,8 @@ impl<'r> Due<'r> {
     /// Whether that is possible, as far as the head of a name shows it. Most files are too young, and then their versions need
     /// not be read.
     pub fn may_expire(&self, key: &str, head: &v1::HeadRow) -> bool {
-        let old = |days: u32| self.clock.unix_ms >= head.unix_ms.saturating_add(u64::from(days) * DAY_MS);
+        let old =
+            |days: u32| self.clock.unix_ms >= head.unix_ms.saturating_add(u64::from(days) * self.day_ms);
         let may = |rule: &v1::LifecycleRule| {
             rule.expire_unix_ms > 0 || (rule.expire_days > 0 && old(rule.expire_days))
         };
@@ -229,7 +240,7 @@ mod tests {
         let expires = |cluster_ms, unix_ms, written_ms| {
             let clock = v1::ClockRow { cluster_ms, unix_ms, ..Default::default() };
             let version = v1::VersionRow { written_ms, unix_ms: 7000, ..Default::default() };
-            Due::new(&row, clock).expires("a", &version, &[])
+            Due::new(&row, clock, DAY_MS).expires("a", &version, &[])
         };
         assert!(expires(DAY_MS + 100, DAY_MS + 7000, 100));
         assert!(!expires(DAY_MS + 99, DAY_MS + 7000, 100) && !expires(DAY_MS + 100, DAY_MS + 6999, 100));
@@ -247,7 +258,7 @@ mod tests {
         };
         let row = v1::LifecycleRow { rules: vec![only], ..Default::default() };
         let clock = v1::ClockRow { cluster_ms: DAY_MS, unix_ms: DAY_MS, ..Default::default() };
-        let due = Due::new(&row, clock);
+        let due = Due::new(&row, clock, DAY_MS);
         for (key, size, expected) in
             [("tmp/a", 11, true), ("tmp/a", 10, false), ("tmp/a", 20, false), ("a", 11, false)]
         {

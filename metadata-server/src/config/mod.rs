@@ -144,6 +144,9 @@ pub struct Settings {
     pub upload_expiry_ms: Option<u64>,
     #[arg(long, hide = true)]
     pub tick_ms: Option<u64>,
+    /// For tests: how long a day of a lifecycle rule is. It counts only when the cluster is founded
+    #[arg(long, hide = true)]
+    pub lifecycle_day_ms: Option<u64>,
     /// Pause of a background worker that found nothing to do
     #[arg(long, hide = true)]
     pub background_ms: Option<u64>,
@@ -217,6 +220,7 @@ impl Default for Settings {
             signing_key_ms: Some(limits::SIGNING_KEY_MS),
             upload_expiry_ms: Some(limits::UPLOAD_EXPIRY_MS),
             tick_ms: Some(limits::TICK_MS),
+            lifecycle_day_ms: None,
             background_ms: None,
             repair_parallel: None,
             repair_per_node: None,

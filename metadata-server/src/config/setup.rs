@@ -122,6 +122,7 @@ impl Settings {
             floor_lag_ms: ms(self.floor_lag_ms, limits::EPOCH_FLOOR_LAG_MS),
             signing_key_ms: ms(self.signing_key_ms, limits::SIGNING_KEY_MS),
             upload_expiry_ms: ms(self.upload_expiry_ms, limits::UPLOAD_EXPIRY_MS),
+            lifecycle_day_ms: ms(self.lifecycle_day_ms, 0),
             repair_parallel: self.repair_parallel.unwrap_or(limits::MAX_COPIES_UNDER_WAY),
             repair_per_node: self.repair_per_node.unwrap_or(4),
             repair_bytes_per_second: self.repair_bytes_per_second,
@@ -129,6 +130,10 @@ impl Settings {
             state_scrub_interval_ms: ms(self.state_scrub_interval_ms, STATE_SCRUB_INTERVAL_MS),
             rewrap_rows: self.rewrap_rows.unwrap_or(limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND),
         };
+        ensure(
+            self.lifecycle_day_ms.is_none_or(|ms| (1_000..=86_400_000).contains(&ms)),
+            "lifecycle_day_ms must be a second to a day",
+        )?;
         ensure((1..=limits::MAX_TICK_MS).contains(&timing.tick_ms), "tick_ms must be 1 to 5000")?;
         ensure(
             self.ballast_bytes.is_none_or(|bytes| bytes <= limits::MAX_BALLAST_BYTES),

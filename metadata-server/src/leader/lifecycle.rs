@@ -17,8 +17,8 @@ use crate::service::Operations;
 
 /// Pause between two looks for new rules.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Pause between two walks over a bucket. Rules count in days.
-const REST_MS: u64 = 3600 * 1000;
+/// Walks over a bucket in each day of its rules.
+const WALKS_A_DAY: u64 = 24;
 /// The pause after a long walk is this many times as long as the walk, so that it takes little of a core.
 const REST_SHARE: u64 = 20;
 /// If a walk fails, the bucket is tried again after this time, and others come first.
@@ -94,7 +94,8 @@ impl Lifecycle {
         self.after = None;
         // Forgets buckets whose pause is over, and with them those that were deleted.
         self.seen.retain(|_, (_, until)| now < *until);
-        Ok(self.timing.pause_at_least(PAUSE))
+        let between_walks = Duration::from_millis(query::lifecycle_day_ms(view)? / WALKS_A_DAY);
+        Ok(if between_walks < PAUSE { Next::After(between_walks) } else { self.timing.pause_at_least(PAUSE) })
     }
 }
 
@@ -104,6 +105,7 @@ impl Work for Lifecycle {
         // If a step fails, the walk is gone.
         let Some(mut walk) = self.walk.take() else { return self.choose(&view) };
         let command = walk.next_command(&view, &*self.operations.parts)?;
+        let between_walks = query::lifecycle_day_ms(&view)? / WALKS_A_DAY;
         drop(view);
         if let Some(command) = command {
             walk.deleted += propose(&self.operations, Kind::ExpireObjects(command)).await?.count;
@@ -117,7 +119,7 @@ impl Work for Lifecycle {
             tracing::info!(%bucket, count = walk.deleted, "deleted by the bucket's lifecycle rules");
         }
         let now = self.operations.now();
-        let rest = REST_MS.max(now.saturating_sub(walk.began).saturating_mul(REST_SHARE));
+        let rest = between_walks.max(now.saturating_sub(walk.began).saturating_mul(REST_SHARE));
         self.seen.insert(bucket, (walk.rules.position, now + rest));
         Ok(Next::Now)
     }

@@ -71,6 +71,8 @@ pub struct Timing {
     pub signing_key_ms: u64,
     /// An upload without a new page for this long is ended.
     pub upload_expiry_ms: u64,
+    /// A day of lifecycle rules, if this server founds the cluster; 0: 24 hours.
+    pub lifecycle_day_ms: u64,
     /// Copies under way at once in the whole cluster.
     pub repair_parallel: usize,
     /// At most so many of them go to one node, and come from one. In a large cluster this is what bounds them.

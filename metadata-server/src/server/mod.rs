@@ -195,6 +195,7 @@ impl Server {
             operations.clone(),
             setup.initial_members,
             setup.admin_key_file,
+            setup.timing.lifecycle_day_ms,
             shutdown.clone(),
         ));
         tracing::info!(%address, cluster = %cluster, "serving");
