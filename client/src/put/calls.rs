@@ -86,6 +86,15 @@ pub(crate) async fn commit(
     content: Content,
     options: &PutOptions,
 ) -> Result<PutResult> {
+    put_result(&commit_in_full(client, upload, &content, options).await?, content.size)
+}
+
+pub(crate) async fn commit_in_full(
+    client: &Client,
+    upload: UploadId,
+    content: &Content,
+    options: &PutOptions,
+) -> Result<v1::CommitUploadResponse> {
     let build = |mutation| v1::CommitUploadRequest {
         mutation: Some(mutation),
         upload_id: upload.to_vec().into(),
@@ -101,8 +110,7 @@ pub(crate) async fn commit(
     };
     let inner = &client.inner;
     let _timing = inner.longest.time();
-    let answer = through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await?;
-    put_result(&answer, content.size)
+    through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await
 }
 
 /// Tries for a moment to drop an upload. If that fails, it expires.

@@ -176,6 +176,19 @@ impl Client {
 
     async fn put_inline(&self, path: &DfsPath, content: Bytes, options: &PutOptions) -> Result<PutResult> {
         let size = content.len() as u64;
+        put_result(&self.put_small(path, content, options).await?, size)
+    }
+
+    /// Puts content of at most 16 KiB in one call, and returns all that the cluster says of the new version.
+    ///
+    /// # Errors
+    /// `limit_exceeded` for more content; else as [`Client::put`].
+    pub async fn put_small(
+        &self,
+        path: &DfsPath,
+        content: Bytes,
+        options: &PutOptions,
+    ) -> Result<v1::CommitUploadResponse> {
         let build = |mutation| v1::PutInlineRequest {
             mutation: Some(mutation),
             path: path.to_string(),
@@ -187,8 +200,7 @@ impl Client {
             tags: options.tags.clone().into_iter().collect(),
             lock: options.lock,
         };
-        let answer = self.inner.rpc.mutate(&self.inner.dials, self.patience(), build).await?;
-        put_result(&answer, size)
+        self.inner.rpc.mutate(&self.inner.dials, self.patience(), build).await
     }
 }
 

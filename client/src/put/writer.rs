@@ -21,12 +21,12 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::PutResult;
 use super::calls::{self, Content};
 use super::chunk::{self, Before, DoneChunk, Upload};
 use super::memory::Memory;
 use super::pages::Pages;
 use super::source::{Again, Chunks, Piece, blocking};
+use super::{PutResult, put_result};
 use crate::options::{Policy, PutOptions};
 use crate::progress::Progress;
 use crate::{Client, Result};
@@ -222,10 +222,23 @@ impl Writer {
     ///
     /// # Errors
     /// `version_mismatch` if the condition does not hold; else as [`Client::put`].
-    pub async fn commit(mut self, hash: Option<[u8; 32]>, options: &PutOptions) -> Result<PutResult> {
+    pub async fn commit(self, hash: Option<[u8; 32]>, options: &PutOptions) -> Result<PutResult> {
+        let size = self.bytes;
+        put_result(&self.commit_in_full(hash, options).await?, size)
+    }
+
+    /// The same, with all that the cluster says of the new version.
+    ///
+    /// # Errors
+    /// As [`commit`](Self::commit).
+    pub async fn commit_in_full(
+        mut self,
+        hash: Option<[u8; 32]>,
+        options: &PutOptions,
+    ) -> Result<v1::CommitUploadResponse> {
         self.finish().await?;
         let content = Content { chunks: self.chunks, size: self.bytes, hash };
-        let done = calls::commit(&self.upload.client, self.upload.id, content, options).await?;
+        let done = calls::commit_in_full(&self.upload.client, self.upload.id, &content, options).await?;
         self.ended = true;
         Ok(done)
     }

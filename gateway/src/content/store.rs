@@ -1,7 +1,7 @@
 //! A body becomes a file, or a part of a multipart upload. Content is sealed and sent while more of it comes in.
 
-use dfs_client::v1::{Checksum, EntityTag};
-use dfs_client::{Client, DfsError, ErrorCode, Policy, PutOptions, PutResult, UploadId, Writer};
+use dfs_client::v1::{Checksum, CommitUploadResponse, EntityTag, Expiration};
+use dfs_client::{Client, DfsError, ErrorCode, Policy, PutOptions, UploadId, Writer};
 use dfs_types::limits::MAX_INLINE_BYTES;
 use server_kit::request_id;
 
@@ -24,6 +24,7 @@ pub struct Stored {
     pub version: u64,
     /// S3 names the version by its number.
     pub own_id: bool,
+    pub expiration: Option<Expiration>,
 }
 
 /// A part of a multipart upload.
@@ -62,8 +63,8 @@ pub async fn put(
     pour(&mut body, first, &mut writer).await?;
     let size = body.size();
     let found = body.finish(claims)?;
-    let done = writer.commit(Some(found.content), &describe(&found, options)).await?;
-    Ok(stored(size, found, &done))
+    let done = writer.commit_in_full(Some(found.content), &describe(&found, options)).await?;
+    Ok(stored(size, found, done))
 }
 
 /// Everything has come, and goes to the metadata service in one call.
@@ -77,8 +78,8 @@ async fn put_small(
 ) -> Result<Stored, Fault> {
     let found = body.finish(claims)?;
     let size = all.bytes.len() as u64;
-    let done = client.put(path, all.bytes.freeze(), describe(&found, options)).await?;
-    Ok(stored(size, found, &done))
+    let done = client.put_small(&path.parse()?, all.bytes.freeze(), &describe(&found, options)).await?;
+    Ok(stored(size, found, done))
 }
 
 /// Writes a body to a part. `path` is that of the whole.
@@ -104,7 +105,14 @@ pub async fn put_part(
     let found = body.finish(claims)?;
     writer.keep_as_part(part.number, etag(&found), found.checksum.clone()).await?;
     telemetry::came_in(size);
-    Ok(Stored { size, etag: etag(&found), checksum: found.checksum, version: 0, own_id: false })
+    Ok(Stored {
+        size,
+        etag: etag(&found),
+        checksum: found.checksum,
+        version: 0,
+        own_id: false,
+        expiration: None,
+    })
 }
 
 async fn begin(client: &Client, path: &str, length: u64, policy: Option<Policy>) -> Result<Writer, Fault> {
@@ -142,10 +150,17 @@ fn describe(found: &Found, mut options: PutOptions) -> PutOptions {
     options
 }
 
-fn stored(size: u64, found: Found, done: &PutResult) -> Stored {
+fn stored(size: u64, found: Found, done: CommitUploadResponse) -> Stored {
     telemetry::came_in(size);
     let etag = etag(&found);
-    Stored { size, etag, checksum: found.checksum, version: done.version, own_id: done.own_id }
+    Stored {
+        size,
+        etag,
+        checksum: found.checksum,
+        version: done.version,
+        own_id: done.own_id,
+        expiration: done.expiration,
+    }
 }
 
 /// The MD5 hash of the content. If nobody has computed it, a part of another hash, in the form of a multipart upload.

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
 use axum::response::Response;
-use dfs_client::v1::{ChosenPart, CompleteMultipartResponse, EntityTag, PartInfo};
+use dfs_client::v1::{ChosenPart, CompleteMultipartResponse, EntityTag, Expiration, PartInfo};
 use dfs_client::{Client, ErrorCode, PutOptions, UploadId};
 use dfs_types::limits::MIB;
 use http::HeaderMap;
@@ -20,7 +20,7 @@ use super::multipart::upload;
 use super::objects::{condition, encrypted};
 use super::request::Request;
 use super::xml::{Element, Writer};
-use super::{kept_parts, slow, versions};
+use super::{kept_parts, lifecycle, slow, versions};
 use crate::content::checksums::{self, OfObject};
 use crate::etag;
 
@@ -57,6 +57,7 @@ struct Object {
     version_id: String,
     tag: EntityTag,
     checksum: Option<OfObject>,
+    expiration: Option<Expiration>,
 }
 
 /// POST ?uploadId.
@@ -77,11 +78,11 @@ pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error
         _memory: Arc::clone(&request.memory),
     };
     let (bucket, key) = (request.address.bucket.clone(), request.address.key.clone());
-    let version_id = Arc::new(OnceLock::new());
-    let found = Arc::clone(&version_id);
     let work = async move {
         let object = completion.run().await?;
-        let _ = found.set(object.version_id);
+        let mut headers = HeaderMap::new();
+        versions::show_new(&object.version_id, &mut headers);
+        lifecycle::show_expiration(object.expiration.as_ref(), &mut headers);
         let mut document = Writer::new();
         document.open_answer("CompleteMultipartUploadResult");
         document.text("Location", &completion.location);
@@ -93,14 +94,10 @@ pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error
             document.text("ChecksumType", checksum.type_name());
         }
         document.close("CompleteMultipartUploadResult");
-        Ok::<_, S3Error>(document)
+        Ok::<_, S3Error>((headers, document))
     };
-    let mut answer = slow::answer(work).await?;
+    let mut answer = slow::answer_with_headers(work).await?;
     encrypted(answer.headers_mut());
-    // After a long time the headers have been sent already.
-    if let Some(version_id) = version_id.get() {
-        versions::show_new(version_id, answer.headers_mut());
-    }
     Ok(answer)
 }
 
@@ -154,7 +151,7 @@ impl Completion {
             ..Default::default()
         };
         match self.client.complete_multipart(self.upload, &chosen, &options).await {
-            Ok(done) => Ok(Object { version_id: name(&done), tag, checksum }),
+            Ok(done) => Ok(Object { version_id: name(&done), tag, checksum, expiration: done.expiration }),
             // Somebody has put another part meanwhile.
             Err(error) if error.code == ErrorCode::InvalidArgument => {
                 Err(S3Error::new("InvalidPart", error.message))
@@ -227,7 +224,13 @@ impl Completion {
             // The caller may have no right to read.
             found => found.ok().filter(|info| info.version == done.version),
         };
-        Ok(Object { version_id: name(&done), tag, checksum: now.as_ref().and_then(OfObject::of_file) })
+        let checksum = now.as_ref().and_then(OfObject::of_file);
+        Ok(Object {
+            version_id: name(&done),
+            tag,
+            checksum,
+            expiration: now.and_then(|info| info.expiration),
+        })
     }
 }
 

@@ -15,7 +15,7 @@ use super::error::S3Error;
 use super::objects::{condition, encrypted};
 use super::request::{Request, info};
 use super::xml::Writer;
-use super::{kept_parts, locks, multipart, own_headers, slow, tagging, versions};
+use super::{kept_parts, lifecycle, locks, multipart, own_headers, slow, tagging, versions};
 use crate::content::checksums::{self, OfObject};
 use crate::content::conditions::{self, Verdict};
 use crate::content::store::{self, Claims};
@@ -153,6 +153,7 @@ async fn copy(request: &Request, source: &Source) -> Result<Response, S3Error> {
     let shown = answer.headers_mut();
     encrypted(shown);
     versions::show_new(&copied.version_id, shown);
+    lifecycle::show_expiration(copied.expiration.as_ref(), shown);
     versions::show_source(&source.info.version_id, shown);
     Ok(answer)
 }

@@ -5,14 +5,14 @@ use std::collections::HashSet;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use dfs_client::v1::{LifecycleRule, RuleTag};
+use dfs_client::v1::{Expiration, LifecycleRule, RuleTag};
 use dfs_types::limits::MAX_LIFECYCLE_RULES;
-use http::StatusCode;
+use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::error::S3Error;
 use super::request::Request;
 use super::xml::{Element, Writer};
-use crate::dates;
+use crate::{dates, percent};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 const CONFIGURATION: &str = "LifecycleConfiguration";
@@ -55,6 +55,32 @@ pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
 pub async fn delete(request: &Request) -> Result<Response, S3Error> {
     request.client().set_lifecycle(&request.address.bucket, &[]).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Says in a response when a rule will delete the object.
+pub fn show_expiration(expiration: Option<&Expiration>, answer: &mut HeaderMap) {
+    if let Some((date, id)) = expiration.map(as_text) {
+        insert(answer, "x-amz-expiration", format!("expiry-date=\"{date}\", rule-id=\"{id}\""));
+    }
+}
+
+/// The same for the end of a multipart upload.
+pub fn show_abort(expiration: Option<&Expiration>, answer: &mut HeaderMap) {
+    if let Some((date, id)) = expiration.map(as_text) {
+        insert(answer, "x-amz-abort-date", date);
+        insert(answer, "x-amz-abort-rule-id", id);
+    }
+}
+
+/// The date is rounded up to a second, and the id is percent-encoded.
+fn as_text(expiration: &Expiration) -> (String, String) {
+    (dates::http(expiration.unix_ms.saturating_add(999)), percent::encode(&expiration.rule_id, true))
+}
+
+fn insert(answer: &mut HeaderMap, name: &'static str, text: String) {
+    if let Ok(value) = HeaderValue::try_from(text) {
+        answer.insert(name, value);
+    }
 }
 
 fn read(document: &Element) -> Result<Vec<LifecycleRule>, S3Error> {

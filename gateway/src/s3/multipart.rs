@@ -13,7 +13,7 @@ use super::error::S3Error;
 use super::objects::{condition, encrypted, has_length, stored};
 use super::request::{Request, claims};
 use super::xml::Writer;
-use super::{locks, own_headers, tagging};
+use super::{lifecycle, locks, own_headers, tagging};
 use crate::content::checksums::{self, OfObject};
 use crate::content::store::{self, PartOf};
 use crate::signed::Incoming;
@@ -71,6 +71,21 @@ pub fn part(request: &Request) -> Result<PartOf, S3Error> {
     Ok(PartOf { upload: upload(request)?.id, number })
 }
 
+/// An open upload of the object that the request names.
+async fn find(request: &Request, id: UploadId) -> Result<MultipartInfo, S3Error> {
+    let found = request.client().parts(id, 0, 1).await.map_err(refusal)?.upload;
+    let found = found.filter(|upload| upload.path == request.path());
+    found.ok_or_else(|| S3Error::new("NoSuchUpload", "no upload of this key has this id"))
+}
+
+/// The cluster also knows uploads without parts, and for a while those that were completed. For S3 they do not exist.
+fn refusal(error: dfs_types::DfsError) -> S3Error {
+    match error.code {
+        ErrorCode::FailedPrecondition => S3Error::new("NoSuchUpload", "no open upload has this id"),
+        _ => error.into(),
+    }
+}
+
 /// POST ?uploads.
 pub async fn create(request: &Request) -> Result<Response, S3Error> {
     let (content_type, user_metadata) = own_headers::kept(request.headers())?;
@@ -90,6 +105,9 @@ pub async fn create(request: &Request) -> Result<Response, S3Error> {
     document.close("InitiateMultipartUploadResult");
     let mut answer = document.into_response();
     encrypted(answer.headers_mut());
+    // The upload has begun, so its id must reach the caller whatever becomes of this call.
+    let begun = find(request, id).await.ok();
+    lifecycle::show_abort(begun.and_then(|upload| upload.expiration).as_ref(), answer.headers_mut());
     if let Some((kind, full)) = chosen {
         let of_type = if full { "FULL_OBJECT" } else { "COMPOSITE" };
         let headers = answer.headers_mut();
@@ -161,7 +179,9 @@ pub async fn parts(request: &Request) -> Result<Response, S3Error> {
         write_part(&mut document, part);
     }
     document.close("ListPartsResult");
-    Ok(document.into_response())
+    let mut answer = document.into_response();
+    lifecycle::show_abort(upload.expiration.as_ref(), answer.headers_mut());
+    Ok(answer)
 }
 
 fn write_part(document: &mut Writer, part: &PartInfo) {
@@ -187,17 +207,9 @@ pub fn write_owner(document: &mut Writer, upload: &MultipartInfo) {
 /// DELETE ?uploadId.
 pub async fn abort(request: &Request) -> Result<Response, S3Error> {
     let id = upload(request)?.id;
-    // The cluster also knows uploads without parts, and for a while those that were completed. For S3 they do not exist.
-    let refused = |error: dfs_types::DfsError| match error.code {
-        ErrorCode::FailedPrecondition => S3Error::new("NoSuchUpload", "no open upload has this id"),
-        _ => S3Error::from(error),
-    };
     // The cluster aborts by the id alone. The path of an upload never changes, so it can be compared first.
-    let found = request.client().parts(id, 0, 1).await.map_err(refused)?;
-    if found.upload.is_none_or(|upload| upload.path != request.path()) {
-        return Err(S3Error::new("NoSuchUpload", "no upload of this key has this id"));
-    }
-    request.client().abort_multipart(id).await.map_err(refused)?;
+    find(request, id).await?;
+    request.client().abort_multipart(id).await.map_err(refusal)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

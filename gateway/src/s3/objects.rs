@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::error::S3Error;
 use super::request::{Request, claims, info};
-use super::{kept_parts, locks, own_headers, tagging, versions};
+use super::{kept_parts, lifecycle, locks, own_headers, tagging, versions};
 use crate::content::checksums::OfObject;
 use crate::content::store::{self, Stored};
 use crate::content::{conditions, ranges, read};
@@ -92,6 +92,7 @@ pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
 pub fn written(done: &Stored) -> Response {
     let mut answer = stored(&done.etag, done.checksum.as_ref().map(OfObject::of_content).as_ref());
     versions::show_new(&versions::name(done.version, done.own_id), answer.headers_mut());
+    lifecycle::show_expiration(done.expiration.as_ref(), answer.headers_mut());
     answer
 }
 
@@ -144,6 +145,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     encrypted(shown);
     versions::show(&info.version_id, shown);
     locks::show(&info, shown);
+    lifecycle::show_expiration(info.expiration.as_ref(), shown);
     own_headers::show(&info, shown);
     if !info.tags.is_empty() {
         shown.insert("x-amz-tagging-count", info.tags.len().into());

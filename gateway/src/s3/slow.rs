@@ -6,9 +6,10 @@ use std::future::{Future, ready};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, stream};
+use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use server_kit::request_id::{self, RequestIdText};
 use tokio::time::timeout;
@@ -18,6 +19,8 @@ use super::xml::{FIRST_LINE, Writer};
 
 /// The time until the head is sent, and between two spaces.
 const PAUSE: Duration = Duration::from_secs(5);
+/// The time until the head is sent, if the work decides what is in it. Clients and proxies wait for a minute by default.
+const HEAD_PAUSE: Duration = Duration::from_secs(50);
 
 /// Answers the document that `work` makes. If the caller goes away, the work ends where it is.
 ///
@@ -26,16 +29,27 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub async fn answer(
     work: impl Future<Output = Result<Writer, S3Error>> + Send + 'static,
 ) -> Result<Response, S3Error> {
-    answer_with(PAUSE, work).await
+    answer_with(PAUSE, PAUSE, work.map_ok(|document| (HeaderMap::new(), document))).await
+}
+
+/// The same for work that makes headers too, such as the id of a new version. They are lost only if it takes very long.
+///
+/// # Errors
+/// As [`answer`].
+pub async fn answer_with_headers(
+    work: impl Future<Output = Result<(HeaderMap, Writer), S3Error>> + Send + 'static,
+) -> Result<Response, S3Error> {
+    answer_with(HEAD_PAUSE, PAUSE, work).await
 }
 
 async fn answer_with(
+    head_pause: Duration,
     pause: Duration,
-    work: impl Future<Output = Result<Writer, S3Error>> + Send + 'static,
+    work: impl Future<Output = Result<(HeaderMap, Writer), S3Error>> + Send + 'static,
 ) -> Result<Response, S3Error> {
     let mut work = Box::pin(request_id::carry(work));
-    if let Ok(done) = timeout(pause, &mut work).await {
-        return done.map(Writer::into_response);
+    if let Ok(done) = timeout(head_pause, &mut work).await {
+        return done.map(IntoResponse::into_response);
     }
     let id = request_id::current();
     let first = stream::once(ready(Bytes::from_static(FIRST_LINE.as_bytes())));
@@ -44,7 +58,7 @@ async fn answer_with(
         async move {
             let mut work = work?;
             Some(match timeout(pause, &mut work).await {
-                Ok(done) => (rest_of(done, id.as_ref()), None),
+                Ok(done) => (rest_of(done.map(|(_, document)| document), id.as_ref()), None),
                 Err(_) => (Bytes::from_static(b" "), Some(work)),
             })
         }
@@ -81,9 +95,10 @@ mod tests {
 
     /// Reads an answer to work that ends only after two spaces were sent.
     async fn slow(done: Result<Writer, S3Error>) -> Element {
-        let (end, ended) = oneshot::channel();
-        let work = async move { ended.await.unwrap() };
-        let answer = answer_with(Duration::from_millis(1), work).await.unwrap();
+        let (end, ended) = oneshot::channel::<Result<Writer, S3Error>>();
+        let work =
+            async move { ended.await.unwrap() }.map_ok(|document: Writer| (HeaderMap::new(), document));
+        let answer = answer_with(Duration::from_millis(1), Duration::from_millis(1), work).await.unwrap();
         let mut body = answer.into_body().into_data_stream();
         let mut sent = Vec::new();
         for _ in 0..3 {
@@ -95,6 +110,15 @@ mod tests {
             sent.extend(more.unwrap());
         }
         Element::read(&sent).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn headers_outlast_a_change_of_the_leader() {
+        let work = async {
+            tokio::time::sleep(Duration::from_secs(30)).await;
+            Ok((HeaderMap::from_iter([(http::header::ETAG, 7.into())]), document()))
+        };
+        assert_eq!(answer_with_headers(work).await.unwrap().headers()["etag"], "7");
     }
 
     #[tokio::test]

@@ -186,7 +186,17 @@ async fn restore(State(web): State<Web>, request: Request) -> Answer {
     let if_to_version = conditions::for_write(&client, &path, &head.headers).await?;
     let copy = client.copy(file, &path, Condition { if_to_version, ..Default::default() }).await?;
     let etag = old.etag.unwrap_or_else(|| etag::of(&copy));
-    Ok(created(path, &Stored { size: old.size, etag, checksum: None, version: copy.version, own_id: false }))
+    Ok(created(
+        path,
+        &Stored {
+            size: old.size,
+            etag,
+            checksum: None,
+            version: copy.version,
+            own_id: false,
+            expiration: None,
+        },
+    ))
 }
 
 /// The answer to a request that has made a new version.

@@ -17,6 +17,7 @@ use crate::rows::manifests::Manifests;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError};
+use crate::rules::clocks::DAY_MS;
 use crate::rules::lifecycle::{Due, lifecycle_day_ms};
 use crate::rules::locks;
 use crate::rules::versions::file_of;
@@ -27,6 +28,28 @@ const LOOKED_AT: usize = 256;
 /// The lifecycle rules of a bucket.
 pub fn lifecycle(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<v1::LifecycleRow>, DfsError> {
     Ok(rows::get::<Lifecycles>(kv, &bucket)?)
+}
+
+/// When the rules of a bucket will delete the current version of a key. It is told in real days, also where days are short.
+pub fn expiration(
+    kv: &dyn KvRead,
+    keys: &dyn OpenTags,
+    bucket: &v1::BucketRow,
+    key: &str,
+    version: &v1::VersionRow,
+) -> Result<Option<v1::Expiration>, DfsError> {
+    let Some(row) = lifecycle(kv, BucketId::from_slice(&bucket.bucket_id)?)? else { return Ok(None) };
+    let asked = Asked { due: Due::new(&row, clock(kv)?, DAY_MS), bucket: bucket.clone(), keys };
+    Ok(asked.due.expiration(key, version, &asked.tagged(version).by_tags))
+}
+
+/// The same for the end of a multipart upload.
+pub fn upload_expiration(
+    kv: &dyn KvRead,
+    upload: &v1::UploadRow,
+) -> Result<Option<v1::Expiration>, DfsError> {
+    let Some(row) = lifecycle(kv, BucketId::from_slice(&upload.bucket_id)?)? else { return Ok(None) };
+    Ok(Due::new(&row, clock(kv)?, DAY_MS).end_of_upload(upload))
 }
 
 /// The next buckets that have rules, and when these were changed. Rows that cannot be read are left out.

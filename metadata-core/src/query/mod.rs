@@ -70,7 +70,9 @@ pub use files::{
     FileFacts, FileView, find_by_id, find_by_path, find_file, head, history, version_id, versions_page,
 };
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
-pub use lifecycle::{LifecycleStep, LifecycleWalk, lifecycle, lifecycles_page};
+pub use lifecycle::{
+    LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
+};
 pub use links::{link, link_gives, link_has_ended, links_of};
 pub use list::{ListPage, ListParams, Listed, list};
 pub use master_key::{

@@ -152,7 +152,27 @@ impl<'r> Due<'r> {
         self.rules(key, version.size, Some(by_tags)).any(|rule| self.has_expired(rule, version))
     }
 
-    /// Whether that is possible, as far as the head of a name shows it. Most files are too young, and then their versions need
+    /// The first rule that will delete the current version of a key.
+    pub fn expiration(&self, key: &str, version: &v1::VersionRow, by_tags: &[u32]) -> Option<v1::Expiration> {
+        earliest(self.rules(key, version.size, Some(by_tags)), |rule| match rule.expire_unix_ms {
+            0 => self.after(rule.expire_days, version.unix_ms),
+            date => Some(date),
+        })
+    }
+
+    /// The first rule that will end a multipart upload.
+    pub fn end_of_upload(&self, upload: &v1::UploadRow) -> Option<v1::Expiration> {
+        earliest(self.rules_without_content(&upload.key), |rule| {
+            self.after(rule.abort_days, upload.created_unix_ms)
+        })
+    }
+
+    /// None for 0 days, which a rule has if it does not do this.
+    fn after(&self, days: u32, unix_ms: u64) -> Option<u64> {
+        (days > 0).then(|| unix_ms.saturating_add(u64::from(days) * self.day_ms))
+    }
+
+    /// Whether the current version may be due, as far as the head of a name shows it. Most files are too young, and then their versions need
     /// not be read.
     pub fn may_expire(&self, key: &str, head: &v1::HeadRow) -> bool {
         let old =
@@ -195,6 +215,14 @@ impl<'r> Due<'r> {
         };
         self.rules_without_content(&upload.key).any(due)
     }
+}
+
+fn earliest<'r>(
+    rules: impl Iterator<Item = &'r v1::LifecycleRule>,
+    time_of: impl Fn(&v1::LifecycleRule) -> Option<u64>,
+) -> Option<v1::Expiration> {
+    let (unix_ms, rule_id) = rules.filter_map(|rule| Some((time_of(rule)?, &rule.id))).min()?;
+    Some(v1::Expiration { unix_ms, rule_id: rule_id.clone() })
 }
 
 #[cfg(test)]

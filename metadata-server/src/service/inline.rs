@@ -13,7 +13,7 @@ use metadata_core::policy;
 
 use super::labels::seal_etag;
 use super::session::Session;
-use super::uploads::{check_metadata, commit_response};
+use super::uploads::check_metadata;
 
 /// The list of chunks of an inline content, which has one entry. It is not stored, because it follows from the content.
 fn clear_list(chunk: ChunkId, size: u64) -> Vec<u8> {
@@ -95,6 +95,6 @@ impl Session {
             sealed_tags: self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
         });
         let result = self.propose(&request.mutation, kind).await?;
-        Ok(commit_response(result))
+        Ok(self.commit_response(&bucket.bucket_id, path.key.as_str(), result))
     }
 }

@@ -2,13 +2,45 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, BucketName, DfsError};
+use dfs_types::{BucketId, BucketName, DfsError, FileId};
 use metadata_core::access::Action;
-use metadata_core::query;
+use metadata_core::kv::KvRead;
+use metadata_core::query::{self, FileView};
 
 use super::session::Session;
 
 impl Session {
+    /// When a rule will delete this version. Only S3 shows that, so other callers do not pay for the look-up.
+    pub(super) fn expiration(
+        &self,
+        kv: &dyn KvRead,
+        found: &FileView,
+    ) -> Result<Option<v1::Expiration>, DfsError> {
+        match &found.row {
+            Some(row) if found.current && self.viewer()?.has_ticket() => {
+                query::expiration(kv, self.parts(), &found.bucket, &found.file.key, row)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// The same for the version that a command has just made. It is committed, so a failed look-up is no error.
+    pub(super) fn new_expiration(
+        &self,
+        bucket: &[u8],
+        key: &str,
+        file: &[u8],
+        version: u64,
+    ) -> Option<v1::Expiration> {
+        self.viewer().ok().filter(|viewer| viewer.has_ticket())?;
+        let (view, bucket) = (self.local().ok()?, BucketId::from_slice(bucket).ok()?);
+        query::lifecycle(&view, bucket).ok()??;
+        let found =
+            query::versions_page(&view, FileId::from_slice(file).ok()?, Some(version + 1), 1).ok()?.pop();
+        let (_, row) = found.filter(|(number, _)| *number == version)?;
+        query::expiration(&view, self.parts(), &query::bucket_by_id(&view, bucket).ok()??, key, &row).ok()?
+    }
+
     pub(super) async fn get_lifecycle(
         &self,
         request: v1::GetLifecycleRequest,

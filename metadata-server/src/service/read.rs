@@ -82,6 +82,7 @@ impl Session {
                     "the version's row does not match its sealed root",
                 ));
             }
+            info.expiration = self.expiration(kv, found)?;
             info.content_type = root.content_type;
             info.user_metadata = root.user_metadata.into_iter().collect();
             info.content_hash =

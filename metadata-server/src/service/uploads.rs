@@ -313,7 +313,24 @@ impl Session {
             crate::telemetry::upload_committed(began, self.operations.unix_millis());
         }
         self.parts().registry.upload_over(id);
-        Ok(commit_response(result))
+        Ok(self.commit_response(&row.bucket_id, &row.key, result))
+    }
+
+    pub(super) fn commit_response(
+        &self,
+        bucket: &[u8],
+        key: &str,
+        result: v1::CommandResult,
+    ) -> v1::CommitUploadResponse {
+        v1::CommitUploadResponse {
+            expiration: self.new_expiration(bucket, key, &result.file_id, result.version),
+            own_id: result.own_id,
+            file_id: result.file_id,
+            version: result.version,
+            copies: result.copies,
+            target: result.target,
+            position: result.position,
+        }
     }
 
     /// The command that makes an open upload a version. All its pages are hashed, and there can be 4,096 of them.
@@ -378,17 +395,6 @@ fn file_written_to(kv: &dyn KvRead, row: &v1::UploadRow) -> Result<bytes::Bytes,
     }
     let head = query::head(kv, BucketId::from_slice(&row.bucket_id)?, &row.key)?;
     Ok(head.map_or_else(|| row.file_id.clone(), |head| head.file_id))
-}
-
-pub(super) fn commit_response(result: v1::CommandResult) -> v1::CommitUploadResponse {
-    v1::CommitUploadResponse {
-        own_id: result.own_id,
-        file_id: result.file_id,
-        version: result.version,
-        copies: result.copies,
-        target: result.target,
-        position: result.position,
-    }
 }
 
 /// The hash over all pages that the root keeps.

@@ -42,6 +42,7 @@ fn done(view: &StateView, result: &v1::CommandResult) -> Result<v1::CompleteMult
         chunks_done: version.chunks,
         position: result.position,
         own_id: result.own_id,
+        expiration: None,
     })
 }
 
@@ -85,7 +86,12 @@ impl Session {
         if row.result.is_some() {
             return done_before(&view, &row, &names);
         }
+        let (bucket, key) = (row.bucket_id.clone(), row.key.clone());
         match self.go_on(id, row, view, request).await {
+            Ok(done) if done.version > 0 => {
+                let expiration = self.new_expiration(&bucket, &key, &done.file_id, done.version);
+                Ok(v1::CompleteMultipartResponse { expiration, ..done })
+            }
             Err(error) if error.code == ErrorCode::UploadNotFound => {
                 // Another call may have completed it meanwhile.
                 let view = self.local()?;

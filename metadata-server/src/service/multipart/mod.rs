@@ -8,6 +8,7 @@ mod chosen;
 mod complete;
 
 use bytes::Bytes;
+use chunk_format::root::open_root;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_KEY_BYTES;
@@ -61,6 +62,7 @@ fn shown(
         created_unix_ms: row.created_unix_ms,
         owner: owner.clone(),
         owner_name: names.of(owner)?,
+        ..Default::default()
     })
 }
 
@@ -116,8 +118,14 @@ impl Session {
         let more = page.len() > limit;
         page.truncate(limit);
         let owner = owner_of_all(view, &bucket)?;
+        let (key, bound) = self.upload_key(view, id, &row)?;
+        let upload = v1::MultipartInfo {
+            expiration: query::upload_expiration(view, &row)?,
+            user_metadata: open_root(&key, &bound, &row.sealed_root)?.user_metadata.into_iter().collect(),
+            ..shown(&bucket.name, id, &row, owner.as_ref(), &mut OwnerNames::new(view))?
+        };
         Ok(v1::ListPartsResponse {
-            upload: Some(shown(&bucket.name, id, &row, owner.as_ref(), &mut OwnerNames::new(view))?),
+            upload: Some(upload),
             parts: page.iter().map(|(number, part)| shown_part(&kek, *number, part)).collect(),
             more,
             position: view.position().0,
