@@ -58,6 +58,7 @@ mod signed;
 
 pub use allocator::keep_freed_memory;
 pub use calls::{NewLink, QuotaOf};
+pub use chunk_format::customer_key::{self, CustomerKey};
 pub use client::Client;
 pub use config::Config;
 pub use dfs_proto::v1;

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use dfs_client::v1::ToPublish;
-use dfs_client::{Client, DfsError, ErrorCode, FileRef};
+use dfs_client::{Client, DfsError, ErrorCode, FileRef, customer_key};
 use dfs_types::limits::{MAX_FILE_TO_PUBLISH_BYTES, PUBLISHING_BYTES};
 use ipfs_content::publish_file;
 use ipfs_format::Profile;
@@ -70,6 +70,11 @@ async fn publish_next(client: &Client) -> Result<bool, DfsError> {
         Ok(_) => Ok(true),
         // The file was deleted or published meanwhile, and the ticket ended with that.
         Err(error) if error.code.is_not_found() || error.code == ErrorCode::Unauthenticated => Ok(true),
+        // Another try would not help, and a pause would hold up the files behind it.
+        Err(error) if error.message == customer_key::missing().message => {
+            tracing::warn!(version, "a file is not published, because it is encrypted with a customer's key");
+            Ok(true)
+        }
         Err(error) => Err(error),
     }
 }

@@ -41,6 +41,7 @@ pub(crate) struct Reading {
     pub pinned: v1::FileSelector,
     /// Of the file.
     pub size: u64,
+    pub customer_key: Option<crate::CustomerKey>,
 }
 
 /// The part of a chunk that is wanted, with what is needed to check and open it.
@@ -88,6 +89,7 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
     let key = ChunkKey::from_slices(&reading.realm, &chunk.chunk_id)?;
     let secret = Secret::from_slice(&chunk.secret)
         .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a chunk's secret has a wrong length"))?;
+    let secret = reading.customer_key.as_ref().map(|key| key.chunk_secret(&secret)).unwrap_or(secret);
     let range = match (offset, length == chunk.size) {
         (0, true) => None,
         _ => Some(RangePlan::new(chunk.size, offset, length)?),

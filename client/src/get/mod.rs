@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
+use chunk_format::customer_key::{CustomerKey, METADATA_NAME};
 use chunk_format::seal::{open, plain_length, sealed_length};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_INLINE_BYTES;
@@ -108,17 +109,36 @@ impl Client {
     /// `not_found`; in the stream `unavailable` when no replica of a chunk answers, `integrity` when
     /// every one answers wrong bytes.
     pub async fn open_read(&self, file: impl Into<FileRef>, range: ReadRange) -> Result<ReadStream> {
-        self.open_selected(file.into().selector()?, range).await
+        self.open_read_with_key(file, range, None).await
+    }
+
+    /// The same for a file that may be encrypted with a customer's key.
+    ///
+    /// # Errors
+    /// `invalid_argument` if the key is missing, is another one, or is not needed; else as [`open_read`](Self::open_read).
+    pub async fn open_read_with_key(
+        &self,
+        file: impl Into<FileRef>,
+        range: ReadRange,
+        key: Option<&CustomerKey>,
+    ) -> Result<ReadStream> {
+        self.open_selected(file.into().selector()?, range, key.cloned()).await
     }
 
     /// Boxed, so that reading is compiled here, and not again in each program that uses this library.
-    fn open_selected(&self, file: v1::FileSelector, range: ReadRange) -> BoxFuture<'_, Result<ReadStream>> {
+    fn open_selected(
+        &self,
+        file: v1::FileSelector,
+        range: ReadRange,
+        key: Option<CustomerKey>,
+    ) -> BoxFuture<'_, Result<ReadStream>> {
         Box::pin(async move {
             let mut first = window::open(self, file, range.offset, range.length.unwrap_or(0)).await?;
             let info = first
                 .info
                 .take()
                 .ok_or_else(|| internal("the metadata server does not say which file this is"))?;
+            let customer_key = CustomerKey::for_file(key.as_ref(), info.user_metadata.get(METADATA_NAME))?;
             let (start, mut end) = range.clip(info.size);
             if range.length == Some(0) {
                 end = start;
@@ -137,6 +157,7 @@ impl Client {
                 realm: windows.realm.clone(),
                 pinned: windows.pinned().clone(),
                 size: info.size,
+                customer_key,
             });
             let fetcher = match &self.shared_memory {
                 Some(memory) => {

@@ -57,6 +57,7 @@ pub(crate) async fn open(
         max_chunks: WINDOW_CHUNKS,
         domain,
         reads_stripes: true,
+        knows_customer_keys: true,
     };
     client.inner.rpc.read(&client.inner.dials, client.patience(), request).await
 }

@@ -2,6 +2,7 @@
 //! task of its own. If a node fails, only the chunks that went to it are planned and sent again.
 
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use super::stripe::{STRIPES_BELOW, write_stripe};
 use crate::options::Policy;
 use crate::progress::Progress;
 use crate::retry::Backoff;
-use crate::{Client, Result};
+use crate::{Client, CustomerKey, Result};
 
 /// Plans that are made at the same cluster time may share one grant and use it up, so a refused grant is not a failure
 /// at first. A node that refuses fresh grants for several seconds is counted as failed.
@@ -42,6 +43,8 @@ pub(crate) struct Upload {
     pub progress: Progress,
     /// Chunks with a lower index are already in pages.
     pub appended: u32,
+    /// Only a [`Writer`](super::Writer) sets it, before its first chunk.
+    pub customer_key: OnceLock<CustomerKey>,
 }
 
 impl Upload {
@@ -54,6 +57,7 @@ impl Upload {
             planner: Planner::start(client.clone(), begun.upload),
             progress,
             appended: 0,
+            customer_key: OnceLock::new(),
         }
     }
 }
@@ -97,8 +101,9 @@ pub(crate) enum Before {
 pub(crate) async fn run(upload: &Upload, piece: Piece, before: Before) -> Result<DoneChunk> {
     let Piece { index, offset, plain, plain_hash, permit } = piece;
     let size = plain.len() as u64;
-    let secret = upload.planner.secret(&plain_hash).await?;
-    let key = secret.clone();
+    let customer = upload.customer_key.get();
+    let secret = upload.planner.secret(&customer.map_or(plain_hash, |key| key.blinded(&plain_hash))).await?;
+    let key = customer.map_or_else(|| secret.clone(), |key| key.chunk_secret(&secret));
     let sealed: SealedChunk = blocking(move || seal_in_place(&key, plain)).await??;
     let id = sealed.id;
     if let Before::Sent(known) = before

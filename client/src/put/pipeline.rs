@@ -233,6 +233,7 @@ impl Transfer<'_> {
     ) -> Result<PutResult> {
         let parallel = self.client.inner.config.parallel_chunks.max(1);
         let upload = Arc::new(Upload {
+            customer_key: Default::default(),
             client: self.client.clone(),
             id: session.upload,
             realm: session.realm,

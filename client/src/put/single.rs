@@ -42,6 +42,7 @@ impl Client {
             planner: Planner::start(self.clone(), upload),
             progress: Progress::new(),
             appended: 0,
+            customer_key: Default::default(),
         };
         let secret = session.planner.secret(&hash).await?;
         let key = secret.clone();

@@ -29,7 +29,7 @@ use super::source::{Again, Chunks, Piece, blocking};
 use super::{PutResult, put_result};
 use crate::options::{Policy, PutOptions};
 use crate::progress::Progress;
-use crate::{Client, Result};
+use crate::{Client, CustomerKey, Result};
 
 /// After this time a page is appended, also if it has few chunks. A chunk that the cluster had already is not sent, and is
 /// deleted if nothing refers to it for [`TRASH_PERIOD_MS`].
@@ -98,6 +98,21 @@ impl Writer {
     /// An empty buffer for a chunk of so many bytes. It is sealed in place, so it needs a little more room.
     pub fn buffer(bytes: u64) -> BytesMut {
         BytesMut::with_capacity(sealed_length(bytes) as usize)
+    }
+
+    /// Encrypts all chunks with a customer's key too. Without it, nobody can read the file. For a part, it must be the key
+    /// whose [`CustomerKey::metadata`] the multipart upload was begun with.
+    ///
+    /// # Errors
+    /// `failed_precondition` after the first chunk, and if there is a key already.
+    pub fn encrypt_with(&mut self, key: CustomerKey) -> Result<()> {
+        if self.chunks > 0 || self.upload.customer_key.set(key).is_err() {
+            return Err(DfsError::new(
+                ErrorCode::FailedPrecondition,
+                "a file gets one key, before its first chunk",
+            ));
+        }
+        Ok(())
     }
 
     /// Adds the next chunk, of 1 byte to 64 MiB. Chunks may have any lengths. Returns when the chunk is being sent, which
@@ -237,8 +252,12 @@ impl Writer {
         options: &PutOptions,
     ) -> Result<v1::CommitUploadResponse> {
         self.finish().await?;
-        let content = Content { chunks: self.chunks, size: self.bytes, hash };
-        let done = calls::commit_in_full(&self.upload.client, self.upload.id, &content, options).await?;
+        let key = self.upload.customer_key.get();
+        // With the hash, the cluster could confirm a guess at the content.
+        let content = Content { chunks: self.chunks, size: self.bytes, hash: hash.filter(|_| key.is_none()) };
+        let mut options = options.clone();
+        options.user_metadata.extend(key.map(CustomerKey::metadata));
+        let done = calls::commit_in_full(&self.upload.client, self.upload.id, &content, &options).await?;
         self.ended = true;
         Ok(done)
     }

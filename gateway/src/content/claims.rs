@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dfs_client::v1::Checksum;
-use dfs_client::{DfsError, ErrorCode};
+use dfs_client::{CustomerKey, DfsError, ErrorCode};
 use http::HeaderMap;
 
 use super::checksums;
@@ -26,6 +26,8 @@ pub struct Claims {
     pub checksum: Option<Checksum>,
     /// The value of the checksum has to come behind the content.
     pub in_trailer: bool,
+    /// The key with which the content is to be encrypted too.
+    pub customer_key: Option<CustomerKey>,
 }
 
 impl Claims {
@@ -59,7 +61,7 @@ impl Claims {
             let wanted = wanted.to_str().unwrap_or_default().to_ascii_lowercase();
             checksums.push(checksum(&format!("{CHECKSUM}{wanted}"), None)?);
         }
-        Ok(Self { md5, checksum: checksums.pop(), in_trailer })
+        Ok(Self { md5, checksum: checksums.pop(), in_trailer, customer_key: None })
     }
 
     /// Compares what came with what the caller says. To be called when all of `incoming` was read.

@@ -5,8 +5,9 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use dfs_client::customer_key::METADATA_NAME;
 use dfs_client::v1::FileInfo;
-use dfs_client::{Client, DfsError, ErrorCode, FileRef, ReadRange, ReadStream};
+use dfs_client::{Client, CustomerKey, DfsError, ErrorCode, FileRef, ReadRange, ReadStream};
 use futures::StreamExt as _;
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_SECURITY_POLICY, ETAG, LAST_MODIFIED,
@@ -46,9 +47,14 @@ enum Wanted {
 ///
 /// # Errors
 /// `version_mismatch` if a condition does not hold; else what keeps the file from being read.
-pub async fn answer(client: &Client, file: FileRef, head: &Parts) -> Result<(FileInfo, Response), Fault> {
+pub async fn answer(
+    client: &Client,
+    file: FileRef,
+    head: &Parts,
+    key: Option<&CustomerKey>,
+) -> Result<(FileInfo, Response), Fault> {
     if head.method == Method::HEAD {
-        let info = look(client, file).await?;
+        let info = look(client, file, key).await?;
         let wanted = decide(&head.headers, &info)?;
         let response = respond(&head.headers, &info, wanted, Body::empty());
         return Ok((info, response));
@@ -58,7 +64,7 @@ pub async fn answer(client: &Client, file: FileRef, head: &Parts) -> Result<(Fil
         let asked = match range.take() {
             Some(range) => range,
             None => {
-                let info = look(client, file.clone()).await?;
+                let info = look(client, file.clone(), key).await?;
                 match decide(&head.headers, &info)? {
                     Wanted::Bytes { offset, length, .. } => ReadRange::new(offset, length),
                     wanted => {
@@ -68,7 +74,7 @@ pub async fn answer(client: &Client, file: FileRef, head: &Parts) -> Result<(Fil
                 }
             }
         };
-        let stream = match client.open_read(file.clone(), asked).await {
+        let stream = match client.open_read_with_key(file.clone(), asked, key).await {
             Ok(stream) => stream,
             // A read cannot begin behind the end.
             Err(error) if error.code == ErrorCode::InvalidArgument && asked.offset > 0 => continue,
@@ -91,11 +97,12 @@ pub async fn answer(client: &Client, file: FileRef, head: &Parts) -> Result<(Fil
 }
 
 /// The version that is there now. A delete marker cannot be read.
-async fn look(client: &Client, file: FileRef) -> Result<FileInfo, Fault> {
+async fn look(client: &Client, file: FileRef, key: Option<&CustomerKey>) -> Result<FileInfo, Fault> {
     let info = client.stat(file).await?;
     if info.deleted {
         return Err(Fault::Deleted(info.version_id));
     }
+    CustomerKey::for_file(key, info.user_metadata.get(METADATA_NAME))?;
     Ok(info)
 }
 

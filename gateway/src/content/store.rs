@@ -50,7 +50,8 @@ pub async fn put(
     let md5_bytes = gateway.behaviour.md5_bytes;
     let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
     // A caller who may not write here, or has no room left, is refused before the content is sent.
-    let is_long = length > MAX_INLINE_BYTES as u64;
+    // Inline content is sealed by the metadata service, with the cluster's keys alone.
+    let is_long = length > MAX_INLINE_BYTES as u64 || claims.customer_key.is_some();
     let early = if is_long { Some(begin(client, path, length, options.policy).await?) } else { None };
     let first = body.next().await?;
     let mut writer = match early {
@@ -60,9 +61,9 @@ pub async fn put(
         }
         None => begin(client, path, length, options.policy).await?,
     };
-    pour(&mut body, first, &mut writer).await?;
+    pour(&mut body, first, claims, &mut writer).await?;
     let size = body.size();
-    let found = body.finish(claims)?;
+    let found = finish(body, claims)?;
     let done = writer.commit_in_full(Some(found.content), &describe(&found, options)).await?;
     Ok(stored(size, found, done))
 }
@@ -76,7 +77,7 @@ async fn put_small(
     claims: &Claims,
     options: PutOptions,
 ) -> Result<Stored, Fault> {
-    let found = body.finish(claims)?;
+    let found = finish(body, claims)?;
     let size = all.bytes.len() as u64;
     let done = client.put_small(&path.parse()?, all.bytes.freeze(), &describe(&found, options)).await?;
     Ok(stored(size, found, done))
@@ -100,9 +101,9 @@ pub async fn put_part(
     let (client, path) = (client.clone(), path.to_owned());
     let mut writer = begun(async move { client.write_part(&path, part.upload, length).await }).await?;
     let first = body.next().await?;
-    pour(&mut body, first, &mut writer).await?;
+    pour(&mut body, first, claims, &mut writer).await?;
     let size = body.size();
-    let found = body.finish(claims)?;
+    let found = finish(body, claims)?;
     writer.keep_as_part(part.number, etag(&found), found.checksum.clone()).await?;
     telemetry::came_in(size);
     Ok(Stored {
@@ -130,7 +131,10 @@ async fn begun(
 }
 
 /// Hands all that comes to the writer.
-async fn pour(body: &mut Cutter, first: Chunk, writer: &mut Writer) -> Result<(), Fault> {
+async fn pour(body: &mut Cutter, first: Chunk, claims: &Claims, writer: &mut Writer) -> Result<(), Fault> {
+    if let Some(key) = &claims.customer_key {
+        writer.encrypt_with(key.clone())?;
+    }
     let mut chunk = first;
     loop {
         if !chunk.bytes.is_empty() {
@@ -141,6 +145,15 @@ async fn pour(body: &mut Cutter, first: Chunk, writer: &mut Writer) -> Result<()
         }
         chunk = body.next().await?;
     }
+}
+
+/// Compares the body with the claims. Under a customer's key, the ETag is no hash of the plaintext, as in S3.
+fn finish(body: Cutter, claims: &Claims) -> Result<Found, Fault> {
+    let found = body.finish(claims)?;
+    Ok(match &claims.customer_key {
+        Some(key) => Found { content: key.blinded(&found.content), md5: None, ..found },
+        None => found,
+    })
 }
 
 /// Adds what was computed to what is kept with the file.

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse as _, Response};
 use http::HeaderValue;
 use http::header::LAST_MODIFIED;
 
+use super::customer_key;
 use super::error::S3Error;
 use super::kept_parts::{self, KeptPart};
 use super::request::Request;
@@ -25,6 +26,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
         return Err(S3Error::new("InvalidArgument", "the header x-amz-object-attributes is needed"));
     }
     let info = request.info().await?;
+    customer_key::checked(request.headers(), &info.user_metadata)?;
     let mut document = Writer::new();
     document.open_answer("GetObjectAttributesResponse");
     if wants("ETag") {

@@ -20,7 +20,7 @@ use super::multipart::upload;
 use super::objects::{condition, encrypted};
 use super::request::Request;
 use super::xml::{Element, Writer};
-use super::{kept_parts, lifecycle, slow, versions};
+use super::{customer_key, kept_parts, lifecycle, slow, versions};
 use crate::content::checksums::{self, OfObject};
 use crate::etag;
 
@@ -169,9 +169,11 @@ impl Completion {
                 Err(error) if error.code == ErrorCode::UploadNotFound => return Ok(None),
                 other => other?,
             };
-            if page.upload.is_none_or(|upload| upload.path != self.path) {
-                // This is no repetition: the upload is open, and `repeat` would complete it without any check.
-                return Err(no_upload());
+            // An error here is no repetition: the upload is open, and `repeat` would complete it without any check.
+            let upload = page.upload.filter(|upload| upload.path == self.path).ok_or_else(no_upload)?;
+            // A completion needs no key, and many clients send none.
+            if customer_key::given(&self.headers)?.is_some() {
+                customer_key::checked(&self.headers, &upload.user_metadata)?;
             }
             let last = page.parts.last().map(|part| part.number);
             parts.extend(page.parts.into_iter().map(|part| (part.number, part)));

@@ -1,12 +1,13 @@
-//! Copies. That of an object moves no content, because the cluster refers to the same chunks. A part of another object is
-//! read and written by the gateway.
+//! Copies. That of an object moves no content, because the cluster refers to the same chunks. The gateway reads and writes the
+//! content of a part, and that of an object that gets another checksum, or has or gets a customer's key.
 
 use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use dfs_client::v1::{EntityTag, FileInfo};
-use dfs_client::{Condition, CopyOptions, FileRef, ReadRange};
+use dfs_client::customer_key::METADATA_NAME;
+use dfs_client::v1::{Checksum, EntityTag, FileInfo};
+use dfs_client::{Client, Condition, CopyOptions, CustomerKey, FileRef, PutOptions, ReadRange};
 use dfs_types::{Clock as _, SystemClock};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderName};
@@ -15,7 +16,7 @@ use super::error::S3Error;
 use super::objects::{condition, encrypted};
 use super::request::{Request, info};
 use super::xml::Writer;
-use super::{kept_parts, lifecycle, locks, multipart, own_headers, slow, tagging, versions};
+use super::{customer_key, kept_parts, lifecycle, locks, multipart, own_headers, slow, tagging, versions};
 use crate::content::checksums::{self, OfObject};
 use crate::content::conditions::{self, Verdict};
 use crate::content::store::{self, Claims};
@@ -25,6 +26,7 @@ use crate::{dates, etag, percent};
 
 /// The header that makes a PUT a copy.
 pub const SOURCE: &str = "x-amz-copy-source";
+const CHECKSUM: &str = "x-amz-checksum-algorithm";
 /// How often a copy is tried if its source is written over meanwhile.
 const TRIES: usize = 5;
 
@@ -33,6 +35,7 @@ struct Source {
     path: String,
     names_version: bool,
     info: FileInfo,
+    key: Option<CustomerKey>,
 }
 
 impl Source {
@@ -42,9 +45,10 @@ impl Source {
         request.check_owner("x-amz-source-expected-bucket-owner", bucket).await?;
         let names_version = version.is_some();
         let info = info(request.client(), versions::file(&path, version), names_version).await?;
+        let key = customer_key::of_source(request.headers(), &info.user_metadata)?;
         let given = conditions_of(request.headers());
         let failed = match conditions::for_read(&given, &info) {
-            Verdict::Content => return Ok(Self { path, names_version, info }),
+            Verdict::Content => return Ok(Self { path, names_version, info, key }),
             Verdict::Failed => conditions::failed(&given, true).unwrap_or_default(),
             Verdict::NotModified if given.contains_key("if-none-match") => "If-None-Match",
             Verdict::NotModified => "If-Modified-Since",
@@ -56,6 +60,13 @@ impl Source {
 
     fn file(&self) -> FileRef {
         FileRef::from(&self.path).at_version(self.info.version)
+    }
+
+    /// These bytes of it, as the body of a write.
+    async fn read(&self, client: &Client, range: ReadRange) -> Result<Incoming, S3Error> {
+        let stream = client.open_read_with_key(self.file(), range, self.key.as_ref()).await?;
+        let headers: HeaderMap = [(CONTENT_LENGTH, stream.length.into())].into_iter().collect();
+        Ok(Incoming::plain(&headers, Body::from_stream(stream))?)
     }
 }
 
@@ -117,39 +128,43 @@ async fn copy(request: &Request, source: &Source) -> Result<Response, S3Error> {
     if replaces(request, "x-amz-tagging-directive")? {
         own.tags = Some(tagging::of_headers(request.headers())?);
     }
+    let changes = |name: &HeaderName| {
+        let name = name.as_str();
+        ["x-amz-storage-class", CHECKSUM].contains(&name) || name.starts_with("x-amz-server-side-encryption")
+    };
     // An older version becomes the current one again.
-    if source.path == to && !replaces_metadata && !source.names_version {
-        let message = "an object can only be copied onto itself if its metadata is replaced";
+    let is_changed = replaces_metadata
+        || source.names_version
+        || source.key.is_some()
+        || request.headers().keys().any(changes);
+    if source.path == to && !is_changed {
+        let message =
+            "a copy of an object onto itself must set its metadata, storage class, checksum or encryption";
         return Err(S3Error::new("InvalidRequest", message));
     }
     let checksum = OfObject::of_file(&source.info);
-    let wanted = request.header("x-amz-checksum-algorithm").map(checksums::named);
-    if wanted.is_some_and(|wanted| wanted.is_none() || wanted != checksum.as_ref().map(|one| one.kind)) {
-        return Err(S3Error::new(
-            "NotImplemented",
-            "a copy has the checksum of its source, and no other one",
-        ));
-    }
+    let unknown = || S3Error::new("NotImplemented", "this kind of checksum is not supported");
+    let wanted =
+        request.header(CHECKSUM).map(|name| checksums::named(name).ok_or_else(unknown)).transpose()?;
+    let key = customer_key::given(request.headers())?;
     let if_to_version = condition(client, &to, request.headers()).await?;
-    let condition = Condition { if_to_version, ..Condition::default() };
-    if replaces_metadata {
-        let (content_type, mut kept) = own_headers::kept(request.headers())?;
-        kept.extend(about_content(&source.info));
-        own.metadata = Some((content_type, kept));
+    own.metadata = replaces_metadata.then(|| own_headers::kept(request.headers())).transpose()?;
+    let kind = checksum.as_ref().map(|one| one.kind);
+    if key.is_some() || source.key.is_some() || wanted.is_some_and(|wanted| Some(wanted) != kind) {
+        let checksum = wanted.or(kind).map(|kind| Checksum { kind: kind.into(), ..Default::default() });
+        let claims = Claims { checksum, customer_key: key, ..Default::default() };
+        return rewrite(request, source, claims, own, if_to_version).await;
     }
+    if let Some((_, kept)) = &mut own.metadata {
+        kept.extend(metadata_where(&source.info, is_about_content));
+    }
+    let condition = Condition { if_to_version, ..Condition::default() };
     let copied = client.copy_with(source.file(), &to, condition, &own).await;
     let copied = copied.map_err(|error| locks::error_of_cluster(error, "InvalidRequest"))?;
 
     // If somebody has written over the copy already, the answer has only its version.
     let tag = copied.etag.clone().or_else(|| source.info.etag.clone()).unwrap_or_else(|| etag::of(&copied));
-    let mut document = Writer::new();
-    write(&mut document, "CopyObjectResult", &tag, copied.updated_unix_ms);
-    if let Some(checksum) = checksum {
-        document.checksum(&checksum);
-        document.text("ChecksumType", checksum.type_name());
-    }
-    document.close("CopyObjectResult");
-    let mut answer = document.into_response();
+    let mut answer = result("CopyObjectResult", &tag, copied.updated_unix_ms, checksum).into_response();
     let shown = answer.headers_mut();
     encrypted(shown);
     versions::show_new(&copied.version_id, shown);
@@ -158,18 +173,67 @@ async fn copy(request: &Request, source: &Source) -> Result<Response, S3Error> {
     Ok(answer)
 }
 
-/// What is kept with a file about its content, and not about its use.
-fn about_content(info: &FileInfo) -> BTreeMap<String, String> {
-    let is_about = |name: &str| name.starts_with(":checksum-") || kept_parts::NAMES.contains(&name);
-    let kept = info.user_metadata.iter().filter(|(name, _)| is_about(name));
+/// A copy whose content passes through the gateway.
+async fn rewrite(
+    request: &Request,
+    source: &Source,
+    claims: Claims,
+    own: CopyOptions,
+    if_version: Option<u64>,
+) -> Result<Response, S3Error> {
+    let info = &source.info;
+    let of_source = || (info.content_type.clone(), metadata_where(info, |name| !is_about_content(name)));
+    let (content_type, user_metadata) = own.metadata.unwrap_or_else(of_source);
+    let tags = own.tags.unwrap_or_else(|| info.tags.clone().into_iter().collect());
+    let options =
+        PutOptions { if_version, content_type, user_metadata, tags, lock: own.lock, ..Default::default() };
+    let (gateway, client, path) = (request.gateway.clone(), request.client().clone(), request.path());
+    let incoming = source.read(&client, ReadRange::default()).await?;
+    let work = async move {
+        let done = store::put(&gateway, &client, &path, incoming, &claims, options).await.map_err(failure)?;
+        let mut headers = HeaderMap::new();
+        versions::show_new(&versions::name(done.version, done.own_id), &mut headers);
+        lifecycle::show_expiration(done.expiration.as_ref(), &mut headers);
+        let checksum = done.checksum.as_ref().map(OfObject::of_content);
+        Ok::<_, S3Error>((headers, result("CopyObjectResult", &done.etag, 0, checksum)))
+    };
+    let mut answer = slow::answer_with_headers(work).await?;
+    encrypted(answer.headers_mut());
+    versions::show_source(&info.version_id, answer.headers_mut());
+    Ok(answer)
+}
+
+fn failure(fault: Fault) -> S3Error {
+    match fault {
+        // This body is ours.
+        Fault::Incomplete => S3Error::new("InternalError", "the source could not be read to its end"),
+        other => locks::error(other, "InvalidRequest"),
+    }
+}
+
+/// Whether a name in a file's metadata is about its content, and not about its use.
+fn is_about_content(name: &str) -> bool {
+    name.starts_with(":checksum-") || name == METADATA_NAME || kept_parts::NAMES.contains(&name)
+}
+
+fn metadata_where(info: &FileInfo, wanted: impl Fn(&str) -> bool) -> BTreeMap<String, String> {
+    let kept = info.user_metadata.iter().filter(|(name, _)| wanted(name));
     kept.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-fn write(document: &mut Writer, element: &str, tag: &EntityTag, unix_ms: u64) {
+/// `unix_ms`: 0 stands for now.
+fn result(element: &str, tag: &EntityTag, unix_ms: u64, checksum: Option<OfObject>) -> Writer {
     let unix_ms = if unix_ms == 0 { SystemClock::default().unix_millis() } else { unix_ms };
+    let mut document = Writer::new();
     document.open_answer(element);
     document.text("LastModified", &dates::last_modified(unix_ms));
     document.text("ETag", &etag::quoted(tag));
+    if let Some(checksum) = checksum {
+        document.checksum(&checksum);
+        document.text("ChecksumType", checksum.type_name());
+    }
+    document.close(element);
+    document
 }
 
 /// PUT of a part with the source of a copy.
@@ -180,26 +244,22 @@ pub async fn part(request: &Request) -> Result<Response, S3Error> {
         Some(text) => range(text, source.info.size)?,
         None => ReadRange::default(),
     };
+    let claims = multipart::claims_of_part(request, part, Claims::default()).await?;
     let (gateway, client, path) = (request.gateway.clone(), request.client().clone(), request.path());
-    let version_id = source.info.version_id.clone();
+    let incoming = source.read(&client, range).await?;
     let work = async move {
-        let stream = client.open_read(source.file(), range).await?;
-        let headers: HeaderMap = [(CONTENT_LENGTH, stream.length.into())].into_iter().collect();
-        let incoming = Incoming::plain(&headers, Body::from_stream(stream))?;
-        let done = store::put_part(&gateway, &client, &path, part, incoming, &Claims::default()).await;
-        let done = done.map_err(|fault| match fault {
-            // This body is ours.
-            Fault::Incomplete => S3Error::new("InternalError", "the source could not be read to its end"),
-            other => other.into(),
-        })?;
-        let mut document = Writer::new();
-        write(&mut document, "CopyPartResult", &done.etag, 0);
-        document.close("CopyPartResult");
-        Ok::<_, S3Error>(document)
+        let done =
+            store::put_part(&gateway, &client, &path, part, incoming, &claims).await.map_err(failure)?;
+        Ok::<_, S3Error>(result(
+            "CopyPartResult",
+            &done.etag,
+            0,
+            done.checksum.as_ref().map(OfObject::of_content),
+        ))
     };
     let mut answer = slow::answer(work).await?;
     encrypted(answer.headers_mut());
-    versions::show_source(&version_id, answer.headers_mut());
+    versions::show_source(&source.info.version_id, answer.headers_mut());
     Ok(answer)
 }
 

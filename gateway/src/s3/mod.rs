@@ -5,7 +5,7 @@
 //! - [`buckets`], [`objects`], [`list`], [`copy`], [`delete_many`]: the operations, by what they are about.
 //! - [`multipart`], [`list_multiparts`]: uploads in parts. [`complete`]: how they become an object. [`kept_parts`]: what is
 //!   remembered of parts. [`slow`]: answers that take long.
-//! - [`post_object`]: forms of web pages.
+//! - [`post_object`]: forms of web pages. `customer_key`: objects under a key that only their owner has.
 //! - [`access`]: access lists and policies. [`tagging`]: tags of objects and buckets. [`cors`]: which web pages may use a
 //!   bucket.
 //! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers that ask for such things.
@@ -23,6 +23,7 @@ pub mod buckets;
 pub mod complete;
 pub mod copy;
 pub mod cors;
+mod customer_key;
 pub mod delete_many;
 mod encoded_words;
 pub mod error;
@@ -132,7 +133,11 @@ async fn check_and_run(operation: Operation, request: &Request, body: Body) -> R
     refused::check(&request.head.method, request.headers())?;
     locks::check(operation, request.headers())?;
     request.check_owner("x-amz-expected-bucket-owner", &request.address.bucket).await?;
-    run(operation, request, body).await
+    let mut answer = run(operation, request, body).await?;
+    if operation.takes_customer_key() {
+        customer_key::confirm(request.headers(), answer.headers_mut());
+    }
+    Ok(answer)
 }
 
 async fn run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::checksum::Kind;
-use dfs_client::v1::{MultipartInfo, PartInfo};
+use dfs_client::v1::{Checksum, MultipartInfo, PartInfo};
 use dfs_client::{ErrorCode, PutOptions, UploadId};
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_PARTS};
@@ -13,9 +13,9 @@ use super::error::S3Error;
 use super::objects::{condition, encrypted, has_length, stored};
 use super::request::{Request, claims};
 use super::xml::Writer;
-use super::{lifecycle, locks, own_headers, tagging};
+use super::{customer_key, lifecycle, locks, own_headers, tagging};
 use crate::content::checksums::{self, OfObject};
-use crate::content::store::{self, PartOf};
+use crate::content::store::{self, Claims, PartOf};
 use crate::signed::Incoming;
 use crate::{dates, etag};
 
@@ -30,6 +30,8 @@ pub struct Upload {
     pub if_version: Option<u64>,
 }
 
+/// In the metadata of an upload: the kind of checksum that it was begun with.
+const CHECKSUM_KIND: &str = ":checksum-of-parts";
 const FULL: &str = "-full";
 const IF_VERSION: &str = "-if-";
 
@@ -88,8 +90,11 @@ fn refusal(error: dfs_types::DfsError) -> S3Error {
 
 /// POST ?uploads.
 pub async fn create(request: &Request) -> Result<Response, S3Error> {
-    let (content_type, user_metadata) = own_headers::kept(request.headers())?;
+    let (content_type, mut user_metadata) = own_headers::kept(request.headers())?;
     let chosen = checksum(request.header("x-amz-checksum-algorithm"), request.header("x-amz-checksum-type"))?;
+    user_metadata
+        .extend(chosen.map(|(kind, _)| (CHECKSUM_KIND.to_owned(), checksums::name(kind).to_owned())));
+    user_metadata.extend(customer_key::given(request.headers())?.map(|key| key.metadata()));
     let (tags, lock) = (tagging::of_headers(request.headers())?, locks::of_headers(request.headers())?);
     let options = PutOptions { content_type, user_metadata, tags, lock, ..Default::default() };
     // Some libraries send the condition only now, and not when they complete the upload.
@@ -143,11 +148,26 @@ fn checksum(algorithm: Option<&str>, of_type: Option<&str>) -> Result<Option<(Ki
     Err(S3Error::new("InvalidRequest", message))
 }
 
+/// Adds what the upload was begun with: the customer's key must be the same, and a part without a checksum gets one.
+///
+/// # Errors
+/// `NoSuchUpload`, and `InvalidArgument` for the key.
+pub async fn claims_of_part(request: &Request, part: PartOf, own: Claims) -> Result<Claims, S3Error> {
+    let upload = find(request, part.upload).await?;
+    let customer_key = customer_key::checked(request.headers(), &upload.user_metadata)?;
+    let usual = checksum_kind(&upload).map(|kind| Checksum { kind: kind.into(), ..Default::default() });
+    Ok(Claims { checksum: own.checksum.or(usual), customer_key, ..own })
+}
+
+fn checksum_kind(upload: &MultipartInfo) -> Option<Kind> {
+    checksums::named(upload.user_metadata.get(CHECKSUM_KIND)?)
+}
+
 /// PUT of a part.
 pub async fn put_part(request: &Request, body: Body) -> Result<Response, S3Error> {
     let part = part(request)?;
     has_length(request.headers())?;
-    let claims = claims(request.headers())?;
+    let claims = claims_of_part(request, part, claims(request.headers())?).await?;
     let incoming = Incoming::signed(&request.caller, request.headers(), body)?;
     let (client, path) = (request.client(), request.path());
     let done = store::put_part(&request.gateway, client, &path, part, incoming, &claims).await?;
@@ -170,6 +190,9 @@ pub async fn parts(request: &Request) -> Result<Response, S3Error> {
     document.text("Key", &request.address.key);
     document.text("UploadId", request.asked("uploadId").unwrap_or_default());
     write_owner(&mut document, &upload);
+    if let Some(kind) = checksum_kind(&upload) {
+        document.text("ChecksumAlgorithm", checksums::name(kind));
+    }
     document.text("PartNumberMarker", &after.to_string());
     let last = found.parts.last().map_or(after, |part| part.number);
     document.text("NextPartNumberMarker", &last.to_string());

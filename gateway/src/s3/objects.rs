@@ -11,9 +11,9 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::error::S3Error;
 use super::request::{Request, claims, info};
-use super::{kept_parts, lifecycle, locks, own_headers, tagging, versions};
+use super::{customer_key, kept_parts, lifecycle, locks, own_headers, tagging, versions};
 use crate::content::checksums::OfObject;
-use crate::content::store::{self, Stored};
+use crate::content::store::{self, Claims, Stored};
 use crate::content::{conditions, ranges, read};
 use crate::fault::Fault;
 use crate::signed::{self, Incoming};
@@ -100,7 +100,9 @@ pub fn written(done: &Stored) -> Response {
 pub async fn write(request: &Request, incoming: Incoming) -> Result<Stored, S3Error> {
     let (client, path) = (request.client(), request.path());
     let (content_type, user_metadata) = own_headers::kept(request.headers())?;
-    let (tags, claims) = (tagging::of_headers(request.headers())?, claims(request.headers())?);
+    let tags = tagging::of_headers(request.headers())?;
+    let claims =
+        Claims { customer_key: customer_key::given(request.headers())?, ..claims(request.headers())? };
     let if_version = condition(client, &path, request.headers()).await?;
     let lock = locks::of_headers(request.headers())?;
     let options = PutOptions { if_version, content_type, user_metadata, tags, lock, ..Default::default() };
@@ -124,7 +126,8 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     if let Some(part) = &part {
         file = file.at_version(part.version);
     }
-    let (info, mut answer) = match read::answer(request.client(), file, &head).await {
+    let key = customer_key::given(request.headers())?;
+    let (info, mut answer) = match read::answer(request.client(), file, &head, key.as_ref()).await {
         Ok(found) => found,
         Err(fault) => return versions::absent(request, fault),
     };

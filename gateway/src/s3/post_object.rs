@@ -18,7 +18,7 @@ use super::error::S3Error;
 use super::objects::{write, written};
 use super::request::Request;
 use super::xml::{Element, Writer};
-use super::{refused, tagging};
+use super::{customer_key, refused, tagging};
 use crate::fault::Fault;
 use crate::signed::{Form, Incoming, caller, caller_of_form, form};
 use crate::{Gateway, etag, percent};
@@ -78,7 +78,9 @@ pub async fn post(
     let wanted = Wanted::of(&form, bucket_url);
     let file = Incoming::of_form(form, least, most);
     let done = write(&request, file).await?;
-    Ok(wanted.answer(&request.address, &done.etag, written(&done)))
+    let mut answer = written(&done);
+    customer_key::confirm(request.headers(), answer.headers_mut());
+    Ok(wanted.answer(&request.address, &done.etag, answer))
 }
 
 /// The signature of the form, in one of the two versions. None: the form is not signed.

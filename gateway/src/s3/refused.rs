@@ -1,12 +1,10 @@
 //! Headers that ask for something that is not done here. To ignore them would surprise: a lock that does not lock, an access
 //! list that does not protect. A value is accepted if it says what is so anyway.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, Method};
-use md5::{Digest as _, Md5};
 
 use super::access::no_addresses;
+use super::customer_key;
 use super::error::S3Error;
 
 /// Each header with the values that are accepted.
@@ -23,14 +21,10 @@ const HEADERS: &[(&str, &[&str])] = &[
             "bucket-owner-full-control",
         ],
     ),
-    ("x-amz-copy-source-server-side-encryption-customer-algorithm", &[]),
-    ("x-amz-copy-source-server-side-encryption-customer-key", &[]),
     ("x-amz-server-side-encryption", &["AES256"]),
     ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
     ("x-amz-server-side-encryption-context", &[]),
-    ("x-amz-server-side-encryption-customer-algorithm", &[]),
-    ("x-amz-server-side-encryption-customer-key", &[]),
     ("x-amz-storage-class", &["STANDARD"]),
     ("x-amz-website-redirect-location", &[]),
     ("x-amz-write-offset-bytes", &[]),
@@ -84,8 +78,6 @@ fn encryption_error(method: &Method, headers: &HeaderMap) -> Option<&'static str
     let of_server = header("x-amz-server-side-encryption");
     let kms_key = header("x-amz-server-side-encryption-aws-kms-key-id");
     let algorithm = header("x-amz-server-side-encryption-customer-algorithm");
-    let key = header("x-amz-server-side-encryption-customer-key");
-    let key_hash = header("x-amz-server-side-encryption-customer-key-md5");
     if (of_server.is_some() || kms_key.is_some()) && [Method::GET, Method::HEAD].contains(method) {
         return Some("only a write can choose how the server encrypts");
     }
@@ -95,14 +87,7 @@ fn encryption_error(method: &Method, headers: &HeaderMap) -> Option<&'static str
     if kms_key.is_some() && !of_server.is_some_and(|value| value.starts_with(b"aws:kms")) {
         return Some("a key of KMS is named, but no encryption with KMS");
     }
-    let is_hash = |key: &[u8], hash: &[u8]| {
-        STANDARD.decode(key).is_ok_and(|key| STANDARD.encode(Md5::digest(key)).as_bytes() == hash)
-    };
-    match (algorithm, key, key_hash) {
-        (None, None, None) => None,
-        (Some(_), Some(key), Some(hash)) if is_hash(key, hash) => None,
-        _ => Some("a key of the client comes with its algorithm and its MD5 hash"),
-    }
+    None
 }
 
 /// # Errors
@@ -111,6 +96,7 @@ pub fn check(method: &Method, headers: &HeaderMap) -> Result<(), S3Error> {
     if let Some(why) = encryption_error(method, headers) {
         return Err(S3Error::new("InvalidArgument", why));
     }
+    customer_key::given(headers)?;
     let mut grants = headers.iter().filter(|(name, _)| name.as_str().starts_with("x-amz-grant-"));
     if grants.any(|(_, value)| value.to_str().is_ok_and(|text| text.contains("emailAddress="))) {
         return Err(no_addresses());
@@ -188,7 +174,7 @@ mod tests {
             check(method, &given.iter().map(header).collect()).err().map(|error| error.code())
         };
         assert_eq!(code(&Method::PUT, &[OF_SERVER]), None);
-        assert_eq!(code(&Method::PUT, &[ALGORITHM, KEY, HASH]), Some("NotImplemented"));
+        assert_eq!(code(&Method::PUT, &[ALGORITHM, KEY, HASH]), None);
         assert_eq!(code(&Method::PUT, &[KMS, KMS_KEY]), Some("NotImplemented"));
         for wrong in [
             &[OF_SERVER, ALGORITHM, KEY, HASH][..],

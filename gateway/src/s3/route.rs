@@ -80,6 +80,20 @@ impl Operation {
         )
     }
 
+    /// Whether it reads or writes content, or says what that is.
+    pub fn takes_customer_key(self) -> bool {
+        matches!(
+            self,
+            Self::GetObject
+                | Self::PutObject
+                | Self::CopyObject
+                | Self::CreateMultipart
+                | Self::PutPart
+                | Self::CopyPart
+                | Self::CompleteMultipart
+        )
+    }
+
     /// As S3 calls it, for metrics.
     pub fn name(self) -> &'static str {
         match self {

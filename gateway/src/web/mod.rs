@@ -124,7 +124,7 @@ async fn download_by_id(State(web): State<Web>, request: Request) -> Answer {
 }
 
 async fn show(client: &Client, head: &Parts, file: FileRef) -> Result<Response, Fault> {
-    let (info, mut response) = read::answer(client, file, head).await?;
+    let (info, mut response) = read::answer(client, file, head, None).await?;
     if response.status() == StatusCode::RANGE_NOT_SATISFIABLE {
         let detail = format!("the file has {} bytes, and none of those that were asked for", info.size);
         let problem = Problem::new(ErrorCode::InvalidArgument, detail).with_status(response.status());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use chunk_format::customer_key;
 use chunk_format::keys::VersionBinding;
 use chunk_format::root::{open_root, seal_root};
 use dfs_proto::v1;
@@ -267,7 +268,10 @@ impl Session {
         let (key, bound) = self.version_key(&view, &row)?;
         let mut root = open_root(&key, &bound, &row.sealed_root)?;
         if request.replace_metadata {
+            // Without this entry nobody could open the copy.
+            let salt = root.user_metadata.remove_entry(customer_key::METADATA_NAME);
             (root.content_type, root.user_metadata) = (request.content_type, own_metadata);
+            root.user_metadata.extend(salt);
         }
         let new_bound = VersionBinding { bucket: target_id, file, upload: bound.upload };
         let keyring = &self.parts().keyring;

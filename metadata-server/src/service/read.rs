@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use chunk_format::customer_key;
 use chunk_format::keys::VersionBinding;
 use chunk_format::page::open_page;
 use chunk_format::root::open_root;
@@ -128,6 +129,9 @@ impl Session {
         let position = view.position().0;
         let opened = self.version_key(&view, &row)?;
         let info = self.info_with_key(&view, &found, position, Some(&opened))?;
+        if info.user_metadata.contains_key(customer_key::METADATA_NAME) && !request.knows_customer_keys {
+            return Err(customer_key::missing());
+        }
         let mut response = v1::OpenReadResponse {
             info: Some(info),
             realm_id: row.realm_id.clone(),

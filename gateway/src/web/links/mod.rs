@@ -152,7 +152,7 @@ async fn content(visitor: &Visitor, mut head: Parts, key: &str) -> Answer {
         }
     }
     let path = format!("/{}/{key}", visitor.bucket);
-    let (info, mut response) = read::answer(&visitor.client, path.into(), &head).await?;
+    let (info, mut response) = read::answer(&visitor.client, path.into(), &head, None).await?;
     let headers = response.headers_mut();
     foreign::guard(&info, headers);
     // The file can have a header of its own that lets caches keep it. Then it could be read after the link has ended.
