@@ -275,7 +275,7 @@ impl Heartbeats {
             disk_state: self.disk_state.into(),
             index_rebuilding: rebuilding,
             faults: faults.clone(),
-            streams: node.user_streams(),
+            streams: node.take_user_streams(),
             scrub: Some(self.membership.scrub.state().progress()),
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),

@@ -45,6 +45,8 @@ pub struct Node {
     probed: RwLock<DiskState>,
     /// Users' puts and gets under way.
     streams: AtomicU32,
+    /// A user's stream has begun since the last heartbeat.
+    was_used: AtomicBool,
     /// None while the index is opened or rebuilt.
     store: RwLock<Option<Arc<dyn ChunkStore>>>,
 }
@@ -64,6 +66,7 @@ impl Node {
             draining: AtomicBool::new(false),
             probed: RwLock::new(DiskState::Ok),
             streams: AtomicU32::new(0),
+            was_used: AtomicBool::new(false),
             store: RwLock::new(None),
         }
     }
@@ -123,12 +126,18 @@ impl Node {
     /// A user's put or get begins; it is over when what this returns is dropped.
     pub fn serves_user(self: &Arc<Self>) -> UserStream {
         self.streams.fetch_add(1, Ordering::Relaxed);
+        self.was_used.store(true, Ordering::Relaxed);
         UserStream(self.clone())
     }
 
     /// Users' puts and gets under way: copying for repair yields to them.
     pub fn user_streams(&self) -> u32 {
         self.streams.load(Ordering::Relaxed)
+    }
+
+    /// The same for a heartbeat. It is at least 1 if a stream began since the last one, because short ones fall between two.
+    pub(crate) fn take_user_streams(&self) -> u32 {
+        self.user_streams().max(self.was_used.swap(false, Ordering::Relaxed).into())
     }
 
     pub fn asking(&self) -> MonotonicMillis {

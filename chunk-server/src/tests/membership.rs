@@ -28,6 +28,22 @@ async fn http(tls: Tls, node: &TestNode, path: &str) -> (u16, String) {
     (answer.split(' ').nth(1).unwrap().parse().unwrap(), answer)
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_heartbeat_tells_of_a_stream_that_has_ended_since_the_last_one() {
+    let cluster = TestCluster::start().await;
+    let n1 = cluster.node("n1").await;
+    for streams in [1, 0] {
+        // The test may look too late for one heartbeat, so it begins a stream at each look.
+        let is_told = |told: &Told| {
+            if streams > 0 {
+                drop(n1.server.node().serves_user());
+            }
+            told.heartbeats.get("n1").filter(|beat| beat.streams == streams).map(drop)
+        };
+        cluster.metadata.until(is_told).await;
+    }
+}
+
 /// A full disk showed nowhere: the node was `up` and ready, and no more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_node_says_so_and_stays_ready() {

@@ -37,10 +37,14 @@ pub fn report(settings: &Settings) {
     // A round lists the new copies, lists the touches of all that stay, and trims the old ones.
     let batches = |changes: u64| changes.div_ceil(MAX_CHUNKS_PER_BACKGROUND_COMMAND as u64);
     let commands = 2 * batches(moves) + batches(COPIES * moves);
-    // A node that serves users takes one copy at a time, and then rests for as long.
+    // A node that serves users takes one copy at a time, and then rests.
     let copy_ms = settings.latency_ms + settings.chunk_kib * 1000 / (settings.stream_mib << 10);
     let of_one_node = moves.div_ceil(settings.disks);
-    let turns = if settings.busy == 1 { 2 * of_one_node } else { of_one_node.div_ceil(settings.per_node) };
+    let turns = if settings.busy == 1 {
+        u64::from(1 + balance::BACKOFF_FACTOR) * of_one_node
+    } else {
+        of_one_node.div_ceil(settings.per_node)
+    };
     let round_ms = settings.plan_ms + turns * copy_ms + commands * settings.command_ms;
     let rate = |node: &NodeUsage| repair_rate(settings.rate_mib.map(|mib| mib << 20), node.capacity);
     let millis = (rounds * round_ms).max(plan.seconds(rate).unwrap_or(0) * 1000);

@@ -20,3 +20,6 @@ pub use moves::{ChunkMove, ChunkPage, Round, plan_round};
 pub use pass::Pass;
 pub use schedule::{Phase, Schedule, hold};
 pub use shares::{BalancePlan, NodeShare, NodeUsage, START_DEVIATION, STOP_DEVIATION, plan, unique_bytes};
+
+/// After a copy, a node that serves users is left alone for so many times as long as it took.
+pub const BACKOFF_FACTOR: u32 = 3;

@@ -11,6 +11,7 @@ use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, MonotonicMillis, NodeId};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use metadata_core::balance::BACKOFF_FACTOR;
 use metadata_core::repair::{Limits, LiveNode, RepairOrder};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -48,7 +49,7 @@ pub(super) struct BatchOutcome {
 struct NodeLoad {
     under_way: usize,
     failures: usize,
-    /// A node that serves users is left alone after each copy, for as long as the copy took.
+    /// A node that serves users is left alone until then.
     backoff_until: Option<Instant>,
 }
 
@@ -102,7 +103,7 @@ impl Mover {
                     let load = loads.entry(node.clone()).or_default();
                     load.under_way -= 1;
                     load.failures += usize::from(copied.is_err() && *node == order.target);
-                    load.backoff_until = Some(Instant::now() + began.elapsed());
+                    load.backoff_until = Some(Instant::now() + began.elapsed() * BACKOFF_FACTOR);
                 }
                 match copied {
                     Ok(change) => {
