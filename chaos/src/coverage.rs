@@ -78,7 +78,8 @@ const ACCESS: &[&str] = &[
 ];
 const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "start-order"];
 const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
-const S3: &[&str] = &["plain-gateway", "s3", "s3-tools", "share-links", "slow-s3-clients"];
+const S3: &[&str] =
+    &["delta-lake", "plain-gateway", "s3", "s3-real-clients", "s3-tools", "share-links", "slow-s3-clients"];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
 const COMMANDS: &[&str] = &["command-line", "interrupted-scenario", "printed-commands", "start-order"];

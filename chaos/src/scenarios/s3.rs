@@ -12,9 +12,10 @@ use dfs_client::{ApiKeyOptions, Client, v1};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Process, checked};
-use crate::content;
+use crate::curl::Curl;
 use crate::faults::needs;
 use crate::wait::until;
+use crate::{content, stranger};
 
 pub const S3: Scenario = Scenario {
     name: "s3",
@@ -22,6 +23,13 @@ pub const S3: Scenario = Scenario {
             whose parts went to a gateway that was killed goes on through another one. A presigned URL works until it \
             expires. Who has no key gets what is public, and nothing else.",
     run,
+};
+
+pub const REAL_CLIENTS: Scenario = Scenario {
+    name: "s3-real-clients",
+    about: "Requests as real tools send them work (chaos/s3/real_clients.py). A customer's key is stored nowhere, and folder \
+            markers are folders to dfsctl.",
+    run: real_clients,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -55,6 +63,48 @@ fn run(context: &Context) -> Result<()> {
     users.walk(&["end", note])?;
 
     links(&cluster, &users)
+}
+
+fn real_clients(_: &Context) -> Result<()> {
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let options = ClusterOptions::default().gateways(2);
+    let cluster = Cluster::prepare(&options)?;
+    checked("dev up", cluster.up_command(&options).arg("--lifecycle-day=2s").output()?)?;
+    Users::new(&cluster, &python)?.program("real_clients.py", &[])?;
+    let web = &cluster.role("gateway")?[0].addresses["web"];
+    ensure!(stranger::get(&cluster, &format!("https://{web}/b/real-clients/font.woff?v=4"), &[])? == b"font");
+    folder_markers(&cluster)?;
+    only_the_customer_has_the_key(&cluster)
+}
+
+/// `real_clients.py` has left `t/`, `t/a` and `t/empty/`.
+fn folder_markers(cluster: &Cluster) -> Result<()> {
+    let (folder, local) = ("dfs://real-clients/t/", cluster.scratch().join("t"));
+    ensure!(cluster.dfsctl(["ls", folder])? == b"a\nempty/\n");
+    cluster.dfsctl([Path::new("get"), Path::new("-r"), Path::new(folder), &local])?;
+    ensure!(local.join("a").is_file() && local.join("empty").is_dir());
+    ensure!(cluster.dfsctl(["rm", folder]).is_err(), "a folder with files went without -r");
+    cluster.dfsctl(["rm", "dfs://real-clients/t/empty/"])?;
+    cluster.dfsctl(["rm", "-r", "dfs://real-clients/t"])?;
+    ensure!(cluster.dfsctl(["ls", folder]).is_err(), "the marker is left");
+    Ok(())
+}
+
+fn only_the_customer_has_the_key(cluster: &Cluster) -> Result<()> {
+    let refused =
+        cluster.dfsctl(["cat", "dfs://customer/large"]).err().context("it was read without its key")?;
+    ensure!(format!("{refused:#}").contains("SSE-C"), "{refused:#}");
+    let rest = Curl::new(cluster)?;
+    let id = cluster.json(["stat", "dfs://customer/large"])?["file_id"].clone();
+    let (status, said) = rest.get(&format!("/files/{}", id.as_str().context("file_id")?))?;
+    ensure!(status == 400 && said.contains("SSE-C"), "a reader that knows no such keys got {status}: {said}");
+
+    // The key as it is and in base64.
+    let mut grep = Command::new("grep");
+    grep.args(["-rlaF", "-e", "only the customer has", "-e", "b25seSB0aGUgY3VzdG9tZXIgaGFz"]);
+    let found = grep.arg(cluster.data_dir()).output()?;
+    ensure!(found.stdout.is_empty(), "the key is in {}", String::from_utf8_lossy(&found.stdout));
+    Ok(())
 }
 
 /// `dfsctl` has the versions and locks that S3 has.

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -17,9 +17,15 @@ use crate::faults::needs::{self, Missing};
 
 pub const S3_TOOLS: Scenario = Scenario {
     name: "s3-tools",
-    about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, minio-py and pyarrow work as docs/guides/s3-clients.md says: what they store, change, \
+    about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, OpenTofu, minio-py and pyarrow work as docs/guides/s3-clients.md says: what they store, change, \
             move and read back has the same bytes. On a machine without FUSE, s3fs is left out.",
     run,
+};
+
+pub const DELTA_LAKE: Scenario = Scenario {
+    name: "delta-lake",
+    about: "Four writers of delta-rs append to one table while the leader is killed. Each commit is there exactly once.",
+    run: delta_lake,
 };
 
 const DOCUMENT: &str = include_str!("../../../docs/guides/s3-clients.md");
@@ -41,16 +47,18 @@ const fn library(name: &'static str, then: &'static str) -> Tool {
     Tool { name, library: true, then }
 }
 
-static TOOLS: [Tool; 8] = [
+static TOOLS: [Tool; 9] = [
     program("rclone", include_str!("../../s3/tools/rclone.sh")),
     program("restic", include_str!("../../s3/tools/restic.sh")),
     program("s5cmd", include_str!("../../s3/tools/s5cmd.sh")),
     program("s3cmd", include_str!("../../s3/tools/s3cmd.sh")),
     program("mc", include_str!("../../s3/tools/mc.sh")),
     program(S3FS, include_str!("../../s3/tools/s3fs.sh")),
+    program("tofu", include_str!("../../s3/tools/tofu.sh")),
     library("minio-py", include_str!("../../s3/tools/minio-py.py")),
     library("pyarrow", include_str!("../../s3/tools/pyarrow.py")),
 ];
+static DELTA: Tool = library("delta-rs", include_str!("../../s3/tools/delta-rs.py"));
 /// It mounts a bucket, which not every machine allows.
 const S3FS: &str = "s3fs";
 
@@ -66,16 +74,7 @@ const FILES: [(&str, u64); 5] = [
 const MANY: u64 = 2000;
 
 fn run(context: &Context) -> Result<()> {
-    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
-    let mut folders: Vec<PathBuf> = python.parent().map(Path::to_owned).into_iter().collect();
-    match needs::installed("programs.sh", "chaos/s3/programs.txt") {
-        Ok(folder) => folders.push(folder),
-        Err(error) if error.is::<Missing>() => println!("  Only installed programs are tried: {error:#}"),
-        Err(error) => return Err(error),
-    }
-    folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
-    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
-    let bench = Bench { seed: context.seed, cluster, path: std::env::join_paths(&folders)?, folders };
+    let bench = Bench::start(context, 1)?;
 
     // Machines of CI may have no FUSE, and nobody can install it there. So this is no failure.
     let mounting = may_mount();
@@ -98,6 +97,21 @@ fn run(context: &Context) -> Result<()> {
     failed.into_iter().next().map_or(Ok(()), Err)
 }
 
+fn delta_lake(context: &Context) -> Result<()> {
+    let bench = Bench::start(context, 3)?;
+    let writing = bench.cluster.scratch().join(DELTA.name).join("writing");
+    thread::scope(|scope| {
+        let writers = scope.spawn(|| bench.run(&DELTA));
+        while !writing.exists() && !writers.is_finished() {
+            thread::sleep(Duration::from_millis(20));
+        }
+        let killed = bench.cluster.leader().and_then(|leader| bench.cluster.kill_and_wait(&leader));
+        // The first writer waits for this.
+        let removed = std::fs::remove_file(&writing).context("the writers never began");
+        writers.join().expect("the thread of a tool panicked").and(killed).and(removed)
+    })
+}
+
 /// What all tools share.
 struct Bench {
     seed: u64,
@@ -108,6 +122,19 @@ struct Bench {
 }
 
 impl Bench {
+    fn start(context: &Context, members: usize) -> Result<Self> {
+        let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+        let mut folders: Vec<PathBuf> = python.parent().map(Path::to_owned).into_iter().collect();
+        match needs::installed("programs.sh", "chaos/s3/programs.txt") {
+            Ok(folder) => folders.push(folder),
+            Err(error) if error.is::<Missing>() => println!("  Only installed programs are tried: {error:#}"),
+            Err(error) => return Err(error),
+        }
+        folders.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+        let cluster = Cluster::start(&ClusterOptions::default().metadata(members).gateways(1))?;
+        Ok(Self { seed: context.seed, cluster, path: std::env::join_paths(&folders)?, folders })
+    }
+
     fn run(&self, tool: &Tool) -> Result<()> {
         let name = tool.name;
         if !tool.library && !self.folders.iter().any(|folder| folder.join(name).is_file()) {
@@ -133,6 +160,12 @@ impl Bench {
         // Nothing of the user's own configuration. Test runners know their processes by this variable.
         let mark = std::env::var_os("DFS_TEST_RUN").map(|mark| ("DFS_TEST_RUN", mark));
         command.env_clear().envs(mark).env("PATH", &self.path).env("HOME", &folder).env("TMPDIR", &folder);
+        // No tool asks a cloud's metadata service or looks for updates.
+        command.envs([
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+            ("CHECKPOINT_DISABLE", "1"),
+            ("MC_UPDATE", "off"),
+        ]);
         let output = command.current_dir(&folder).stdin(Stdio::null()).output()?;
         checked(name, output)?;
         println!("  {name}: {:.1} s", begun.elapsed().as_secs_f64());
@@ -184,7 +217,7 @@ mod tests {
 
     #[test]
     fn the_document_has_lines_for_each_tool() {
-        for tool in &TOOLS {
+        for tool in TOOLS.iter().chain([&DELTA]) {
             let lines = lines_of(DOCUMENT, tool.name).unwrap();
             let word = if tool.library { "import os" } else { tool.name };
             assert!(lines.contains(word) && !lines.contains("\n#"), "{}: {lines}", tool.name);
