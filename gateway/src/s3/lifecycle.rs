@@ -177,12 +177,12 @@ fn read_filter(filter: &Element, rule: &mut LifecycleRule) -> Result<(), S3Error
     for part in &filter.children {
         match part.name.as_str() {
             "And" => read_filter(part, rule)?,
-            // Some programs write an empty one beside `And`.
-            "Prefix" if part.text.is_empty() && part.children.is_empty() => {}
-            "Prefix" if !rule.prefix.is_empty() || !part.children.is_empty() => {
-                return Err(malformed("a Filter has at most one Prefix, which is a text"));
+            // Some programs write one in `And` and another beside it. A key must begin with both.
+            "Prefix" if part.children.is_empty() && rule.prefix.starts_with(&part.text) => {}
+            "Prefix" if part.children.is_empty() && part.text.starts_with(&rule.prefix) => {
+                rule.prefix.clone_from(&part.text);
             }
-            "Prefix" => rule.prefix.clone_from(&part.text),
+            "Prefix" => return Err(malformed("a Filter has one Prefix, which is a text")),
             "ObjectSizeGreaterThan" => read_bytes(part, &mut rule.larger_than)?,
             "ObjectSizeLessThan" => read_bytes(part, &mut rule.smaller_than)?,
             "Tag" => rule.tags.push(tag(part)?),
@@ -368,13 +368,15 @@ mod tests {
         let expiring = |filter: &str| rule(&format!("{filter}<Expiration><Days>1</Days></Expiration>"));
         let beside = expiring("<Filter><And><Prefix>logs/</Prefix></And><Prefix/></Filter>");
         assert_eq!(beside.unwrap()[0].prefix, "logs/");
+        let both = expiring("<Filter><Prefix>logs/a</Prefix><And><Prefix>l</Prefix></And></Filter>");
+        assert_eq!(both.unwrap()[0].prefix, "logs/a");
         for filter in [
             "<Filter>logs/</Filter>",
             "<Filter/><Filter><Prefix>logs/</Prefix></Filter>",
             "<Prefix/><Prefix>logs/</Prefix>",
             "<Prefix><Value>logs/</Value></Prefix>",
             "<Filter><Tag><Key>a</Key><Value>1</Value><Key>b</Key><Value>2</Value></Tag></Filter>",
-            "<Filter><And><Prefix>logs/a</Prefix></And><Prefix>l</Prefix></Filter>",
+            "<Filter><And><Prefix>logs/a</Prefix></And><Prefix>tmp/</Prefix></Filter>",
         ] {
             assert_eq!(expiring(filter), Err("MalformedXML"), "{filter}");
         }
