@@ -58,6 +58,7 @@ pub async fn watch(
 ) {
     let mut standstill = Standstill { held: None, since: Instant::now() };
     let mut not_before = Instant::now();
+    let mut others_were_unable = false;
     loop {
         sleep(LOOK).await;
         let now = raft.metrics().borrow().clone();
@@ -68,6 +69,7 @@ pub async fn watch(
             (true, false) if waits >= TOO_LONG => "its entries do not reach a majority",
             _ => {
                 irreplaceable.set(false);
+                others_were_unable = false;
                 continue;
             }
         };
@@ -83,6 +85,12 @@ pub async fn watch(
         let able = answering(&now, &greeter, move |answer| takes_entries(answer, purged)).await;
         if !is_majority(&now, &able) {
             irreplaceable.set(true);
+            others_were_unable = true;
+            continue;
+        }
+        // Until now the entry has waited for them, not for this leader. It may be about to arrive.
+        if std::mem::take(&mut others_were_unable) && !space.is_full() {
+            standstill.since = Instant::now();
             continue;
         }
         tracing::warn!(why, "this member leads and cannot do its work: another one shall lead");
