@@ -195,9 +195,15 @@ impl Session {
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (bucket, _) = self.bucket_to_write(&name, Action::Manage).await?;
-        // CreateBucket can bring tags, in a body that the ticket says nothing about.
-        self.ticket_changes(&name, "tagging").or_else(|_| self.ticket_changes(&name, "create"))?;
-        let given = request.tags.into_iter().collect();
+        let given: Tags = request.tags.into_iter().collect();
+        if let Err(refusal) = self.ticket_changes(&name, "tagging") {
+            // CreateBucket can bring tags, in a body that the ticket says nothing about. They replace no others.
+            self.ticket_changes(&name, "create")?;
+            let sealed = query::bucket_tags(&self.view().await?, BucketId::from_slice(&bucket.bucket_id)?)?;
+            if !sealed.is_empty() && open(&self.parts().keyring, &bucket, &sealed)? != given {
+                return Err(refusal);
+            }
+        }
         let kind = Kind::SetBucketTags(v1::SetBucketTags {
             name: name.to_string(),
             sealed_tags: self.seal_some(&bucket, &given, MAX_BUCKET_TAGS)?,

@@ -367,6 +367,11 @@ async fn a_ticket_for_one_change_of_a_bucket_is_good_for_no_other() {
     let name = || "photos".to_owned();
     let create = || v1::CreateBucketRequest { mutation: mutation(), name: name(), ..Default::default() };
     admin.create_bucket(create()).await.unwrap();
+    let tags = [("team".to_owned(), "web".to_owned())].into();
+    admin
+        .set_bucket_tags(v1::SetBucketTagsRequest { mutation: mutation(), bucket: name(), tags })
+        .await
+        .unwrap();
     let key = new_key(&mut admin).await;
     for (query, changes_cors) in [("", false), ("cors=", true)] {
         let answer = server.admit(with_query(&key, "PUT", "/photos", query)).await;
