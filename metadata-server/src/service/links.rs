@@ -28,31 +28,41 @@ const MOST_WAITING: usize = 16 * MAX_LINK_NOTES;
 /// Uses of links that the next ticks count. Only the leader collects them. If it dies, those of its last second are not
 /// counted. Links with a limit do not wait for a tick.
 #[derive(Default)]
-pub struct UsesForTick(Mutex<BTreeMap<CredentialId, u64>>);
+pub struct UsesForTick(Mutex<UncountedUses>);
+
+#[derive(Default)]
+struct UncountedUses {
+    waiting: BTreeMap<CredentialId, u64>,
+    /// The links of the newest tick, which may not be applied yet.
+    in_flight: Vec<CredentialId>,
+}
 
 impl UsesForTick {
     fn add(&self, link: CredentialId) {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let waiting = &mut self.0.lock().unwrap_or_else(PoisonError::into_inner).waiting;
         if waiting.len() < MOST_WAITING || waiting.contains_key(&link) {
             *waiting.entry(link).or_default() += 1;
         }
     }
 
-    /// Counts a use unless one waits already.
-    fn add_first(&self, link: CredentialId) {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if waiting.len() < MOST_WAITING {
-            waiting.entry(link).or_insert(1);
+    /// Counts a use unless one waits, is in flight or is in the state. `is_unused` reads the state under the lock, so
+    /// no use can pass from one to the next unseen.
+    fn add_first(&self, link: CredentialId, is_unused: impl FnOnce() -> bool) {
+        let mut uses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if uses.waiting.len() < MOST_WAITING && !uses.in_flight.contains(&link) && is_unused() {
+            uses.waiting.entry(link).or_insert(1);
         }
     }
 
-    /// What one tick counts.
+    /// What one tick counts. The tick before it is over.
     pub fn take(&self) -> Vec<v1::LinkUses> {
-        let mut waiting = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        uses.in_flight.clear();
         let mut taken = Vec::new();
         while taken.len() < MAX_LINK_NOTES
-            && let Some((link, count)) = waiting.pop_first()
+            && let Some((link, count)) = uses.waiting.pop_first()
         {
+            uses.in_flight.push(link);
             taken.push(v1::LinkUses { link_id: link.to_vec().into(), count });
         }
         taken
@@ -188,7 +198,8 @@ impl Session {
         if !request.later_part {
             self.parts().link_uses.add(id);
         } else if row.uses == 0 {
-            self.parts().link_uses.add_first(id);
+            let row = || query::link(&self.local().ok()?, id).ok()?;
+            self.parts().link_uses.add_first(id, || row().is_some_and(|row| row.uses == 0));
         }
         self.parts().audit.link_used(LinkUse { address: self.noted.address(), maker, link: id, path });
         Ok(v1::CommitPosition { position: view.position().0 })
@@ -206,6 +217,21 @@ mod tests {
         let link = v1::LinkRow { created_unix_ms: 9000, expires_ms: 500, ..Default::default() };
         assert_eq!([expiry(&link, &clock(0, 0)), expiry(&link, &clock(700, 9700))], [9500; 2]);
         assert_eq!(expiry(&v1::LinkRow { expires_ms: 0, ..link }, &clock(700, 9700)), 0);
+    }
+
+    /// The rest of a download was counted as a second one if it began while the tick was being committed.
+    #[test]
+    fn a_later_part_is_not_counted_beside_a_use_in_flight() {
+        let (uses, link) = (UsesForTick::default(), CredentialId([1; 16]));
+        uses.add(link);
+        assert_eq!(uses.take().len(), 1);
+        uses.add_first(link, || true);
+        assert_eq!(uses.take(), []);
+        uses.add_first(link, || false);
+        assert_eq!(uses.take(), []);
+        // The tick was lost.
+        uses.add_first(link, || true);
+        assert_eq!(uses.take().len(), 1);
     }
 
     #[test]
