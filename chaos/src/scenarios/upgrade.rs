@@ -73,13 +73,13 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
         bench.raise()?;
     }
     bench.check_old_files(&old)?;
+    bench.convert(&old)?;
     // Only now, because a gateway adds a key to dfsctl.toml that the dfsctl of a release without gateways refuses.
     if cluster.role("gateway")?.is_empty() {
         checked("dev up", cluster.up_command(&ClusterOptions::default().gateways(1)).output()?)?;
         bench.through_gateways("first-gateway")?;
     }
     bench.publish()?;
-    bench.convert(&old)?;
 
     cluster.no_deficits(Duration::from_secs(60))?;
     cluster.dfsctl(["cluster", "fsck"])?;
