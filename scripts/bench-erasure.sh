@@ -32,6 +32,8 @@ for ((turn = 0; turn < turns; turn++)); do
 done
 # The node has a data shard of two chunks in three.
 dev stop n1 >/dev/null
+# A process that ends during a run leaves its CPU time unknown.
+sleep 5
 for ((turn = 0; turn < turns; turn++)); do
   for bucket in copies coded; do measure degraded $bucket read; done
 done
