@@ -32,13 +32,14 @@ pub fn encode(text: &str, slash: bool) -> String {
     out
 }
 
-/// The names and values of a query, decoded. A name without `=` has an empty value. None if a part cannot be decoded.
+/// The names and values of a query, decoded as a form: `+` is a space. A name without `=` has an empty value. None if a part
+/// cannot be decoded.
 pub fn query(text: &str) -> Option<Vec<(String, String)>> {
     let parts = text.split('&').filter(|part| !part.is_empty());
     parts
         .map(|part| {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
-            Some((decode(name)?, decode(&value.replace('+', " "))?))
+            Some((decode(&name.replace('+', " "))?, decode(&value.replace('+', " "))?))
         })
         .collect()
 }
@@ -63,6 +64,7 @@ mod tests {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let want = vec![pair("uploads", ""), pair("prefix", "a b&"), pair("x", "1=2")];
         assert_eq!(query("uploads&prefix=a+b%26&&x=1=2"), Some(want));
+        assert_eq!(query("cost+centre=a+b&c%2B%2B=1"), Some(vec![pair("cost centre", "a b"), pair("c++", "1")]));
         assert_eq!(query(""), Some(Vec::new()));
         assert_eq!(query("a=%"), None);
     }
