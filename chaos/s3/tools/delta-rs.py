@@ -23,6 +23,7 @@ with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
     list(pool.map(append, range(WRITERS)))
 
 table = deltalake.DeltaTable("s3://lake/events")
-found = sorted(table.to_pyarrow_table()["id"].to_pylist())
+# With pyarrow's engine, threads of Arrow may still hold Python objects when the interpreter ends, and then abort it.
+found = sorted(table.to_pyarrow_table(engine="datafusion")["id"].to_pylist())
 assert found == list(range(1 + WRITERS * COMMITS)), f"a commit is lost or doubled: {found}"
 assert table.version() == WRITERS * COMMITS
