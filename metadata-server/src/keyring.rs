@@ -58,6 +58,12 @@ impl std::fmt::Debug for Keyring {
     }
 }
 
+impl crate::raft::KeyReporter for Keyring {
+    fn report(&self) -> v1::ServerKeys {
+        Keyring::report(self)
+    }
+}
+
 /// The sentence never quotes the file.
 fn read(path: &Path) -> Result<Masters, DfsError> {
     let text = server_kit::secret_file::read_text(path)?;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 /// From below to above. Modules in one line may not use each other.
 const ORDER: &[&[&str]] = &[
-    &["telemetry", "keyring", "node_registry", "start_again"],
     &["kv", "space"],
-    &["audit"],
     &["raft"],
+    &["telemetry", "keyring", "node_registry", "start_again"],
+    &["audit"],
     &["service"],
     &["gauges", "bootstrap"],
     &["leader", "rest"],

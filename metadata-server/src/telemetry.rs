@@ -1,5 +1,6 @@
 //! The list of all metrics of a metadata server, and those that are counted while something happens. Gauges that are
-//! read from elsewhere are in [`crate::gauges`]. Labels come from closed lists and never from what a caller typed.
+//! read from elsewhere are in [`crate::gauges`], and [`crate::raft`] records those of its log, state and disk itself.
+//! Labels come from closed lists and never from what a caller typed.
 //! Units are bytes and seconds; the names of counters end in `_total`.
 
 use std::collections::BTreeSet;
@@ -370,35 +371,4 @@ pub fn absent(node: &str, chunks: u64, held: bool) {
 pub fn cache(name: &'static str, hit: bool) {
     let metric = if hit { "fs_cache_hits_total" } else { "fs_cache_misses_total" };
     counter!(metric, "cache" => name).increment(1);
-}
-
-/// One batch of changes to the state.
-pub fn state_written(rows: usize, bytes: usize) {
-    counter!("fs_state_rows_written_total").increment(rows as u64);
-    counter!("fs_state_bytes_written_total").increment(bytes as u64);
-}
-
-pub fn appended(sizes: &[usize], took: Duration) {
-    histogram!("fs_raft_append_duration_seconds").record(took);
-    for size in sizes {
-        histogram!("fs_raft_entry_bytes").record(*size as f64);
-    }
-}
-
-pub fn applied(took: Duration) {
-    histogram!("fs_raft_apply_duration_seconds").record(took);
-}
-
-pub fn snapshot_sent(bytes: usize) {
-    counter!("fs_raft_snapshot_sent_bytes_total").increment(bytes as u64);
-}
-
-pub fn disk(free: u64, reserve: u64, ballast: u64) {
-    gauge!("fs_storage_free_bytes").set(free as f64);
-    gauge!("fs_storage_reserve_bytes").set(reserve as f64);
-    gauge!("fs_storage_ballast_bytes").set(ballast as f64);
-}
-
-pub fn disk_used(bytes: u64) {
-    gauge!("fs_storage_used_bytes").set(bytes as f64);
 }

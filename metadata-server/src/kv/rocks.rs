@@ -175,7 +175,8 @@ impl StateDb {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         self.db.write_opt(batch, &options).map_err(|error| self.failed(error))?;
-        crate::telemetry::state_written(writes.len(), bytes);
+        metrics::counter!("fs_state_rows_written_total").increment(writes.len() as u64);
+        metrics::counter!("fs_state_bytes_written_total").increment(bytes as u64);
         Ok(())
     }
 

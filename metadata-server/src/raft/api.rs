@@ -8,7 +8,6 @@ use dfs_proto::v1;
 use dfs_types::limits;
 use dfs_types::{ClusterId, NodeId};
 
-use crate::keyring::Keyring;
 use crate::kv::Compression;
 use crate::space::Space;
 
@@ -113,8 +112,8 @@ pub struct RaftSettings {
     pub log_retention_bytes: u64,
     /// The room on the disk of `data_dir`. The caller has to run [`crate::space::watch`] on it.
     pub space: Arc<Space>,
-    /// Only to tell the other members which master keys are here. None in tests without keys.
-    pub keyring: Option<Keyring>,
+    /// None in tests without keys.
+    pub key_reporter: Option<Arc<dyn KeyReporter>>,
     /// Deleted keys are erased from the log and from older files after this time.
     pub erase_delay: Duration,
     /// For how long a server without data forms no cluster after a member of one has called it.
@@ -140,7 +139,7 @@ impl RaftSettings {
             keep_entries: 2048,
             log_retention_bytes: limits::LOG_RETENTION_BYTES,
             space: Arc::new(Space::unwatched()),
-            keyring: None,
+            key_reporter: None,
             erase_delay: Duration::from_millis(limits::ERASE_DELAY_MS),
             cluster_call_counts_for: Duration::from_millis(limits::CLUSTER_CALL_COUNTS_MS),
             founding_pause: Duration::from_millis(limits::FOUNDING_PAUSE_MS),
@@ -153,6 +152,11 @@ impl RaftSettings {
 #[async_trait::async_trait]
 pub trait ForwardHandler: Send + Sync {
     async fn forward(&self, from: &NodeId, request: v1::ForwardRequest) -> v1::ForwardResponse;
+}
+
+/// Says which master keys this server has, for its response to a Hello. Consensus never sees a key itself.
+pub trait KeyReporter: std::fmt::Debug + Send + Sync {
+    fn report(&self) -> v1::ServerKeys;
 }
 
 /// How long a Hello may take.

@@ -41,8 +41,8 @@ mod types;
 
 pub use crate::kv::StateView;
 pub use api::{
-    Formation, ForwardHandler, HELLO_TIMEOUT, Leadership, Member, MemberStatus, RaftMetricsSnapshot,
-    RaftSettings, SNAPSHOT_LOG_BYTES,
+    Formation, ForwardHandler, HELLO_TIMEOUT, KeyReporter, Leadership, Member, MemberStatus,
+    RaftMetricsSnapshot, RaftSettings, SNAPSHOT_LOG_BYTES,
 };
 pub use consensus::Consensus;
 pub use lone_state::LoneState;

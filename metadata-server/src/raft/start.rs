@@ -133,7 +133,7 @@ fn greeter(
         feature_level: state.machine().feature_level(),
         clocks: WallClocks::default(),
         keys: OwnKeys {
-            keyring: settings.keyring.clone(),
+            reporter: settings.key_reporter.clone(),
             state: Arc::clone(state),
             data_dir: settings.data_dir.clone(),
         },

@@ -327,7 +327,7 @@ fn raft_settings(
     settings.block_cache_bytes = setup.block_cache_bytes;
     settings.log_retention_bytes = setup.log_retention_bytes;
     settings.space = Arc::clone(space);
-    settings.keyring = Some(keyring.clone());
+    settings.key_reporter = Some(Arc::new(keyring.clone()));
     settings.erase_delay = Duration::from_millis(setup.erase_delay_ms);
     settings.founding_pause = setup.founding_pause;
     settings.snapshot_entries = setup.snapshot_entries.unwrap_or(settings.snapshot_entries);

@@ -26,9 +26,9 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::DISK_LOOK_MS;
 use dfs_types::{DfsError, ErrorCode};
+use metrics::gauge;
 use server_kit::Shutdown;
 
-use crate::telemetry;
 pub use thresholds::SpaceSettings;
 use thresholds::{Ballast, ballast, full_below, is_full, worst};
 use volume::DataDir;
@@ -159,7 +159,9 @@ impl Space {
         let Some((disk, thresholds)) = worst(&self.settings, disks) else { return };
         let Disk { free, total } = disk;
         let now = v1::DiskRoom { free, total, reserve: thresholds.reserve };
-        telemetry::disk(free, thresholds.reserve, ballast);
+        gauge!("fs_storage_free_bytes").set(free as f64);
+        gauge!("fs_storage_reserve_bytes").set(thresholds.reserve as f64);
+        gauge!("fs_storage_ballast_bytes").set(ballast as f64);
         let before = self.seen.lock().unwrap_or_else(PoisonError::into_inner).replace(now);
         let reserve = thresholds.reserve;
         match (before.is_some_and(|room| is_short(&room)), is_short(&now)) {
@@ -218,7 +220,7 @@ pub async fn watch(space: Arc<Space>, shutdown: Shutdown) -> Result<(), DfsError
         let looked = tokio::task::spawn_blocking(move || {
             // Not in `look`, because writes near the critical threshold wait for that.
             if let Some(volume) = &space.volume {
-                telemetry::disk_used(volume.used());
+                gauge!("fs_storage_used_bytes").set(volume.used() as f64);
             }
             space.look()
         })

@@ -28,7 +28,7 @@ use dfs_types::limits::DISK_LOOK_MS;
 use dfs_types::{DfsError, ErrorCode, Position};
 use tokio::time::{Instant, sleep};
 
-use crate::keyring::Keyring;
+use crate::raft::api::KeyReporter;
 use crate::raft::recovery::new_group::REPLACED;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::open::DAMAGED;
@@ -44,7 +44,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// What this member tells others about its keys.
 #[derive(Clone)]
 pub struct OwnKeys {
-    pub keyring: Option<Keyring>,
+    pub reporter: Option<Arc<dyn KeyReporter>>,
     pub state: Arc<StateStore>,
     pub data_dir: PathBuf,
 }
@@ -56,7 +56,7 @@ impl OwnKeys {
             // If the state cannot be read, nothing is known to be erased.
             erased_position: self.state.erased().unwrap_or_default().0,
             old_folders: old.map(str::to_owned).collect(),
-            ..self.keyring.as_ref().map(Keyring::report).unwrap_or_default()
+            ..self.reporter.as_deref().map(KeyReporter::report).unwrap_or_default()
         }
     }
 }

@@ -24,7 +24,6 @@ use super::witness::WitnessFile;
 use crate::kv::{Damage, rewrite_tables};
 use crate::raft::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
 use crate::space::Space;
-use crate::telemetry;
 
 /// Bytes of entries in one AppendEntries, unless a single entry is larger.
 const REPLICATION_BYTES: usize = 1 << 20;
@@ -202,7 +201,10 @@ impl Log {
         }
         let began = Instant::now();
         self.write(batch)?;
-        telemetry::appended(&sizes, began.elapsed());
+        metrics::histogram!("fs_raft_append_duration_seconds").record(began.elapsed());
+        for size in &sizes {
+            metrics::histogram!("fs_raft_entry_bytes").record(*size as f64);
+        }
         self.appended.fetch_add(sizes.iter().sum::<usize>() as u64, Ordering::Relaxed);
         let mut cache = lock(&self.cache);
         for (entry, size) in new.into_iter().zip(sizes) {

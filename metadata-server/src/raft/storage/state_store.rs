@@ -356,7 +356,7 @@ impl StateStore {
             *self.latest() = None;
         }
         all.resize(entries.len(), Results::default());
-        crate::telemetry::applied(began.elapsed());
+        metrics::histogram!("fs_raft_apply_duration_seconds").record(began.elapsed());
         Ok(all)
     }
 

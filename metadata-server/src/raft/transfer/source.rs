@@ -11,7 +11,6 @@ use tonic::Status;
 use tonic::codegen::BoxStream;
 
 use crate::raft::storage::exports::{Export, Exports, Manifest};
-use crate::telemetry;
 
 /// A page of so many files has at most 500 KiB.
 const PAGE_FILES: usize = 4096;
@@ -89,7 +88,7 @@ impl FileReader {
         let data = self.next_piece().inspect_err(|error| {
             self.export.fail(format!("{} of the snapshot cannot be read: {error}", self.expected.name));
         })?;
-        telemetry::snapshot_sent(data.len());
+        metrics::counter!("fs_raft_snapshot_sent_bytes_total").increment(data.len() as u64);
         Ok(Some(data.into()))
     }
 
