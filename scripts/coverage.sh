@@ -111,7 +111,7 @@ cd "$here"
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 crates=()
-for part in "${parts[@]}"; do crates+=(-p "${part%%/*}"); done
+for part in "${parts[@]}"; do crates+=(-p "$(basename "${part%%/src*}")"); done
 runner=(test)
 if cargo nextest --version >/dev/null 2>&1; then runner=(nextest); fi
 cargo llvm-cov "${runner[@]}" --locked "${crates[@]}" --lib --lcov --output-path "$report" >&2

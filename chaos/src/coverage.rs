@@ -87,10 +87,7 @@ const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 
 pub const COVERAGE: &[Coverage] = &[
-    Coverage {
-        paths: &["metadata-server/src/raft/", "metadata-server/src/kv/"],
-        scenarios: &[METADATA, ACCESS, MONITORING],
-    },
+    Coverage { paths: &["crates/metadata-raft/"], scenarios: &[METADATA, ACCESS, MONITORING] },
     Coverage {
         paths: &["metadata-server/src/leader/", "metadata-server/src/node_registry/"],
         scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, MONITORING, &["s3"]],

@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_path_selects_what_covers_it() {
-        assert!(beyond_mandatory("metadata-server/src/raft/proposer.rs").contains("growth"));
+        assert!(beyond_mandatory("crates/metadata-raft/src/proposer.rs").contains("growth"));
         let gateway = beyond_mandatory("gateway/src/s3/mod.rs");
         assert!(gateway.contains("s3") && gateway.contains("ipfs-helia") && !gateway.contains("growth"));
         assert_eq!(beyond_mandatory("chaos/src/scenarios/login.rs"), BTreeSet::from(["login"]));

@@ -5,8 +5,6 @@ use std::path::Path;
 
 /// From below to above. Modules in one line may not use each other.
 const ORDER: &[&[&str]] = &[
-    &["kv", "space"],
-    &["raft"],
     &["telemetry", "keyring", "node_registry", "start_again"],
     &["audit"],
     &["service"],

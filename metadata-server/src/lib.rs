@@ -2,29 +2,28 @@
 //!
 //! A module uses only those below it; the table in `layers.rs` holds the order.
 //!
-//! - [`raft`], [`kv`]: consensus and storage; nothing above them knows how they work
+//! - [`raft`], [`kv`], [`space`]: consensus, storage and the disk's reserve, from the crate `metadata-raft`
 //! - [`service`]: the operations, which gRPC, REST and forwarded calls share
 //! - [`rest`]: the REST face; [`leader`]: background work of the leader
 //! - [`node_registry`]: what the leader knows about chunk servers, below both
 //! - [`program`], [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
 //! - [`audit`]: this member's own audit log, and what tells about security events
-//! - [`keyring`]: master keys and wrapping; [`space`]: the disk's reserve; [`telemetry`], [`gauges`]: metrics
+//! - [`keyring`]: master keys and wrapping; [`telemetry`], [`gauges`]: metrics
 
 pub mod audit;
 pub mod bootstrap;
 pub mod config;
 pub mod gauges;
 pub mod keyring;
-pub mod kv;
 #[cfg(test)]
 mod layers;
 pub mod leader;
 pub mod node_registry;
 pub mod program;
-pub mod raft;
 pub mod rest;
 pub mod server;
 pub mod service;
-pub mod space;
 pub mod start_again;
 pub mod telemetry;
+
+pub use metadata_raft::{self as raft, kv, space};

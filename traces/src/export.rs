@@ -27,7 +27,8 @@ use crate::tls::Tls;
 pub const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// The crates whose spans are sent. Spans of libraries are not; the exporter's own connection would trace itself.
-const OURS: [&str; 5] = ["dfsctl", "dfs_client", "metadata_server", "chunk_server", "server_kit"];
+const OURS: [&str; 6] =
+    ["dfsctl", "dfs_client", "metadata_server", "metadata_raft", "chunk_server", "server_kit"];
 
 /// For the connection, which has little to do.
 const THREADS: usize = 1;

@@ -49,7 +49,7 @@ pub const ROWS: &[Row] = &[
         &[
             "metadata-server/src/service/login/forged.rs::the_time_of_the_state_decides",
             "metadata-server/src/service/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
-            "metadata-server/src/raft/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
+            "crates/metadata-raft/src/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
         ],
     ),
     row(

@@ -9,7 +9,7 @@
 //! All members decide the same, because all have the same rows. Bytes that were damaged on the disk of one
 //! member do not match their checksum. That is an error of the store ([`RowError::Kv`]), and the member stops
 //! serving. If a member decided alone all the same, its count of such commands would differ from that of the
-//! others. They compare it (`raft/members/agreement.rs` of metadata-server).
+//! others. They compare it (`members/agreement.rs` of metadata-raft).
 
 use dfs_proto::v1;
 use dfs_types::DfsError;

@@ -1,4 +1,4 @@
-//! Adds a member again that gave up a diverged state (`raft/members/rebuild.rs`), as `dfsctl cluster members add` would.
+//! Adds a member again that gave up a diverged state (`metadata-raft/src/members/rebuild.rs`), as `dfsctl cluster members add` would.
 
 use std::time::Duration;
 

@@ -46,7 +46,7 @@ pub(super) async fn stopping(shutdown: Shutdown, health: Health) {
 
 /// Keeps saying whether this server is ready for requests, and takes over what the state says about keys and
 /// certificates. Ends with an error if it lacks a master key that the cluster needs, because then keys could not be
-/// unwrapped. If the state cannot be read, nobody knows that, and the server stays (`raft/own_state.rs`).
+/// unwrapped. If the state cannot be read, nobody knows that, and the server stays (`metadata-raft/src/own_state.rs`).
 pub(super) async fn watch_readiness(
     operations: Operations,
     health: Health,

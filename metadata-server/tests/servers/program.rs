@@ -224,7 +224,7 @@ async fn a_server_that_gives_its_data_up_starts_again_by_itself() {
     let channel = Dialer::new(tls).channel(address, Expect::any(Role::MetadataServer)).unwrap();
     let mut client = RaftClient::new(channel);
     let m1 = client.hello(v1::HelloRequest::default()).await.unwrap().into_inner();
-    // `AskVote` in raft/network/client.rs: what m1 had, on whose order the caller asks, and openraft's own request.
+    // `AskVote` in metadata-raft/src/network/client.rs: what m1 had, on whose order the caller asks, and openraft's own request.
     let vote = openraft::Vote::<u64>::new(99, 9);
     let had = Some((Some(vote), None::<openraft::LogId<u64>>));
     let request = openraft::raft::VoteRequest::<u64>::new(vote, None);

@@ -21,13 +21,15 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("server-kit", 2, &["dfs-types", "traces"]),
     // Only tests use it.
     ("test-requests", 2, &["dfs-types", "dfs-proto"]),
+    ("metadata-raft", 3, &["dfs-types", "dfs-proto", "metadata-core", "transport", "server-kit", "traces"]),
     (
         "metadata-server",
-        3,
+        4,
         &[
             "dfs-types",
             "dfs-proto",
             "metadata-core",
+            "metadata-raft",
             "chunk-format",
             "transport",
             "server-kit",

@@ -1,0 +1,62 @@
+//! Calls servers that were members once, and members that do not vote, because nobody else asks these (`rounds.rs`).
+//!
+//! Such a server may start again with an empty data directory. Then it knows only the members with which the cluster
+//! began. If these are all empty, they would form a second cluster, and users would write into that. The call says that
+//! the cluster goes on, and then they form none (`left_out.rs`), or that one takes no new data (`older_cluster.rs`).
+//!
+//! Or such a server went on in a group of its own, for example because it was recovered alone while it was cut off. Its
+//! state then says that our members are left behind. That must not end them, so the answers only go to the log.
+//!
+//! Owner: [`call`], one task per member. Every member calls, because there may be no leader when such servers start. Only
+//! the leader writes the log.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_types::limits::DISK_LOOK_MS;
+use futures::future::join_all;
+use openraft::ServerState;
+use tokio::time::sleep;
+
+use crate::network::hello::Greeter;
+use crate::storage::state_store::StateStore;
+use crate::types::Raft;
+
+/// Calls them once a second as long as this member runs.
+pub async fn call(raft: Raft, greeter: Greeter, state: Arc<StateStore>) {
+    let mut reported = BTreeSet::new();
+    loop {
+        sleep(Duration::from_millis(DISK_LOOK_MS)).await;
+        let former = match state.former_members() {
+            Ok(former) => former,
+            Err(error) => {
+                tracing::warn!(%error, "cannot read who was a member before");
+                continue;
+            }
+        };
+        let membership = raft.metrics().borrow().membership_config.membership().clone();
+        let mut called = former.clone();
+        for learner in membership.learner_ids().filter(|id| *id != greeter.raft_id) {
+            let node = membership.get_node(&learner);
+            called.extend(node.map(|node| (node.name.clone(), node.address.clone())));
+        }
+        let called = called.iter().map(|(name, address)| greeter.call(name, address));
+        // Most of them are gone for good and do not answer.
+        let answers: Vec<_> = join_all(called).await.into_iter().flatten().collect();
+        if raft.metrics().borrow().state != ServerState::Leader {
+            continue;
+        }
+        for answer in answers {
+            // A new member may not know yet who the members are now.
+            let is_former = former.contains_key(&answer.name);
+            let is_second = is_former && answer.caller_is_no_member && !answer.leader.is_empty();
+            if is_second && reported.insert(answer.name.clone()) {
+                tracing::error!(
+                    member = answer.name,
+                    "a former member is part of a second cluster: stop it, because users may write into that one"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Hello: the question "who are you, and what do you have?". A member asks it before a cluster is formed, before a
+//! member is added, before elections, and once a second (`members/rounds.rs`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use dfs_proto::status::from_status;
+use dfs_proto::v1;
+use dfs_types::{ClusterId, DfsError, ErrorCode};
+use tokio::sync::watch;
+use tonic::Request;
+
+use super::peers::Peers;
+use crate::api::HELLO_TIMEOUT;
+use crate::members::erase::OwnKeys;
+use crate::members::left_out::LeftOut;
+use crate::members::older_cluster::OlderCluster;
+use crate::members::rollback_guard::{Acknowledged, AcknowledgedByOthers, RollbackGuard};
+use crate::members::wall_clocks::WallClocks;
+use crate::space::Space;
+
+#[derive(Clone)]
+pub struct Greeter {
+    pub peers: Peers,
+    pub name: String,
+    pub cluster: ClusterId,
+    pub raft_id: u64,
+    pub others: Arc<AcknowledgedByOthers>,
+    pub rollback_guard: RollbackGuard,
+    /// The room on the disk of this server.
+    pub space: Arc<Space>,
+    pub feature_level: u32,
+    pub clocks: WallClocks,
+    pub keys: OwnKeys,
+    pub left_out: LeftOut,
+    /// This server gave up a state that had diverged (`members/rebuild.rs`).
+    pub awaits_rebuild: bool,
+    /// This server has the data of a member, and the others say that it is none any more.
+    pub taken_out: Arc<AtomicBool>,
+    /// This server leads, and a majority answers it.
+    pub leads: Arc<AtomicBool>,
+    pub older_cluster: OlderCluster,
+    /// What is damaged in the databases of this server, once that was seen.
+    pub damaged: watch::Receiver<Option<String>>,
+}
+
+fn silent(name: &str, address: &str, why: &str) -> DfsError {
+    let message = format!("member {name} at {address} does not answer: {why}");
+    DfsError::new(ErrorCode::Unavailable, message)
+}
+
+impl Greeter {
+    /// Asks a member. Remembers what that member has, and compares what it remembers of this one: if that is more than
+    /// this one has, this one gives up its data. So servers that are no members are only asked ([`Self::ask`]).
+    pub async fn hello(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
+        let answer = self.call(name, address).await?;
+        if let Some(acknowledged) = Acknowledged::from_bytes(&answer.mark) {
+            self.others.learn(answer.raft_id, &acknowledged);
+        }
+        if let Some(remembered) = Acknowledged::from_bytes(&answer.remembered) {
+            self.rollback_guard.compare_with(&remembered).map_err(|why| silent(name, address, &why))?;
+        }
+        Ok(answer)
+    }
+
+    /// Asks the server called `name` at `address`. Its certificate must have that name. Whatever it answers changes
+    /// nothing here.
+    pub async fn ask(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
+        self.send(name, address, false).await
+    }
+
+    /// The same for a server that is or was a member. It hears whether this one leads the cluster.
+    pub async fn call(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
+        self.send(name, address, self.leads.load(Ordering::Relaxed)).await
+    }
+
+    async fn send(&self, name: &str, address: &str, leads: bool) -> Result<v1::HelloResponse, DfsError> {
+        let mut request = Request::new(v1::HelloRequest {
+            name: self.name.clone(),
+            cluster_id: self.cluster.to_vec().into(),
+            raft_id: self.raft_id,
+            founding: self.keys.state.founding(),
+            leads,
+            damaged: self.damaged.borrow().is_some(),
+        });
+        request.set_timeout(HELLO_TIMEOUT);
+        let mut client = self.peers.client(name, address)?;
+        match tokio::time::timeout(HELLO_TIMEOUT, client.hello(request)).await {
+            Ok(Ok(answer)) => {
+                let answer = answer.into_inner();
+                if answer.name != name || answer.raft_id == 0 {
+                    return Err(silent(name, address, &format!("it calls itself {:?}", answer.name)));
+                }
+                Ok(answer)
+            }
+            Ok(Err(status)) => Err(silent(name, address, &from_status(&status).message)),
+            Err(_) => Err(silent(name, address, "too slow")),
+        }
+    }
+}

@@ -1,0 +1,334 @@
+//! Room on the disks of this server's log and state, so that openraft never meets a full one.
+//!
+//! There are three thresholds of free space (`thresholds.rs`):
+//!
+//! - Below the **reserve** the leader refuses commands that add data. The disk of any voter counts
+//!   (`members/disk_rooms.rs`).
+//! - Below the **critical** threshold the server deletes its ballast file, so that deletes, compaction and the log have
+//!   room.
+//! - Below the **full** threshold the server takes no entry at all. If it follows, the others commit without it. If it
+//!   leads, it hands the lead over (`members/stuck.rs`), and refuses every proposal if nobody can take it.
+//!
+//! None of this stops the member, and all of it ends when there is room again.
+//!
+//! Owner: one [`Space`] per server; its watch looks every second, the log before each append. Memory only.
+
+mod thresholds;
+mod volume;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::limits::DISK_LOOK_MS;
+use dfs_types::{DfsError, ErrorCode};
+use metrics::gauge;
+use server_kit::Shutdown;
+
+pub use thresholds::SpaceSettings;
+use thresholds::{Ballast, ballast, full_below, is_full, worst};
+use volume::DataDir;
+pub use volume::{Disk, Volume};
+
+/// ENOSPC as the system's library words it, in every locale that servers run in.
+const NO_ROOM: &str = "No space left on device";
+
+pub struct Space {
+    volume: Option<Box<dyn Volume>>,
+    settings: SpaceSettings,
+    seen: Mutex<Option<v1::DiskRoom>>,
+    full: AtomicBool,
+    critical: AtomicBool,
+    /// Looks take turns: each may make or drop the ballast.
+    looking: Mutex<()>,
+}
+
+impl std::fmt::Debug for Space {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Space").field("settings", &self.settings).finish_non_exhaustive()
+    }
+}
+
+/// Whether less than the reserve is free.
+pub fn is_short(room: &v1::DiskRoom) -> bool {
+    room.free < room.reserve
+}
+
+/// Whether a member with this much room takes no entry at all.
+pub fn has_no_room(room: &v1::DiskRoom) -> bool {
+    room.free < full_below(room.total)
+}
+
+/// Whether a command adds data. All others go on below the reserve: those that delete data, that keep chunks alive,
+/// that concern nodes and members, and the commit of an upload whose pages are stored.
+pub fn grows(kind: &Kind) -> bool {
+    matches!(
+        kind,
+        Kind::PutBucket(_)
+            | Kind::PutPrincipal(_)
+            | Kind::BeginUpload(_)
+            | Kind::AppendPage(_)
+            | Kind::PutInline(_)
+            | Kind::CopyFile(_)
+            | Kind::SetTags(_)
+            | Kind::SetBucketTags(_)
+            | Kind::SetCors(_)
+            | Kind::Publish(_)
+            | Kind::AddPublished(_)
+    )
+}
+
+/// The answer to a command that [`grows`] while the disk of the metadata server `name` is short.
+pub fn refusal(name: &str, room: &v1::DiskRoom) -> DfsError {
+    DfsError::new(
+        ErrorCode::NoSpace,
+        format!(
+            "the disk of metadata server {name} is down to its reserve ({} of {} bytes free, reserve {}): \
+             delete something, or give it more room",
+            room.free, room.total, room.reserve
+        ),
+    )
+}
+
+impl Space {
+    /// Watches the data directory.
+    pub fn of(data_dir: impl Into<PathBuf>, settings: SpaceSettings) -> Self {
+        Self::on(Box::new(DataDir::new(data_dir)), settings)
+    }
+
+    pub fn on(volume: Box<dyn Volume>, settings: SpaceSettings) -> Self {
+        Self { volume: Some(volume), ..Self { settings, ..Self::unwatched() } }
+    }
+
+    /// A disk that nobody looks at. It counts as one with room.
+    pub fn unwatched() -> Self {
+        Self {
+            volume: None,
+            settings: SpaceSettings::default(),
+            seen: Mutex::default(),
+            full: AtomicBool::new(false),
+            critical: AtomicBool::new(false),
+            looking: Mutex::new(()),
+        }
+    }
+
+    /// What was seen last, of the disk with the least room above its reserve.
+    pub fn room(&self) -> Option<v1::DiskRoom> {
+        *self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// This server may take no entry.
+    pub fn is_full(&self) -> bool {
+        self.full.load(Ordering::Relaxed)
+    }
+
+    /// Looks at the disks once, and deletes or makes the ballast. Blocks.
+    ///
+    /// # Errors
+    /// The error of the file system. What was seen last stays valid.
+    pub fn look(&self) -> io::Result<()> {
+        let Some(volume) = &self.volume else { return Ok(()) };
+        let _turn = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disks = volume.disks()?;
+        let present = volume.ballast()?;
+        match ballast(&self.settings, &disks, present) {
+            Ballast::Keep => {}
+            Ballast::Drop => {
+                volume.drop_ballast()?;
+                tracing::warn!(bytes = present, "the disk is nearly full: the ballast file was deleted");
+                disks = volume.disks()?;
+            }
+            Ballast::Make(bytes) => {
+                match volume.make_ballast(bytes) {
+                    Ok(()) => tracing::info!(bytes, "ballast made"),
+                    // Others took the space meanwhile. The next look tries again.
+                    Err(error) => tracing::warn!(%error, bytes, "cannot make the ballast file"),
+                }
+                disks = volume.disks()?;
+            }
+        }
+        self.note(&disks, volume.ballast()?);
+        Ok(())
+    }
+
+    fn note(&self, disks: &[Disk], ballast: u64) {
+        let Some((disk, thresholds)) = worst(&self.settings, disks) else { return };
+        let Disk { free, total } = disk;
+        let now = v1::DiskRoom { free, total, reserve: thresholds.reserve };
+        gauge!("fs_storage_free_bytes").set(free as f64);
+        gauge!("fs_storage_reserve_bytes").set(thresholds.reserve as f64);
+        gauge!("fs_storage_ballast_bytes").set(ballast as f64);
+        let before = self.seen.lock().unwrap_or_else(PoisonError::into_inner).replace(now);
+        let reserve = thresholds.reserve;
+        match (before.is_some_and(|room| is_short(&room)), is_short(&now)) {
+            (false, true) => tracing::error!(free, total, reserve, "the disk is down to its reserve"),
+            (true, false) => tracing::info!(free, total, reserve, "the disk has room again"),
+            _ => {}
+        }
+        self.critical.store(disks.iter().any(|disk| disk.free < 2 * thresholds.critical), Ordering::Relaxed);
+        let full = is_full(&self.settings, disks);
+        if self.full.swap(full, Ordering::Relaxed) != full && full {
+            tracing::error!(free, total, "the disk is full: no entry is taken until there is room");
+        }
+    }
+
+    /// To be called before each write to log or state. While the disk is near the critical threshold, it looks at the
+    /// disk, so that the ballast is deleted before the write needs the room. Blocks.
+    pub fn before_write(&self) {
+        if self.critical.load(Ordering::Relaxed)
+            && let Err(error) = self.look()
+        {
+            tracing::warn!(%error, "cannot find out how much space is free");
+        }
+    }
+
+    /// A write failed. If the disk is full, the ballast is deleted at once, so that the next start has room. The member
+    /// stops in any case, because a failed write may have left something half written.
+    pub fn failed(&self, error: &dyn std::fmt::Display) {
+        // RocksDB gives the error of the system only as text.
+        if error.to_string().contains(NO_ROOM) {
+            self.ran_out();
+        }
+    }
+
+    fn ran_out(&self) {
+        self.full.store(true, Ordering::Relaxed);
+        let Some(volume) = &self.volume else { return };
+        let _turn = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
+        match volume.drop_ballast() {
+            Ok(()) => tracing::error!("a write met a full disk: the ballast file was deleted"),
+            Err(error) => {
+                tracing::error!(%error, "a write met a full disk, and the ballast cannot be removed")
+            }
+        }
+    }
+}
+
+/// Looks every second until the shutdown. If the file system gives an error, what was seen last stays valid.
+pub async fn watch(space: Arc<Space>, shutdown: Shutdown) -> Result<(), DfsError> {
+    loop {
+        tokio::select! {
+            () = shutdown.wait() => return Ok(()),
+            () = tokio::time::sleep(Duration::from_millis(DISK_LOOK_MS)) => {}
+        }
+        let space = Arc::clone(&space);
+        // With a failing disk this may take long.
+        let looked = tokio::task::spawn_blocking(move || {
+            // Not in `look`, because writes near the critical threshold wait for that.
+            if let Some(volume) = &space.volume {
+                gauge!("fs_storage_used_bytes").set(volume.used() as f64);
+            }
+            space.look()
+        })
+        .await;
+        if let Ok(Err(error)) = looked {
+            tracing::warn!(%error, "cannot find out how much space is free");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use dfs_types::limits::{GIB, MIB};
+
+    use super::*;
+
+    /// A disk of 1 GiB of which a test says how much others took.
+    #[derive(Default)]
+    struct Fake {
+        taken: Mutex<u64>,
+        ballast: Mutex<u64>,
+    }
+
+    struct FakeVolume(Arc<Fake>);
+
+    impl Volume for FakeVolume {
+        fn used(&self) -> u64 {
+            0
+        }
+
+        fn disks(&self) -> io::Result<Vec<Disk>> {
+            let taken = *self.0.taken.lock().unwrap() + *self.0.ballast.lock().unwrap();
+            Ok(vec![Disk { free: GIB.saturating_sub(taken), total: GIB }])
+        }
+        fn ballast(&self) -> io::Result<u64> {
+            Ok(*self.0.ballast.lock().unwrap())
+        }
+        fn make_ballast(&self, bytes: u64) -> io::Result<()> {
+            *self.0.ballast.lock().unwrap() = bytes;
+            Ok(())
+        }
+        fn drop_ballast(&self) -> io::Result<()> {
+            *self.0.ballast.lock().unwrap() = 0;
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn a_disk_that_fills_up_and_is_emptied_again() {
+        let fake = Arc::new(Fake::default());
+        let settings = SpaceSettings { reserve_bytes: Some(200 * MIB), ballast_bytes: Some(64 * MIB) };
+        let space = Space::on(Box::new(FakeVolume(Arc::clone(&fake))), settings);
+        assert_eq!(space.room(), None);
+        // Others leave so many MiB beside the ballast: short, ballast afterwards, full.
+        for (left, short, ballast, full) in [
+            (960, false, 64, false),
+            (264, false, 64, false),
+            (263, true, 64, false),
+            (96, true, 64, false),
+            (95, true, 0, false),
+            (8, true, 0, false),
+            (7, true, 0, true),
+            (0, true, 0, true),
+            (263, false, 0, false),
+            (264, false, 64, false),
+        ] {
+            *fake.taken.lock().unwrap() = GIB - left * MIB;
+            space.look().unwrap();
+            let now =
+                (is_short(&space.room().unwrap()), *fake.ballast.lock().unwrap() / MIB, space.is_full());
+            assert_eq!(now, (short, ballast, full), "{left} MiB left");
+        }
+    }
+
+    #[test]
+    fn a_write_near_the_critical_mark_looks_itself() {
+        let fake = Arc::new(Fake::default());
+        let settings = SpaceSettings { reserve_bytes: Some(0), ballast_bytes: Some(64 * MIB) };
+        let space = Space::on(Box::new(FakeVolume(Arc::clone(&fake))), settings);
+        space.look().unwrap();
+        let leave = |left: u64| *fake.taken.lock().unwrap() = GIB - (64 + left) * MIB;
+        // Far away it does not.
+        leave(1);
+        space.before_write();
+        assert_eq!(*fake.ballast.lock().unwrap(), 64 * MIB);
+        leave(60);
+        space.look().unwrap();
+        leave(1);
+        space.before_write();
+        assert_eq!(*fake.ballast.lock().unwrap(), 0);
+        assert!(!space.is_full());
+        fake.taken.lock().map(|mut taken| *taken = 0).unwrap();
+        space.look().unwrap();
+        space.failed(&"IO error: something else");
+        assert!(!space.is_full());
+        space.failed(&io::Error::from_raw_os_error(28));
+        assert_eq!((*fake.ballast.lock().unwrap(), space.is_full()), (0, true));
+        space.look().unwrap();
+        assert!(!space.is_full());
+    }
+
+    #[test]
+    fn unwatched_it_is_always_roomy() {
+        let space = Space::unwatched();
+        space.look().unwrap();
+        space.before_write();
+        assert!(space.room().is_none() && !space.is_full());
+    }
+}

@@ -1,0 +1,368 @@
+//! The log: entries, vote and bounds in a RocksDB of their own, every write synced.
+//!
+//! Entries, votes and removals are acknowledged only after fsync. Old entries are removed only after the state that
+//! has them is durable. The first write that fails stops the member, and nothing is acknowledged after it. A full
+//! disk would be such a failure, so [`Space`] looks at the disk before each write, and deletes the ballast if a write
+//! fails all the same.
+//!
+//! openraft waits for each write before it begins the next one, so their order cannot change.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use openraft::storage::{LogFlushed, RaftLogStorage};
+use openraft::{EntryPayload, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader};
+use rocksdb::{DB, ReadOptions, WriteBatch};
+use tokio::time::Instant;
+
+use super::log_cache::Cache;
+use super::raw_log::{Bounds, COMMITTED, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
+use super::witness::WitnessFile;
+use crate::kv::{Damage, rewrite_tables};
+use crate::space::Space;
+use crate::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
+
+/// Bytes of entries in one AppendEntries, unless a single entry is larger.
+const REPLICATION_BYTES: usize = 1 << 20;
+
+/// Says when old entries of the log may be removed.
+#[async_trait::async_trait]
+pub trait PurgeGate: Send + Sync {
+    /// Returns when the state up to `upto` would survive a power loss.
+    async fn durable(&self, upto: LogId) -> io::Result<()>;
+}
+
+/// A handle; clones share the log.
+#[derive(Clone)]
+pub struct LogStore {
+    log: Arc<Log>,
+}
+
+struct Log {
+    db: DB,
+    damage: Damage,
+    /// The raft id of this member, as the database has it.
+    raft_id: Option<u64>,
+    witness: WitnessFile,
+    gate: Arc<dyn PurgeGate>,
+    space: Arc<Space>,
+    bounds: Mutex<Bounds>,
+    cache: Mutex<Cache>,
+    /// Entry bytes appended since the process started.
+    appended: AtomicU64,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl LogStore {
+    pub fn new(
+        raw: RawLog,
+        witness: WitnessFile,
+        gate: Arc<dyn PurgeGate>,
+        space: Arc<Space>,
+    ) -> Result<Self, LogError> {
+        let bounds = raw.bounds()?;
+        let raft_id = raw.raft_id()?;
+        let log = Log {
+            raft_id,
+            db: raw.db,
+            damage: raw.damage,
+            witness,
+            gate,
+            space,
+            bounds: Mutex::new(bounds),
+            cache: Mutex::default(),
+            appended: AtomicU64::new(0),
+        };
+        Ok(Self { log: Arc::new(log) })
+    }
+
+    pub fn bounds(&self) -> Bounds {
+        *lock(&self.log.bounds)
+    }
+
+    /// Entries from index `from` on, as many as one AppendEntries would carry; none at the end. Blocks.
+    pub fn read_from(&self, from: u64) -> io::Result<Vec<Entry>> {
+        self.log.read(from, u64::MAX, REPLICATION_BYTES)
+    }
+
+    /// Writes the whole log again, so that no file has entries any more that were removed. Blocks.
+    pub fn rewrite(&self) -> io::Result<()> {
+        let db = &self.log.db;
+        let families = [entries(db), db.cf_handle("default").expect("every database has it")];
+        // A new WAL begins with each, so that the old ones are deleted.
+        for family in families {
+            db.flush_cf(family).map_err(|error| self.log.failed(error))?;
+        }
+        rewrite_tables(db, entries(db), None, None).map_err(io::Error::other)
+    }
+
+    /// About how much room the entries between two indexes take in tables; the write buffers do not count. Blocks.
+    pub fn bytes_between(&self, from: u64, to: u64) -> u64 {
+        let (db, from, to) = (&self.log.db, from.to_be_bytes(), to.to_be_bytes());
+        db.get_approximate_sizes_cf(entries(db), &[rocksdb::Range::new(&from, &to)]).iter().sum()
+    }
+
+    pub fn appended_bytes(&self) -> u64 {
+        self.log.appended.load(Ordering::Relaxed)
+    }
+
+    /// Runs `work` on the log where it may block.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        wrap: fn(io::Error) -> StorageIOError,
+        work: impl FnOnce(&Log) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, StorageError> {
+        let log = Arc::clone(&self.log);
+        let done = tokio::task::spawn_blocking(move || work(&log)).await;
+        done.unwrap_or_else(|panic| Err(io::Error::other(panic))).map_err(|error| wrap(error).into())
+    }
+
+    async fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+        if from >= to {
+            return Ok(Vec::new());
+        }
+        if let Some(found) = self.log.cached(from, to, max_bytes) {
+            return Ok(found);
+        }
+        self.blocking(|e| StorageIOError::read_logs(&e), move |log| log.read(from, to, max_bytes)).await
+    }
+}
+
+impl Log {
+    fn failed(&self, error: rocksdb::Error) -> io::Error {
+        self.damage.note(&error);
+        io::Error::other(error)
+    }
+
+    /// The range from memory, if its first entry is there.
+    fn cached(&self, from: u64, to: u64, max_bytes: usize) -> Option<Vec<Entry>> {
+        lock(&self.cache).read(from, to, max_bytes)
+    }
+
+    fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound(to.to_be_bytes());
+        let mut rows = self.db.raw_iterator_cf_opt(entries(&self.db), options);
+        rows.seek(from.to_be_bytes());
+        let mut out: Vec<Entry> = Vec::new();
+        let mut bytes = 0;
+        while let Some((key, value)) = rows.item() {
+            bytes += value.len();
+            if bytes > max_bytes && !out.is_empty() {
+                break;
+            }
+            let entry = read_entry(value).map_err(io::Error::other)?;
+            if key != entry.log_id.index.to_be_bytes() {
+                return Err(io::Error::other(format!("entry {} is under a foreign key", entry.log_id)));
+            }
+            out.push(entry);
+            rows.next();
+        }
+        rows.status().map_err(|error| self.failed(error))?;
+        Ok(out)
+    }
+
+    /// All writes go this way while the member runs. They are synced.
+    fn write(&self, batch: WriteBatch) -> io::Result<()> {
+        self.space.before_write();
+        self.db.write_opt(batch, &synced()).map_err(|error| {
+            self.space.failed(&error);
+            self.failed(error)
+        })
+    }
+
+    fn append(&self, new: Vec<Entry>) -> io::Result<()> {
+        let Some(last) = new.last().map(|entry| entry.log_id) else { return Ok(()) };
+        let mut next = lock(&self.bounds).last.map_or(new[0].log_id.index, |last| last.index + 1);
+        let mut batch = WriteBatch::default();
+        let mut sizes = Vec::with_capacity(new.len());
+        for entry in &new {
+            let index = entry.log_id.index;
+            if index > next {
+                return Err(io::Error::other(format!("entry {index} would leave a hole before it: {next}")));
+            }
+            next = index + 1;
+            let bytes = encode(entry);
+            batch.put_cf(entries(&self.db), index.to_be_bytes(), &bytes);
+            sizes.push(bytes.len());
+        }
+        for entry in &new {
+            if let EntryPayload::Normal(data) = &entry.payload
+                && let Some(reached) = &data.reached_log
+            {
+                reached.store(true, Ordering::Release);
+            }
+        }
+        let began = Instant::now();
+        self.write(batch)?;
+        metrics::histogram!("fs_raft_append_duration_seconds").record(began.elapsed());
+        for size in &sizes {
+            metrics::histogram!("fs_raft_entry_bytes").record(*size as f64);
+        }
+        self.appended.fetch_add(sizes.iter().sum::<usize>() as u64, Ordering::Relaxed);
+        let mut cache = lock(&self.cache);
+        for (entry, size) in new.into_iter().zip(sizes) {
+            cache.put(entry, size);
+        }
+        drop(cache);
+        lock(&self.bounds).last = Some(last);
+        self.witness.note(Some(last))
+    }
+
+    fn save_vote(&self, vote: Vote) -> io::Result<()> {
+        let mut batch = WriteBatch::default();
+        batch.put(VOTE, encode(&vote));
+        self.write(batch)?;
+        self.witness.commit(|witness| witness.vote = Some(vote))?;
+        lock(&self.bounds).vote = Some(vote);
+        Ok(())
+    }
+
+    fn truncate(&self, since: u64) -> io::Result<()> {
+        let bounds = *lock(&self.bounds);
+        let before = match since.checked_sub(1) {
+            Some(index) => self.read(index, since, usize::MAX)?.first().map(|entry| entry.log_id),
+            None => None,
+        };
+        let last = before.or(bounds.purged).filter(|last| bounds.last.is_some_and(|end| *last <= end));
+        // The witness is written first, because it must never say more than the log has.
+        self.witness.commit(|witness| witness.last = last)?;
+        let mut batch = WriteBatch::default();
+        // The end of a range is exclusive; index u64::MAX does not occur.
+        batch.delete_range_cf(entries(&self.db), since.to_be_bytes(), u64::MAX.to_be_bytes());
+        self.write(batch)?;
+        lock(&self.cache).forget_from(since);
+        lock(&self.bounds).last = last;
+        Ok(())
+    }
+
+    fn purge(&self, upto: LogId) -> io::Result<()> {
+        let mut bounds = *lock(&self.bounds);
+        self.write(purging(&self.db, upto))?;
+        // Whole tables are deleted at once. Compaction removes what is left of the range. Unlike the range in the
+        // batch above, this one includes its end.
+        let (first, last) = (0u64.to_be_bytes(), upto.index.to_be_bytes());
+        if let Err(error) = self.db.delete_file_in_range_cf(entries(&self.db), first, last) {
+            tracing::warn!(%error, "purged log files stay until compaction");
+        }
+        lock(&self.cache).forget_upto(upto.index);
+        bounds.purged = Some(upto);
+        if bounds.last.is_none_or(|last| last.index <= upto.index) {
+            bounds.last = Some(upto);
+        }
+        *lock(&self.bounds) = bounds;
+        self.witness.note(bounds.last)
+    }
+}
+
+fn edges(range: impl RangeBounds<u64>) -> (u64, u64) {
+    let from = match range.start_bound() {
+        Bound::Included(index) => *index,
+        Bound::Excluded(index) => index.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let to = match range.end_bound() {
+        Bound::Included(index) => index.saturating_add(1),
+        Bound::Excluded(index) => *index,
+        Bound::Unbounded => u64::MAX,
+    };
+    (from, to)
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
+    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: R,
+    ) -> Result<Vec<Entry>, StorageError> {
+        let (from, to) = edges(range);
+        self.read(from, to, usize::MAX).await
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+        self.read(start, end, REPLICATION_BYTES).await
+    }
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+        let bounds = self.bounds();
+        Ok(LogState { last_purged_log_id: bounds.purged, last_log_id: bounds.last })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+        let vote = *vote;
+        self.blocking(|e| StorageIOError::write_vote(&e), move |log| log.save_vote(vote)).await
+    }
+
+    /// openraft asks once, when it starts. If this member led by this vote, openraft would lead again without asking
+    /// anybody. If the disk had gone back in time, it would then write other entries under ids that the others
+    /// already have. So this answers that the vote was not won. A leader that restarts has to win an election in a
+    /// later term, and members that have more than it refuse.
+    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
+        let mut vote = self.bounds().vote;
+        if let Some(vote) = &mut vote
+            && vote.leader_id.voted_for() == self.log.raft_id
+        {
+            vote.committed = false;
+        }
+        Ok(vote)
+    }
+
+    /// Not synced, because a member hears this from the leader again. The sync of the next append makes it durable.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+        let Some(committed) = committed else { return Ok(()) };
+        self.log.db.put(COMMITTED, encode(&committed)).map_err(|e| StorageIOError::write(&e).into())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+        let Some(bytes) = self.log.db.get(COMMITTED).map_err(|e| StorageIOError::read(&e))? else {
+            return Ok(None);
+        };
+        let committed: LogId = decode(&bytes).map_err(|e| StorageIOError::read(&e))?;
+        // It may be ahead of the log if entries were lost that had not been synced, and so not acknowledged.
+        Ok(Some(committed).min(self.bounds().last))
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let new: Vec<Entry> = entries.into_iter().collect();
+        match self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.append(new)).await {
+            Ok(()) => {
+                callback.log_io_completed(Ok(()));
+                Ok(())
+            }
+            Err(error) => {
+                callback.log_io_completed(Err(io::Error::other(error.to_string())));
+                Err(error)
+            }
+        }
+    }
+
+    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.truncate(log_id.index)).await
+    }
+
+    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        self.log
+            .gate
+            .durable(log_id)
+            .await
+            .map_err(|e| StorageIOError::new(ErrorSubject::StateMachine, ErrorVerb::Write, &e))?;
+        self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.purge(log_id)).await
+    }
+}
