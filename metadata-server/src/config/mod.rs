@@ -295,8 +295,45 @@ impl ServerSettings for Settings {
 /// openraft logs every unreachable member as an ERROR, and we log it ourselves when it stops. So its own messages are
 /// left out unless somebody asks for them.
 fn log_level(given: Option<&str>) -> String {
-    match given.unwrap_or("info") {
-        directives if directives.contains("openraft") => directives.to_owned(),
-        level => format!("{level},openraft=off"),
+    let given = given.unwrap_or("info");
+    // Of two directives for one target the later one counts, so those that name `metadata_raft` themselves win.
+    let mut directives: Vec<&str> = given.split(',').collect();
+    // For the same reason `metadata_server::raft` must follow `metadata_server`.
+    directives.sort_by_key(|directive| directive.starts_with("metadata_server::"));
+    let implied: String = directives.into_iter().filter_map(for_raft_crate).map(|one| one + ",").collect();
+    let openraft = if given.contains("openraft") { "" } else { ",openraft=off" };
+    format!("{implied}{given}{openraft}")
+}
+
+/// A directive for the server holds for its consensus too, whose lines have the targets of the crate `metadata_raft`.
+fn for_raft_crate(directive: &str) -> Option<String> {
+    let rest = directive.strip_prefix("metadata_server")?;
+    let keeps_its_path = ["=", "[", "::kv", "::space"].iter().any(|start| rest.starts_with(start));
+    let rest = if keeps_its_path { rest } else { rest.strip_prefix("::raft")? };
+    Some(format!("metadata_raft{rest}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::log_level;
+
+    #[test]
+    fn a_log_filter_for_the_server_covers_its_consensus() {
+        for (given, implied) in [
+            ("info", ""),
+            ("info,metadata_server=debug", "metadata_raft=debug,"),
+            ("metadata_server[request]=debug", "metadata_raft[request]=debug,"),
+            ("metadata_server::raft=debug", "metadata_raft=debug,"),
+            ("metadata_server::raft::members=trace", "metadata_raft::members=trace,"),
+            ("metadata_server::raft=off,metadata_server=debug", "metadata_raft=debug,metadata_raft=off,"),
+            ("metadata_server::kv=warn", "metadata_raft::kv=warn,"),
+            ("metadata_server::leader=debug", ""),
+            ("metadata_raft=warn,metadata_server=debug", "metadata_raft=debug,"),
+        ] {
+            let filter = log_level(Some(given));
+            assert_eq!(filter, format!("{implied}{given},openraft=off"));
+            server_kit::logging::check_level(&filter).unwrap();
+        }
+        assert_eq!(log_level(Some("info,openraft=warn")), "info,openraft=warn");
     }
 }
