@@ -6,6 +6,8 @@ use serde_json::json;
 
 use crate::{CliError, Context};
 
+const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
+
 /// The codes that only dfsctl has, in its own errors, and what they mean. [`ErrorCode`] has all others.
 const OF_DFSCTL: &[(&str, &str)] = &[
     ("usage", "The command line is wrong. The message says why, and --help has examples."),
@@ -55,6 +57,7 @@ pub(crate) fn run(args: ExplainArgs, context: &Context) -> Result<(), CliError> 
     let (code, meaning) = codes.find(|(code, _)| *code == word).ok_or_else(|| {
         CliError::usage(format!("{word:?} is not an error code")).with_hint("`dfsctl explain` lists them all")
     })?;
-    let entry = ErrorCode::from_word(code).map_or(meaning, |code| troubleshooting::entry(code).trim_end());
+    let entry =
+        ErrorCode::from_word(code).map_or(meaning, |code| troubleshooting::entry(GUIDE, code).trim_end());
     context.output.result(&json!({"code": code, "meaning": meaning, "entry": entry}), || entry.to_owned())
 }

@@ -122,7 +122,7 @@ mod tests {
             assert_eq!(response.headers()[CONTENT_TYPE], "application/problem+json");
             let document = Problem::new(*code, "why").document();
             let (_, word) = document["type"].as_str().unwrap().rsplit_once('/').unwrap();
-            assert!(!dfs_types::troubleshooting::entry(ErrorCode::from_word(word).unwrap()).is_empty());
+            assert_eq!(ErrorCode::from_word(word), Some(*code));
         }
         let response = Problem::new(ErrorCode::Unauthenticated, "why").into_response();
         assert!(response.headers().contains_key(WWW_AUTHENTICATE));

@@ -1,18 +1,15 @@
-//! What to do about each error code. This is the text of docs/troubleshooting.md. The programs contain it, so
-//! that servers and `dfsctl` can show the entry of an error.
+//! Finds the entry of an error code in docs/troubleshooting.md. The metadata server and `dfsctl` each include that
+//! text. If this crate did, every edit of the page would compile the whole workspace again.
 
 use crate::error::ErrorCode;
 
-/// The whole document, Markdown.
-pub const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
-
-/// The entry of a code: from its heading on, up to the next one.
-pub fn entry(code: ErrorCode) -> &'static str {
-    section(code.as_str()).unwrap_or_default()
+/// The entry of a code in the Markdown of the guide: from its heading on, up to the next one.
+pub fn entry(guide: &str, code: ErrorCode) -> &str {
+    section(guide, code.as_str()).unwrap_or_default()
 }
 
-fn section(word: &str) -> Option<&'static str> {
-    let mut rest = GUIDE;
+fn section<'a>(guide: &'a str, word: &str) -> Option<&'a str> {
+    let mut rest = guide;
     while let Some(at) = rest.find("\n## ") {
         let start = &rest[at + 1..];
         let end = start[3..].find("\n## ").map_or(start.len(), |next| next + 4);
@@ -32,8 +29,10 @@ mod tests {
     /// The document has an entry for every code and for no other, and its figures are right.
     #[test]
     fn every_code_has_an_entry_and_every_entry_a_code() {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/troubleshooting.md");
+        let guide = std::fs::read_to_string(page).unwrap();
         for code in ErrorCode::ALL {
-            let entry = section(code.as_str()).unwrap_or_else(|| panic!("{code} has no entry"));
+            let entry = section(&guide, code.as_str()).unwrap_or_else(|| panic!("{code} has no entry"));
             assert!(entry.starts_with(&format!("## {code}\n")), "{entry}");
             let facts = format!("HTTP {}", code.http_status());
             assert!(entry.contains(&facts), "{code}: no {facts:?} in {entry}");
@@ -42,7 +41,7 @@ mod tests {
             assert!(entry.contains("\n- "), "{code}: nothing to do");
             assert_eq!(entry.matches("\n## ").count(), 0, "{code}: more than one entry in {entry}");
         }
-        let headings: Vec<_> = GUIDE.lines().filter_map(|line| line.strip_prefix("## ")).collect();
+        let headings: Vec<_> = guide.lines().filter_map(|line| line.strip_prefix("## ")).collect();
         let codes: Vec<_> = ErrorCode::ALL.iter().map(|code| code.as_str()).collect();
         assert_eq!(headings, codes, "in the order of the list");
     }

@@ -21,6 +21,8 @@ use super::{api, html, openapi_markdown, problems};
 /// sheet is part of the page.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
+const GUIDE: &str = include_str!("../../../docs/troubleshooting.md");
+
 static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
     api::document().to_json().expect("a document made of texts and numbers can be written as JSON")
 });
@@ -28,7 +30,7 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
     let document = serde_json::from_str(&DOCUMENT).expect("written as JSON just now");
     html::page("Distribute: REST", &openapi_markdown::markdown(&document))
 });
-static ERRORS: LazyLock<String> = LazyLock::new(|| html::page("Distribute: errors", troubleshooting::GUIDE));
+static ERRORS: LazyLock<String> = LazyLock::new(|| html::page("Distribute: errors", GUIDE));
 
 /// What `/health` and `/ready` say.
 #[derive(Serialize, ToSchema)]
@@ -113,7 +115,7 @@ pub async fn error(code: Result<Path<String>, PathRejection>) -> Result<Response
     let code = code.ok_or_else(|| {
         Problem::new(ErrorCode::NotFound, "there is no such error code; /docs/errors lists them")
     })?;
-    let text = troubleshooting::entry(code);
+    let text = troubleshooting::entry(GUIDE, code);
     Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response())
 }
 
