@@ -11,23 +11,8 @@ pub fn nearest(key: &str, known: &BTreeSet<String>) -> Option<String> {
 pub fn within(key: &str, known: &BTreeSet<String>, bound: usize) -> Option<String> {
     known
         .iter()
-        .map(|name| (edits(key, name), name))
+        .map(|name| (strsim::levenshtein(key, name), name))
         .filter(|(distance, _)| *distance <= bound)
         .min()
         .map(|(_, name)| name.clone())
-}
-
-/// Levenshtein distance, one row at a time.
-fn edits(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (i, have) in from.chars().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, want) in to.iter().enumerate() {
-            let replaced = diagonal + usize::from(have != *want);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(diagonal + 1).min(row[j] + 1);
-        }
-    }
-    row[to.len()]
 }
