@@ -11,8 +11,6 @@
 //! The file is replaced as a whole, so a crash leaves the old or the new one.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use dfs_types::{DfsError, ErrorCode};
@@ -61,12 +59,9 @@ impl Contexts {
             std::fs::create_dir_all(folder).map_err(failed)?;
         }
         // The process id is in the name, so that two writers do not write into one file. The last one wins.
-        let fresh = file.with_extension(format!("toml.{}", std::process::id()));
-        let mut options = std::fs::OpenOptions::new();
-        let mut out =
-            options.write(true).create(true).truncate(true).mode(0o600).open(&fresh).map_err(failed)?;
-        out.write_all(text.as_bytes()).and_then(|()| out.sync_all()).map_err(failed)?;
-        std::fs::rename(&fresh, file).map_err(failed)
+        let suffix = format!(".{}", std::process::id());
+        let options = atomic_file::Options { suffix: &suffix, mode: Some(0o600), sync_dir: false };
+        atomic_file::replace(file, text.as_bytes(), options).map_err(failed)
     }
 
     /// The configuration of this name.

@@ -5,8 +5,8 @@
 //! once. If they do all the same, because one of them was stopped while it had the lock, they get the same tokens.
 
 use std::fs::File;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -98,20 +98,12 @@ impl Session {
             zeroize::Zeroizing::new(serde_json::to_string(self).map_err(|error| {
                 DfsError::new(ErrorCode::Internal, format!("writing a session: {error}"))
             })?);
-        let fresh = path.with_extension("new");
         let write = || {
             if let Some(folder) = path.parent() {
                 std::fs::create_dir_all(folder)?;
             }
-            // A process that was killed may have left one.
-            match std::fs::remove_file(&fresh) {
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-            let mut file = File::options().write(true).create_new(true).mode(0o600).open(&fresh)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            std::fs::rename(&fresh, path)
+            let options = atomic_file::Options { mode: Some(0o600), sync_dir: false, ..Default::default() };
+            atomic_file::replace(path, text.as_bytes(), options)
         };
         write().map_err(|error| failed(path, &error))
     }

@@ -284,7 +284,7 @@ pub const ROWS: &[Row] = &[
         37,
         "key files, backups and exports",
         true,
-        &["dfsctl/src/private_file.rs::the_mode_is_what_was_asked_and_leftovers_do_no_harm"],
+        &["crates/atomic-file/src/lib.rs::the_mode_is_what_was_asked_and_leftovers_do_no_harm"],
     ),
     row(38, "dependencies with known weaknesses, from elsewhere, or with other licences", false, &[]),
     row(

@@ -11,7 +11,7 @@
 //! disks make the cluster a second time, under the same id, and know no chunk.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Write};
+use std::io::{self, Read as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -283,15 +283,8 @@ fn must_be_empty(path: &Path) -> Result<(), DfsError> {
 }
 
 pub(super) fn write(path: &Path, name: &str, bytes: &[u8]) -> Result<(), DfsError> {
-    let temporary = path.join(format!("{name}.new"));
-    let result = (|| {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path.join(name))?;
-        File::open(path)?.sync_all()
-    })();
-    result.map_err(|e| io_error(path, e))
+    atomic_file::replace(&path.join(name), bytes, atomic_file::Options::default())
+        .map_err(|e| io_error(path, e))
 }
 
 fn encode(identity: &Identity) -> Vec<u8> {

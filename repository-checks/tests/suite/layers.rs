@@ -11,6 +11,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("dfs-types", 1, &[]),
     // Between 1 and 2: parts may use its messages.
     ("dfs-proto", 1, &["dfs-types"]),
+    ("atomic-file", 1, &[]),
     ("metadata-core", 2, &["dfs-types", "dfs-proto"]),
     ("chunk-format", 2, &["dfs-types"]),
     // The formats of others: it needs nothing of ours.
@@ -21,7 +22,11 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("server-kit", 2, &["dfs-types", "traces"]),
     // Only tests use it.
     ("test-requests", 2, &["dfs-types", "dfs-proto"]),
-    ("metadata-raft", 3, &["dfs-types", "dfs-proto", "metadata-core", "transport", "server-kit", "traces"]),
+    (
+        "metadata-raft",
+        3,
+        &["atomic-file", "dfs-types", "dfs-proto", "metadata-core", "transport", "server-kit", "traces"],
+    ),
     (
         "metadata-server",
         4,
@@ -37,8 +42,12 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "test-requests",
         ],
     ),
-    ("chunk-server", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"]),
-    ("dfs-client", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
+    (
+        "chunk-server",
+        3,
+        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"],
+    ),
+    ("dfs-client", 3, &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
     // Only tests use it, those of the SDK too: see `FOR_TESTS`.
     ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
     // dfs-proto and transport: to call a bridge to IPFS.
@@ -68,6 +77,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         "dfsctl",
         5,
         &[
+            "atomic-file",
             "dfs-types",
             "dfs-proto",
             "chunk-format",

@@ -1,13 +1,12 @@
 //! Changes of files that survive a power loss: a file is synced before it is renamed, and the directory afterwards.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-pub fn sync_dir(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}
+use atomic_file::Options;
+pub use atomic_file::sync_dir;
 
 /// Held by [`replace`], because two replacements of one file write to the same temporary name.
 static REPLACING: Mutex<()> = Mutex::new(());
@@ -15,20 +14,7 @@ static REPLACING: Mutex<()> = Mutex::new(());
 /// Replaces the content of `dir/name`. After a crash the file has either all of the old content or all of the new.
 pub fn replace(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let _one_at_a_time = REPLACING.lock().unwrap_or_else(PoisonError::into_inner);
-    write_aside(dir, name, bytes)?;
-    fs::rename(aside(dir, name), dir.join(name))?;
-    sync_dir(dir)
-}
-
-/// The first half of [`replace`]: writes the new content under another name and syncs it.
-pub fn write_aside(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create(aside(dir, name))?;
-    file.write_all(bytes)?;
-    file.sync_all()
-}
-
-pub fn aside(dir: &Path, name: &str) -> PathBuf {
-    dir.join(format!("{name}.new"))
+    atomic_file::replace(&dir.join(name), bytes, Options::default())
 }
 
 /// Removes a directory with everything in it. It need not exist.

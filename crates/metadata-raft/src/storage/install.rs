@@ -130,9 +130,10 @@ impl StateStore {
         db.commit(&WriteSet::default(), &[(RAFT_ID, encode(&self.raft_id))])?;
         db.make_durable()?;
         self.step(InstallStep::Opened)?;
-        files::write_aside(&self.dir, POINTER, format!("{POINTER_HEAD}{name}\n").as_bytes())?;
+        let (pointer, text) = (self.dir.join(POINTER), format!("{POINTER_HEAD}{name}\n"));
+        let staged = atomic_file::stage(&pointer, text.as_bytes(), atomic_file::Options::default())?;
         self.step(InstallStep::PointerWritten)?;
-        fs::rename(files::aside(&self.dir, POINTER), self.dir.join(POINTER))?;
+        fs::rename(staged, pointer)?;
         self.step(InstallStep::PointerRenamed)?;
         files::sync_dir(&self.dir)?;
         self.step(InstallStep::PointerDurable)?;
