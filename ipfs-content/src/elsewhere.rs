@@ -10,6 +10,7 @@ use dfs_client::Memory;
 use dfs_client::v1::FetchRequest;
 use dfs_client::v1::bridge_client::BridgeClient;
 use dfs_proto::status::from_status;
+use dfs_types::cache::LruCache;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, MIB};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared, WeakShared};
@@ -20,7 +21,6 @@ use transport::{Dialer, Expect, Role, Tls};
 
 use crate::blocks::checked;
 use crate::own_places::Places;
-use crate::remembered::Remembered;
 use crate::{Blocks, Result};
 
 /// How long the bridge may look for a block.
@@ -45,7 +45,7 @@ pub struct Elsewhere {
 
 struct Inner {
     bridge: BridgeClient<Channel>,
-    blocks: Remembered<Cid, Bytes>,
+    blocks: LruCache<Cid, Bytes>,
     coming: Mutex<HashMap<Cid, WeakShared<Coming>>>,
     ahead: Memory,
 }
@@ -60,7 +60,7 @@ impl Elsewhere {
         let channel = Dialer::new(tls).channel(address, Expect::any(Role::Gateway))?;
         let inner = Inner {
             bridge: BridgeClient::new(channel).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES),
-            blocks: Remembered::new(cache_bytes),
+            blocks: LruCache::with_max_bytes(cache_bytes),
             coming: Mutex::default(),
             ahead: Memory::new(AHEAD_BYTES),
         };
@@ -123,7 +123,7 @@ impl Inner {
         }
         // This is a copy, because the original would keep the whole message in memory.
         let block = Bytes::copy_from_slice(&checked(cid, answer.block)?);
-        self.blocks.insert(*cid, block.clone(), block.len());
+        self.blocks.insert_sized(*cid, block.clone(), block.len());
         Ok(Some(block))
     }
 }

@@ -27,7 +27,6 @@ pub mod pins;
 mod publish;
 mod published;
 mod reading;
-mod remembered;
 mod reserve;
 mod root;
 mod walk;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_client::v1::FoundPublished;
 use dfs_client::{Client, Memory};
+use dfs_types::cache::LruCache;
 use dfs_types::limits::{MAX_LEFT_OUT, MAX_SAME_PUBLISHERS, MIB};
 use ipfs_format::{Cid, Digest, digest_of, inline_block};
 use tokio::sync::Semaphore;
@@ -15,7 +16,6 @@ use tokio::time::Instant;
 use crate::checked::{Node, other_content};
 use crate::claims::{Claim, can_have};
 use crate::distrusted::{DISTRUSTED_BYTES, Distrusted, Fault};
-use crate::remembered::Remembered;
 use crate::{DfsError, ErrorCode, PublishedFile, Result};
 
 /// How long an answer is remembered.
@@ -47,8 +47,8 @@ pub struct Published {
 
 struct Inner {
     memory: Memory,
-    answers: Remembered<Question, Answer>,
-    nodes: Remembered<NodeId, Arc<Node>>,
+    answers: LruCache<Question, Answer>,
+    nodes: LruCache<NodeId, Arc<Node>>,
     distrusted: Distrusted,
     questions: Semaphore,
     blocks: Semaphore,
@@ -85,8 +85,8 @@ impl Published {
         let memory = client.shared_memory().cloned().unwrap_or_else(|| Memory::new(CONTENT_BYTES));
         let inner = Inner {
             memory,
-            answers: Remembered::new(ANSWER_BYTES),
-            nodes: Remembered::new(NODE_BYTES),
+            answers: LruCache::with_max_bytes(ANSWER_BYTES),
+            nodes: LruCache::with_max_bytes(NODE_BYTES),
             distrusted: Distrusted::default(),
             questions: Semaphore::new(QUESTIONS),
             blocks: Semaphore::new(BLOCKS),
@@ -181,7 +181,7 @@ impl Published {
         let found = self.search(digest, from).await?;
         if !found.is_empty() {
             let bytes = found.iter().map(|one| bytes_of(one)).sum();
-            self.inner.answers.insert(question, Answer { found: Arc::clone(&found), asked }, bytes);
+            self.inner.answers.insert_sized(question, Answer { found: Arc::clone(&found), asked }, bytes);
         }
         Ok(found)
     }
@@ -269,7 +269,7 @@ impl Published {
             return Ok(node);
         }
         let node = Arc::new(make.await?);
-        self.inner.nodes.insert(id, Arc::clone(&node), node.bytes());
+        self.inner.nodes.insert_sized(id, Arc::clone(&node), node.bytes());
         Ok(node)
     }
 

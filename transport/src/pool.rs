@@ -1,9 +1,9 @@
 //! Channels kept by address and expected server, so that calls to the same server share one
 //! connection. Bounded: when full, the channel unused for longest makes room.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use dfs_types::cache::LruCache;
 use dfs_types::limits::MAX_POOLED_CHANNELS;
 use tonic::transport::Channel;
 
@@ -17,18 +17,21 @@ pub struct ChannelPool {
     kept: Arc<Mutex<Kept>>,
 }
 
-#[derive(Default)]
 struct Kept {
     /// Certificates have changed so often when the channels were made.
     changes: u64,
-    channels: BTreeMap<(String, Expect), (Channel, u64)>,
-    /// Counts uses: the stamp of the latest.
-    uses: u64,
+    channels: LruCache<(String, Expect), Channel>,
+}
+
+impl Kept {
+    fn new(changes: u64) -> Self {
+        Self { changes, channels: LruCache::with_max_entries(MAX_POOLED_CHANNELS) }
+    }
 }
 
 impl ChannelPool {
     pub fn new(dialer: Dialer) -> Self {
-        Self { dialer, kept: Arc::default() }
+        Self { dialer, kept: Arc::new(Mutex::new(Kept::new(0))) }
     }
 
     pub fn dialer(&self) -> &Dialer {
@@ -40,31 +43,22 @@ impl ChannelPool {
     pub fn get(&self, address: &str, expect: &Expect) -> Result<Channel, TransportError> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let changes = self.dialer.tls().changes();
-        if std::mem::replace(&mut kept.changes, changes) != changes {
-            kept.channels.clear();
+        if kept.changes != changes {
+            *kept = Kept::new(changes);
         }
-        kept.uses += 1;
-        let stamp = kept.uses;
         let key = (address.to_owned(), expect.clone());
-        if let Some((channel, used)) = kept.channels.get_mut(&key) {
-            *used = stamp;
-            return Ok(channel.clone());
+        if let Some(channel) = kept.channels.get(&key) {
+            return Ok(channel);
         }
         let channel = self.dialer.channel(address, expect.clone())?;
-        if kept.channels.len() >= MAX_POOLED_CHANNELS {
-            let oldest = kept.channels.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone());
-            if let Some(oldest) = oldest {
-                kept.channels.remove(&oldest);
-            }
-        }
-        kept.channels.insert(key, (channel.clone(), stamp));
+        kept.channels.insert(key, channel.clone());
         Ok(channel)
     }
 
     /// Forgets the channel of a connection that looks alive but does not answer. Calls that are on it may still finish;
     /// the next [`ChannelPool::get`] makes a new connection.
     pub fn discard(&self, address: &str, expect: &Expect) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.channels.remove(&(address.to_owned(), expect.clone()));
     }
 }

@@ -1,8 +1,9 @@
-//! Types that all crates share: ids, positions, limits, error codes, paths, actions, tags, and the traits for clocks
-//! and randomness. There is no I/O and no async here.
+//! Types that all crates share: ids, positions, limits, error codes, paths, actions, tags, an LRU cache, and the traits
+//! for clocks and randomness. There is no I/O and no async here.
 
 pub mod actions;
 pub mod addresses;
+pub mod cache;
 pub mod doors;
 pub mod erasure;
 pub mod error;

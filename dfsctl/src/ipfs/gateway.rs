@@ -1,12 +1,12 @@
 //! Asks a gateway: for blocks of published content and of other peers, and for what its bridge to IPFS knows. Every block is
 //! checked here, so nobody has to trust the gateway with content.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_client::{Client, DfsError, ErrorCode, Result};
+use dfs_types::cache::LruCache;
 use http::{Method, Request, Response, StatusCode};
 use ipfs_content::{Blocks, Cid};
 use ipfs_format::{check, inline_block};
@@ -26,6 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The blocks that were fetched last are kept, because a small file is looked at first, and then read.
 const RECENT_BYTES: usize = 32 << 20;
+/// A smaller block counts as this much, because it may keep a whole buffer of its connection alive.
+const MIN_BLOCK_BYTES: usize = 128 << 10;
 const BLOCK_TYPE: &str = "application/vnd.ipld.raw";
 
 /// A gateway. Clones share its connections.
@@ -39,7 +41,7 @@ struct Inner {
     address: Address,
     idle: Mutex<Vec<RestConnection>>,
     places: Semaphore,
-    recent: Mutex<Recent>,
+    recent: LruCache<Cid, Bytes>,
 }
 
 /// An address such as `https://files.example.com/path`.
@@ -52,12 +54,6 @@ struct Address {
     host: String,
     /// What stands before all paths. It does not end with a slash.
     path: String,
-}
-
-#[derive(Default)]
-struct Recent {
-    blocks: VecDeque<(Cid, Bytes)>,
-    bytes: usize,
 }
 
 impl Gateway {
@@ -79,7 +75,7 @@ impl Gateway {
             address,
             idle: Mutex::default(),
             places: Semaphore::new(AT_ONCE),
-            recent: Mutex::default(),
+            recent: LruCache::with_max_bytes(RECENT_BYTES),
         };
         Ok(Self { inner: Arc::new(inner) })
     }
@@ -172,7 +168,7 @@ impl Gateway {
 
 impl Blocks for Gateway {
     async fn block(&self, cid: &Cid) -> Result<Option<Bytes>> {
-        if let Some(block) = inline_block(cid).or_else(|| self.inner.recent(cid)) {
+        if let Some(block) = inline_block(cid).or_else(|| self.inner.recent.get(cid)) {
             return Ok(Some(block));
         }
         let block = match self.ask(&Method::GET, &block_path(cid), &[("accept", BLOCK_TYPE)]).await {
@@ -184,7 +180,7 @@ impl Blocks for Gateway {
             let message = format!("the gateway gave a block that does not belong to {cid}");
             return Err(DfsError::new(ErrorCode::Integrity, message));
         }
-        self.inner.remember(cid, &block);
+        self.inner.recent.insert_sized(*cid, block.clone(), block.len().max(MIN_BLOCK_BYTES));
         Ok(Some(block))
     }
 }
@@ -208,21 +204,6 @@ impl Inner {
         let is_here = stream.peer_addr().is_ok_and(|peer| peer.ip().is_loopback());
         let authorization = if is_here { Some(self.client.authorization().await?) } else { None };
         RestConnection::over(stream, host, authorization).await
-    }
-
-    fn recent(&self, cid: &Cid) -> Option<Bytes> {
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        recent.blocks.iter().find(|(known, _)| known == cid).map(|(_, block)| block.clone())
-    }
-
-    fn remember(&self, cid: &Cid, block: &Bytes) {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        recent.bytes += block.len();
-        recent.blocks.push_front((*cid, block.clone()));
-        while recent.bytes > RECENT_BYTES || recent.blocks.len() > 256 {
-            let Some((_, oldest)) = recent.blocks.pop_back() else { break };
-            recent.bytes -= oldest.len();
-        }
     }
 }
 

@@ -1,12 +1,12 @@
 //! Remembers the CORS rules of buckets for a moment. Browsers ask before anybody has signed anything, so strangers must not
 //! be able to keep the cluster busy with such questions.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_client::v1::CorsRule;
 use dfs_client::{Client, DfsError};
+use dfs_types::cache::LruCache;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -16,7 +16,7 @@ const LIFE: Duration = Duration::from_secs(2);
 const MOST_BYTES: usize = 4 * 1024 * 1024;
 /// Most questions to the cluster at the same time.
 const QUESTIONS: usize = 8;
-/// What a text or an entry takes beside its bytes.
+/// What a text takes beside its bytes.
 const OVERHEAD: usize = 64;
 
 type Rules = Arc<Vec<CorsRule>>;
@@ -24,19 +24,16 @@ type Rules = Arc<Vec<CorsRule>>;
 /// Clones share it.
 #[derive(Clone)]
 pub struct Remembered {
-    known: Arc<Mutex<Known>>,
+    cache: Arc<LruCache<String, (Rules, Instant)>>,
     questions: Arc<Semaphore>,
-}
-
-#[derive(Default)]
-struct Known {
-    rules: HashMap<String, (Rules, Instant)>,
-    bytes: usize,
 }
 
 impl Default for Remembered {
     fn default() -> Self {
-        Self { known: Arc::default(), questions: Arc::new(Semaphore::new(QUESTIONS)) }
+        Self {
+            cache: Arc::new(LruCache::with_max_bytes(MOST_BYTES)),
+            questions: Arc::new(Semaphore::new(QUESTIONS)),
+        }
     }
 }
 
@@ -61,23 +58,13 @@ impl Remembered {
     /// Remembers new rules of a bucket at once, so that the user who has set them can rely on them.
     pub fn remember(&self, bucket: &str, rules: Vec<CorsRule>) -> Rules {
         let (bytes, rules) = (bytes(bucket, &rules), Arc::new(rules));
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.bytes + bytes > MOST_BYTES {
-            // Then everything is forgotten. It would be asked for again soon anyway.
-            *known = Known::default();
-        }
-        known.bytes += bytes;
-        let old = known.rules.insert(bucket.to_owned(), (Arc::clone(&rules), Instant::now()));
-        if let Some((old, _)) = old {
-            known.bytes -= self::bytes(bucket, &old);
-        }
+        self.cache.insert_sized(bucket.to_owned(), (Arc::clone(&rules), Instant::now()), bytes);
         rules
     }
 
     fn find(&self, bucket: &str) -> Option<Rules> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let (rules, since) = known.rules.get(bucket)?;
-        (since.elapsed() < LIFE).then(|| Arc::clone(rules))
+        let (rules, since) = self.cache.get(bucket)?;
+        (since.elapsed() < LIFE).then_some(rules)
     }
 }
 
@@ -87,7 +74,7 @@ fn bytes(bucket: &str, rules: &[CorsRule]) -> usize {
         let all = [&rule.origins, &rule.methods, &rule.headers, &rule.exposed];
         all.into_iter().flatten().map(|text| text.len() + OVERHEAD).sum::<usize>() + rule.id.len()
     };
-    bucket.len() + 2 * OVERHEAD + rules.iter().map(|rule| texts(rule) + 2 * OVERHEAD).sum::<usize>()
+    bucket.len() + rules.iter().map(|rule| texts(rule) + 2 * OVERHEAD).sum::<usize>()
 }
 
 #[cfg(test)]
@@ -108,18 +95,14 @@ mod tests {
         assert_eq!(remembered.find("photos"), None);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn they_take_a_bounded_amount_of_memory() {
         let remembered = Remembered::default();
-        for _ in 0..2 * MOST_BYTES / 1000 {
-            remembered.remember("photos", rules(1000));
+        let buckets: Vec<String> = (0..2 * MOST_BYTES / 1000).map(|number| number.to_string()).collect();
+        for bucket in &buckets {
+            remembered.remember(bucket, rules(1000));
         }
-        let taken = || remembered.known.lock().unwrap().bytes;
-        assert_eq!(taken(), bytes("photos", &rules(1000)), "the same bucket again takes nothing more");
-        for number in 0..2 * MOST_BYTES / 1000 {
-            remembered.remember(&number.to_string(), rules(1000));
-            assert!(taken() <= MOST_BYTES);
-        }
-        assert!(remembered.known.lock().unwrap().rules.len() > 1);
+        let kept = buckets.iter().filter(|bucket| remembered.find(bucket).is_some()).count();
+        assert!((2..=MOST_BYTES / 1000).contains(&kept), "{kept}");
     }
 }

@@ -1,12 +1,12 @@
 //! Who calls the port for HTTP: somebody with an API key, or with the access token of a session. The metadata service says
 //! who that is, before anything of a body is read.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_client::Client;
 use dfs_types::PrincipalId;
+use dfs_types::cache::LruCache;
 use http::request::Parts;
 use server_kit::bearer;
 use tokio::time::Instant;
@@ -20,12 +20,18 @@ const REMEMBERED: Duration = Duration::from_secs(10);
 const MOST_REMEMBERED: usize = 1024;
 
 /// Hashes of credentials, whose they are, and since when we know it.
-type Known = BTreeMap<[u8; 32], (PrincipalId, Instant)>;
+type Known = LruCache<[u8; 32], (PrincipalId, Instant)>;
 
 /// Remembers who has called lately. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Callers {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Known>,
+}
+
+impl Default for Callers {
+    fn default() -> Self {
+        Self { known: Arc::new(LruCache::with_max_entries(MOST_REMEMBERED)) }
+    }
 }
 
 impl Callers {
@@ -50,7 +56,7 @@ impl Callers {
             Some(user) => user,
             None => {
                 let user = PrincipalId::from_slice(&client.who_am_i().await?.principal_id)?;
-                self.remember(hash, user);
+                self.known.insert(hash, (user, Instant::now()));
                 user
             }
         };
@@ -59,17 +65,6 @@ impl Callers {
     }
 
     fn find(&self, hash: &[u8; 32]) -> Option<PrincipalId> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(hash).filter(|(_, since)| since.elapsed() < REMEMBERED).map(|(user, _)| *user)
-    }
-
-    fn remember(&self, hash: [u8; 32], user: PrincipalId) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= MOST_REMEMBERED {
-            known.retain(|_, (_, since)| since.elapsed() < REMEMBERED);
-        }
-        if known.len() < MOST_REMEMBERED {
-            known.insert(hash, (user, Instant::now()));
-        }
+        self.known.get(hash).filter(|(_, since)| since.elapsed() < REMEMBERED).map(|(user, _)| user)
     }
 }

@@ -1,12 +1,13 @@
 //! Chunk servers as plans see them, the grants that let callers use them, and the receipts that come back.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chunk_format::grant::{Allows, Grant};
 use chunk_format::receipt::{NodeKeys, ReceiptExpectation, UnverifiedReceipt};
 use dfs_proto::v1;
+use dfs_types::cache::LruCache;
 use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS};
 use dfs_types::{ChunkId, DfsError, ErrorCode, Incarnation, NodeId, Position, PrincipalId, RealmId};
 use metadata_core::kv::KvRead;
@@ -21,11 +22,15 @@ use crate::raft::StateView;
 const MAX_CACHED_KEYS: usize = 4096;
 
 /// Keys of nodes by incarnation. Each is unwrapped once and not for every grant. They are in memory only.
-#[derive(Default)]
-pub struct NodeKeyCache {
-    keys: Mutex<BTreeMap<Incarnation, CachedKeys>>,
+pub struct NodeKeyCache(LruCache<Incarnation, CachedKeys>);
+
+impl Default for NodeKeyCache {
+    fn default() -> Self {
+        Self(LruCache::with_max_entries(MAX_CACHED_KEYS))
+    }
 }
 
+#[derive(Clone)]
 struct CachedKeys {
     /// What the keys were unwrapped from. An incarnation that was replaced and registers again gets a new
     /// secret, so the incarnation alone does not say whether the keys are still right.
@@ -178,19 +183,16 @@ impl Operations {
 
     /// The keys of a node's current incarnation.
     pub(crate) fn node_keys(&self, at: &NodeAt) -> Result<Arc<NodeKeys>, DfsError> {
-        let mut cache = self.parts.node_keys.keys.lock().expect("the cache is never left half written");
+        let cache = &self.parts.node_keys.0;
         if let Some(cached) = cache.get(&at.incarnation)
             && cached.wrapped_secret == at.row.wrapped_secret
         {
             crate::telemetry::cache("node_keys", true);
-            return Ok(cached.keys.clone());
+            return Ok(cached.keys);
         }
         crate::telemetry::cache("node_keys", false);
         let secret = self.parts.keyring.node_secret(&at.incarnation, &at.row.wrapped_secret)?;
         let keys = Arc::new(NodeKeys::derive(&secret));
-        if cache.len() >= MAX_CACHED_KEYS {
-            cache.clear();
-        }
         let wrapped_secret = at.row.wrapped_secret.clone();
         cache.insert(at.incarnation, CachedKeys { wrapped_secret, keys: keys.clone() });
         Ok(keys)
