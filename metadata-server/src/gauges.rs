@@ -30,7 +30,7 @@ pub fn member(operations: &Operations) {
     gauge!("fs_raft_snapshot_index").set(raft.snapshot_index as f64);
     gauge!("fs_raft_snapshot_pending_bytes").set(raft.snapshot_pending_bytes as f64);
     // The series exists before the first snapshot is sent.
-    crate::telemetry::snapshot_sent(0);
+    counter!("fs_raft_snapshot_sent_bytes_total").increment(0);
     gauge!("fs_raft_voters").set(raft.voters as f64);
     gauge!("fs_raft_waiting_commands").set(raft.waiting_commands as f64);
     gauge!("fs_raft_quorum_age_seconds").set(raft.millis_since_quorum.map_or(0.0, |ms| ms as f64 / 1e3));
