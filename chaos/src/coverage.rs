@@ -1,7 +1,8 @@
 //! Which scenarios cover which paths of the repository. `selection.rs` applies these tables to a commit.
 //!
 //! A name that ends in `*` stands for all scenarios that begin like it. A path that no row names selects every scenario,
-//! so the crates that all programs share (`types`, `proto`, `transport`, `server-kit`) and the harness need no row.
+//! so the crates that all programs share (`types`, `proto`, `atomic-file`, `transport`, `server-kit`) and the harness
+//! need no row.
 
 /// Consensus, durability and compatibility with the releases: these run for every commit.
 pub const MANDATORY: &[&str] = &[
@@ -87,10 +88,7 @@ const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 
 pub const COVERAGE: &[Coverage] = &[
-    Coverage {
-        paths: &["metadata-server/src/raft/", "metadata-server/src/kv/"],
-        scenarios: &[METADATA, ACCESS, MONITORING],
-    },
+    Coverage { paths: &["crates/metadata-raft/"], scenarios: &[METADATA, ACCESS, MONITORING] },
     Coverage {
         paths: &["metadata-server/src/leader/", "metadata-server/src/node_registry/"],
         scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, MONITORING, &["s3"]],

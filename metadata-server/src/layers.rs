@@ -6,9 +6,7 @@ use std::path::Path;
 /// From below to above. Modules in one line may not use each other.
 const ORDER: &[&[&str]] = &[
     &["telemetry", "keyring", "node_registry", "start_again"],
-    &["kv", "space"],
     &["audit"],
-    &["raft"],
     &["service"],
     &["gauges", "bootstrap"],
     &["leader", "rest"],

@@ -1,0 +1,393 @@
+//! The state database: two key spaces and a small space for Raft's own rows, written together.
+//!
+//! It has no WAL, because the Raft log is one. All spaces are flushed atomically, so after a crash or a power loss the
+//! database is exactly as it was after some batch. [`StateDb::make_durable`] flushes, and so does closing it.
+
+use std::any::Any;
+use std::ffi::CStr;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use dfs_types::Position;
+use metadata_core::kv::{KvError, KvPair, KvRead, Space, WriteSet};
+use metadata_core::rows::successor;
+use rocksdb::checkpoint::Checkpoint;
+use rocksdb::{
+    ColumnFamily, DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch,
+    WriteOptions,
+};
+
+use super::damage::{Damage, is_damage};
+use super::deleted_content::DeletedContent;
+use super::fronts::{Fronts, Moment};
+use super::new_ids::{Gap, NewIds};
+use super::options::{StoreOptions, state_families, state_options};
+use super::rare_writes::RareWrites;
+use super::rewrite::rewrite_tables;
+
+/// The crate has no name for this property.
+const OLDEST_SNAPSHOT_SEQUENCE: &CStr = c"rocksdb.oldest-snapshot-sequence";
+/// So much is read at once where all files are read from their beginning to their end.
+const READ_AHEAD_BYTES: usize = 1 << 20;
+/// Deleted rows that the search for a gap walks over at most.
+const MOST_SKIPPED_ROWS: u64 = 1000;
+
+/// An open state database. It is closed when its last handle and its last view are dropped.
+pub struct StateDb {
+    db: DB,
+    fronts: Fronts,
+    rare_writes: RareWrites,
+    /// None: a measurement does without.
+    new_ids: Option<NewIds>,
+    deleted_content: DeletedContent,
+    damage: Damage,
+    // Dropped after `db`: fields go in order.
+    directory: Directory,
+    _guard: Option<Arc<dyn Any + Send + Sync>>,
+}
+
+/// Removes the directory after the database was closed, if a newer one has replaced it.
+struct Directory {
+    path: PathBuf,
+    doomed: AtomicBool,
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        if self.doomed.load(Ordering::Acquire)
+            && let Err(error) = fs::remove_dir_all(&self.path)
+        {
+            // The next start removes it, because the file `CURRENT` names another one.
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove a replaced state");
+        }
+    }
+}
+
+fn family(space: Space) -> &'static str {
+    match space {
+        Space::State => "state",
+        Space::Inline => "inline",
+    }
+}
+
+impl StateDb {
+    /// Opens the database in `path`, and makes it if it is missing and `create` is true.
+    pub fn open(path: &Path, options: &StoreOptions, create: bool) -> Result<Self, rocksdb::Error> {
+        let db = DB::open_cf_descriptors(&state_options(options, create), path, state_families(options))?;
+        let mut opened = Self::of(db, path, options.damage.clone());
+        if options.trial.without_new_ids {
+            opened.new_ids = None;
+        }
+        for (space, name, value) in &options.trial.options {
+            opened.db.set_options_cf(opened.cf(family(*space)), &[(name.as_str(), value.as_str())])?;
+        }
+        Ok(opened)
+    }
+
+    /// Opens a checkpoint without writing to its directory. The checkpoint may be another member's, so damage in it
+    /// does not count as damage of this one's database.
+    pub fn open_read_only(path: &Path, options: &StoreOptions) -> Result<Self, rocksdb::Error> {
+        let db = DB::open_cf_descriptors_read_only(
+            &state_options(options, false),
+            path,
+            state_families(options),
+            false,
+        )?;
+        Ok(Self::of(db, path, Damage::default()))
+    }
+
+    fn of(db: DB, path: &Path, damage: Damage) -> Self {
+        let directory = Directory { path: path.to_owned(), doomed: AtomicBool::new(false) };
+        Self {
+            db,
+            fronts: Fronts::default(),
+            rare_writes: RareWrites::default(),
+            new_ids: Some(NewIds::default()),
+            deleted_content: DeletedContent::default(),
+            damage,
+            directory,
+            _guard: None,
+        }
+    }
+
+    /// Keeps `guard` until the database is closed and, if a newer one has replaced it, its files are removed. Views keep a
+    /// database open after its owner has dropped it.
+    pub fn guarded_by(self, guard: Arc<dyn Any + Send + Sync>) -> Self {
+        Self { _guard: Some(guard), ..self }
+    }
+
+    fn failed(&self, error: rocksdb::Error) -> KvError {
+        self.damage.note(&error);
+        KvError::new(error.to_string(), is_damage(&error))
+    }
+
+    /// Reads every block and blob, whose checksums are compared on the way. Takes as long as reading
+    /// the files does, and leaves the cache alone. Ends early once `given_up` says that nobody waits for it.
+    pub fn verify(&self, given_up: impl Fn() -> bool) -> Result<(), rocksdb::Error> {
+        for name in ["default", family(Space::State), family(Space::Inline)] {
+            let mut options = ReadOptions::default();
+            options.fill_cache(false);
+            options.set_readahead_size(READ_AHEAD_BYTES);
+            let mut rows = self.db.raw_iterator_cf_opt(self.cf(name), options);
+            rows.seek_to_first();
+            while rows.valid() && !given_up() {
+                rows.next();
+            }
+            rows.status()?;
+        }
+        Ok(())
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.directory.path
+    }
+
+    /// The files will be removed when the last handle is dropped.
+    pub fn doom(&self) {
+        self.directory.doomed.store(true, Ordering::Release);
+    }
+
+    fn cf(&self, name: &str) -> &ColumnFamily {
+        self.db.cf_handle(name).expect("opened with all families")
+    }
+
+    /// Commits `writes` and `rows` (Raft's own, in a space apart) as one atomic batch.
+    pub fn commit(&self, writes: &WriteSet, rows: &[(&[u8], Vec<u8>)]) -> Result<(), KvError> {
+        let mut batch = WriteBatch::default();
+        let mut bytes = 0;
+        for ((space, key), value) in &writes.map {
+            bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+            let cf = self.cf(family(*space));
+            match value {
+                Some(value) => batch.put_cf(cf, key, value),
+                None => batch.delete_cf(cf, key),
+            }
+        }
+        for (key, value) in rows {
+            batch.put(key, value);
+        }
+        let _writing = self.fronts.writing(writes);
+        let _writing_rare = self.rare_writes.writing(writes);
+        let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        self.db.write_opt(batch, &options).map_err(|error| self.failed(error))?;
+        metrics::counter!("fs_state_rows_written_total").increment(writes.len() as u64);
+        metrics::counter!("fs_state_bytes_written_total").increment(bytes as u64);
+        Ok(())
+    }
+
+    /// Scans with `rows`, which reads the state of `moment`. Begins where the first row can be.
+    fn scan_at(
+        &self,
+        moment: &Moment,
+        from: &[u8],
+        to: &[u8],
+        rows: impl FnOnce(&[u8]) -> Result<Vec<KvPair>, KvError>,
+    ) -> Result<Vec<KvPair>, KvError> {
+        let start = moment.start(from);
+        let found = if start < to { rows(start)? } else { Vec::new() };
+        self.fronts.found(moment, from, to, found.first().map(|(key, _)| key.as_ref()));
+        Ok(found)
+    }
+
+    /// The keys of the rows before and behind `key`, which has none, among those that begin with `beginning`. Where
+    /// there is no such row, the gap ends where that beginning ends. None: many rows were deleted there.
+    fn gap(&self, beginning: &[u8], key: &[u8]) -> Result<Option<Gap>, KvError> {
+        let end = successor(beginning);
+        let mut options = bounded(&end);
+        options.set_iterate_lower_bound(beginning);
+        options.set_max_skippable_internal_keys(MOST_SKIPPED_ROWS);
+        let mut rows = self.db.raw_iterator_cf_opt(self.cf(family(Space::State)), options);
+        rows.seek_for_prev(key);
+        let before = rows.key().unwrap_or(beginning).to_vec();
+        let found = rows.status().and_then(|()| {
+            rows.seek(key);
+            let behind = rows.key().unwrap_or(&end).to_vec();
+            rows.status().map(|()| (before, behind))
+        });
+        match found {
+            Ok(gap) => Ok(Some(gap)),
+            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(None),
+            Err(error) => Err(self.failed(error)),
+        }
+    }
+
+    /// One of Raft's own rows.
+    pub fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        self.db.get(key).map_err(|error| self.failed(error))
+    }
+
+    /// One of Raft's own rows as it was at the last flush, which is what a crash would leave.
+    pub fn flushed_row(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::Persisted);
+        self.db.get_opt(key, &options).map_err(|error| self.failed(error))
+    }
+
+    /// Returns when everything that was committed before would survive a power loss.
+    pub fn make_durable(&self) -> Result<(), KvError> {
+        // A flush is atomic only over the families that it is given.
+        let all = ["default", family(Space::State), family(Space::Inline)].map(|name| self.cf(name));
+        self.db.flush_cfs_opt(&all, &FlushOptions::default()).map_err(|error| self.failed(error))
+    }
+
+    /// The number of the newest write.
+    pub fn newest_write(&self) -> u64 {
+        self.db.latest_sequence_number()
+    }
+
+    /// The number of the newest write that the oldest view sees. None: there is no view.
+    pub fn oldest_view(&self) -> Result<Option<u64>, KvError> {
+        let found =
+            self.db.property_int_value(OLDEST_SNAPSHOT_SEQUENCE).map_err(|error| self.failed(error))?;
+        Ok(found.filter(|number| *number > 0))
+    }
+
+    /// Writes all tables with rows in these ranges again, without what was replaced or deleted there.
+    pub fn rewrite(&self, ranges: &[(Vec<u8>, Vec<u8>)]) -> Result<(), KvError> {
+        self.make_durable()?;
+        for (from, to) in ranges {
+            rewrite_tables(&self.db, self.cf(family(Space::State)), Some(from), Some(to))?;
+        }
+        Ok(())
+    }
+
+    /// Begins to free the disk of the content of deleted small files, if that is much.
+    pub fn free_deleted_content(&self) {
+        if let Err(error) = self.deleted_content.look(&self.db, self.cf(family(Space::Inline))) {
+            tracing::warn!(%error, "cannot free the disk of the content of deleted small files");
+        }
+    }
+
+    /// Flushes, and copies the present state to `path`, which must not exist. The copy consists of hard links to files that
+    /// never change.
+    pub fn checkpoint(&self, path: &Path) -> Result<(), KvError> {
+        Checkpoint::new(&self.db)
+            .and_then(|checkpoint| checkpoint.create_checkpoint(path))
+            .map_err(|error| self.failed(error))
+    }
+}
+
+fn to_bytes(value: Option<DBPinnableSlice<'_>>) -> Option<Bytes> {
+    value.map(|value| Bytes::copy_from_slice(&value))
+}
+
+fn bounded(to: &[u8]) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_iterate_upper_bound(to);
+    options
+}
+
+fn collect(
+    mut rows: rocksdb::DBRawIteratorWithThreadMode<'_, DB>,
+    from: &[u8],
+    limit: usize,
+) -> Result<Vec<KvPair>, rocksdb::Error> {
+    let mut out = Vec::with_capacity(limit.min(256));
+    rows.seek(from);
+    while out.len() < limit {
+        let Some((key, value)) = rows.item() else { break };
+        out.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        rows.next();
+    }
+    rows.status()?;
+    Ok(out)
+}
+
+/// Reads the newest state. This is for applying commands, and nothing else writes.
+impl KvRead for StateDb {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        let read = || {
+            let found = self.db.get_pinned_cf(self.cf(family(space)), key);
+            found.map(to_bytes).map_err(|error| self.failed(error))
+        };
+        self.rare_writes.get(self.rare_writes.generation(), space, key, || match &self.new_ids {
+            Some(new_ids) => new_ids.get(space, key, read, |beginning| self.gap(beginning, key)),
+            None => read(),
+        })
+    }
+
+    fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
+        if from >= to || limit == 0 {
+            return Ok(Vec::new());
+        }
+        let rows = |from: &[u8]| {
+            let rows = self.db.raw_iterator_cf_opt(self.cf(family(space)), bounded(to));
+            collect(rows, from, limit).map_err(|error| self.failed(error))
+        };
+        match space {
+            Space::State => self.scan_at(&self.fronts.present(), from, to, rows),
+            Space::Inline => rows(from),
+        }
+    }
+}
+
+/// The applied state at one moment, without later writes. Cheap to clone. RocksDB keeps everything that it sees, so
+/// hold it for one request and not longer.
+#[derive(Clone)]
+pub struct StateView {
+    inner: Arc<Pinned>,
+}
+
+struct Pinned {
+    // Dropped before `db`, which it borrows.
+    snapshot: Snapshot<'static>,
+    db: Arc<StateDb>,
+    moment: Moment,
+    /// Of [`RareWrites`], at this moment.
+    generation: Option<u64>,
+    position: Position,
+}
+
+impl StateView {
+    /// Pins the present moment. `position` reads from it what was applied.
+    pub(crate) fn pin(
+        db: Arc<StateDb>,
+        position: impl FnOnce(&dyn Fn(&[u8]) -> Result<Option<Vec<u8>>, KvError>) -> Result<Position, KvError>,
+    ) -> Result<Self, KvError> {
+        let before = db.rare_writes.generation();
+        let database: *const DB = &db.db;
+        // SAFETY: the snapshot borrows the database inside `db`. An Arc's content never moves, the
+        // Arc is kept beside the snapshot for as long as it lives, and is declared after it, so it
+        // is dropped after it. The 'static borrow never leaves `Pinned`: methods give out copies.
+        #[allow(unsafe_code)]
+        let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
+        let generation = before.filter(|_| db.rare_writes.generation() == before);
+        let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
+        Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, position }) })
+    }
+
+    /// The last position of the last applied entry, or zero if nothing was applied.
+    pub fn position(&self) -> Position {
+        self.inner.position
+    }
+}
+
+impl KvRead for StateView {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        let inner = &*self.inner;
+        inner.db.rare_writes.get(inner.generation, space, key, || {
+            let found = inner.snapshot.get_pinned_cf(inner.db.cf(family(space)), key);
+            found.map(to_bytes).map_err(|error| inner.db.failed(error))
+        })
+    }
+
+    fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
+        if from >= to || limit == 0 {
+            return Ok(Vec::new());
+        }
+        let inner = &*self.inner;
+        let rows = |from: &[u8]| {
+            let rows = inner.snapshot.raw_iterator_cf_opt(inner.db.cf(family(space)), bounded(to));
+            collect(rows, from, limit).map_err(|error| inner.db.failed(error))
+        };
+        match space {
+            Space::State => inner.db.scan_at(&inner.moment, from, to, rows),
+            Space::Inline => rows(from),
+        }
+    }
+}
