@@ -9,13 +9,18 @@
 //! What begins with `ipfs:` or the like is a URI: `%20` in it is a space, and `?` or `#` ends the path. In the others each
 //! letter stands for itself.
 
-use std::fmt::Write;
-
 use cid::Cid;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use crate::FormatError;
 use crate::hash::{as_v1, parse_cid};
 use crate::limits::MAX_ADDRESS_BYTES;
+
+/// What RFC 3986 does not allow in a segment of a path.
+#[rustfmt::skip]
+const ESCAPED: &AsciiSet = &CONTROLS
+    .add(b' ').add(b'"').add(b'#').add(b'%').add(b'/').add(b'<').add(b'>').add(b'?')
+    .add(b'[').add(b'\\').add(b']').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
 
 /// Content: a CID, and the names that lead from it to a file or folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,13 +56,7 @@ pub fn canonical(address: &IpfsPath) -> String {
     let mut text = format!("ipfs://{}", as_v1(&address.cid));
     for name in &address.path {
         text.push('/');
-        for byte in name.bytes() {
-            if byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte) {
-                text.push(char::from(byte));
-            } else {
-                write!(text, "%{byte:02X}").expect("a string can be written to");
-            }
-        }
+        text.extend(utf8_percent_encode(name, ESCAPED));
     }
     text
 }
@@ -117,21 +116,7 @@ fn split(text: &str) -> Result<(Space, String, Vec<String>), FormatError> {
 
 /// Replaces `%XY`. A percent sign without two digits stands for itself: many addresses were never escaped.
 fn unescape(text: &str) -> Result<String, FormatError> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let digit = |at: usize| char::from(*after.get(at)?).to_digit(16);
-        if *first == b'%'
-            && let Some((high, low)) = digit(0).zip(digit(1))
-        {
-            bytes.push((high * 16 + low) as u8);
-            rest = &after[2..];
-        } else {
-            bytes.push(*first);
-            rest = after;
-        }
-    }
-    String::from_utf8(bytes).map_err(|_| FormatError::NotAnAddress)
+    Ok(percent_decode_str(text).decode_utf8().map_err(|_| FormatError::NotAnAddress)?.into_owned())
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `dfsctl peers`, `dfsctl findprovs` and `dfsctl dht`: what the bridge to IPFS knows. A gateway asks it for us.
 
 use dfs_client::{DfsError, ErrorCode};
+use dfs_types::percent;
 use serde_json::{Value, json};
 
 use super::{Gateway, cid_of, must_be_content};
@@ -40,7 +41,7 @@ pub(crate) async fn peers(args: PeersArgs, context: &Context) -> Result<(), CliE
     let gateway = Gateway::new(&client)?;
     if let Some(address) = &args.connect {
         gateway
-            .post(&format!("/ipfs-bridge/connect?address={}", escaped(address)))
+            .post(&format!("/ipfs-bridge/connect?address={}", percent::encode(address, false)))
             .await
             .map_err(explained)?;
     }
@@ -124,30 +125,4 @@ fn text(value: &Value) -> String {
 
 fn texts(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().map(text).collect()
-}
-
-/// A text as the value of a parameter in a URL.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped += &format!("%{byte:02X}");
-        }
-    }
-    escaped
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_address_is_one_parameter() {
-        assert_eq!(
-            escaped("/dns4/a-b.example/tcp/4001/p2p/Qm&x=ü"),
-            "/dns4/a-b.example/tcp/4001/p2p/Qm%26x%3D%C3%BC"
-        );
-    }
 }

@@ -8,8 +8,8 @@ use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dfs_types::ErrorCode;
 use dfs_types::limits::MAX_HTTP_BODY_BYTES;
+use dfs_types::{ErrorCode, percent};
 use futures::StreamExt as _;
 use serde::Deserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Error as _, MapAccess, SeqAccess, Unexpected, Visitor};
@@ -75,22 +75,10 @@ impl Query {
 
 /// Undoes percent encoding and `+`; what comes out must be UTF-8.
 fn decode(text: &str) -> Result<String, Problem> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'+' => b' ',
-            b'%' => {
-                let digit = |b: Option<u8>| b.and_then(|b| (b as char).to_digit(16));
-                match (digit(rest.next()), digit(rest.next())) {
-                    (Some(high), Some(low)) => (high * 16 + low) as u8,
-                    _ => return Err(invalid("the query string has a broken percent escape")),
-                }
-            }
-            other => other,
-        });
-    }
-    String::from_utf8(bytes).map_err(|_| invalid("the query string is not valid UTF-8"))
+    percent::decode(&text.replace('+', " ")).ok_or_else(|| match percent::is_well_formed(text) {
+        true => invalid("the query string is not valid UTF-8"),
+        false => invalid("the query string has a broken percent escape"),
+    })
 }
 
 /// The body as JSON; unknown and repeated fields are refused by the types.
