@@ -109,6 +109,10 @@ pub const COVERAGE: &[Coverage] = &[
         paths: &["client/"],
         scenarios: &[TRANSFERS, REPAIR, ACCESS, S3, IPFS, SDK, COMMANDS, &["one-trace"]],
     },
+    Coverage {
+        paths: &["crates/s3-protocol/"],
+        scenarios: &[S3, IPFS, REST, CONTAINERS, &["abuse", "metrics-walk"]],
+    },
     Coverage { paths: &["gateway/"], scenarios: &[S3, IPFS, MONITORING, CONTAINERS, &["printed-commands"]] },
     Coverage {
         paths: &["ipfs-format/", "ipfs-content/", "ipfs-bridge/"],

@@ -13,6 +13,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("dfs-proto", 1, &["dfs-types"]),
     ("metadata-core", 2, &["dfs-types", "dfs-proto"]),
     ("chunk-format", 2, &["dfs-types"]),
+    ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("transport", 2, &["dfs-types"]),
@@ -105,7 +106,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
 const FOR_TESTS: &str = "fake-cluster";
 
 /// Crates that decide: pure and synchronous.
-const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "ipfs-format"];
+const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "s3-protocol", "ipfs-format"];
 
 /// What a pure crate must not name in its manifest.
 const IMPURE_CRATES: &[&str] = &[
