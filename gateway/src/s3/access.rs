@@ -15,41 +15,12 @@ use dfs_types::PrincipalId;
 use dfs_types::ids::{from_hex, hex};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
+use s3_protocol::Target;
 
-use super::address::Place;
 use super::error::S3Error;
 use super::request::Request;
 use super::versions;
 use super::xml::{Element, Writer};
-
-/// Operations on settings about access.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Access {
-    Get(AccessSetting),
-    Put(AccessSetting),
-    Delete(AccessSetting),
-}
-
-impl Access {
-    /// The name in S3, for metrics. Access lists of buckets and of objects share one.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Get(AccessSetting::List) => "GetAcl",
-            Self::Get(AccessSetting::Policy) => "GetBucketPolicy",
-            Self::Get(AccessSetting::PolicyStatus) => "GetBucketPolicyStatus",
-            Self::Get(AccessSetting::PublicAccessBlock) => "GetPublicAccessBlock",
-            Self::Get(AccessSetting::ObjectOwnership) => "GetBucketOwnershipControls",
-            Self::Put(AccessSetting::List) => "PutAcl",
-            Self::Put(AccessSetting::Policy) => "PutBucketPolicy",
-            Self::Put(AccessSetting::PublicAccessBlock) => "PutPublicAccessBlock",
-            Self::Put(AccessSetting::ObjectOwnership) => "PutBucketOwnershipControls",
-            Self::Delete(AccessSetting::Policy) => "DeleteBucketPolicy",
-            Self::Delete(AccessSetting::PublicAccessBlock) => "DeletePublicAccessBlock",
-            Self::Delete(AccessSetting::ObjectOwnership) => "DeleteBucketOwnershipControls",
-            Self::Get(_) | Self::Put(_) | Self::Delete(_) => "Access",
-        }
-    }
-}
 
 /// The groups of S3, each of which stands for many callers.
 const GROUPS: [(&str, PrincipalId); 2] = [
@@ -69,30 +40,27 @@ const OWNERSHIPS: [(&str, ObjectOwnership); 3] = [
     ("ObjectWriter", ObjectOwnership::ObjectWriter),
 ];
 
-pub async fn run(access: Access, request: &Request, body: Body) -> Result<Response, S3Error> {
-    match access {
-        Access::Get(AccessSetting::List) if request.address.place() == Place::Object => {
-            let found = request.client().file_access(request.file()?).await;
-            let found = found.map_err(|error| versions::refusal(request, error))?;
-            Ok(list_document(&found.owner, &found.owner_name, found.list.unwrap_or_default()))
-        }
-        Access::Get(setting) => {
-            let found = request.client().bucket_access(&request.address.bucket, setting).await?;
-            shown(setting, found)
-        }
-        Access::Put(AccessSetting::List) => put_list(request, body).await,
-        Access::Put(setting) => {
-            let wanted = wanted(setting, request, body).await?;
-            request.client().set_bucket_access(wanted).await.map_err(|error| refusal(setting, error))?;
-            let status =
-                if setting == AccessSetting::Policy { StatusCode::NO_CONTENT } else { StatusCode::OK };
-            Ok(status.into_response())
-        }
-        Access::Delete(setting) => {
-            request.client().set_bucket_access(change(request, setting)).await?;
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
-    }
+pub async fn get(request: &Request, setting: AccessSetting) -> Result<Response, S3Error> {
+    shown(setting, request.client().bucket_access(&request.address.bucket, setting).await?)
+}
+
+pub async fn get_of_object(request: &Request) -> Result<Response, S3Error> {
+    let found = request.client().file_access(request.file()?).await;
+    let found = found.map_err(|error| versions::refusal(request, error))?;
+    Ok(list_document(&found.owner, &found.owner_name, found.list.unwrap_or_default()))
+}
+
+/// Any setting but an ACL, which [`put_list`] writes.
+pub async fn put(request: &Request, setting: AccessSetting, body: Body) -> Result<Response, S3Error> {
+    let wanted = wanted(setting, request, body).await?;
+    request.client().set_bucket_access(wanted).await.map_err(|error| refusal(setting, error))?;
+    let status = if setting == AccessSetting::Policy { StatusCode::NO_CONTENT } else { StatusCode::OK };
+    Ok(status.into_response())
+}
+
+pub async fn delete(request: &Request, setting: AccessSetting) -> Result<Response, S3Error> {
+    request.client().set_bucket_access(change(request, setting)).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// A request that deletes the setting. To set it, the caller adds the new value.
@@ -225,7 +193,7 @@ fn list_document(owner: &Bytes, name: &str, list: AccessList) -> Response {
 }
 
 /// PUT ?acl. The access list is either in the body or in headers.
-async fn put_list(request: &Request, body: Body) -> Result<Response, S3Error> {
+pub async fn put_list(request: &Request, body: Body) -> Result<Response, S3Error> {
     let names_list = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
     let in_headers = request.headers().keys().any(|name| names_list(name.as_str()));
     let list = match (request.optional_document(body).await?, in_headers) {
@@ -237,7 +205,7 @@ async fn put_list(request: &Request, body: Body) -> Result<Response, S3Error> {
         }
         (None, false) => return Err(S3Error::new("InvalidRequest", "the request names no access list")),
     };
-    if request.address.place() == Place::Object {
+    if request.address.target() == Target::Object {
         let set = request.client().set_file_access(request.file()?, list).await;
         set.map_err(|error| versions::refusal(request, error))?;
     } else {

@@ -3,17 +3,10 @@
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketName, DfsError, Key};
 use http::{HeaderMap, Uri};
+use s3_protocol::Target;
 
 use super::error::S3Error;
 use crate::{percent, virtual_host};
-
-/// What a path names.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Place {
-    Service,
-    Bucket,
-    Object,
-}
 
 /// The bucket and the key that a request names. Both can be empty. A key is what it is: nothing is cleaned or joined.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,12 +49,8 @@ impl Address {
         Ok(Self { bucket, key: key.to_owned() })
     }
 
-    pub fn place(&self) -> Place {
-        match (self.bucket.is_empty(), self.key.is_empty()) {
-            (true, _) => Place::Service,
-            (false, true) => Place::Bucket,
-            (false, false) => Place::Object,
-        }
+    pub fn target(&self) -> Target {
+        Target::of(&self.bucket, &self.key)
     }
 }
 
@@ -90,6 +79,21 @@ mod tests {
             ("[::1]:9000", "/photos/", "photos", ""),
         ] {
             assert_eq!(names(host, path), (bucket.to_owned(), key.to_owned()), "{host}{path}");
+        }
+    }
+
+    #[test]
+    fn names_that_nothing_can_have_are_refused() {
+        let long = format!("/photos/{}", "k".repeat(1025));
+        for (path, code) in [
+            ("/Photos", "InvalidBucketName"),
+            ("//a", "InvalidBucketName"),
+            ("/photos/%zz", "InvalidURI"),
+            ("/photos/%00", "InvalidArgument"),
+            (long.as_str(), "KeyTooLongError"),
+        ] {
+            let found = Address::of(&path.parse().unwrap(), &HeaderMap::new(), &[]);
+            assert_eq!(found.map_err(|error| error.code()), Err(code), "{path}");
         }
     }
 }

@@ -11,6 +11,8 @@ use dfs_client::{Client, Condition, CopyOptions, CustomerKey, FileRef, PutOption
 use dfs_types::{Clock as _, SystemClock};
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, HeaderName};
+use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::scope::copied_object;
 
 use super::error::S3Error;
 use super::objects::{condition, encrypted};
@@ -24,8 +26,6 @@ use crate::fault::Fault;
 use crate::signed::Incoming;
 use crate::{dates, etag, percent};
 
-/// The header that makes a PUT a copy.
-pub const SOURCE: &str = "x-amz-copy-source";
 const CHECKSUM: &str = "x-amz-checksum-algorithm";
 /// How often a copy is tried if its source is written over meanwhile.
 const TRIES: usize = 5;
@@ -40,7 +40,7 @@ struct Source {
 
 impl Source {
     async fn find(request: &Request) -> Result<Self, S3Error> {
-        let (path, version) = read(request.header(SOURCE).unwrap_or_default())?;
+        let (path, version) = read(request.header(COPY_SOURCE).unwrap_or_default())?;
         let bucket = path.split('/').nth(1).unwrap_or_default();
         request.check_owner("x-amz-source-expected-bucket-owner", bucket).await?;
         let names_version = version.is_some();
@@ -55,7 +55,7 @@ impl Source {
         };
         let error =
             S3Error::new("PreconditionFailed", "the source is not the object that the request wants to copy");
-        Err(error.with("Condition", format!("{SOURCE}-{failed}")))
+        Err(error.with("Condition", format!("{COPY_SOURCE}-{failed}")))
     }
 
     fn file(&self) -> FileRef {
@@ -70,19 +70,16 @@ impl Source {
     }
 }
 
-/// The path and the version in `x-amz-copy-source`, which is `bucket/key` or `/bucket/key`, encoded, and perhaps has a query. As in
-/// S3, a plus sign stands for a space: s5cmd writes it so.
+/// The path and the version in `x-amz-copy-source`.
 fn read(source: &str) -> Result<(String, Option<u64>), S3Error> {
     let (path, query) = source.split_once('?').unwrap_or((source, ""));
     let query = percent::query(query).unwrap_or_default();
     let version = query.iter().find(|(name, _)| name == "versionId").map(|(_, value)| value.as_str());
     let version = versions::named(version)?;
-    let path = percent::decode(&path.replace('+', " ")).unwrap_or_default();
-    let path = path.strip_prefix('/').unwrap_or(&path);
-    match path.split_once('/') {
-        Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() => Ok((format!("/{path}"), version)),
-        _ => Err(S3Error::new("InvalidArgument", "x-amz-copy-source is not BUCKET/KEY, percent-encoded")),
-    }
+    let (bucket, key) = copied_object(path).ok_or_else(|| {
+        S3Error::new("InvalidArgument", "x-amz-copy-source is not BUCKET/KEY, percent-encoded")
+    })?;
+    Ok((format!("/{bucket}/{key}"), version))
 }
 
 /// The conditions on the source, as those of a read.

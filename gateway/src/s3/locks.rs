@@ -7,10 +7,10 @@ use dfs_client::v1::{FileInfo, Lock, LockMode, ObjectLock, Retention, SetLockReq
 use dfs_client::{BucketOptions, DfsError, ErrorCode};
 use dfs_types::limits::{MAX_LOCK_DAYS, MAX_LOCK_YEARS};
 use http::{HeaderMap, HeaderValue, StatusCode};
+use s3_protocol::Operation;
 
 use super::error::S3Error;
 use super::request::Request;
-use super::route::Operation;
 use super::versions;
 use super::xml::{Element, Writer};
 use crate::dates;
@@ -40,7 +40,7 @@ fn malformed(why: &str) -> S3Error {
 /// `InvalidRequest`.
 pub fn check(operation: Operation, headers: &HeaderMap) -> Result<(), S3Error> {
     let locks =
-        matches!(operation, Operation::PutObject | Operation::CopyObject | Operation::CreateMultipart);
+        matches!(operation, Operation::PutObject | Operation::CopyObject | Operation::CreateMultipartUpload);
     match [MODE, UNTIL, HOLD].into_iter().find(|name| headers.contains_key(*name)) {
         Some(name) if !locks => {
             let message = format!("the header {name} is only for requests that make an object");
@@ -310,7 +310,7 @@ mod tests {
         show(&info, &mut shown);
         assert_eq!(shown, whole);
         assert_eq!(of_headers(&given(&[(HOLD, "OFF")])), Ok(None));
-        assert!(check(Operation::PutObject, &whole).is_ok() && check(Operation::PutPart, &whole).is_err());
+        assert!(check(Operation::PutObject, &whole).is_ok() && check(Operation::UploadPart, &whole).is_err());
         for bad in
             [&[(HOLD, "on")][..], &[(MODE, "COMPLIANCE")], &[(MODE, "x"), (UNTIL, "2030-01-01T00:00:00Z")]]
         {

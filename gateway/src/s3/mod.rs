@@ -50,8 +50,10 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
+use dfs_client::v1::AccessSetting;
 use http::request::Parts;
 use http::{HeaderValue, Method};
+use s3_protocol::Operation;
 use server_kit::request_id;
 
 use crate::signed::{caller, caller_of_one_call};
@@ -60,7 +62,6 @@ use crate::{Gateway, percent, telemetry, virtual_host};
 use address::Address;
 use error::S3Error;
 use request::Request;
-use route::Operation;
 
 /// All requests on the port for S3. Routes of axum cannot tell operations apart that differ only in their query.
 pub fn router(gateway: Gateway) -> Router {
@@ -113,12 +114,9 @@ async fn serve(
     }
     let query = percent::query(head.uri.query().unwrap_or_default())
         .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
-    // A presigned URL can have this header in its query.
-    let in_query = query.iter().any(|(name, _)| name.eq_ignore_ascii_case(copy::SOURCE));
-    let copies = in_query || head.headers.contains_key(copy::SOURCE);
-    let operation = route::operation(&head.method, address.place(), &query, copies)?;
-    *name = Some(operation.name());
-    let (caller, body) = match operation.needs_one_call() {
+    let operation = route::operation(&head, &address, &query)?;
+    *name = Some(route::label(operation));
+    let (caller, body) = match route::needs_one_call(operation) {
         true => caller_of_one_call(&gateway, &head, body).await?,
         false => (caller(&gateway, &head).await?, body),
     };
@@ -134,7 +132,7 @@ async fn check_and_run(operation: Operation, request: &Request, body: Body) -> R
     locks::check(operation, request.headers())?;
     request.check_owner("x-amz-expected-bucket-owner", &request.address.bucket).await?;
     let mut answer = run(operation, request, body).await?;
-    if operation.takes_customer_key() {
+    if route::takes_customer_key(operation) {
         customer_key::confirm(request.headers(), answer.headers_mut());
     }
     Ok(answer)
@@ -146,46 +144,82 @@ async fn run(operation: Operation, request: &Request, body: Body) -> Result<Resp
         Operation::CreateBucket => buckets::create(request, body).await,
         Operation::HeadBucket => buckets::head(request).await,
         Operation::DeleteBucket => buckets::delete(request).await,
-        Operation::GetLocation => buckets::location(request).await,
+        Operation::GetBucketLocation => buckets::location(request).await,
         Operation::ListObjects => list::objects(request).await,
         Operation::ListObjectsV2 => list::objects_v2(request).await,
-        Operation::ListVersions => list_versions::list(request).await,
-        Operation::GetVersioning => versioning::get(request).await,
-        Operation::PutVersioning => versioning::put(request, body).await,
-        Operation::GetLockRule => locks::get_rule(request).await,
-        Operation::PutLockRule => locks::put_rule(request, body).await,
-        Operation::GetLifecycle => lifecycle::get(request).await,
-        Operation::PutLifecycle => lifecycle::put(request, body).await,
-        Operation::DeleteLifecycle => lifecycle::delete(request).await,
-        Operation::GetRetention => locks::get_retention(request).await,
-        Operation::PutRetention => locks::put_retention(request, body).await,
-        Operation::GetLegalHold => locks::get_hold(request).await,
-        Operation::PutLegalHold => locks::put_hold(request, body).await,
-        Operation::DeleteMany => delete_many::delete(request, body).await,
-        Operation::GetObject => objects::get(request).await,
-        Operation::GetAttributes => attributes::get(request).await,
+        Operation::ListObjectVersions => list_versions::list(request).await,
+        Operation::GetBucketVersioning => versioning::get(request).await,
+        Operation::PutBucketVersioning => versioning::put(request, body).await,
+        Operation::GetObjectLockConfiguration => locks::get_rule(request).await,
+        Operation::PutObjectLockConfiguration => locks::put_rule(request, body).await,
+        Operation::GetBucketLifecycleConfiguration => lifecycle::get(request).await,
+        Operation::PutBucketLifecycleConfiguration => lifecycle::put(request, body).await,
+        Operation::DeleteBucketLifecycle => lifecycle::delete(request).await,
+        Operation::GetObjectRetention => locks::get_retention(request).await,
+        Operation::PutObjectRetention => locks::put_retention(request, body).await,
+        Operation::GetObjectLegalHold => locks::get_hold(request).await,
+        Operation::PutObjectLegalHold => locks::put_hold(request, body).await,
+        Operation::DeleteObjects => delete_many::delete(request, body).await,
+        Operation::GetObject | Operation::HeadObject => objects::get(request).await,
+        Operation::GetObjectAttributes => attributes::get(request).await,
         Operation::PutObject => objects::put(request, body).await,
         Operation::CopyObject => copy::object(request).await,
         Operation::DeleteObject => objects::delete(request).await,
-        Operation::CreateMultipart => multipart::create(request).await,
-        Operation::ListMultiparts => list_multiparts::list(request).await,
-        Operation::PutPart => multipart::put_part(request, body).await,
-        Operation::CopyPart => copy::part(request).await,
+        Operation::CreateMultipartUpload => multipart::create(request).await,
+        Operation::ListMultipartUploads => list_multiparts::list(request).await,
+        Operation::UploadPart => multipart::put_part(request, body).await,
+        Operation::UploadPartCopy => copy::part(request).await,
         Operation::ListParts => multipart::parts(request).await,
-        Operation::CompleteMultipart => complete::complete(request, body).await,
-        Operation::AbortMultipart => multipart::abort(request).await,
-        Operation::GetTags => tagging::get(request).await,
-        Operation::PutTags => tagging::put(request, body).await,
-        Operation::DeleteTags => tagging::delete(request).await,
-        Operation::GetBucketTags => tagging::get_of_bucket(request).await,
-        Operation::PutBucketTags => tagging::put_of_bucket(request, body).await,
-        Operation::DeleteBucketTags => tagging::delete_of_bucket(request).await,
-        Operation::GetCors => cors::get(request).await,
-        Operation::PutCors => cors::put(request, body).await,
-        Operation::DeleteCors => cors::delete(request).await,
-        Operation::GetSetting(setting) => absent::get(request, setting).await,
-        Operation::DeleteSetting => absent::delete(request).await,
-        Operation::Access(what) => access::run(what, request, body).await,
-        Operation::PutEncryption => absent::put_encryption(request, body).await,
+        Operation::CompleteMultipartUpload => complete::complete(request, body).await,
+        Operation::AbortMultipartUpload => multipart::abort(request).await,
+        Operation::GetObjectTagging => tagging::get(request).await,
+        Operation::PutObjectTagging => tagging::put(request, body).await,
+        Operation::DeleteObjectTagging => tagging::delete(request).await,
+        Operation::GetBucketTagging => tagging::get_of_bucket(request).await,
+        Operation::PutBucketTagging => tagging::put_of_bucket(request, body).await,
+        Operation::DeleteBucketTagging => tagging::delete_of_bucket(request).await,
+        Operation::GetBucketCors => cors::get(request).await,
+        Operation::PutBucketCors => cors::put(request, body).await,
+        Operation::DeleteBucketCors => cors::delete(request).await,
+        Operation::GetBucketAcl => access::get(request, AccessSetting::List).await,
+        Operation::GetObjectAcl => access::get_of_object(request).await,
+        Operation::PutBucketAcl | Operation::PutObjectAcl => access::put_list(request, body).await,
+        Operation::GetBucketPolicy => access::get(request, AccessSetting::Policy).await,
+        Operation::PutBucketPolicy => access::put(request, AccessSetting::Policy, body).await,
+        Operation::DeleteBucketPolicy => access::delete(request, AccessSetting::Policy).await,
+        Operation::GetBucketPolicyStatus => access::get(request, AccessSetting::PolicyStatus).await,
+        Operation::GetPublicAccessBlock => access::get(request, AccessSetting::PublicAccessBlock).await,
+        Operation::PutPublicAccessBlock => access::put(request, AccessSetting::PublicAccessBlock, body).await,
+        Operation::DeletePublicAccessBlock => access::delete(request, AccessSetting::PublicAccessBlock).await,
+        Operation::GetBucketOwnershipControls => access::get(request, AccessSetting::ObjectOwnership).await,
+        Operation::PutBucketOwnershipControls => {
+            access::put(request, AccessSetting::ObjectOwnership, body).await
+        }
+        Operation::DeleteBucketOwnershipControls => {
+            access::delete(request, AccessSetting::ObjectOwnership).await
+        }
+        Operation::GetBucketAccelerateConfiguration => {
+            absent::get(request, "AccelerateConfiguration", "").await
+        }
+        Operation::GetBucketLogging => absent::get(request, "BucketLoggingStatus", "").await,
+        Operation::GetBucketNotificationConfiguration => {
+            absent::get(request, "NotificationConfiguration", "").await
+        }
+        Operation::GetBucketRequestPayment => {
+            absent::get(request, "RequestPaymentConfiguration", absent::PAYER).await
+        }
+        Operation::GetBucketReplication => {
+            absent::never_set(request, operation, "ReplicationConfigurationNotFoundError").await
+        }
+        Operation::GetBucketWebsite => {
+            absent::never_set(request, operation, "NoSuchWebsiteConfiguration").await
+        }
+        Operation::DeleteBucketEncryption
+        | Operation::DeleteBucketReplication
+        | Operation::DeleteBucketWebsite => absent::delete(request).await,
+        Operation::GetBucketEncryption => {
+            absent::get(request, "ServerSideEncryptionConfiguration", absent::ENCRYPTED).await
+        }
+        Operation::PutBucketEncryption => absent::put_encryption(request, body).await,
     }
 }

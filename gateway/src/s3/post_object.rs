@@ -12,8 +12,9 @@ use dfs_types::limits::MAX_INLINE_BYTES;
 use http::header::{AUTHORIZATION, HOST, LOCATION, REFERER};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
+use s3_protocol::Target;
 
-use super::address::{Address, Place};
+use super::address::Address;
 use super::error::S3Error;
 use super::objects::{write, written};
 use super::request::Request;
@@ -37,7 +38,7 @@ const HEADERS: &[&str] = &[
 /// Whether a request is such a form.
 pub fn is_form(head: &Parts, address: &Address) -> bool {
     head.method == Method::POST
-        && address.place() == Place::Bucket
+        && address.target() == Target::Bucket
         && head.uri.query().unwrap_or_default().is_empty()
         && form::is_form(&head.headers)
 }

@@ -13,11 +13,13 @@ use dfs_types::ids::hex;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::route::query_header;
 use server_kit::Place;
 
 use super::address::Address;
 use super::error::S3Error;
-use super::route::{self, Query};
+use super::route::Query;
 use super::versions;
 use super::xml::Element;
 use crate::Gateway;
@@ -45,7 +47,7 @@ impl Request {
         let is_empty = head.method == Method::PUT
             && head.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
         for (name, value) in &query {
-            let header = route::header(name).filter(|name| counts_in_query(name.as_str(), value, is_empty));
+            let header = query_header(name).filter(|name| counts_in_query(name.as_str(), value, is_empty));
             if let (Some(name), Ok(value)) = (header, HeaderValue::from_bytes(value.as_bytes())) {
                 // Anybody with the URL can add such a header. Those of S3 itself must be signed.
                 if is_query_signed && !name.as_str().starts_with("x-amz-") {
@@ -177,12 +179,10 @@ impl Request {
     pub fn described(&self, error: S3Error) -> S3Error {
         let asked = |name| self.asked(name).unwrap_or_default();
         match error.code() {
-            "NoSuchBucket" if !self.headers().contains_key(super::copy::SOURCE) => {
+            "NoSuchBucket" if !self.headers().contains_key(COPY_SOURCE) => {
                 error.with("BucketName", &self.address.bucket)
             }
-            "NoSuchKey" if !self.headers().contains_key(super::copy::SOURCE) => {
-                error.with("Key", &self.address.key)
-            }
+            "NoSuchKey" if !self.headers().contains_key(COPY_SOURCE) => error.with("Key", &self.address.key),
             "NoSuchUpload" => error.with("UploadId", asked("uploadId")),
             "PreconditionFailed" => match conditions::failed(self.headers(), self.head.method.is_safe()) {
                 Some(header) => error.with("Condition", header),

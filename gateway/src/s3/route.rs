@@ -1,422 +1,55 @@
-//! Which operation a request is. Operations of S3 differ in their method, in what the path names, and in names of the query.
-//! One table has all that are supported. What it does not have is refused. A read ignores names in its query that ask for no
-//! other operation, such as `?v=4`. A write ignores only those that begin with `x-`.
+//! Which operation of [`s3_protocol`] a request is, and what only a gateway has to know of operations.
 
-use dfs_client::v1::AccessSetting;
-use http::{HeaderName, Method};
+use http::request::Parts;
+use s3_protocol::Operation::{self, *};
+use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::route::classify;
 
-use super::absent::{self, Setting};
-use super::access::Access;
-use super::address::Place;
+use super::address::Address;
 use super::error::S3Error;
 
 /// Names and values of a query, decoded.
 pub type Query = Vec<(String, String)>;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Operation {
-    ListBuckets,
-    CreateBucket,
-    HeadBucket,
-    DeleteBucket,
-    GetLocation,
-    ListObjects,
-    ListObjectsV2,
-    ListVersions,
-    GetVersioning,
-    PutVersioning,
-    GetLockRule,
-    PutLockRule,
-    GetLifecycle,
-    PutLifecycle,
-    DeleteLifecycle,
-    DeleteMany,
-    PutEncryption,
-    /// Also HEAD.
-    GetObject,
-    GetAttributes,
-    PutObject,
-    CopyObject,
-    DeleteObject,
-    /// Access lists, policies, and what limits both.
-    Access(Access),
-    GetRetention,
-    PutRetention,
-    GetLegalHold,
-    PutLegalHold,
-    CreateMultipart,
-    ListMultiparts,
-    PutPart,
-    CopyPart,
-    ListParts,
-    CompleteMultipart,
-    AbortMultipart,
-    GetTags,
-    PutTags,
-    DeleteTags,
-    GetBucketTags,
-    PutBucketTags,
-    DeleteBucketTags,
-    GetCors,
-    PutCors,
-    DeleteCors,
-    /// Asks for something that nobody can set here.
-    GetSetting(&'static Setting),
-    /// Wants to delete it.
-    DeleteSetting,
-}
-
-impl Operation {
-    /// Whether most requests for this need one call to the cluster, and no long body.
-    pub fn needs_one_call(self) -> bool {
-        matches!(
-            self,
-            Self::GetObject
-                | Self::PutObject
-                | Self::DeleteObject
-                | Self::HeadBucket
-                | Self::ListObjects
-                | Self::ListObjectsV2
-        )
-    }
-
-    /// Whether it reads or writes content, or says what that is.
-    pub fn takes_customer_key(self) -> bool {
-        matches!(
-            self,
-            Self::GetObject
-                | Self::PutObject
-                | Self::CopyObject
-                | Self::CreateMultipart
-                | Self::PutPart
-                | Self::CopyPart
-                | Self::CompleteMultipart
-        )
-    }
-
-    /// As S3 calls it, for metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::ListBuckets => "ListBuckets",
-            Self::CreateBucket => "CreateBucket",
-            Self::HeadBucket => "HeadBucket",
-            Self::DeleteBucket => "DeleteBucket",
-            Self::GetLocation => "GetBucketLocation",
-            Self::ListObjects => "ListObjects",
-            Self::ListObjectsV2 => "ListObjectsV2",
-            Self::ListVersions => "ListObjectVersions",
-            Self::GetVersioning => "GetBucketVersioning",
-            Self::PutVersioning => "PutBucketVersioning",
-            Self::GetLockRule => "GetObjectLockConfiguration",
-            Self::PutLockRule => "PutObjectLockConfiguration",
-            Self::GetLifecycle => "GetBucketLifecycleConfiguration",
-            Self::PutLifecycle => "PutBucketLifecycleConfiguration",
-            Self::DeleteLifecycle => "DeleteBucketLifecycle",
-            Self::DeleteMany => "DeleteObjects",
-            Self::PutEncryption => "PutBucketEncryption",
-            Self::GetObject => "GetObject",
-            Self::GetAttributes => "GetObjectAttributes",
-            Self::PutObject => "PutObject",
-            Self::CopyObject => "CopyObject",
-            Self::DeleteObject => "DeleteObject",
-            Self::Access(access) => access.name(),
-            Self::GetRetention => "GetObjectRetention",
-            Self::PutRetention => "PutObjectRetention",
-            Self::GetLegalHold => "GetObjectLegalHold",
-            Self::PutLegalHold => "PutObjectLegalHold",
-            Self::CreateMultipart => "CreateMultipartUpload",
-            Self::ListMultiparts => "ListMultipartUploads",
-            Self::PutPart => "UploadPart",
-            Self::CopyPart => "UploadPartCopy",
-            Self::ListParts => "ListParts",
-            Self::CompleteMultipart => "CompleteMultipartUpload",
-            Self::AbortMultipart => "AbortMultipartUpload",
-            Self::GetTags => "GetObjectTagging",
-            Self::PutTags => "PutObjectTagging",
-            Self::DeleteTags => "DeleteObjectTagging",
-            Self::GetBucketTags => "GetBucketTagging",
-            Self::PutBucketTags => "PutBucketTagging",
-            Self::DeleteBucketTags => "DeleteBucketTagging",
-            Self::GetCors => "GetBucketCors",
-            Self::PutCors => "PutBucketCors",
-            Self::DeleteCors => "DeleteBucketCors",
-            Self::GetSetting(_) => "GetSetting",
-            Self::DeleteSetting => "DeleteSetting",
-        }
-    }
-}
-
-struct Row {
-    method: &'static str,
-    place: Place,
-    /// The query must have all of these names.
-    needs: &'static [&'static str],
-    /// It may have these too.
-    takes: &'static [&'static str],
-    operation: Operation,
-}
-
-const fn row(
-    method: &'static str,
-    place: Place,
-    needs: &'static [&'static str],
-    takes: &'static [&'static str],
-    operation: Operation,
-) -> Row {
-    Row { method, place, needs, takes, operation }
-}
-
-const LIST: &[&str] = &["prefix", "delimiter", "marker", "max-keys", "encoding-type", "metadata"];
-const LIST_V2: &[&str] = &[
-    "prefix",
-    "delimiter",
-    "continuation-token",
-    "start-after",
-    "max-keys",
-    "encoding-type",
-    "fetch-owner",
-    "metadata",
-];
-const LIST_VERSIONS: &[&str] =
-    &["prefix", "delimiter", "key-marker", "version-id-marker", "max-keys", "encoding-type", "metadata"];
-const LIST_MULTIPARTS: &[&str] =
-    &["prefix", "delimiter", "key-marker", "upload-id-marker", "max-uploads", "encoding-type"];
-const READ: &[&str] = &[
-    "versionId",
-    "partNumber",
-    "response-cache-control",
-    "response-content-disposition",
-    "response-content-encoding",
-    "response-content-language",
-    "response-content-type",
-    "response-expires",
-];
-
-/// The first row that fits counts, so rows that need more names stand first.
-#[rustfmt::skip]
-const ROWS: &[Row] = &[
-    row("GET", Place::Service, &[], &["max-buckets", "continuation-token", "prefix"], Operation::ListBuckets),
-
-    row("GET", Place::Bucket, &["acl"], &[], Operation::Access(Access::Get(AccessSetting::List))),
-    row("GET", Place::Bucket, &["ownershipControls"], &[], Operation::Access(Access::Get(AccessSetting::ObjectOwnership))),
-    row("GET", Place::Bucket, &["policy"], &[], Operation::Access(Access::Get(AccessSetting::Policy))),
-    row("GET", Place::Bucket, &["policyStatus"], &[], Operation::Access(Access::Get(AccessSetting::PolicyStatus))),
-    row("GET", Place::Bucket, &["publicAccessBlock"], &[], Operation::Access(Access::Get(AccessSetting::PublicAccessBlock))),
-    row("GET", Place::Bucket, &["location"], &[], Operation::GetLocation),
-    row("GET", Place::Bucket, &["tagging"], &[], Operation::GetBucketTags),
-    row("PUT", Place::Bucket, &["tagging"], &[], Operation::PutBucketTags),
-    row("DELETE", Place::Bucket, &["tagging"], &[], Operation::DeleteBucketTags),
-    row("GET", Place::Bucket, &["cors"], &[], Operation::GetCors),
-    row("PUT", Place::Bucket, &["cors"], &[], Operation::PutCors),
-    row("DELETE", Place::Bucket, &["cors"], &[], Operation::DeleteCors),
-    row("GET", Place::Bucket, &["uploads"], LIST_MULTIPARTS, Operation::ListMultiparts),
-    row("GET", Place::Bucket, &["versions"], LIST_VERSIONS, Operation::ListVersions),
-    row("GET", Place::Bucket, &["versioning"], &[], Operation::GetVersioning),
-    row("GET", Place::Bucket, &["object-lock"], &[], Operation::GetLockRule),
-    row("GET", Place::Bucket, &["lifecycle"], &[], Operation::GetLifecycle),
-    row("GET", Place::Bucket, &["list-type"], LIST_V2, Operation::ListObjectsV2),
-    row("GET", Place::Bucket, &[], LIST, Operation::ListObjects),
-    row("HEAD", Place::Bucket, &[], &[], Operation::HeadBucket),
-    row("PUT", Place::Bucket, &["acl"], &[], Operation::Access(Access::Put(AccessSetting::List))),
-    row("PUT", Place::Bucket, &["ownershipControls"], &[], Operation::Access(Access::Put(AccessSetting::ObjectOwnership))),
-    row("PUT", Place::Bucket, &["policy"], &[], Operation::Access(Access::Put(AccessSetting::Policy))),
-    row("PUT", Place::Bucket, &["publicAccessBlock"], &[], Operation::Access(Access::Put(AccessSetting::PublicAccessBlock))),
-    row("PUT", Place::Bucket, &["encryption"], &[], Operation::PutEncryption),
-    row("PUT", Place::Bucket, &["versioning"], &[], Operation::PutVersioning),
-    row("PUT", Place::Bucket, &["object-lock"], &[], Operation::PutLockRule),
-    row("PUT", Place::Bucket, &["lifecycle"], &[], Operation::PutLifecycle),
-    row("DELETE", Place::Bucket, &["lifecycle"], &[], Operation::DeleteLifecycle),
-    row("PUT", Place::Bucket, &[], &[], Operation::CreateBucket),
-    row("DELETE", Place::Bucket, &["ownershipControls"], &[], Operation::Access(Access::Delete(AccessSetting::ObjectOwnership))),
-    row("DELETE", Place::Bucket, &["policy"], &[], Operation::Access(Access::Delete(AccessSetting::Policy))),
-    row("DELETE", Place::Bucket, &["publicAccessBlock"], &[], Operation::Access(Access::Delete(AccessSetting::PublicAccessBlock))),
-    row("DELETE", Place::Bucket, &[], &[], Operation::DeleteBucket),
-    row("POST", Place::Bucket, &["delete"], &[], Operation::DeleteMany),
-
-    row("GET", Place::Object, &["uploadId"], &["max-parts", "part-number-marker"], Operation::ListParts),
-    row("GET", Place::Object, &["acl"], &["versionId"], Operation::Access(Access::Get(AccessSetting::List))),
-    row("GET", Place::Object, &["tagging"], &["versionId"], Operation::GetTags),
-    row("PUT", Place::Object, &["tagging"], &["versionId"], Operation::PutTags),
-    row("DELETE", Place::Object, &["tagging"], &["versionId"], Operation::DeleteTags),
-    row("GET", Place::Object, &["attributes"], &["versionId"], Operation::GetAttributes),
-    row("GET", Place::Object, &["retention"], &["versionId"], Operation::GetRetention),
-    row("GET", Place::Object, &["legal-hold"], &["versionId"], Operation::GetLegalHold),
-    row("GET", Place::Object, &[], READ, Operation::GetObject),
-    row("HEAD", Place::Object, &[], READ, Operation::GetObject),
-    row("PUT", Place::Object, &["uploadId", "partNumber"], &[], Operation::PutPart),
-    row("PUT", Place::Object, &["acl"], &["versionId"], Operation::Access(Access::Put(AccessSetting::List))),
-    row("PUT", Place::Object, &["retention"], &["versionId"], Operation::PutRetention),
-    row("PUT", Place::Object, &["legal-hold"], &["versionId"], Operation::PutLegalHold),
-    row("PUT", Place::Object, &[], &[], Operation::PutObject),
-    row("DELETE", Place::Object, &["uploadId"], &[], Operation::AbortMultipart),
-    row("DELETE", Place::Object, &[], &["versionId"], Operation::DeleteObject),
-    row("POST", Place::Object, &["uploads"], &[], Operation::CreateMultipart),
-    row("POST", Place::Object, &["uploadId"], &[], Operation::CompleteMultipart),
-];
-
-/// The operation that a request asks for. `copies`: it names the source of a copy.
-///
 /// # Errors
-/// `NotImplemented` for all that S3 has and we do not, `InvalidArgument` for what S3 does not have either.
-pub fn operation(
-    method: &Method,
-    place: Place,
-    query: &[(String, String)],
-    copies: bool,
-) -> Result<Operation, S3Error> {
-    let has = |name: &&str| query.iter().any(|(known, _)| known == name);
-    let fits = |row: &&Row| row.method == method && row.place == place && row.needs.iter().all(has);
-    let row = ROWS.iter().find(fits);
-    let known = |name: &str| row.is_some_and(|row| row.needs.contains(&name) || row.takes.contains(&name));
-    let reads = [Method::GET, Method::HEAD].contains(method);
-    let is_ignored = |name: &str| is_signers(name) || (reads && !changes_read(place, name));
-    let other = query.iter().map(|(name, _)| name.as_str()).find(|name| !known(name) && !is_ignored(name));
-    if let Some(name) = other {
-        let setting = absent::setting_of(method, place, name)?;
-        let alone = query.iter().all(|(known, _)| known == name || known == "versionId" || is_ignored(known));
-        if alone && *method == Method::DELETE {
-            return Ok(Operation::DeleteSetting);
-        }
-        if alone {
-            return Ok(Operation::GetSetting(setting));
-        }
-        return Err(S3Error::new("InvalidArgument", "the query has names that do not belong together"));
-    }
-    match row.map(|row| row.operation) {
-        Some(Operation::PutObject) if copies => Ok(Operation::CopyObject),
-        Some(Operation::PutPart) if copies => Ok(Operation::CopyPart),
-        Some(operation) => Ok(operation),
-        None if *method == Method::POST && place == Place::Bucket => {
-            let message = "a POST of a bucket is a form, and has to come as multipart/form-data";
-            Err(S3Error::new("RequestIsNotMultiPartContent", message))
-        }
-        None => Err(S3Error::new("MethodNotAllowed", "S3 has no such method for this path")),
-    }
+/// As [`classify`].
+pub fn operation(head: &Parts, address: &Address, query: &Query) -> Result<Operation, S3Error> {
+    let names: Vec<_> = query.iter().map(|(name, _)| name.as_str()).collect();
+    // A presigned URL can have this header in its query.
+    let in_query = names.iter().any(|name| name.eq_ignore_ascii_case(COPY_SOURCE));
+    let copies = in_query || head.headers.contains_key(COPY_SOURCE);
+    classify(head.method.as_str(), address.target(), &names, copies)
+        .map_err(|error| S3Error::new(error.code, error.message))
 }
 
-/// Whether a read that ignored this name would answer another question than its caller asks.
-fn changes_read(place: Place, name: &str) -> bool {
-    // A client that lists a bucket by its host name would take the list of buckets for an empty bucket.
-    let lists_objects = place == Place::Service && [LIST, LIST_V2].iter().any(|names| names.contains(&name));
-    lists_objects || absent::is_subresource(place, name) || ROWS.iter().any(|row| row.needs.contains(&name))
+/// Whether most requests for this need one call to the cluster, and no long body.
+pub fn needs_one_call(operation: Operation) -> bool {
+    matches!(
+        operation,
+        GetObject | HeadObject | PutObject | DeleteObject | HeadBucket | ListObjects | ListObjectsV2
+    )
 }
 
-/// Whether this name belongs to a presigned URL, or is a program's own. S3 ignores names that begin with `x-`.
-fn is_signers(name: &str) -> bool {
-    header(name).is_some()
-        || name.starts_with("x-")
-        || ["AWSAccessKeyId", "Signature", "Expires"].contains(&name)
+/// Whether it reads or writes content, or says what that is.
+pub fn takes_customer_key(operation: Operation) -> bool {
+    matches!(operation, GetObject | HeadObject | PutObject | CopyObject)
+        || matches!(operation, CreateMultipartUpload | UploadPart | UploadPartCopy | CompleteMultipartUpload)
 }
 
-/// The header for which this name of a query stands. Who signs a URL can put headers into it.
-pub fn header(name: &str) -> Option<HeaderName> {
-    let name = name.to_ascii_lowercase();
-    let is_header = name.starts_with("x-amz-")
-        || ["cache-control", "content-md5", "content-type"].contains(&name.as_str());
-    HeaderName::try_from(name).ok().filter(|_| is_header)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::address::Address;
-    use super::*;
-    use crate::percent;
-    use http::{HeaderMap, Uri};
-
-    /// The operation or the code of the error, for a line such as `GET /photos/a?acl`.
-    fn check(line: &str) -> Result<Operation, &'static str> {
-        let (method, target) = line.split_once(' ').unwrap();
-        let uri: Uri = target.parse().unwrap();
-        let query = percent::query(uri.query().unwrap_or_default()).unwrap();
-        let address = Address::of(&uri, &HeaderMap::new(), &[]).map_err(|error| error.code())?;
-        let method = Method::from_bytes(method.as_bytes()).unwrap();
-        operation(&method, address.place(), &query, false).map_err(|error| error.code())
-    }
-
-    #[test]
-    fn each_request_has_its_operation() {
-        for (line, want) in [
-            ("GET /", Operation::ListBuckets),
-            ("GET /?x-id=ListBuckets&max-buckets=3", Operation::ListBuckets),
-            ("GET /?bucket-region=us-east-1", Operation::ListBuckets),
-            ("GET /photos", Operation::ListObjects),
-            ("GET /photos?lifecycle&withUpdatedAt=true", Operation::GetLifecycle),
-            ("HEAD /photos/font.woff?v=4&events", Operation::GetObject),
-            ("GET /photos?x-source=backup", Operation::ListObjects),
-            ("GET /photos/?prefix=a&delimiter=%2F&max-keys=0", Operation::ListObjects),
-            ("GET /photos?list-type=2&encoding-type=url&fetch-owner=true", Operation::ListObjectsV2),
-            ("GET /photos?list-type=2&metadata=true", Operation::ListObjectsV2),
-            ("GET /photos?versions", Operation::ListVersions),
-            ("GET /photos?versioning", Operation::GetVersioning),
-            ("PUT /photos?versioning", Operation::PutVersioning),
-            ("PUT /photos?object-lock", Operation::PutLockRule),
-            ("PUT /photos/a?retention&versionId=1", Operation::PutRetention),
-            ("GET /photos/a?legal-hold", Operation::GetLegalHold),
-            ("GET /photos?uploads&prefix=a", Operation::ListMultiparts),
-            ("GET /photos?location=", Operation::GetLocation),
-            ("HEAD /photos", Operation::HeadBucket),
-            ("PUT /photos", Operation::CreateBucket),
-            ("PUT /photos?acl", Operation::Access(Access::Put(AccessSetting::List))),
-            ("GET /photos/a?acl&versionId=null", Operation::Access(Access::Get(AccessSetting::List))),
-            ("GET /photos?policy", Operation::Access(Access::Get(AccessSetting::Policy))),
-            ("DELETE /photos?policy", Operation::Access(Access::Delete(AccessSetting::Policy))),
-            ("DELETE /photos", Operation::DeleteBucket),
-            ("POST /photos?delete", Operation::DeleteMany),
-            ("GET /photos/a//b", Operation::GetObject),
-            ("GET /photos/thanks.html?bucket=photos&key=a&etag=%22b%22", Operation::GetObject),
-            ("HEAD /photos/a?partNumber=1", Operation::GetObject),
-            ("GET /photos/a?response-expires=0&X-Amz-Signature=0&X-Amz-Expires=9", Operation::GetObject),
-            ("GET /photos/a?AWSAccessKeyId=K&Signature=s&Expires=1", Operation::GetObject),
-            ("GET /photos/a?uploadId=u&max-parts=9", Operation::ListParts),
-            ("GET /photos/a?attributes", Operation::GetAttributes),
-            ("PUT /photos/a?x-amz-meta-colour=red&Content-Type=a/b", Operation::PutObject),
-            ("PUT /photos/a?partNumber=1&uploadId=u", Operation::PutPart),
-            ("DELETE /photos/a", Operation::DeleteObject),
-            ("DELETE /photos/a?uploadId=u", Operation::AbortMultipart),
-            ("POST /photos/a?uploads", Operation::CreateMultipart),
-            ("POST /photos/a?uploadId=u", Operation::CompleteMultipart),
-            ("DELETE /photos?lifecycle", Operation::DeleteLifecycle),
-            ("DELETE /photos?website", Operation::DeleteSetting),
-            ("DELETE /photos/a?tagging&versionId=null", Operation::DeleteTags),
-            ("PUT /photos?tagging", Operation::PutBucketTags),
-            ("DELETE /photos?cors", Operation::DeleteCors),
-        ] {
-            assert_eq!(check(line), Ok(want), "{line}");
-        }
-        for line in ["GET /photos?website", "GET /photos?encryption", "GET /photos?replication"] {
-            assert!(matches!(check(line), Ok(Operation::GetSetting(_))), "{line}");
-        }
-    }
-
-    #[test]
-    fn what_is_not_supported_is_refused_and_not_ignored() {
-        let long = format!("GET /photos/{}", "k".repeat(1025));
-        for (line, want) in [
-            ("PUT /photos?website", "NotImplemented"),
-            ("DELETE /photos?versioning", "NotImplemented"),
-            ("DELETE /photos/a?retention", "NotImplemented"),
-            ("POST /photos/a?select&select-type=2", "NotImplemented"),
-            ("GET /photos/a?torrent", "NotImplemented"),
-            ("POST /photos", "RequestIsNotMultiPartContent"),
-            ("GET /photos?events=s3:ObjectCreated:*&ping=10", "NotImplemented"),
-            ("GET /photos?inventory&id=1", "NotImplemented"),
-            ("GET /photos?acl&policy", "InvalidArgument"),
-            ("GET /?list-type=2", "InvalidArgument"),
-            ("GET /?delimiter=/", "InvalidArgument"),
-            ("PUT /photos/a?v=4", "InvalidArgument"),
-            ("DELETE /photos/a?versionid=4", "InvalidArgument"),
-            ("PUT /photos/a?uploads", "InvalidArgument"),
-            ("DELETE /photos?prefix=a", "InvalidArgument"),
-            ("DELETE /", "MethodNotAllowed"),
-            ("POST /photos/a", "MethodNotAllowed"),
-            ("BREW /photos/a", "MethodNotAllowed"),
-            ("GET /Photos", "InvalidBucketName"),
-            ("GET //a", "InvalidBucketName"),
-            ("GET /photos/%zz", "InvalidURI"),
-            ("GET /photos/%00", "InvalidArgument"),
-            (long.as_str(), "KeyTooLongError"),
-        ] {
-            assert_eq!(check(line), Err(want), "{line}");
-        }
+/// Its label in metrics. Some operations share one.
+pub fn label(operation: Operation) -> &'static str {
+    match operation {
+        HeadObject => "GetObject",
+        GetBucketAcl | GetObjectAcl => "GetAcl",
+        PutBucketAcl | PutObjectAcl => "PutAcl",
+        GetBucketAccelerateConfiguration
+        | GetBucketEncryption
+        | GetBucketLogging
+        | GetBucketNotificationConfiguration
+        | GetBucketReplication
+        | GetBucketRequestPayment
+        | GetBucketWebsite => "GetSetting",
+        DeleteBucketEncryption | DeleteBucketReplication | DeleteBucketWebsite => "DeleteSetting",
+        _ => operation.name(),
     }
 }

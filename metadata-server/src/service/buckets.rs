@@ -267,7 +267,7 @@ impl Session {
     }
 
     /// Commands do not know for what a ticket was given, so this has to be asked before they are proposed. `change` is its
-    /// name in tickets (`gateway/scope.rs`).
+    /// name in tickets (`s3-protocol/src/operation.rs`).
     pub(super) fn ticket_changes(&self, bucket: &BucketName, change: &str) -> Result<(), DfsError> {
         if self.viewer()?.covers_change(bucket.as_str(), change) {
             return Ok(());

@@ -9,10 +9,11 @@ use dfs_types::{ClusterId, CredentialId, DfsError, ErrorCode, PrincipalId};
 use metadata_core::access::{EVERYONE, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
+use s3_protocol::{S3Request, scope};
 use zeroize::Zeroizing;
 
+use super::facts::facts;
 use super::form::{self, Policy};
-use super::scope::{self, Signed};
 use super::{signature_v2, signature_v4, tickets};
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
@@ -126,7 +127,7 @@ pub fn decide_unsigned(
 ) -> Result<v1::AdmitResponse, NoTicket> {
     let read = signature_v4::canonical(&shown.request, &request.host_bucket);
     let read = read.ok_or(AdmitRefusal::Malformed)?;
-    if !scope::is_for_strangers(&read) {
+    if !scope::allows_anonymous(&read) {
         return Err(AdmitRefusal::Unsigned.into());
     }
     let viewer = Viewer::load(kv, EVERYONE, CredentialId(EVERYONE.0)).map_err(|error| match error.code {
@@ -143,7 +144,7 @@ fn ticket(
     keyring: &Keyring,
     cluster: ClusterId,
     viewer: &Viewer,
-    read: &Signed,
+    read: &S3Request,
     request: &v1::AdmitRequest,
 ) -> Result<v1::AdmitResponse, NoTicket> {
     let claims = v1::TicketClaims {
@@ -151,7 +152,7 @@ fn ticket(
         credential_id: viewer.credential().to_vec().into(),
         scope: Some(scope::scope(read).ok_or(AdmitRefusal::Malformed)?),
         client_address: address_of(&request.client_address).map_or_else(Bytes::new, address_bytes),
-        facts: Some(scope::facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?),
+        facts: Some(facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?),
         ..Default::default()
     };
     Ok(v1::AdmitResponse {

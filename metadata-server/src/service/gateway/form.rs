@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FORM_BYTES;
+use s3_protocol::S3Request;
 use serde_json::Value;
 use server_kit::credentials::equal;
 
-use super::scope::Signed;
 use super::signature_v4::signing_key;
 use super::time::{self, Life};
 
@@ -155,7 +155,7 @@ pub fn is_signed(form: &v1::SignedForm, secret: &str) -> bool {
 }
 
 /// The request that would do the same without a form. None: the form names no file.
-pub fn request(form: &v1::SignedForm) -> Option<Signed> {
+pub fn request(form: &v1::SignedForm) -> Option<S3Request> {
     let key = value(form, "key");
     // An empty name would mean all of them.
     if form.bucket.is_empty() || key.is_empty() {
@@ -168,12 +168,12 @@ pub fn request(form: &v1::SignedForm) -> Option<Signed> {
         "x-amz-copy-source" => None,
         _ => name.starts_with("x-amz-").then_some((name, value)),
     });
-    Some(Signed {
+    Some(S3Request {
         method: "PUT".to_owned(),
         bucket: form.bucket.clone(),
         key: key.to_owned(),
         headers: headers.collect(),
-        ..Signed::default()
+        ..S3Request::default()
     })
 }
 

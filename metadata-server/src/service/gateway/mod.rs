@@ -4,7 +4,7 @@
 //! - [`decide`]: the decision. It needs nothing but the state and what was shown.
 //! - [`signature_v4`], [`signature_v2`]: whether a signature is good, and what was signed. [`time`]: for how long.
 //! - [`form`]: forms of web pages, whose policy is signed.
-//! - [`scope`]: what a request may do.
+//! - `facts`: what policies look at in a request.
 //! - `links`: the same for somebody who has opened a share link.
 //! - `published`: published files, which everybody can read.
 //! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
@@ -12,10 +12,10 @@
 
 pub(in crate::service) mod along;
 pub mod decide;
+mod facts;
 pub mod form;
 mod links;
 mod published;
-pub mod scope;
 pub mod signature_v2;
 pub mod signature_v4;
 pub mod tickets;

@@ -5,13 +5,13 @@ use aws_lc_rs::hmac;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
+use s3_protocol::request::{S3Request, split_path};
 use server_kit::credentials::equal;
 
-use super::scope::{Signed, split};
 use super::time::{self, Life};
 
 /// When the request is good, and what it says. None: this is not a request to S3.
-pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Life, Signed)> {
+pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Life, S3Request)> {
     let text = std::str::from_utf8(&shown.text).ok().filter(|text| text.len() <= MAX_SIGNED_BYTES)?;
     let lines: Vec<&str> = text.split('\n').collect();
     let &[method, _content_md5, _content_type, date, ref headers @ .., resource] = lines.as_slice() else {
@@ -29,8 +29,8 @@ pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Life, Signed)
     };
     let path = decode(path)?;
     let (bucket, key) =
-        split(&path).filter(|(bucket, _)| host_bucket.is_empty() || *bucket == host_bucket)?;
-    let request = Signed {
+        split_path(&path).filter(|(bucket, _)| host_bucket.is_empty() || *bucket == host_bucket)?;
+    let request = S3Request {
         method: method.to_owned(),
         bucket: bucket.to_owned(),
         key: key.to_owned(),

@@ -6,14 +6,14 @@ use dfs_proto::v1;
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
+use s3_protocol::request::{S3Request, split_path};
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
-use super::scope::{Signed, split};
 use super::time::{Life, basic};
 
 /// When the request is good, and what it says. None: this is not a request to S3.
-pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Life, Signed)> {
+pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Life, S3Request)> {
     steps(&shown.scope, &shown.time)?;
     let signed_ms = basic(&shown.time)?;
     let request = canonical(&shown.request, host_bucket)?;
@@ -28,7 +28,7 @@ pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Life, Signed)
 }
 
 /// What a canonical request says, whether it was signed or not. None: this is not a request to S3.
-pub fn canonical(text: &[u8], host_bucket: &str) -> Option<Signed> {
+pub fn canonical(text: &[u8], host_bucket: &str) -> Option<S3Request> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= MAX_SIGNED_BYTES)?;
     // Method, path, query, a line for each header, an empty line, the names of the headers, and the hash of the body.
     let mut lines = text.split('\n');
@@ -46,15 +46,15 @@ pub fn canonical(text: &[u8], host_bucket: &str) -> Option<Signed> {
         Some((decode(name)?, decode(value)?))
     };
     let query = query.split('&').filter(|text| !text.is_empty()).map(pair).collect::<Option<Vec<_>>>()?;
-    let request = Signed { method: method.to_owned(), query, headers, ..Signed::default() };
+    let request = S3Request { method: method.to_owned(), query, headers, ..S3Request::default() };
 
     let (bucket, key) = match host_bucket {
-        "" => split(&path)?,
+        "" => split_path(&path)?,
         bucket if begins_with_labels(request.header("host")?, bucket) => (bucket, path.strip_prefix('/')?),
         _ => return None,
     };
     let (bucket, key) = (bucket.to_owned(), key.to_owned());
-    Some(Signed { bucket, key, ..request })
+    Some(S3Request { bucket, key, ..request })
 }
 
 /// Only the gateway knows its domains, so it says after which label the bucket ends.
@@ -153,7 +153,7 @@ mod tests {
         shown(&request, signature)
     }
 
-    fn read_example(shown: &v1::SignatureV4) -> Signed {
+    fn read_example(shown: &v1::SignatureV4) -> S3Request {
         read(shown, "examplebucket").unwrap().1
     }
 
