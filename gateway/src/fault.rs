@@ -3,6 +3,7 @@
 use dfs_client::v1::AdmitRefusal;
 use dfs_client::{DfsError, ErrorCode};
 use http::StatusCode;
+use s3_protocol::canonical::SignatureError;
 use server_kit::Problem;
 
 #[derive(Clone, Debug)]
@@ -38,6 +39,15 @@ impl Fault {
 impl From<DfsError> for Fault {
     fn from(error: DfsError) -> Self {
         Self::Cluster(error)
+    }
+}
+
+impl From<SignatureError> for Fault {
+    fn from(error: SignatureError) -> Self {
+        match error {
+            SignatureError::Malformed(why) => Self::Malformed(why),
+            SignatureError::Denied(why) => DfsError::new(ErrorCode::PermissionDenied, why).into(),
+        }
     }
 }
 

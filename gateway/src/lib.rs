@@ -6,14 +6,13 @@
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
 //! - [`cors`]: which web pages may use a bucket in a browser.
-//! - [`fault`]: why a request fails. [`etag`], [`dates`]: small things that both faces write alike.
+//! - [`fault`]: why a request fails. [`etag`]: what both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
 //! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 
 pub mod bridge;
 pub mod content;
 pub mod cors;
-pub mod dates;
 pub mod etag;
 pub mod fault;
 pub mod plain_http;
@@ -28,6 +27,7 @@ pub mod virtual_host;
 pub mod web;
 
 use dfs_types::percent;
+use s3_protocol::dates;
 use std::sync::Arc;
 
 use dfs_client::{Client, Memory};

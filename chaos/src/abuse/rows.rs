@@ -173,7 +173,7 @@ pub const ROWS: &[Row] = &[
         "forms that are not what their policy says, or that nobody has signed",
         false,
         &[
-            "metadata-server/src/service/gateway/form.rs::a_form_has_what_the_policy_names_and_nothing_else",
+            "crates/s3-protocol/src/post_policy.rs::a_form_has_what_the_policy_names_and_nothing_else",
             "metadata-server/src/service/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
             "gateway/tests/suite/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
             "gateway/src/signed/form.rs::forms_that_are_cut_short_or_too_long_are_refused",

@@ -2,11 +2,21 @@
 //!
 //! - [`operation`]: the table of operations. [`route`]: which of them a request is. [`scope`]: what its ticket allows.
 //! - [`request`]: a request as far as it was signed.
+//! - [`canonical`]: the signed text of an HTTP request. [`sigv4`], [`sigv2`]: what that text says, and whether a secret has
+//!   signed it. [`validity`]: for how long it is good.
+//! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
 
+pub mod bucket_policy;
+pub mod canonical;
+pub mod dates;
 pub mod operation;
+pub mod post_policy;
 pub mod request;
 pub mod route;
 pub mod scope;
+pub mod sigv2;
+pub mod sigv4;
+pub mod validity;
 
 pub use operation::{Operation, Target};
 pub use request::S3Request;

@@ -4,22 +4,11 @@
 use aws_lc_rs::digest::{Context, SHA256};
 use dfs_client::v1::{CheckPiecesRequest, SignedPiece};
 use dfs_types::limits::MAX_CHECKED_PIECES;
+use s3_protocol::canonical::Chain;
 
 /// So many pieces wait for a question. Clients make pieces of 64 KiB, so a question is asked every 32 MiB.
 const WAITING: usize = 512;
 const _: () = assert!(WAITING < MAX_CHECKED_PIECES);
-
-/// How the signatures of a body begin.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Chain {
-    pub access_key: String,
-    /// As the request has it, `20260102T030405Z`.
-    pub time: String,
-    /// `20260102/us-east-1/s3/aws4_request`
-    pub scope: String,
-    /// The signature before the next piece. At first this is the one of the request.
-    pub last: [u8; 32],
-}
 
 pub struct Pieces {
     chain: Chain,

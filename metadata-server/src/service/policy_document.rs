@@ -4,9 +4,7 @@
 //! that a bucket is closed, and it is open. A statement may allow something to users whom this cluster does not have, because
 //! they cannot come.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::marker::PhantomData;
 
 use bytes::Bytes;
 use dfs_proto::v1;
@@ -21,9 +19,7 @@ use metadata_core::access::{EVERYONE, S3Action};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
-use serde::Deserialize;
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{Deserializer, Error, IntoDeserializer, MapAccess, SeqAccess, Unexpected, Visitor};
+use s3_protocol::bucket_policy::{Effect, PolicyDocument, Principal, Statement, Value};
 
 /// Actions that are included in another one here. A statement can name them only together with that one.
 const IMPLIED: &[(&str, S3Action)] = &[
@@ -53,142 +49,6 @@ const TESTS: &[(&str, PolicyTest)] = &[
 /// Facts that only copies and lists made with S3 have.
 const ONLY_OF_S3: &[&str] = &[DELIMITER, "s3:x-amz-copy-source", "s3:x-amz-metadata-directive"];
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "PascalCase")]
-struct Document {
-    #[serde(rename = "Version")]
-    _version: Option<String>,
-    #[serde(rename = "Id")]
-    _id: Option<String>,
-    statement: OneOrMany<Statement>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "PascalCase")]
-struct Statement {
-    #[serde(rename = "Sid")]
-    _sid: Option<String>,
-    effect: Effect,
-    principal: Principal,
-    action: OneOrMany<String>,
-    resource: OneOrMany<String>,
-    #[serde(default)]
-    condition: Names<Names<OneOrMany<Value>>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Deserialize)]
-enum Effect {
-    Allow,
-    Deny,
-}
-
-/// Who is named, by the kind of the name.
-struct Principal(Names<OneOrMany<String>>);
-
-/// A single value, or a list of values.
-struct OneOrMany<T>(Vec<T>);
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Value {
-    Text(String),
-    Flag(bool),
-}
-
-/// An object of JSON in which each name stands once. If one stood twice, half of what it says would be lost.
-struct Names<T>(BTreeMap<String, T>);
-
-impl<T> Default for Names<T> {
-    fn default() -> Self {
-        Self(BTreeMap::new())
-    }
-}
-
-impl<'de> Deserialize<'de> for Principal {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Read;
-
-        impl<'de> Visitor<'de> for Read {
-            type Value = Principal;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("\"*\" or an object such as {\"AWS\": \"arn:aws:iam:::user/NAME\"}")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<Principal, E> {
-                if text != "*" {
-                    return Err(E::invalid_value(Unexpected::Str(text), &self));
-                }
-                Ok(Principal(Names([("AWS".to_owned(), OneOrMany(vec![text.to_owned()]))].into())))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Principal, A::Error> {
-                Names::deserialize(MapAccessDeserializer::new(map)).map(Principal)
-            }
-        }
-
-        from.deserialize_any(Read)
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for OneOrMany<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Read<T>(PhantomData<T>);
-
-        impl<'de, T: Deserialize<'de>> Visitor<'de> for Read<T> {
-            type Value = OneOrMany<T>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("one or many")
-            }
-
-            fn visit_bool<E: Error>(self, flag: bool) -> Result<OneOrMany<T>, E> {
-                T::deserialize(flag.into_deserializer()).map(|one| OneOrMany(vec![one]))
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<OneOrMany<T>, E> {
-                T::deserialize(text.into_deserializer()).map(|one| OneOrMany(vec![one]))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<OneOrMany<T>, A::Error> {
-                T::deserialize(MapAccessDeserializer::new(map)).map(|one| OneOrMany(vec![one]))
-            }
-
-            fn visit_seq<A: SeqAccess<'de>>(self, many: A) -> Result<OneOrMany<T>, A::Error> {
-                Vec::deserialize(SeqAccessDeserializer::new(many)).map(OneOrMany)
-            }
-        }
-
-        from.deserialize_any(Read(PhantomData))
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Names<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Read<T>(PhantomData<T>);
-
-        impl<'de, T: Deserialize<'de>> Visitor<'de> for Read<T> {
-            type Value = Names<T>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Names<T>, A::Error> {
-                let mut found = BTreeMap::new();
-                while let Some((name, value)) = map.next_entry::<String, T>()? {
-                    if found.insert(name.clone(), value).is_some() {
-                        return Err(A::Error::custom(format!("{name:?} stands there twice")));
-                    }
-                }
-                Ok(Names(found))
-            }
-        }
-
-        from.deserialize_map(Read(PhantomData))
-    }
-}
-
 fn refused(why: impl fmt::Display) -> DfsError {
     DfsError::new(ErrorCode::InvalidArgument, format!("the policy cannot be used: {why}"))
 }
@@ -203,7 +63,7 @@ pub(super) fn read(kv: &dyn KvRead, bucket: &str, text: &str) -> Result<v1::Buck
     }
     // Some editors begin a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');
-    let document: Document = serde_json::from_str(text).map_err(refused)?;
+    let document: PolicyDocument = serde_json::from_str(text).map_err(refused)?;
     let statements = document.statement.0.iter().map(|one| statement(kv, bucket, one));
     let statements: Vec<v1::PolicyStatement> = statements.collect::<Result<_, _>>()?;
     if statements.iter().any(is_of_level_9) {
@@ -370,6 +230,8 @@ fn check_variables(text: &str) -> Result<(), DfsError> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use metadata_core::rows::principals::{Principals, PrincipalsByName};
     use metadata_core::{MemoryKv, Overlay, rows};
 

@@ -19,7 +19,7 @@ use dfs_types::{Clock as _, ErrorCode, PrincipalId, SystemClock};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use metadata_server::rest::time::rfc3339;
 use metadata_server::server::Doors;
-use metadata_server::service::gateway::signature_v4::signature;
+use s3_protocol::sigv4::signature;
 use tower::{Service as _, ServiceExt as _};
 use transport::{Role, Tls};
 

@@ -94,6 +94,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "metadata-server",
             // To call servers in ways that the SDK does not.
             "transport",
+            "s3-protocol",
             "dfs-client",
             "dfs-object-store",
             "test-requests",

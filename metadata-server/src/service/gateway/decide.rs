@@ -9,12 +9,12 @@ use dfs_types::{ClusterId, CredentialId, DfsError, ErrorCode, PrincipalId};
 use metadata_core::access::{EVERYONE, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
-use s3_protocol::{S3Request, scope};
+use s3_protocol::post_policy::{self, PostPolicy};
+use s3_protocol::{S3Request, scope, sigv2, sigv4};
 use zeroize::Zeroizing;
 
 use super::facts::facts;
-use super::form::{self, Policy};
-use super::{signature_v2, signature_v4, tickets};
+use super::tickets;
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
 
@@ -57,16 +57,16 @@ pub fn decide(
     }
     let (shown, host_bucket) = (&request.shown, request.host_bucket.as_str());
     let read = match shown {
-        Some(Shown::V4(shown)) => signature_v4::read(shown, host_bucket),
-        Some(Shown::V2(shown)) => signature_v2::read(shown, host_bucket),
+        Some(Shown::V4(shown)) => sigv4::read(shown, host_bucket),
+        Some(Shown::V2(shown)) => sigv2::read(shown, host_bucket),
         Some(Shown::Form(_) | Shown::Unsigned(_)) | None => None,
     };
-    let (life, signed) = read.ok_or(AdmitRefusal::Malformed)?;
-    life.check(now_ms(kv)?)?;
+    let (validity, signed) = read.ok_or(AdmitRefusal::Malformed)?;
+    validity.check(now_ms(kv)?)?;
     let secret = secret_of(keyring, key)?;
     let is_signed = match shown {
-        Some(Shown::V4(shown)) => signature_v4::is_signed(shown, &secret),
-        Some(Shown::V2(shown)) => signature_v2::is_signed(shown, &secret),
+        Some(Shown::V4(shown)) => sigv4::is_signed(shown, &secret),
+        Some(Shown::V2(shown)) => sigv2::is_signed(shown, &secret),
         Some(Shown::Form(_) | Shown::Unsigned(_)) | None => false,
     };
     if !is_signed {
@@ -84,13 +84,13 @@ fn decide_form(
     request: &v1::AdmitRequest,
     form: &v1::SignedForm,
 ) -> Result<v1::AdmitResponse, NoTicket> {
-    let policy = Policy::read(form).map_err(|why| NoTicket::Explained(AdmitRefusal::BadPolicy, why))?;
-    policy.life.check(now_ms(kv)?)?;
-    if !form::is_signed(form, &secret_of(keyring, key)?) {
+    let policy = PostPolicy::read(form).map_err(|why| NoTicket::Explained(AdmitRefusal::BadPolicy, why))?;
+    policy.validity.check(now_ms(kv)?)?;
+    if !post_policy::is_signed(form, &secret_of(keyring, key)?) {
         return Err(AdmitRefusal::WrongSignature.into());
     }
     let lengths = policy.check(form).map_err(|why| NoTicket::Explained(AdmitRefusal::AgainstPolicy, why))?;
-    let wanted = form::request(form).ok_or(AdmitRefusal::Malformed)?;
+    let wanted = post_policy::request(form).ok_or(AdmitRefusal::Malformed)?;
     let answer = ticket(kv, keyring, cluster, &user_of(kv, key)?, &wanted, request)?;
     Ok(v1::AdmitResponse { least_bytes: lengths.least, most_bytes: lengths.most, ..answer })
 }
@@ -125,7 +125,7 @@ pub fn decide_unsigned(
     shown: &v1::Unsigned,
     request: &v1::AdmitRequest,
 ) -> Result<v1::AdmitResponse, NoTicket> {
-    let read = signature_v4::canonical(&shown.request, &request.host_bucket);
+    let read = sigv4::canonical(&shown.request, &request.host_bucket);
     let read = read.ok_or(AdmitRefusal::Malformed)?;
     if !scope::allows_anonymous(&read) {
         return Err(AdmitRefusal::Unsigned.into());
@@ -251,7 +251,7 @@ mod tests {
                 request: request.into(),
                 ..Default::default()
             };
-            let signature = signature_v4::signature(&shown, &self.secret()).unwrap();
+            let signature = sigv4::signature(&shown, &self.secret()).unwrap();
             shown.signature = signature.as_ref().to_vec().into();
             Shown::V4(shown)
         }
@@ -259,7 +259,7 @@ mod tests {
         fn v2(&self, date: &str) -> Shown {
             let text = format!("GET\n\n\n{date}\n/photos/a");
             let mut shown = v1::SignatureV2 { text: text.into(), ..Default::default() };
-            shown.signature = signature_v2::signature(&shown, &self.secret()).as_ref().to_vec().into();
+            shown.signature = sigv2::signature(&shown, &self.secret()).as_ref().to_vec().into();
             Shown::V2(shown)
         }
     }

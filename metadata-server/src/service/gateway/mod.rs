@@ -1,9 +1,8 @@
 //! The service for gateways. A gateway shows what its caller has signed, and gets a ticket for just that. A request that
 //! nobody has signed gets one too, with which it may do what everybody may do.
 //!
-//! - [`decide`]: the decision. It needs nothing but the state and what was shown.
-//! - [`signature_v4`], [`signature_v2`]: whether a signature is good, and what was signed. [`time`]: for how long.
-//! - [`form`]: forms of web pages, whose policy is signed.
+//! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
+//!   signature is good, and what a request may do.
 //! - `facts`: what policies look at in a request.
 //! - `links`: the same for somebody who has opened a share link.
 //! - `published`: published files, which everybody can read.
@@ -13,13 +12,9 @@
 pub(in crate::service) mod along;
 pub mod decide;
 mod facts;
-pub mod form;
 mod links;
 mod published;
-pub mod signature_v2;
-pub mod signature_v4;
 pub mod tickets;
-pub mod time;
 
 use std::time::Duration;
 
@@ -35,6 +30,7 @@ use dfs_types::{CredentialId, DfsError, ErrorCode, Position, PrincipalId};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use prost::Message as _;
+use s3_protocol::sigv4;
 use tonic::{Request, Response, Status};
 
 use self::decide::{NoTicket, secret_of};
@@ -169,7 +165,7 @@ impl Operations {
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
         let good = match self.s3_key(&request.access_key, limit).await? {
-            Some(key) => signature_v4::are_signed(&request, &secret_of(&self.parts.keyring, &key)?),
+            Some(key) => sigv4::are_signed(&request, &secret_of(&self.parts.keyring, &key)?),
             None => false,
         };
         if !good {

@@ -8,14 +8,14 @@ const MONTHS: [&str; 12] =
 
 /// From when to when a signed request is good, in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Life {
+pub struct Validity {
     /// Version 2 does not say it for a URL.
     signed_ms: Option<u64>,
     ends_ms: u64,
     is_url: bool,
 }
 
-impl Life {
+impl Validity {
     /// A request whose header says when it was signed.
     pub fn of_request(signed_ms: u64) -> Self {
         let ends_ms = signed_ms.saturating_add(SIGNATURE_LEEWAY_MS);
@@ -129,14 +129,14 @@ mod tests {
     #[test]
     fn a_request_is_good_for_minutes_and_a_url_until_its_end() {
         const NOW: u64 = 1_800_000_000_000;
-        let request = |signed: u64| Life::of_request(signed).check(NOW);
+        let request = |signed: u64| Validity::of_request(signed).check(NOW);
         assert_eq!(request(NOW), Ok(()));
         assert_eq!(request(NOW + SIGNATURE_LEEWAY_MS), Ok(()));
         assert_eq!(request(NOW + SIGNATURE_LEEWAY_MS + 1), Err(AdmitRefusal::WrongTime));
         assert_eq!(request(NOW - SIGNATURE_LEEWAY_MS + 1), Ok(()));
         assert_eq!(request(NOW - SIGNATURE_LEEWAY_MS), Err(AdmitRefusal::WrongTime));
 
-        let url = |signed: Option<u64>, ends: u64| Life::of_url(signed, ends).check(NOW);
+        let url = |signed: Option<u64>, ends: u64| Validity::of_url(signed, ends).check(NOW);
         for signed in [Some(NOW), None] {
             assert_eq!(url(signed, NOW + 1), Ok(()));
             assert_eq!(url(signed, NOW + MAX_PRESIGNED_MS), Ok(()));

@@ -6,12 +6,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FORM_BYTES;
-use s3_protocol::S3Request;
 use serde_json::Value;
-use server_kit::credentials::equal;
 
-use super::signature_v4::signing_key;
-use super::time::{self, Life};
+use crate::S3Request;
+use crate::sigv4::{equal, signing_key};
+use crate::validity::{self, Validity};
 
 /// Fields that no policy has to name, and beginnings of such names. A checksum only makes sure that the file is whole.
 const FREE: &[&str] = &["awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"];
@@ -31,8 +30,8 @@ enum Condition {
 
 /// The policy of a form, as far as it can be read without a key.
 #[derive(Debug)]
-pub struct Policy {
-    pub life: Life,
+pub struct PostPolicy {
+    pub validity: Validity,
     conditions: Vec<Condition>,
 }
 
@@ -43,7 +42,7 @@ pub struct Lengths {
     pub most: u64,
 }
 
-impl Policy {
+impl PostPolicy {
     /// # Errors
     /// What is wrong with it, for people.
     pub fn read(form: &v1::SignedForm) -> Result<Self, String> {
@@ -52,16 +51,16 @@ impl Policy {
         }
         let document = STANDARD.decode(&form.policy).map_err(|_| "the policy is not base64")?;
         let document: Value = serde_json::from_slice(&document).map_err(|_| "the policy is not JSON")?;
-        let ends_ms = document.get("expiration").and_then(Value::as_str).and_then(time::iso);
+        let ends_ms = document.get("expiration").and_then(Value::as_str).and_then(validity::iso);
         let ends_ms = ends_ms.ok_or("the policy has no expiration such as 2026-01-02T03:04:05Z")?;
         let conditions = document.get("conditions").and_then(Value::as_array);
         let conditions = conditions.ok_or("the policy has no list of conditions")?;
         let conditions: Result<Vec<_>, _> = conditions.iter().map(Condition::read).collect();
         let signed_ms = match form.time.as_str() {
             "" => None,
-            text => Some(time::basic(text).ok_or("x-amz-date is not a time such as 20260102T030405Z")?),
+            text => Some(validity::basic(text).ok_or("x-amz-date is not a time such as 20260102T030405Z")?),
         };
-        Ok(Self { life: Life::of_url(signed_ms, ends_ms), conditions: conditions? })
+        Ok(Self { validity: Validity::of_url(signed_ms, ends_ms), conditions: conditions? })
     }
 
     /// Whether the form is what the policy allows, and how long the file may be.
@@ -207,7 +206,7 @@ mod tests {
     fn a_form_has_what_the_policy_names_and_nothing_else() {
         let check = |conditions: &str, fields: &[(&str, &str)]| {
             let form = form(conditions, fields);
-            Policy::read(&form).unwrap().check(&form)
+            PostPolicy::read(&form).unwrap().check(&form)
         };
         const KEY: &str = ", [\"StArTs-With\", \"$KEY\", \"a/\"]";
         let any = Lengths { least: 0, most: u64::MAX };
@@ -234,7 +233,9 @@ mod tests {
             assert!(why.contains(about), "{fields:?}: {why}");
         }
         let without_bucket = of("{\"expiration\": \"2026-01-02T03:04:05Z\", \"conditions\": []}", &[]);
-        assert!(Policy::read(&without_bucket).unwrap().check(&without_bucket).unwrap_err().contains(BUCKET));
+        assert!(
+            PostPolicy::read(&without_bucket).unwrap().check(&without_bucket).unwrap_err().contains(BUCKET)
+        );
     }
 
     #[test]
@@ -266,7 +267,7 @@ mod tests {
             ", [\"content-length-range\", 0]",
             ", [\"content-length-range\", -1, 0]",
         ] {
-            assert!(Policy::read(&form(bad, &[])).is_err(), "{bad}");
+            assert!(PostPolicy::read(&form(bad, &[])).is_err(), "{bad}");
         }
         for bad in [
             "",
@@ -276,10 +277,10 @@ mod tests {
             "{\"EXPIRATION\": \"2026-01-02T03:04:05Z\", \"conditions\": []}",
             "{\"expiration\": \"2026-01-02 03:04:05.123+00:00\", \"conditions\": []}",
         ] {
-            assert!(Policy::read(&of(bad, &[])).is_err(), "{bad}");
+            assert!(PostPolicy::read(&of(bad, &[])).is_err(), "{bad}");
         }
         let form = v1::SignedForm { policy: "%".into(), ..form("", &[]) };
-        assert!(Policy::read(&form).is_err());
+        assert!(PostPolicy::read(&form).is_err());
     }
 
     /// From Amazon's documents.

@@ -4,14 +4,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::NaiveDateTime;
-use dfs_client::v1::SignatureV2;
-use dfs_client::v1::admit_request::Shown;
+use dfs_proto::v1::SignatureV2;
+use dfs_proto::v1::admit_request::Shown;
 use http::HeaderName;
 use http::request::Parts;
 
 use super::v4::BODY_HASH;
-use super::{BodySignature, denied, malformed, values};
-use crate::fault::Fault;
+use super::{BodySignature, SignatureError, denied, malformed, values};
 
 /// What is signed of a query, besides what changes the headers of an answer (`response-*`).
 const SIGNED: &[&str] = &[
@@ -53,7 +52,7 @@ pub fn in_header(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let (access_key, signature) = fields.split_once(':').ok_or_else(malformed)?;
     let date = |name: &str| head.headers.get(name).and_then(|date| date.to_str().ok());
     let of_s3 = date("x-amz-date");
@@ -70,7 +69,7 @@ pub fn in_url(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let field = |name: &str| {
         let found = query.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str()).ok_or_else(malformed)
@@ -86,7 +85,7 @@ fn read(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let signature = STANDARD.decode(signature).map_err(|_| malformed())?;
     let shown = SignatureV2 {
         access_key: access_key.to_owned(),
@@ -134,7 +133,7 @@ fn signed_text(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<String, Fault> {
+) -> Result<String, SignatureError> {
     if let Some((name, _)) = query.iter().find(|(name, _)| is_wrong_header(name)) {
         return Err(denied(format!("{name:?} is not signed: a URL has headers in lower case")));
     }
@@ -198,7 +197,7 @@ mod tests {
         String::from_utf8(shown.text.to_vec()).unwrap()
     }
 
-    /// As in Amazon's documents. The metadata service checks the signatures of such texts in its tests.
+    /// As in Amazon's documents. `sigv2.rs` checks the signatures of such texts.
     #[test]
     fn the_text_is_that_of_amazon() {
         let date = "Tue, 27 Mar 2007 19:36:42 +0000";
@@ -244,7 +243,7 @@ mod tests {
     }
 
     /// The query of `GET /photos/a`, in a URL that is signed.
-    fn url(query: &str) -> Result<(Shown, BodySignature), Fault> {
+    fn url(query: &str) -> Result<(Shown, BodySignature), SignatureError> {
         let target = format!("/photos/a?AWSAccessKeyId=DFS&Signature=c2lnbmVk&{query}");
         let request = http::Request::builder().uri(target).body(()).unwrap();
         super::super::shown(&request.into_parts().0, "")
@@ -256,7 +255,7 @@ mod tests {
         let headers = |count: usize| (0..count).map(|n| format!("&x-amz-meta-{n}=")).collect::<String>();
         assert!(url(&format!("Expires=1175139620{}", headers(MAX_HEADERS))).is_ok());
         let refused = url(&format!("Expires=1175139620{}", headers(MAX_HEADERS + 1)));
-        assert!(matches!(refused, Err(Fault::Malformed(_))));
+        assert!(matches!(refused, Err(SignatureError::Malformed(_))));
     }
 
     /// Somebody who has a URL could add headers to it, and take away those that were signed.

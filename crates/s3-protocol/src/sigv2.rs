@@ -5,13 +5,13 @@ use aws_lc_rs::hmac;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
-use s3_protocol::request::{S3Request, split_path};
-use server_kit::credentials::equal;
 
-use super::time::{self, Life};
+use crate::request::{S3Request, split_path};
+use crate::sigv4::equal;
+use crate::validity::{self, Validity};
 
 /// When the request is good, and what it says. None: this is not a request to S3.
-pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Life, S3Request)> {
+pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Validity, S3Request)> {
     let text = std::str::from_utf8(&shown.text).ok().filter(|text| text.len() <= MAX_SIGNED_BYTES)?;
     let lines: Vec<&str> = text.split('\n').collect();
     let &[method, _content_md5, _content_type, date, ref headers @ .., resource] = lines.as_slice() else {
@@ -38,14 +38,14 @@ pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Life, S3Reque
         headers: headers.iter().map(header).collect::<Option<Vec<_>>>()?,
     };
     // A URL has its end in place of the date, in seconds.
-    let life = match date.parse::<u64>() {
-        Ok(ends) => Life::of_url(None, ends.saturating_mul(1000)),
+    let validity = match date.parse::<u64>() {
+        Ok(ends) => Validity::of_url(None, ends.saturating_mul(1000)),
         Err(_) => {
             let date = request.header("x-amz-date").unwrap_or(date);
-            Life::of_request(time::http(date).or_else(|| time::basic(date))?)
+            Validity::of_request(validity::http(date).or_else(|| validity::basic(date))?)
         }
     };
-    Some((life, request))
+    Some((validity, request))
 }
 
 /// The signature that this secret gives the request.
@@ -103,7 +103,7 @@ mod tests {
         }
         let url = shown("GET\n\n\n1175139620\n/johnsmith/photos/puppy.jpg", "NpgCjnDzrM+WFzoENXmpNDUsSn8=");
         assert!(is_signed(&url, secret));
-        assert_eq!(read(&url, "").unwrap().0, Life::of_url(None, 1_175_139_620_000));
+        assert_eq!(read(&url, "").unwrap().0, Validity::of_url(None, 1_175_139_620_000));
     }
 
     #[test]
@@ -113,8 +113,8 @@ mod tests {
         let text = format!(
             "PUT\n\n\n\nx-amz-copy-source:b/c\nx-amz-date:{now}\n/photos/a%20b?partNumber=1&uploadId=7="
         );
-        let (life, request) = read(&text).unwrap();
-        assert_eq!(life, Life::of_request(1_767_323_045_000));
+        let (validity, request) = read(&text).unwrap();
+        assert_eq!(validity, Validity::of_request(1_767_323_045_000));
         assert_eq!((request.bucket.as_str(), request.key.as_str()), ("photos", "a b"));
         assert_eq!(
             (request.header("x-amz-copy-source"), request.parameter("uploadId")),

@@ -6,25 +6,25 @@ use dfs_proto::v1;
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
-use s3_protocol::request::{S3Request, split_path};
-use server_kit::credentials::equal;
+use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-use super::time::{Life, basic};
+use crate::request::{S3Request, split_path};
+use crate::validity::{Validity, basic};
 
 /// When the request is good, and what it says. None: this is not a request to S3.
-pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Life, S3Request)> {
+pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Validity, S3Request)> {
     steps(&shown.scope, &shown.time)?;
     let signed_ms = basic(&shown.time)?;
     let request = canonical(&shown.request, host_bucket)?;
-    let life = match request.parameter("X-Amz-Expires") {
+    let validity = match request.parameter("X-Amz-Expires") {
         Some(seconds) => {
             let millis = seconds.parse::<i64>().ok()?.saturating_mul(1000);
-            Life::of_url(Some(signed_ms), signed_ms.saturating_add_signed(millis))
+            Validity::of_url(Some(signed_ms), signed_ms.saturating_add_signed(millis))
         }
-        None => Life::of_request(signed_ms),
+        None => Validity::of_request(signed_ms),
     };
-    Some((life, request))
+    Some((validity, request))
 }
 
 /// What a canonical request says, whether it was signed or not. None: this is not a request to S3.
@@ -113,13 +113,18 @@ fn steps<'s>(scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
 }
 
 /// The key that a secret gives for one day and region. None: it is for something else than S3.
-pub(super) fn signing_key(secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
+pub(crate) fn signing_key(secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
     let secret = Zeroizing::new(format!("AWS4{secret}"));
     let mut key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     for step in steps(scope, time)? {
         key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, step.as_bytes()).as_ref());
     }
     Some(key)
+}
+
+/// Compares signatures in constant time.
+pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
+    one.ct_eq(other).into()
 }
 
 #[cfg(test)]
@@ -217,7 +222,7 @@ mod tests {
         let signed_ms = basic(TIME).unwrap();
         assert_eq!(
             read(&url, "examplebucket").unwrap().0,
-            Life::of_url(Some(signed_ms), signed_ms + 86_400_000)
+            Validity::of_url(Some(signed_ms), signed_ms + 86_400_000)
         );
     }
 

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use dfs_client::v1::admit_request::Shown;
-use dfs_client::v1::{SignatureV4, Unsigned};
+use dfs_proto::v1::admit_request::Shown;
+use dfs_proto::v1::{SignatureV4, Unsigned};
 use dfs_types::ids::from_hex;
+use dfs_types::percent;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName};
 
-use super::{BodySignature, Chain, denied, malformed, values};
-use crate::fault::Fault;
-use crate::{dates, percent};
+use super::{BodySignature, Chain, SignatureError, denied, invalid, malformed, values};
+use crate::dates;
 
 pub(super) const BODY_HASH: &str = "x-amz-content-sha256";
 
@@ -30,7 +30,7 @@ pub fn in_header(
     fields: &str,
     head: &Parts,
     query: &[(String, String)],
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let field = |name: &str| {
         let mut fields = fields.split(',').filter_map(|field| field.trim().split_once('='));
         fields.find(|(known, _)| *known == name).map(|(_, value)| value).ok_or_else(malformed)
@@ -41,13 +41,13 @@ pub fn in_header(
         time: time(&head.headers)?,
         headers: field("SignedHeaders")?,
         signature: field("Signature")?,
-        body: body.ok_or_else(|| Fault::malformed(format!("the header {BODY_HASH} is missing")))?,
+        body: body.ok_or_else(|| invalid(format!("the header {BODY_HASH} is missing")))?,
     };
     read(&given, head, query)
 }
 
 /// From the query of a URL that somebody else may use.
-pub fn in_url(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySignature), Fault> {
+pub fn in_url(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySignature), SignatureError> {
     let find = |name: &str| query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
     let field = |name: &str| find(name).ok_or_else(malformed);
     if field("X-Amz-Algorithm")? != "AWS4-HMAC-SHA256" {
@@ -66,7 +66,7 @@ pub fn in_url(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySi
 
 /// A request that nobody has signed, written down in the same form. Its body has frames if it says how long it is without
 /// them.
-pub fn unsigned(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySignature), Fault> {
+pub fn unsigned(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySignature), SignatureError> {
     let counts = |name: &&str| *name == "host" || name.starts_with("if-") || name.starts_with("x-amz-");
     let names: BTreeSet<&str> = head.headers.keys().map(HeaderName::as_str).filter(counts).collect();
     let headers = names.into_iter().collect::<Vec<_>>().join(";");
@@ -92,7 +92,7 @@ fn read(
     given: &Given<'_>,
     head: &Parts,
     query: &[(String, String)],
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     all_are_signed(&head.headers, given.headers)?;
     let (access_key, scope) = given.credential.split_once('/').ok_or_else(malformed)?;
     let signature: [u8; 32] = from_hex(given.signature).ok_or_else(malformed)?;
@@ -114,7 +114,7 @@ fn read(
 }
 
 /// When the request was signed, as `20260102T030405Z`.
-fn time(headers: &HeaderMap) -> Result<String, Fault> {
+fn time(headers: &HeaderMap) -> Result<String, SignatureError> {
     let date = headers.get("x-amz-date").or_else(|| headers.get("date")).and_then(|date| date.to_str().ok());
     let date = date.ok_or_else(|| denied("the request does not say when it was signed"))?;
     Ok(match dates::read_http(date) {
@@ -127,7 +127,7 @@ fn time(headers: &HeaderMap) -> Result<String, Fault> {
 ///
 /// Each name must stand once and in its order, as clients write them. Otherwise a short request could name a long header
 /// thousands of times, and the text that was signed would take all memory.
-fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), Fault> {
+fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), SignatureError> {
     let is_name = |name: &str| HeaderName::from_lowercase(name.as_bytes()).is_ok();
     if !signed.split(';').all(is_name) || !signed.split(';').is_sorted_by(|name, next| name < next) {
         return Err(malformed());
@@ -184,13 +184,13 @@ mod tests {
         request.body(()).unwrap().into_parts().0
     }
 
-    fn shown(head: &Parts) -> Result<(SignatureV4, BodySignature), Fault> {
+    fn shown(head: &Parts) -> Result<(SignatureV4, BodySignature), SignatureError> {
         let (shown, body) = super::super::shown(head, "")?;
         let Shown::V4(shown) = shown else { panic!("it is of version 4") };
         Ok((shown, body))
     }
 
-    /// The texts are those of Amazon's documents; the metadata service checks their signatures in its tests.
+    /// The texts are those of Amazon's documents; `sigv4.rs` checks their signatures.
     #[test]
     fn the_canonical_request_is_that_of_amazon() {
         let authorization = format!(
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(body, BodySignature::Nothing);
         // Somebody has added a header that would change what the request does.
         let copy = shown(&head(&url, &[("x-amz-copy-source", "other/secret")]));
-        assert!(matches!(copy, Err(Fault::Cluster(_))));
+        assert!(matches!(copy, Err(SignatureError::Denied(_))));
         assert!(shown(&head(&url, &[("range", "bytes=0-9")])).is_ok());
     }
 
@@ -254,7 +254,7 @@ mod tests {
         };
         assert!(with("host;x-amz-date").is_ok());
         for names in ["host;host", "x-amz-date;host", "host;x-amz-date;x-amz-date", "host;x-amz-date;"] {
-            assert!(matches!(with(names), Err(Fault::Malformed(_))), "{names}");
+            assert!(matches!(with(names), Err(SignatureError::Malformed(_))), "{names}");
         }
     }
 
