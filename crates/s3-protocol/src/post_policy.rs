@@ -9,8 +9,9 @@ use dfs_types::limits::MAX_FORM_BYTES;
 use serde_json::Value;
 
 use crate::S3Request;
+use crate::dates;
 use crate::sigv4::{equal, signing_key};
-use crate::validity::{self, Validity};
+use crate::validity::Validity;
 
 /// Fields that no policy has to name, and beginnings of such names. A checksum only makes sure that the file is whole.
 const FREE: &[&str] = &["awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"];
@@ -51,14 +52,14 @@ impl PostPolicy {
         }
         let document = STANDARD.decode(&form.policy).map_err(|_| "the policy is not base64")?;
         let document: Value = serde_json::from_slice(&document).map_err(|_| "the policy is not JSON")?;
-        let ends_ms = document.get("expiration").and_then(Value::as_str).and_then(validity::iso);
+        let ends_ms = document.get("expiration").and_then(Value::as_str).and_then(dates::read_expiration);
         let ends_ms = ends_ms.ok_or("the policy has no expiration such as 2026-01-02T03:04:05Z")?;
         let conditions = document.get("conditions").and_then(Value::as_array);
         let conditions = conditions.ok_or("the policy has no list of conditions")?;
         let conditions: Result<Vec<_>, _> = conditions.iter().map(Condition::read).collect();
         let signed_ms = match form.time.as_str() {
             "" => None,
-            text => Some(validity::basic(text).ok_or("x-amz-date is not a time such as 20260102T030405Z")?),
+            text => Some(dates::read_basic(text).ok_or("x-amz-date is not a time such as 20260102T030405Z")?),
         };
         Ok(Self { validity: Validity::of_url(signed_ms, ends_ms), conditions: conditions? })
     }

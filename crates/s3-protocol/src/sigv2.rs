@@ -6,9 +6,10 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
 
+use crate::dates;
 use crate::request::{S3Request, split_path};
 use crate::sigv4::equal;
-use crate::validity::{self, Validity};
+use crate::validity::Validity;
 
 /// When the request is good, and what it says. None: this is not a request to S3.
 pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Validity, S3Request)> {
@@ -42,7 +43,7 @@ pub fn read(shown: &v1::SignatureV2, host_bucket: &str) -> Option<(Validity, S3R
         Ok(ends) => Validity::of_url(None, ends.saturating_mul(1000)),
         Err(_) => {
             let date = request.header("x-amz-date").unwrap_or(date);
-            Validity::of_request(validity::http(date).or_else(|| validity::basic(date))?)
+            Validity::of_request(dates::read_signed(date)?)
         }
     };
     Some((validity, request))

@@ -9,13 +9,14 @@ use dfs_types::percent::{decode, encode};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
+use crate::dates::read_basic;
 use crate::request::{S3Request, split_path};
-use crate::validity::{Validity, basic};
+use crate::validity::Validity;
 
 /// When the request is good, and what it says. None: this is not a request to S3.
 pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Validity, S3Request)> {
     steps(&shown.scope, &shown.time)?;
-    let signed_ms = basic(&shown.time)?;
+    let signed_ms = read_basic(&shown.time)?;
     let request = canonical(&shown.request, host_bucket)?;
     let validity = match request.parameter("X-Amz-Expires") {
         Some(seconds) => {
@@ -219,7 +220,7 @@ mod tests {
         let signature = "aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";
         let url = shown(&request, signature);
         assert!(is_signed(&url, SECRET));
-        let signed_ms = basic(TIME).unwrap();
+        let signed_ms = read_basic(TIME).unwrap();
         assert_eq!(
             read(&url, "examplebucket").unwrap().0,
             Validity::of_url(Some(signed_ms), signed_ms + 86_400_000)

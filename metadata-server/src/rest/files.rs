@@ -7,6 +7,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::path::split_path;
 use dfs_types::{DfsError, DfsPath, ErrorCode, FileId};
 use http::{HeaderMap, StatusCode};
+use s3_protocol::dates::iso as rfc3339;
 use server_kit::Problem;
 
 use super::asked::{Asked, Body, InPath, Plain};
@@ -14,7 +15,6 @@ use super::conditional::{Conditions, etag};
 use super::input::{Query, invalid};
 use super::problems::{OfBucketLook, OfFileCreate, OfFileDelete, OfFileLook, OfFileRename};
 use super::shapes::{Chunk, CreateFile, Deleted, File, FileList, RenameFile, VersionList};
-use super::time::rfc3339;
 use super::{Answer, Tagged, created, next_cursor, tagged};
 
 /// Chunks listed in the answer about one file.

@@ -5,7 +5,7 @@
 //!   Markdown, which is docs/reference/rest.md. [`docs`]: serves them, and the entries of error codes.
 //! - [`guard`]: checks that every request passes before a handler sees it.
 //! - [`shapes`]: the JSON. [`problems`]: which errors each route can answer. [`asked`]: what a handler takes from a
-//!   request; [`input`]: query strings and bodies. [`conditional`]: etags. [`time`]: RFC 3339.
+//!   request; [`input`]: query strings and bodies. [`conditional`]: etags.
 //! - `files`, `uploads`, `buckets`, `links`, `users`, `quotas`, `login`, `cluster`: the handlers, by area.
 
 mod api;
@@ -24,7 +24,6 @@ pub mod openapi_markdown;
 mod problems;
 mod quotas;
 mod shapes;
-pub mod time;
 mod uploads;
 mod users;
 

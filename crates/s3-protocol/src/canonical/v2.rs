@@ -3,7 +3,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chrono::NaiveDateTime;
 use dfs_proto::v1::SignatureV2;
 use dfs_proto::v1::admit_request::Shown;
 use http::HeaderName;
@@ -11,6 +10,7 @@ use http::request::Parts;
 
 use super::v4::BODY_HASH;
 use super::{BodySignature, SignatureError, denied, malformed, values};
+use crate::dates::read_signed;
 
 /// What is signed of a query, besides what changes the headers of an answer (`response-*`).
 const SIGNED: &[&str] = &[
@@ -56,7 +56,7 @@ pub fn in_header(
     let (access_key, signature) = fields.split_once(':').ok_or_else(malformed)?;
     let date = |name: &str| head.headers.get(name).and_then(|date| date.to_str().ok());
     let of_s3 = date("x-amz-date");
-    if !of_s3.or(date("date")).is_some_and(is_date) {
+    if of_s3.or(date("date")).and_then(read_signed).is_none() {
         return Err(denied("the request does not say when it was signed"));
     }
     // If a request has both dates, only that of S3 is signed.
@@ -100,15 +100,6 @@ fn read(
         None => BodySignature::Nothing,
     };
     Ok((Shown::V2(shown), body))
-}
-
-/// Whether this can be the time of a request. The metadata service compares it with its clock.
-fn is_date(text: &str) -> bool {
-    // Some clients invent the weekday.
-    let text = text.split_once(',').map_or(text, |(_, rest)| rest).trim();
-    let read = |format| NaiveDateTime::parse_from_str(text, format).ok();
-    let time = read("%d %b %Y %H:%M:%S GMT").or_else(|| read("%d %b %Y %H:%M:%S %z"));
-    time.or_else(|| read("%Y%m%dT%H%M%SZ")).is_some_and(|time| time.and_utc().timestamp() >= 0)
 }
 
 /// Whether this name in a query looks like that of a header, but is none in lower case. Only those are signed.
@@ -291,10 +282,10 @@ mod tests {
             "Tue, 27 Mar 2007 19:36:42 +0000",
             "20260102T030405Z",
         ] {
-            assert!(is_date(good), "{good}");
+            assert!(read_signed(good).is_some(), "{good}");
         }
         for bad in ["", "Bad Date", "Tue, 07 Jul 1950 21:53:04 GMT"] {
-            assert!(!is_date(bad), "{bad}");
+            assert!(read_signed(bad).is_none(), "{bad}");
         }
     }
 }

@@ -117,10 +117,7 @@ fn read(
 fn time(headers: &HeaderMap) -> Result<String, SignatureError> {
     let date = headers.get("x-amz-date").or_else(|| headers.get("date")).and_then(|date| date.to_str().ok());
     let date = date.ok_or_else(|| denied("the request does not say when it was signed"))?;
-    Ok(match dates::read_http(date) {
-        Some(unix_ms) => format!("{}Z", &dates::iso(unix_ms).replace(['-', ':'], "")[..15]),
-        None => date.to_owned(),
-    })
+    Ok(dates::read_http(date).map_or_else(|| date.to_owned(), dates::basic))
 }
 
 /// Refuses headers of S3 that somebody could have added to a signed request. What is signed in another place may stay.

@@ -1,11 +1,11 @@
 //! Buckets.
 
 use dfs_proto::v1;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Access, Permission, Policy, Usage, bucket_id, principal_id};
-use crate::rest::time::rfc3339;
 
 /// A bucket.
 #[derive(Serialize, ToSchema)]

@@ -1,11 +1,11 @@
 //! Nodes, chunks' locations, members, and the caller.
 
 use dfs_proto::v1;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{chunk_id, cluster_id, incarnation, principal_id, realm_id};
-use crate::rest::time::rfc3339;
 
 /// A chunk server.
 #[derive(Serialize, ToSchema)]

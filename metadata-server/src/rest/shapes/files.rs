@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use dfs_proto::v1;
 use dfs_types::ids::hex;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{file_id, principal_id};
-use crate::rest::time::rfc3339;
 
 /// One version of a file.
 #[derive(Serialize, ToSchema)]

@@ -2,10 +2,9 @@
 
 use dfs_proto::v1;
 use dfs_types::CredentialId;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::rest::time::rfc3339;
 
 /// A share link, without its secret.
 #[derive(Serialize, ToSchema)]

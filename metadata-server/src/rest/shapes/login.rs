@@ -4,10 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use dfs_proto::v1;
 use dfs_types::SigningKeyId;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::rest::time::rfc3339;
 
 /// A name and a password.
 #[derive(Deserialize, ToSchema)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use dfs_proto::v1;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{file_id, realm_id, unique_texts, upload_id};
-use crate::rest::time::rfc3339;
 
 /// How many copies of the content are stored.
 #[derive(Serialize, Deserialize, Clone, Copy, ToSchema)]

@@ -3,11 +3,11 @@
 use dfs_proto::v1;
 use dfs_types::CredentialId;
 use metadata_core::access::Actions;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{Usage, principal_id};
-use crate::rest::time::rfc3339;
 
 /// `admin` may do everything; `user` has buckets and uses those that are shared; `readonly` reads what is shared.
 #[derive(Serialize, Deserialize, ToSchema, Clone, Copy)]
