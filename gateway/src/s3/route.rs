@@ -22,7 +22,8 @@ pub fn operation(head: &Parts, address: &Address, query: &Query) -> Result<Opera
         .map_err(|error| S3Error::new(error.code, error.message))
 }
 
-/// Whether most requests for this need one call to the cluster, and no long body.
+/// Whether most requests for this need one call to the cluster, and no long body. Its handler then runs before the
+/// signature is verified, and must keep the invariant of `check_and_run` in `mod.rs`.
 pub fn needs_one_call(operation: Operation) -> bool {
     matches!(
         operation,
