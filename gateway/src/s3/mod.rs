@@ -130,7 +130,7 @@ async fn serve(
 /// For an operation that [needs one call](route::needs_one_call), this runs before the signature is known to be good: the
 /// cluster verifies it with the first call of `request.client()`, and `Caller::check` passes if there was none.
 ///
-/// Invariant: until that call has succeeded, such a handler acts only through `request.client()`, reads and changes nothing
+/// Invariant: until that call is answered, such a handler acts only through `request.client()`, reads and changes nothing
 /// that the gateway keeps for other callers, and answers only with an error that follows from the request alone.
 async fn check_and_run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {
     refused::check(&request.head.method, request.headers())?;

@@ -13,6 +13,7 @@ const MAX_REFERER_BYTES: usize = 256;
 
 /// What policies and access lists look at in the request. None: it is more than a ticket can take.
 pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {
+    let source = request.copy_source();
     // A URL can have its headers in the query.
     let all = request.headers.iter().chain(&request.query);
     let mut headers: Vec<_> = all
@@ -20,8 +21,8 @@ pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {
             let name = name.to_ascii_lowercase();
             // Otherwise any write could pass for a copy from a source that a policy allows.
             let value = match name.as_str() {
-                COPY_SOURCE => request.copy_source()?,
-                DIRECTIVE => request.copy_source().and(Some(value))?,
+                COPY_SOURCE => source?,
+                DIRECTIVE => source.and(Some(value))?,
                 _ => value,
             };
             is_looked_at(&name).then(|| v1::RequestHeader { name, value: value.to_owned() })

@@ -3,11 +3,11 @@
 //!
 //! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
 //!   signature is good, and what a request may do.
-//! - `facts`: what policies look at in a request.
 //! - `links`: the same for somebody who has opened a share link.
 //! - `published`: published files, which everybody can read.
 //! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
-//! - `along`: what was signed comes along with the first of these calls.
+//! - `facts`: what policies look at in a request.
+//! - `along`: what was signed comes along with the first call for it.
 
 pub(in crate::service) mod along;
 pub mod decide;
