@@ -10,7 +10,7 @@ use dfs_types::ids::hex;
 use dfs_types::limits::GATEWAY_MEMORY_BYTES;
 use dfs_types::{Clock as _, DfsError, SystemClock};
 use futures::stream::{self, StreamExt as _};
-use metadata_server::rest::time::rfc3339;
+use s3_protocol::dates::iso as rfc3339;
 use s3_protocol::sigv4::signature;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::task::JoinSet;
