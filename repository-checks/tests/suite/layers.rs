@@ -14,6 +14,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("atomic-file", 1, &[]),
     ("metadata-core", 2, &["dfs-types", "dfs-proto"]),
     ("chunk-format", 2, &["dfs-types"]),
+    ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("transport", 2, &["dfs-types"]),
@@ -36,6 +37,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "metadata-core",
             "metadata-raft",
             "chunk-format",
+            "s3-protocol",
             "transport",
             "server-kit",
             "traces",
@@ -62,6 +64,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "ipfs-format",
+            "s3-protocol",
             "transport",
             "server-kit",
             "dfs-client",
@@ -103,6 +106,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "metadata-server",
             // To call servers in ways that the SDK does not.
             "transport",
+            "s3-protocol",
             "dfs-client",
             "dfs-object-store",
             "test-requests",
@@ -117,7 +121,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
 const FOR_TESTS: &str = "fake-cluster";
 
 /// Crates that decide: pure and synchronous.
-const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "ipfs-format"];
+const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "s3-protocol", "ipfs-format"];
 
 /// What a pure crate must not name in its manifest.
 const IMPURE_CRATES: &[&str] = &[

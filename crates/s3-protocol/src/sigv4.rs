@@ -6,29 +6,30 @@ use dfs_proto::v1;
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_SIGNED_BYTES;
 use dfs_types::percent::{decode, encode};
-use server_kit::credentials::equal;
+use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
-use super::scope::{Signed, split};
-use super::time::{Life, basic};
+use crate::dates::read_basic;
+use crate::request::{S3Request, split_path};
+use crate::validity::Validity;
 
 /// When the request is good, and what it says. None: this is not a request to S3.
-pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Life, Signed)> {
+pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Validity, S3Request)> {
     steps(&shown.scope, &shown.time)?;
-    let signed_ms = basic(&shown.time)?;
+    let signed_ms = read_basic(&shown.time)?;
     let request = canonical(&shown.request, host_bucket)?;
-    let life = match request.parameter("X-Amz-Expires") {
+    let validity = match request.parameter("X-Amz-Expires") {
         Some(seconds) => {
             let millis = seconds.parse::<i64>().ok()?.saturating_mul(1000);
-            Life::of_url(Some(signed_ms), signed_ms.saturating_add_signed(millis))
+            Validity::of_url(Some(signed_ms), signed_ms.saturating_add_signed(millis))
         }
-        None => Life::of_request(signed_ms),
+        None => Validity::of_request(signed_ms),
     };
-    Some((life, request))
+    Some((validity, request))
 }
 
 /// What a canonical request says, whether it was signed or not. None: this is not a request to S3.
-pub fn canonical(text: &[u8], host_bucket: &str) -> Option<Signed> {
+pub fn canonical(text: &[u8], host_bucket: &str) -> Option<S3Request> {
     let text = std::str::from_utf8(text).ok().filter(|text| text.len() <= MAX_SIGNED_BYTES)?;
     // Method, path, query, a line for each header, an empty line, the names of the headers, and the hash of the body.
     let mut lines = text.split('\n');
@@ -46,15 +47,15 @@ pub fn canonical(text: &[u8], host_bucket: &str) -> Option<Signed> {
         Some((decode(name)?, decode(value)?))
     };
     let query = query.split('&').filter(|text| !text.is_empty()).map(pair).collect::<Option<Vec<_>>>()?;
-    let request = Signed { method: method.to_owned(), query, headers, ..Signed::default() };
+    let request = S3Request { method: method.to_owned(), query, headers, ..S3Request::default() };
 
     let (bucket, key) = match host_bucket {
-        "" => split(&path)?,
+        "" => split_path(&path)?,
         bucket if begins_with_labels(request.header("host")?, bucket) => (bucket, path.strip_prefix('/')?),
         _ => return None,
     };
     let (bucket, key) = (bucket.to_owned(), key.to_owned());
-    Some(Signed { bucket, key, ..request })
+    Some(S3Request { bucket, key, ..request })
 }
 
 /// Only the gateway knows its domains, so it says after which label the bucket ends.
@@ -113,13 +114,18 @@ fn steps<'s>(scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
 }
 
 /// The key that a secret gives for one day and region. None: it is for something else than S3.
-pub(super) fn signing_key(secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
+pub(crate) fn signing_key(secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
     let secret = Zeroizing::new(format!("AWS4{secret}"));
     let mut key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     for step in steps(scope, time)? {
         key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, step.as_bytes()).as_ref());
     }
     Some(key)
+}
+
+/// Compares signatures in constant time.
+pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
+    one.ct_eq(other).into()
 }
 
 #[cfg(test)]
@@ -153,7 +159,7 @@ mod tests {
         shown(&request, signature)
     }
 
-    fn read_example(shown: &v1::SignatureV4) -> Signed {
+    fn read_example(shown: &v1::SignatureV4) -> S3Request {
         read(shown, "examplebucket").unwrap().1
     }
 
@@ -214,10 +220,10 @@ mod tests {
         let signature = "aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";
         let url = shown(&request, signature);
         assert!(is_signed(&url, SECRET));
-        let signed_ms = basic(TIME).unwrap();
+        let signed_ms = read_basic(TIME).unwrap();
         assert_eq!(
             read(&url, "examplebucket").unwrap().0,
-            Life::of_url(Some(signed_ms), signed_ms + 86_400_000)
+            Validity::of_url(Some(signed_ms), signed_ms + 86_400_000)
         );
     }
 

@@ -3,15 +3,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use chrono::NaiveDateTime;
-use dfs_client::v1::SignatureV2;
-use dfs_client::v1::admit_request::Shown;
+use dfs_proto::v1::SignatureV2;
+use dfs_proto::v1::admit_request::Shown;
 use http::HeaderName;
 use http::request::Parts;
 
 use super::v4::BODY_HASH;
-use super::{BodySignature, denied, malformed, values};
-use crate::fault::Fault;
+use super::{BodySignature, SignatureError, denied, malformed, values};
+use crate::dates::read_signed;
 
 /// What is signed of a query, besides what changes the headers of an answer (`response-*`).
 const SIGNED: &[&str] = &[
@@ -53,11 +52,11 @@ pub fn in_header(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let (access_key, signature) = fields.split_once(':').ok_or_else(malformed)?;
     let date = |name: &str| head.headers.get(name).and_then(|date| date.to_str().ok());
     let of_s3 = date("x-amz-date");
-    if !of_s3.or(date("date")).is_some_and(is_date) {
+    if of_s3.or(date("date")).and_then(read_signed).is_none() {
         return Err(denied("the request does not say when it was signed"));
     }
     // If a request has both dates, only that of S3 is signed.
@@ -70,7 +69,7 @@ pub fn in_url(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let field = |name: &str| {
         let found = query.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str()).ok_or_else(malformed)
@@ -86,7 +85,7 @@ fn read(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<(Shown, BodySignature), Fault> {
+) -> Result<(Shown, BodySignature), SignatureError> {
     let signature = STANDARD.decode(signature).map_err(|_| malformed())?;
     let shown = SignatureV2 {
         access_key: access_key.to_owned(),
@@ -101,15 +100,6 @@ fn read(
         None => BodySignature::Nothing,
     };
     Ok((Shown::V2(shown), body))
-}
-
-/// Whether this can be the time of a request. The metadata service compares it with its clock.
-fn is_date(text: &str) -> bool {
-    // Some clients invent the weekday.
-    let text = text.split_once(',').map_or(text, |(_, rest)| rest).trim();
-    let read = |format| NaiveDateTime::parse_from_str(text, format).ok();
-    let time = read("%d %b %Y %H:%M:%S GMT").or_else(|| read("%d %b %Y %H:%M:%S %z"));
-    time.or_else(|| read("%Y%m%dT%H%M%SZ")).is_some_and(|time| time.and_utc().timestamp() >= 0)
 }
 
 /// Whether this name in a query looks like that of a header, but is none in lower case. Only those are signed.
@@ -134,7 +124,7 @@ fn signed_text(
     head: &Parts,
     query: &[(String, String)],
     host_bucket: &str,
-) -> Result<String, Fault> {
+) -> Result<String, SignatureError> {
     if let Some((name, _)) = query.iter().find(|(name, _)| is_wrong_header(name)) {
         return Err(denied(format!("{name:?} is not signed: a URL has headers in lower case")));
     }
@@ -198,7 +188,7 @@ mod tests {
         String::from_utf8(shown.text.to_vec()).unwrap()
     }
 
-    /// As in Amazon's documents. The metadata service checks the signatures of such texts in its tests.
+    /// As in Amazon's documents. `sigv2.rs` checks the signatures of such texts.
     #[test]
     fn the_text_is_that_of_amazon() {
         let date = "Tue, 27 Mar 2007 19:36:42 +0000";
@@ -244,7 +234,7 @@ mod tests {
     }
 
     /// The query of `GET /photos/a`, in a URL that is signed.
-    fn url(query: &str) -> Result<(Shown, BodySignature), Fault> {
+    fn url(query: &str) -> Result<(Shown, BodySignature), SignatureError> {
         let target = format!("/photos/a?AWSAccessKeyId=DFS&Signature=c2lnbmVk&{query}");
         let request = http::Request::builder().uri(target).body(()).unwrap();
         super::super::shown(&request.into_parts().0, "")
@@ -256,7 +246,7 @@ mod tests {
         let headers = |count: usize| (0..count).map(|n| format!("&x-amz-meta-{n}=")).collect::<String>();
         assert!(url(&format!("Expires=1175139620{}", headers(MAX_HEADERS))).is_ok());
         let refused = url(&format!("Expires=1175139620{}", headers(MAX_HEADERS + 1)));
-        assert!(matches!(refused, Err(Fault::Malformed(_))));
+        assert!(matches!(refused, Err(SignatureError::Malformed(_))));
     }
 
     /// Somebody who has a URL could add headers to it, and take away those that were signed.
@@ -292,10 +282,10 @@ mod tests {
             "Tue, 27 Mar 2007 19:36:42 +0000",
             "20260102T030405Z",
         ] {
-            assert!(is_date(good), "{good}");
+            assert!(read_signed(good).is_some(), "{good}");
         }
         for bad in ["", "Bad Date", "Tue, 07 Jul 1950 21:53:04 GMT"] {
-            assert!(!is_date(bad), "{bad}");
+            assert!(read_signed(bad).is_none(), "{bad}");
         }
     }
 }
