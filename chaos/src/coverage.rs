@@ -1,7 +1,7 @@
 //! Which scenarios cover which paths of the repository. `selection.rs` applies these tables to a commit.
 //!
 //! A name that ends in `*` stands for all scenarios that begin like it. A path that no row names selects every scenario,
-//! so the crates that all programs share (`types`, `proto`, `transport`, `server-kit`) and the harness need no row.
+//! so the crates that all programs share (`types`, `proto`, `admission`, `transport`, `server-kit`) and the harness need no row.
 
 /// Consensus, durability and compatibility with the releases: these run for every commit.
 pub const MANDATORY: &[&str] = &[

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::FairLimiter;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -24,7 +25,7 @@ use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
 use http::Method;
 use http::header::CONTENT_LENGTH;
-use server_kit::{GrpcMethods, Health, Places, Problem, Shutdown};
+use server_kit::{GrpcMethods, Health, Problem, Shutdown};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
@@ -135,12 +136,13 @@ impl Server {
             refused_body: Some(REFUSED_BODY),
             ..ServeOptions::default()
         };
-        let places = Places::new(MAX_GATEWAY_REQUESTS, "free request slot at this gateway");
+        let places = FairLimiter::new(MAX_GATEWAY_REQUESTS, "free request slot at this gateway");
         let s3_requests = Requests::new(places.clone(), |fault| S3Error::from(fault).into_response());
         let web_requests = Requests::new(places, |fault| Problem::from(fault).into_response());
-        let for_visitors = Places::new(MAX_LINK_REQUESTS, "free slot for share links at this gateway");
+        let for_visitors = FairLimiter::new(MAX_LINK_REQUESTS, "free slot for share links at this gateway");
         let link_requests = Requests::new(for_visitors, web::links::refuse);
-        let for_readers = Places::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
+        let for_readers =
+            FairLimiter::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
         let ipfs_requests = Requests::new(for_readers, ipfs::refuse);
         let s3_routes = observed(s3::router(gateway.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);

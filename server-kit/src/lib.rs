@@ -1,5 +1,5 @@
 //! What every server needs once, so that no server writes it twice: settings, logs, metrics, health,
-//! request ids, shutdown, background workers, problem documents, credentials, hardening, fair shares for callers.
+//! request ids, shutdown, background workers, problem documents, credentials, hardening.
 //!
 //! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`.
 
@@ -9,7 +9,6 @@ pub mod certificates;
 pub mod config;
 pub mod credentials;
 pub mod expiry;
-pub mod fair_shares;
 pub mod grpc_health;
 pub mod grpc_methods;
 pub mod grpc_reflection;
@@ -18,7 +17,6 @@ pub mod health;
 pub mod http_metrics;
 pub mod logging;
 pub mod metrics;
-pub mod places;
 pub mod probe;
 pub mod problem;
 pub mod program;
@@ -37,7 +35,6 @@ pub use grpc_methods::GrpcMethods;
 pub use hardening::open_files;
 pub use health::Health;
 pub use logging::{LogFormat, LogSettings};
-pub use places::{Place, Places};
 pub use probe::Probe;
 pub use problem::Problem;
 pub use program::{ProgramSignals, ServerSettings};

@@ -292,7 +292,7 @@ pub const KEEPALIVE_INTERVAL_MS: u64 = 2_000;
 pub const KEEPALIVE_TIMEOUT_MS: u64 = 5_000;
 pub const DRAIN_DEADLINE_MS: u64 = 10_000;
 
-// Fair shares of callers (server-kit/src/fair_shares.rs).
+// Fair shares of callers (admission/src/fair_shares.rs).
 /// How many may wait for the same thing, such as a place among the reads of a chunk server.
 pub const MAX_WAITING_FOR_PLACES: usize = 4096;
 /// Who has waited for so long although it has little gets something that others have to give back.

@@ -15,6 +15,7 @@ mod untaken;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{FairLimiter, Permit};
 use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_data_server::ChunkData;
 use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
@@ -24,7 +25,6 @@ use dfs_types::limits::{
     MAX_INGEST_BYTES_PER_STREAM, MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use server_kit::{Place, Places};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
@@ -52,13 +52,13 @@ pub struct DataPlane {
     pub(crate) peers: Peers,
     grants: Arc<Grants>,
     /// KiB of memory for bytes on their way in, by the count of nodes behind.
-    memory: [Places; MEMORY_CLASSES],
+    memory: [FairLimiter; MEMORY_CLASSES],
     /// KiB for bytes that came before there was memory for them.
-    early: Places,
+    early: FairLimiter,
     /// KiB for chunks that are encoded or decoded. An encoder waits for the nodes of its shards, so it must not take the
     /// memory that they need.
-    coding: Places,
-    reads: Places,
+    coding: FairLimiter,
+    reads: FairLimiter,
     /// Repair has places of its own, so that users cannot hold it up.
     reads_for_copies: Arc<Semaphore>,
     copies: Arc<Semaphore>,
@@ -66,7 +66,7 @@ pub struct DataPlane {
 
 /// Held while a chunk is read.
 pub(crate) enum ReadPlace {
-    User(Place),
+    User(Permit),
     Copy { _place: OwnedSemaphorePermit },
 }
 
@@ -87,10 +87,10 @@ impl DataPlane {
             node,
             pool,
             peers,
-            memory: std::array::from_fn(|_| Places::new(CLASS_KIB, "memory for incoming chunks")),
-            early: Places::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
-            coding: Places::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
-            reads: Places::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
+            memory: std::array::from_fn(|_| FairLimiter::new(CLASS_KIB, "memory for incoming chunks")),
+            early: FairLimiter::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
+            coding: FairLimiter::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
+            reads: FairLimiter::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
             reads_for_copies: Arc::new(Semaphore::new(MAX_GETS_FOR_COPIES)),
             copies: Arc::new(Semaphore::new(MAX_COPIES)),
         }
@@ -109,10 +109,10 @@ impl DataPlane {
         caller: PrincipalId,
         sealed_length: u64,
         behind: usize,
-    ) -> Result<Place, DfsError> {
+    ) -> Result<Permit, DfsError> {
         let most = if behind == 0 { 2 * INGEST_BATCH_BYTES as u64 } else { MAX_INGEST_BYTES_PER_STREAM };
         let kib = sealed_length.clamp(MIN_INGEST_BYTES_PER_STREAM, most).div_ceil(KIB);
-        self.memory[behind.min(MEMORY_CLASSES - 1)].take(caller, kib, Instant::now() + IDLE).await
+        self.memory[behind.min(MEMORY_CLASSES - 1)].acquire(caller, kib, Instant::now() + IDLE).await
     }
 
     /// Memory for a chunk and its shards.
@@ -123,17 +123,17 @@ impl DataPlane {
         &self,
         caller: PrincipalId,
         sealed_length: u64,
-    ) -> Result<Place, DfsError> {
+    ) -> Result<Permit, DfsError> {
         shards::check_codec()?;
-        self.coding.take(caller, (2 * sealed_length).div_ceil(KIB), Instant::now() + IDLE).await
+        self.coding.acquire(caller, (2 * sealed_length).div_ceil(KIB), Instant::now() + IDLE).await
     }
 
     /// Counts the bytes of a put that did not wait until there is memory for them.
     ///
     /// # Errors
     /// `overloaded` if too many wait already. They are given back to the system when the call ends.
-    fn count_early(&self, caller: PrincipalId, sealed_length: u64) -> Result<Place, DfsError> {
-        self.early.try_take(caller, sealed_length.min(HTTP2_STREAM_WINDOW_BYTES.into()).div_ceil(KIB))
+    fn count_early(&self, caller: PrincipalId, sealed_length: u64) -> Result<Permit, DfsError> {
+        self.early.try_acquire(caller, sealed_length.min(HTTP2_STREAM_WINDOW_BYTES.into()).div_ceil(KIB))
     }
 
     /// A place among the copies that this node pulls at once. While users are served, each copy takes several places,
@@ -148,7 +148,7 @@ impl DataPlane {
 
     async fn reserve_read(&self, caller: PrincipalId) -> Result<ReadPlace, DfsError> {
         if caller != PrincipalId::default() {
-            return Ok(ReadPlace::User(self.reads.take(caller, 1, Instant::now() + IDLE).await?));
+            return Ok(ReadPlace::User(self.reads.acquire(caller, 1, Instant::now() + IDLE).await?));
         }
         let place = permit(self.reads_for_copies.clone(), 1, "free slot for a read by another node").await?;
         Ok(ReadPlace::Copy { _place: place })

@@ -5,6 +5,7 @@
 use std::net::SocketAddr;
 use std::pin::pin;
 
+use admission::Permit;
 use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use chunk_format::grant::Grant;
@@ -14,7 +15,7 @@ use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use server_kit::{Place, request_id};
+use server_kit::request_id;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::{Extensions, Status, Streaming};
@@ -229,7 +230,7 @@ impl DataPlane {
 pub(super) async fn unless_crowded<T>(
     ready: impl Future<Output = Result<T, DfsError>>,
     stream: &mut Messages,
-    count: impl FnOnce() -> Result<Place, DfsError>,
+    count: impl FnOnce() -> Result<Permit, DfsError>,
 ) -> Result<T, DfsError> {
     let mut ready = pin!(ready);
     tokio::select! {

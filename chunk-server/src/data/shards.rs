@@ -158,7 +158,7 @@ impl DataPlane {
     pub(crate) async fn reserve_background_coding(
         &self,
         sealed_length: u64,
-    ) -> Result<server_kit::Place, DfsError> {
+    ) -> Result<admission::Permit, DfsError> {
         self.reserve_coding(PrincipalId::default(), sealed_length).await
     }
 }

@@ -100,21 +100,21 @@ impl Untaken {
 
 #[cfg(test)]
 mod tests {
+    use admission::FairLimiter;
     use dfs_types::PrincipalId;
-    use server_kit::Places;
 
     use super::*;
 
     const ANN: PrincipalId = PrincipalId([0xaa; 16]);
     const BOB: PrincipalId = PrincipalId([0xbb; 16]);
 
-    fn get(places: &Places) -> Untaken {
-        Untaken::new(ReadPlace::User(places.try_take(ANN, 1).unwrap()))
+    fn get(places: &FairLimiter) -> Untaken {
+        Untaken::new(ReadPlace::User(places.try_acquire(ANN, 1).unwrap()))
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_may_be_slow_but_not_stand_still() {
-        let places = Places::new(1, "place");
+        let places = FairLimiter::new(1, "place");
         let untaken = get(&places);
         let slices = [1, 2, 3].map(|byte| untaken.count(Bytes::from(vec![byte; 9])));
         let slow = async {
@@ -131,15 +131,15 @@ mod tests {
         assert!(!untaken.all_taken().await);
         assert_eq!(begun.elapsed().as_secs(), IDLE.as_secs());
         drop(untaken);
-        assert!(places.try_take(BOB, 1).is_err(), "the place is free before the bytes are gone");
+        assert!(places.try_acquire(BOB, 1).is_err(), "the place is free before the bytes are gone");
         drop(left);
-        assert!(places.try_take(BOB, 1).is_ok());
+        assert!(places.try_acquire(BOB, 1).is_ok());
     }
 
     /// Others wait for a place for at most [`IDLE`], so it must be free before that.
     #[tokio::test(start_paused = true)]
     async fn a_place_that_others_need_comes_back_in_time() {
-        let places = Places::new(2, "place");
+        let places = FairLimiter::new(2, "place");
         let _older = get(&places);
         let newer = get(&places);
         let mut slices: Vec<_> = (0..20).map(|byte| newer.count(Bytes::from(vec![byte; 9]))).collect();
@@ -155,7 +155,7 @@ mod tests {
                 all = newer.all_taken() => assert!(!all),
             }
         };
-        let (place, ()) = tokio::join!(places.take(BOB, 1, Instant::now() + IDLE), dribbling);
+        let (place, ()) = tokio::join!(places.acquire(BOB, 1, Instant::now() + IDLE), dribbling);
         assert!(place.is_ok());
     }
 }

@@ -11,7 +11,6 @@
 
 mod calls;
 mod chunk;
-mod memory;
 mod multipart;
 mod pages;
 mod part;
@@ -34,7 +33,7 @@ use dfs_types::{DfsError, DfsPath, ErrorCode, FileId};
 use futures::future::BoxFuture;
 use tokio::io::AsyncRead;
 
-pub use memory::Memory;
+pub use admission::ByteBudget as Memory;
 pub use multipart::{Multipart, Part};
 pub use single::PutChunk;
 pub(crate) use source::blocking;

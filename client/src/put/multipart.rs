@@ -14,7 +14,7 @@ use dfs_types::{DfsError, ErrorCode, FileId, UploadId};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 
-use super::memory::Memory;
+use super::Memory;
 use super::part::{PartTarget, keep};
 use super::source::Again;
 use super::writer::StoredChunk;

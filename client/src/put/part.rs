@@ -5,8 +5,8 @@ use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::{DfsPath, UploadId};
 
+use super::Memory;
 use super::calls;
-use super::memory::Memory;
 use super::source::{Again, Chunks};
 use super::writer::{StoredChunk, Writer};
 use crate::{Client, Progress, Result, Source};

@@ -12,10 +12,10 @@ use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
+use super::Memory;
 use super::PutResult;
 use super::calls::{self, Content};
 use super::chunk::{self, Before, Upload};
-use super::memory::Memory;
 use super::pages::Pages;
 use super::planner::Planner;
 use super::resume::{self, About, Note, Noted};

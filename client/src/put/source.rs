@@ -14,8 +14,8 @@ use dfs_types::{DfsError, ErrorCode};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::Memory;
 use super::Source;
-use super::memory::Memory;
 use super::tap::Tap;
 use crate::Result;
 

@@ -21,9 +21,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
+use super::Memory;
 use super::calls::{self, Content};
 use super::chunk::{self, Before, DoneChunk, Upload};
-use super::memory::Memory;
 use super::pages::Pages;
 use super::source::{Again, Chunks, Piece, blocking};
 use super::{PutResult, put_result};

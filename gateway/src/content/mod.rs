@@ -20,11 +20,11 @@ pub mod store;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use admission::{FairLimiter, Permit};
 use bytes::{Bytes, BytesMut};
 use dfs_client::{DfsError, ErrorCode};
 use dfs_types::PrincipalId;
 use dfs_types::limits::{BODY_DEADLINE_MS, GATEWAY_FREE_BYTES, KIB, MAX_DOCUMENT_BYTES};
-use server_kit::{Place, Places};
 use tokio::time::{Instant, timeout_at};
 
 use crate::fault::Fault;
@@ -35,23 +35,23 @@ const MOST: u64 = MAX_DOCUMENT_BYTES as u64;
 /// Memory for eight of the longest documents. Users share it, and one cannot take all of it.
 pub const DOCUMENTS_BYTES: u64 = 8 * MOST;
 /// In KiB.
-static DOCUMENTS: LazyLock<Places> =
-    LazyLock::new(|| Places::new(DOCUMENTS_BYTES / KIB, "memory for long documents at this gateway"));
+static DOCUMENTS: LazyLock<FairLimiter> =
+    LazyLock::new(|| FairLimiter::new(DOCUMENTS_BYTES / KIB, "memory for long documents at this gateway"));
 
 /// A body that was read as a whole.
 pub struct Document {
     pub bytes: Bytes,
     /// The memory that it takes, if it is long. Keep this as long as you keep anything that was made of the document.
-    pub place: Option<Place>,
+    pub place: Option<Permit>,
 }
 
 /// Waits for so much of the memory for long documents.
 ///
 /// # Errors
 /// `overloaded`.
-pub async fn memory_for(user: PrincipalId, bytes: u64) -> Result<Place, DfsError> {
+pub async fn memory_for(user: PrincipalId, bytes: u64) -> Result<Permit, DfsError> {
     let ends = Instant::now() + Duration::from_millis(BODY_DEADLINE_MS);
-    DOCUMENTS.take(user, bytes / KIB, ends).await.inspect_err(|_| telemetry::refused("memory"))
+    DOCUMENTS.acquire(user, bytes / KIB, ends).await.inspect_err(|_| telemetry::refused("memory"))
 }
 
 /// A body that is read as a whole, such as a list of parts.
@@ -124,7 +124,7 @@ mod tests {
     async fn slow_documents_of_one_user_do_not_stop_others() {
         let slow: Vec<_> =
             (0..20).map(|_| tokio::spawn(async { document(GREEDY, &mut incoming(false)).await })).collect();
-        while DOCUMENTS.try_take(GREEDY, MOST / KIB).is_ok() {
+        while DOCUMENTS.try_acquire(GREEDY, MOST / KIB).is_ok() {
             tokio::task::yield_now().await;
         }
         let begun = Instant::now();

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use admission::Permit;
 use axum::body::Body;
 use axum::response::Response;
 use dfs_client::v1::{ChosenPart, CompleteMultipartResponse, EntityTag, Expiration, PartInfo};
@@ -13,7 +14,6 @@ use dfs_client::{Client, ErrorCode, PutOptions, UploadId};
 use dfs_types::limits::MIB;
 use http::HeaderMap;
 use md5::{Digest as _, Md5};
-use server_kit::Place;
 
 use super::error::S3Error;
 use super::multipart::upload;
@@ -49,7 +49,7 @@ struct Completion {
     full_checksum: bool,
     named: Vec<Named>,
     /// For the list of parts. This can go on after the request.
-    _memory: Arc<OnceLock<Place>>,
+    _memory: Arc<OnceLock<Permit>>,
 }
 
 /// The object, as the answer describes it.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use admission::Permit;
 use axum::body::Body;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +14,6 @@ use dfs_types::ids::hex;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use server_kit::Place;
 
 use super::address::Address;
 use super::error::S3Error;
@@ -35,7 +35,7 @@ pub struct Request {
     pub address: Address,
     query: Query,
     /// Memory for what was made of a long document.
-    pub memory: Arc<OnceLock<Place>>,
+    pub memory: Arc<OnceLock<Permit>>,
 }
 
 impl Request {

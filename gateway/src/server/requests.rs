@@ -13,6 +13,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use admission::{FairLimiter, Permit};
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
@@ -24,7 +25,6 @@ use dfs_types::limits::{GATEWAY_FREE_BYTES, MAX_HEADER_LIST_BYTES, MAX_URI_BYTES
 use futures::{FutureExt as _, stream};
 use http::Method;
 use http::header::CONTENT_LENGTH;
-use server_kit::{Place, Places};
 use tokio::time::Instant;
 use transport::RequestUser;
 use transport::body::{NextFrame, Observed};
@@ -38,14 +38,14 @@ const PATIENCE: Duration = Duration::from_millis(3 * RECALL_AFTER_MS);
 /// What the requests of one port need.
 #[derive(Clone)]
 pub struct Requests {
-    places: Places,
+    places: FairLimiter,
     /// Says in the words of this port why a request is not served.
     refuse: fn(Fault) -> Response,
 }
 
 impl Requests {
     /// All ports of a gateway share its places.
-    pub fn new(places: Places, refuse: fn(Fault) -> Response) -> Self {
+    pub fn new(places: FairLimiter, refuse: fn(Fault) -> Response) -> Self {
         Self { places, refuse }
     }
 
@@ -54,7 +54,7 @@ impl Requests {
         &self,
         user: RequestUser,
         work: impl Future<Output = Response>,
-    ) -> (Response, Option<Place>) {
+    ) -> (Response, Option<Permit>) {
         let mut work = pin!(work);
         let user = tokio::select! {
             biased;
@@ -69,7 +69,7 @@ impl Requests {
             }
         };
         // The work stands still meanwhile.
-        let place = match self.places.take(user, 1, Instant::now() + PATIENCE).await {
+        let place = match self.places.acquire(user, 1, Instant::now() + PATIENCE).await {
             Ok(place) => place,
             Err(error) => return (self.refused(error), None),
         };
@@ -82,11 +82,11 @@ impl Requests {
     }
 
     /// An answer of a request that had no place. Content of files needs one, because it comes while it is sent.
-    async fn answered(&self, user: PrincipalId, response: Response) -> (Response, Option<Place>) {
+    async fn answered(&self, user: PrincipalId, response: Response) -> (Response, Option<Permit>) {
         if response.body().size_hint().exact().is_some() {
             return self.with_room(user, response, None).await;
         }
-        match self.places.take(user, 1, Instant::now() + PATIENCE).await {
+        match self.places.acquire(user, 1, Instant::now() + PATIENCE).await {
             Ok(place) => (response, Some(place)),
             Err(error) => (self.refused(error), None),
         }
@@ -97,8 +97,8 @@ impl Requests {
         &self,
         user: PrincipalId,
         response: Response,
-        place: Option<Place>,
-    ) -> (Response, Option<Place>) {
+        place: Option<Permit>,
+    ) -> (Response, Option<Permit>) {
         // Content of files has no length here, because it comes while it is sent.
         let amount = response.body().size_hint().exact().unwrap_or(0).div_ceil(GATEWAY_FREE_BYTES);
         if amount <= 1 {
@@ -106,7 +106,7 @@ impl Requests {
         }
         drop(place);
         // Nobody waits with a long answer in memory.
-        match self.places.try_take(user, amount) {
+        match self.places.try_acquire(user, amount) {
             Ok(place) => (in_pieces(response).await, Some(place)),
             Err(error) => (self.refused(error), None),
         }
@@ -202,7 +202,7 @@ mod tests {
 
     /// A port that has these places, and on which requests of the user in their path never end. Those below `/long` are
     /// answered with what three places stand for, and those below `/content` with content that never comes.
-    fn port(places: &Places) -> Router {
+    fn port(places: &FairLimiter) -> Router {
         let refuse = |fault: Fault| Problem::from(fault).into_response();
         Router::new()
             .route(
@@ -240,7 +240,7 @@ mod tests {
 
     #[tokio::test]
     async fn long_heads_are_refused() {
-        let port = port(&Places::new(4, "places"));
+        let port = port(&FairLimiter::new(4, "places"));
         assert_eq!(ask(port.clone(), &format!("/health?{}", "a".repeat(1000))).await, 200);
         assert_eq!(ask(port.clone(), &format!("/health?{}", "a".repeat(MAX_URI_BYTES))).await, 400);
         let long = "a".repeat(MAX_HEADER_LIST_BYTES as usize);
@@ -251,7 +251,7 @@ mod tests {
     /// One user could ask for many long lists and read none of them. They took gigabytes.
     #[tokio::test]
     async fn long_answers_take_more_places_until_they_are_sent() {
-        let port = port(&Places::new(8, "places"));
+        let port = port(&FairLimiter::new(8, "places"));
         let ask = async || {
             let request = Request::get("/long/a").body(Body::empty()).unwrap();
             port.clone().oneshot(request).await.unwrap()
@@ -269,7 +269,7 @@ mod tests {
     /// Where what was signed goes along with the only call, the user is known when the answer is there.
     #[tokio::test(start_paused = true)]
     async fn content_has_a_place_also_if_its_user_was_known_late() {
-        let port = port(&Places::new(2, "places"));
+        let port = port(&FairLimiter::new(2, "places"));
         let ask = async || {
             let request = Request::get("/content/a").body(Body::empty()).unwrap();
             port.clone().oneshot(request).await.unwrap()
@@ -284,7 +284,7 @@ mod tests {
     /// One user with many slow requests kept out everybody else.
     #[tokio::test(start_paused = true)]
     async fn a_user_with_many_requests_makes_room_for_others() {
-        let places = Places::new(4, "places");
+        let places = FairLimiter::new(4, "places");
         let port = port(&places);
         let greedy: Vec<_> = (0..4).map(|_| tokio::spawn(ask(port.clone(), "/a"))).collect();
         tokio::task::yield_now().await;

@@ -1,13 +1,13 @@
 //! What users can take of this server: requests under way, calls that are passed on to the leader, and threads for long
-//! looks at the state. Each user gets a fair share (`server-kit/src/fair_shares.rs`). Chunk servers, Raft and the
+//! looks at the state. Each user gets a fair share (`admission/src/fair_shares.rs`). Chunk servers, Raft and the
 //! leader's own work need no such place, so they go on however much users ask for.
 
 use std::any::Any;
 use std::time::Duration;
 
+use admission::{FairLimiter, Permit};
 use dfs_types::limits::{BYTES_PER_USER_REQUEST, MAX_USER_REQUESTS, MAX_USER_REQUESTS_PASSED_ON};
 use dfs_types::{DfsError, ErrorCode};
-use server_kit::{Place, Places};
 use tokio::time::Instant;
 
 use super::Operations;
@@ -19,9 +19,9 @@ use super::session::Session;
 const PATIENCE: Duration = Duration::from_secs(2);
 
 pub struct UserPlaces {
-    requests: Places,
-    passed_on: Places,
-    scans: Places,
+    requests: FairLimiter,
+    passed_on: FairLimiter,
+    scans: FairLimiter,
 }
 
 impl Default for UserPlaces {
@@ -29,33 +29,36 @@ impl Default for UserPlaces {
         // The other half of the cores is for Raft and for everything short.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            requests: Places::new(MAX_USER_REQUESTS, "free slot for another concurrent request"),
-            passed_on: Places::new(
+            requests: FairLimiter::new(MAX_USER_REQUESTS, "free slot for another concurrent request"),
+            passed_on: FairLimiter::new(
                 MAX_USER_REQUESTS_PASSED_ON,
                 "free slot to forward a request to the leader",
             ),
-            scans: Places::new((cores as u64 / 2).max(2), "free slot for another concurrent metadata scan"),
+            scans: FairLimiter::new(
+                (cores as u64 / 2).max(2),
+                "free slot for another concurrent metadata scan",
+            ),
         }
     }
 }
 
 impl Operations {
     /// A place for a request of so many bytes on the leader. Chunk servers need none.
-    pub(super) async fn place_for(&self, call: &Call, bytes: usize) -> Result<Option<Place>, DfsError> {
+    pub(super) async fn place_for(&self, call: &Call, bytes: usize) -> Result<Option<Permit>, DfsError> {
         let amount = 1 + bytes as u64 / BYTES_PER_USER_REQUEST;
         take(&self.parts.places.requests, call, amount).await
     }
 
     /// A place for a call that is passed on to the leader.
-    pub(super) async fn place_to_pass_on(&self, call: &Call) -> Result<Option<Place>, DfsError> {
+    pub(super) async fn place_to_pass_on(&self, call: &Call) -> Result<Option<Permit>, DfsError> {
         take(&self.parts.places.passed_on, call, 1).await
     }
 }
 
-async fn take(places: &Places, call: &Call, amount: u64) -> Result<Option<Place>, DfsError> {
+async fn take(places: &FairLimiter, call: &Call, amount: u64) -> Result<Option<Permit>, DfsError> {
     match call.who {
         Who::Principal(..) => {
-            Ok(Some(places.take(call.takes_places_of(), amount, soon(call.deadline)).await?))
+            Ok(Some(places.acquire(call.takes_places_of(), amount, soon(call.deadline)).await?))
         }
         Who::Node(_) => Ok(None),
     }
@@ -83,7 +86,7 @@ impl Session {
     async fn scan_any(&self, look: Box<dyn FnOnce(&Session) -> Found + Send>) -> Result<Found, DfsError> {
         let viewer = self.viewer()?;
         let user = if viewer.has_link() { LINK_USERS } else { viewer.id() };
-        let place = self.parts().places.scans.take(user, 1, soon(self.deadline)).await?;
+        let place = self.parts().places.scans.acquire(user, 1, soon(self.deadline)).await?;
         let session = self.clone();
         let looking = tokio::task::spawn_blocking(move || {
             // The thread is busy until the end, also if the caller does not wait for it.
@@ -104,7 +107,7 @@ mod tests {
     /// became `unknown_outcome`.
     #[tokio::test(start_paused = true)]
     async fn a_call_without_a_place_is_refused_while_its_client_waits() {
-        let places = Places::new(1, "place");
+        let places = FairLimiter::new(1, "place");
         let call = Call::new(Who::Principal(PrincipalId([1; 16]), CredentialId([1; 16])), None);
         let _held = take(&places, &call, 1).await.unwrap();
         let begun = Instant::now();

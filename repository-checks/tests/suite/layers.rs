@@ -15,6 +15,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("chunk-format", 2, &["dfs-types"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
+    ("admission", 1, &["dfs-types"]),
     ("transport", 2, &["dfs-types"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &["dfs-types"]),
@@ -29,14 +30,15 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "metadata-core",
             "chunk-format",
+            "admission",
             "transport",
             "server-kit",
             "traces",
             "test-requests",
         ],
     ),
-    ("chunk-server", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"]),
-    ("dfs-client", 3, &["dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
+    ("chunk-server", 3, &["dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "server-kit"]),
+    ("dfs-client", 3, &["dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "traces"]),
     // Only tests use it, those of the SDK too: see `FOR_TESTS`.
     ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
     // dfs-proto and transport: to call a bridge to IPFS.
@@ -51,6 +53,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "ipfs-format",
+            "admission",
             "transport",
             "server-kit",
             "dfs-client",
@@ -231,7 +234,7 @@ fn the_table_itself_only_goes_downward() {
         for edge in *edges {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
-            let same_layer = [("dfs-proto", "dfs-types"), ("traces", "dfs-types")].contains(&(*name, *edge));
+            let same_layer = *edge == "dfs-types" && ["dfs-proto", "traces", "admission"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }

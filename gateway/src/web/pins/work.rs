@@ -8,12 +8,13 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use admission::FairLimiter;
 use dfs_client::{ErrorCode, Memory, Progress};
 use dfs_types::PrincipalId;
 use dfs_types::limits::PINNING_BYTES;
 use futures::future::join_all;
 use ipfs_content::pins::{ABANDONED, Keeper, Pin, Pins, Record, State, fulfil, may_go_on};
-use server_kit::{Places, request_id};
+use server_kit::request_id;
 use tokio::time::{Instant, sleep};
 
 use crate::web::ipfs::Ipfs;
@@ -40,7 +41,7 @@ struct Inner {
     /// For content on its way into the cluster.
     memory: Memory,
     /// Of those who wait, the user comes first who has fewer.
-    places: Places,
+    places: FairLimiter,
     known: Mutex<Known>,
 }
 
@@ -57,7 +58,7 @@ impl Work {
         let inner = Inner {
             ipfs: Arc::clone(ipfs),
             memory: Memory::new(PINNING_BYTES),
-            places: Places::new(AT_ONCE, "free slot for pins at this gateway"),
+            places: FairLimiter::new(AT_ONCE, "free slot for pins at this gateway"),
             known: Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
@@ -175,7 +176,7 @@ impl Inner {
         }
         drop(record);
         let ends = Instant::now() + LONGEST_WAIT;
-        let Ok(_place) = self.places.take(owner(pins), 1, ends).await else { return };
+        let Ok(_place) = self.places.acquire(owner(pins), 1, ends).await else { return };
         // It may have waited for long.
         let Ok(mut record) = pins.get(&id).await else { return };
         if !matches!(record.state, State::Queued | State::Pinning) {

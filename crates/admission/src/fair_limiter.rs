@@ -1,4 +1,4 @@
-//! Waits for a fair share of something limited (`fair_shares.rs`).
+//! A weighted semaphore that is fair among callers. `fair_shares.rs` decides; this file waits and wakes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,9 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::fair_shares::{FairShares, Number};
 
-/// A cheap handle; clones share the places.
+/// A cheap handle; clones share the capacity.
 #[derive(Clone)]
-pub struct Places {
+pub struct FairLimiter {
     shared: Arc<Mutex<Shared>>,
     /// For the error if there is none: "memory for incoming chunks".
     what: &'static str,
@@ -26,14 +26,14 @@ struct Shared {
 }
 
 /// What a caller has of it. It is given back on drop.
-pub struct Place {
-    places: Places,
+pub struct Permit {
+    limiter: FairLimiter,
     caller: PrincipalId,
     number: Number,
     signal: Arc<Notify>,
 }
 
-impl Places {
+impl FairLimiter {
     pub fn new(capacity: u64, what: &'static str) -> Self {
         let shares = FairShares::new(capacity, MAX_WAITING_FOR_PLACES);
         Self { shared: Arc::new(Mutex::new(Shared { shares, signals: BTreeMap::new() })), what }
@@ -43,36 +43,36 @@ impl Places {
     ///
     /// # Errors
     /// `overloaded` if there is none for so long, or too many wait.
-    pub async fn take(&self, caller: PrincipalId, amount: u64, ends: Instant) -> Result<Place, DfsError> {
-        let place = self.ask(caller, amount)?;
+    pub async fn acquire(&self, caller: PrincipalId, amount: u64, ends: Instant) -> Result<Permit, DfsError> {
+        let permit = self.ask(caller, amount)?;
         let patience = Duration::from_millis(RECALL_AFTER_MS);
-        while !place.is_there() {
+        while !permit.is_granted() {
             let wake = ends.min(Instant::now() + patience);
-            if timeout_at(wake, place.signal.notified()).await.is_err() {
-                if wake == ends && !place.is_there() {
-                    return Err(self.none());
+            if timeout_at(wake, permit.signal.notified()).await.is_err() {
+                if wake == ends && !permit.is_granted() {
+                    return Err(self.overloaded());
                 }
-                place.recall_from_others();
+                permit.recall_from_others();
             }
         }
-        Ok(place)
+        Ok(permit)
     }
 
     /// The same without waiting.
-    pub fn try_take(&self, caller: PrincipalId, amount: u64) -> Result<Place, DfsError> {
-        let place = self.ask(caller, amount)?;
-        if place.is_there() { Ok(place) } else { Err(self.none()) }
+    pub fn try_acquire(&self, caller: PrincipalId, amount: u64) -> Result<Permit, DfsError> {
+        let permit = self.ask(caller, amount)?;
+        if permit.is_granted() { Ok(permit) } else { Err(self.overloaded()) }
     }
 
-    fn ask(&self, caller: PrincipalId, amount: u64) -> Result<Place, DfsError> {
+    fn ask(&self, caller: PrincipalId, amount: u64) -> Result<Permit, DfsError> {
         let mut shared = self.lock();
-        let number = shared.shares.ask(caller, amount).ok_or_else(|| self.none())?;
+        let number = shared.shares.ask(caller, amount).ok_or_else(|| self.overloaded())?;
         let signal = Arc::new(Notify::new());
         shared.signals.insert(number, Arc::clone(&signal));
-        Ok(Place { places: self.clone(), caller, number, signal })
+        Ok(Permit { limiter: self.clone(), caller, number, signal })
     }
 
-    fn none(&self) -> DfsError {
+    fn overloaded(&self) -> DfsError {
         DfsError::new(ErrorCode::Overloaded, format!("no {}: retry later", self.what))
     }
 
@@ -87,13 +87,13 @@ impl Shared {
     }
 }
 
-impl Place {
-    fn is_there(&self) -> bool {
-        self.places.lock().shares.holds(self.caller, self.number)
+impl Permit {
+    fn is_granted(&self) -> bool {
+        self.limiter.lock().shares.holds(self.caller, self.number)
     }
 
     fn recall_from_others(&self) {
-        let mut shared = self.places.lock();
+        let mut shared = self.limiter.lock();
         let recalled = shared.shares.recall(self.caller, self.number);
         shared.wake(&recalled);
     }
@@ -101,15 +101,15 @@ impl Place {
     /// Returns when others wait for this, who have less than this caller. The holder has a moment to end, and
     /// nothing is taken away by force.
     pub async fn recalled(&self) {
-        while !self.places.lock().shares.is_recalled(self.caller, self.number) {
+        while !self.limiter.lock().shares.is_recalled(self.caller, self.number) {
             self.signal.notified().await;
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut shared = self.places.lock();
+        let mut shared = self.limiter.lock();
         shared.signals.remove(&self.number);
         let served = shared.shares.end(self.caller, self.number);
         shared.wake(&served);
@@ -128,13 +128,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_place_that_is_held_for_long_comes_back_to_who_has_none() {
-        let places = Places::new(3, "place");
+    async fn a_permit_that_is_held_for_long_comes_back_to_who_has_none() {
+        let limiter = FairLimiter::new(3, "slot");
         let mut held = Vec::new();
         for _ in 0..3 {
-            held.push(places.take(GREEDY, 1, soon()).await.unwrap());
+            held.push(limiter.acquire(GREEDY, 1, soon()).await.unwrap());
         }
-        assert!(places.try_take(ANN, 1).is_err());
+        assert!(limiter.try_acquire(ANN, 1).is_err());
         let begun = Instant::now();
         let holder = tokio::spawn(async move {
             let newest = held.pop().unwrap();
@@ -142,24 +142,24 @@ mod tests {
             drop(newest);
             held
         });
-        let place = places.take(ANN, 1, soon()).await.unwrap();
+        let permit = limiter.acquire(ANN, 1, soon()).await.unwrap();
         assert_eq!(begun.elapsed().as_millis() as u64, RECALL_AFTER_MS);
-        drop((place, holder.await.unwrap()));
-        let shared = places.lock();
+        drop((permit, holder.await.unwrap()));
+        let shared = limiter.lock();
         assert!(shared.signals.is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn waiting_has_an_end_and_leaves_nothing() {
-        let places = Places::new(2, "place");
-        let held = [places.try_take(GREEDY, 1).unwrap(), places.try_take(ANN, 1).unwrap()];
+        let limiter = FairLimiter::new(2, "slot");
+        let held = [limiter.try_acquire(GREEDY, 1).unwrap(), limiter.try_acquire(ANN, 1).unwrap()];
         let begun = Instant::now();
-        let late = places.take(ANN, 1, soon()).await;
-        assert_eq!(late.err().map(|error| error.message), Some("no place: retry later".to_owned()));
+        let late = limiter.acquire(ANN, 1, soon()).await;
+        assert_eq!(late.err().map(|error| error.message), Some("no slot: retry later".to_owned()));
         assert_eq!(begun.elapsed().as_secs(), 10);
-        let (waiting, ()) = tokio::join!(places.take(ANN, 1, soon()), async { drop(held) });
+        let (waiting, ()) = tokio::join!(limiter.acquire(ANN, 1, soon()), async { drop(held) });
         assert!(waiting.is_ok());
         drop(waiting);
-        assert!(places.lock().signals.is_empty());
+        assert!(limiter.lock().signals.is_empty());
     }
 }

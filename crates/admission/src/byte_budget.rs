@@ -1,4 +1,4 @@
-//! How much file content is in memory: that of one transfer, or of many together.
+//! Bounds the content that is in memory: that of one transfer, or of many together. First come, first served.
 
 use std::sync::Arc;
 
@@ -6,12 +6,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The memory that transfers may use, counted in KiB. Bytes are held together with a permit. Clones are the same memory.
 #[derive(Clone)]
-pub struct Memory {
+pub struct ByteBudget {
     permits: Arc<Semaphore>,
     total: u32,
 }
 
-impl Memory {
+impl ByteBudget {
     pub fn new(bytes: u64) -> Self {
         let total = u32::try_from(bytes / 1024).unwrap_or(u32::MAX >> 4).clamp(1, u32::MAX >> 4);
         Self { permits: Arc::new(Semaphore::new(total as usize)), total }
@@ -23,7 +23,7 @@ impl Memory {
     }
 
     /// Gives back what such a permit has beyond these bytes.
-    pub(crate) fn keep(&self, permit: &mut OwnedSemaphorePermit, bytes: u64) {
+    pub fn keep(&self, permit: &mut OwnedSemaphorePermit, bytes: u64) {
         let spare = permit.num_permits().saturating_sub(self.share(bytes) as usize);
         drop(permit.split(spare));
     }
@@ -55,30 +55,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_chunk_larger_than_memory_gets_all_of_it() {
-        let memory = Memory::new(1024);
-        let permit = memory.take(10 << 20).await;
+        let budget = ByteBudget::new(1024);
+        let permit = budget.take(10 << 20).await;
         assert_eq!(permit.num_permits(), 1);
     }
 
     #[test]
     fn what_was_not_needed_is_given_back() {
-        let memory = Memory::new(10 << 10);
-        let mut permit = memory.try_take(10 << 10).unwrap();
-        assert!(memory.try_take(1).is_none());
-        memory.keep(&mut permit, 20 << 10);
+        let budget = ByteBudget::new(10 << 10);
+        let mut permit = budget.try_take(10 << 10).unwrap();
+        assert!(budget.try_take(1).is_none());
+        budget.keep(&mut permit, 20 << 10);
         assert_eq!(permit.num_permits(), 10);
-        memory.keep(&mut permit, 3 << 10);
+        budget.keep(&mut permit, 3 << 10);
         assert_eq!(permit.num_permits(), 3);
-        assert!(memory.try_take(7 << 10).is_some());
+        assert!(budget.try_take(7 << 10).is_some());
     }
 
     #[test]
     fn what_turns_out_to_be_larger_takes_more() {
-        let memory = Memory::new(10 << 10);
-        let permit = memory.fit(memory.try_take(1 << 10).unwrap(), 8 << 10).unwrap();
+        let budget = ByteBudget::new(10 << 10);
+        let permit = budget.fit(budget.try_take(1 << 10).unwrap(), 8 << 10).unwrap();
         assert_eq!(permit.num_permits(), 8);
-        assert!(memory.fit(memory.try_take(1 << 10).unwrap(), 3 << 10).is_none());
-        assert_eq!(memory.fit(permit, 2 << 10).unwrap().num_permits(), 2);
-        assert!(memory.try_take(10 << 10).is_some());
+        assert!(budget.fit(budget.try_take(1 << 10).unwrap(), 3 << 10).is_none());
+        assert_eq!(budget.fit(permit, 2 << 10).unwrap().num_permits(), 2);
+        assert!(budget.try_take(10 << 10).is_some());
     }
 }

@@ -1,5 +1,5 @@
-//! Divides something limited, such as memory or places, among callers, so that one of them cannot take it from the
-//! others. Only the decisions are here; `places.rs` waits for them.
+//! Divides something limited, such as memory or slots, among callers, so that one of them cannot take it from the
+//! others. Only the decisions are here; `fair_limiter.rs` waits for them.
 //!
 //! 1. While nobody else wants any, a caller gets as much as it likes, except for the last eighth. That is kept for
 //!    callers who have less than an equal share, so that they need not wait.
@@ -8,7 +8,7 @@
 //!    last, because the least is done with that. If the oldest had to go, a slow disk would never finish anything. So a
 //!    caller can hold on to its oldest, but while others wait only to a fair share, and only until the call's deadline.
 //!
-//! What the cluster does for itself, such as repair, does not take part: it has places of its own.
+//! What the cluster does for itself, such as repair, does not take part: it has slots of its own.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl FairShares {
     }
 
     /// A caller wants so much. [`Self::holds`] says whether it has that at once; otherwise it waits. None if too many
-    /// wait. One caller can take at most half of the places for waiting, and the next one half of what is left.
+    /// wait. One caller can take at most half of the queue, and the next one half of what is left.
     pub fn ask(&mut self, caller: PrincipalId, amount: u64) -> Option<Number> {
         let left = self.most_waiting - self.waiting;
         let account = self.callers.entry(caller).or_default();
