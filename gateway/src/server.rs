@@ -1,7 +1,7 @@
 //! Starts the two ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
 
 mod proxies;
-mod requests;
+pub(crate) mod requests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -3,11 +3,11 @@
 
 use std::collections::VecDeque;
 
+use admission::holding;
 use bytes::Bytes;
 use dfs_client::Memory;
 use dfs_types::limits::MIB;
 use ipfs_format::{Cid, MAX_BLOCK_BYTES};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
@@ -102,27 +102,11 @@ impl<B: Blocks, T> Ahead<B, T> {
             let fetching = async move {
                 let block = needed(&blocks, &cid).await?;
                 let permit = memory.fit(permit, block.len() as u64);
-                Ok::<_, DfsError>(permit.map(|permit| held(block, permit)))
+                Ok::<_, DfsError>(permit.map(|permit| holding(block, permit)))
             };
             waiting.coming = Some(AbortOnDropHandle::new(tokio::spawn(fetching.in_current_span())));
         }
     }
-}
-
-struct Held<T> {
-    bytes: T,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl<T: AsRef<[u8]>> AsRef<[u8]> for Held<T> {
-    fn as_ref(&self) -> &[u8] {
-        self.bytes.as_ref()
-    }
-}
-
-/// Bytes that give their memory back when they are dropped.
-pub(crate) fn held(bytes: impl AsRef<[u8]> + Send + 'static, permit: OwnedSemaphorePermit) -> Bytes {
-    Bytes::from_owner(Held { bytes, _permit: permit })
 }
 
 fn died() -> DfsError {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use admission::holding;
 use bytes::{Bytes, BytesMut};
 use dfs_client::ReadStream;
 use futures::{Stream, StreamExt as _};
@@ -19,7 +20,6 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
 
-use crate::ahead::held;
 use crate::checked::{LeafHash, Node, other_content};
 use crate::file::not_to_be_had;
 use crate::published::MOST_TRIES;
@@ -164,7 +164,7 @@ impl Reader {
                     bytes.extend_from_slice(&piece);
                     left -= piece.len() as u64;
                 }
-                Some(held(bytes, permit))
+                Some(holding(bytes, permit))
             }
         };
         hash.must_be(digest)?;

@@ -13,6 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use admission::network_of;
 use axum::extract::ConnectInfo;
 use dfs_types::limits::MAX_HEALTH_WATCHES;
 use futures::{Stream, StreamExt};
@@ -79,7 +80,7 @@ impl Service for GrpcHealth {
         request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let remote = request.extensions().get::<ConnectInfo<SocketAddr>>();
-        let place = self.watches.enter(remote.map_or(0, |remote| network_of(remote.0.ip())));
+        let place = self.watches.enter(remote.map(|remote| network_of(remote.0.ip())));
         let watch = Watch {
             of: self.clone(),
             service: request.into_inner().service,
@@ -113,15 +114,8 @@ struct Table {
     next: u64,
 }
 
-/// An address of IPv4, or the /64 of an address of IPv6: all of it belongs to one caller.
-type Network = u128;
-
-fn network_of(address: IpAddr) -> Network {
-    match address.to_canonical() {
-        IpAddr::V4(address) => address.to_bits().into(),
-        IpAddr::V6(address) => address.to_bits() >> 64 << 64,
-    }
-}
+/// `None` for a caller without an address.
+type Network = Option<IpAddr>;
 
 impl Watches {
     fn new(most: usize) -> Arc<Self> {

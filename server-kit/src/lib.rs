@@ -1,7 +1,7 @@
 //! What every server needs once, so that no server writes it twice: settings, logs, metrics, health,
 //! request ids, shutdown, background workers, problem documents, credentials, hardening.
 //!
-//! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`.
+//! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`, `admission` and `traces`.
 
 pub mod blocking;
 pub mod build;

@@ -9,11 +9,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use admission::holding;
 use dfs_types::limits::ANSWER_BUFFER_BYTES;
 use hyper::body::Bytes;
 use tokio::sync::Notify;
 
-use crate::body::holding;
 use crate::connections::Connection;
 
 /// What the table of all connections has of each: how much waits for its caller, and how to end it.

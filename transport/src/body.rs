@@ -1,4 +1,4 @@
-//! A body of HTTP on its way through, with a look at each of its frames; and bytes that drop something when they are gone.
+//! A body of HTTP on its way through, with a look at each of its frames.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -7,23 +7,6 @@ use hyper::body::{Body, Bytes, Frame, SizeHint};
 
 /// What a body answers when it is asked for its next frame.
 pub type NextFrame<E> = Poll<Option<Result<Frame<Bytes>, E>>>;
-
-/// The same bytes, with something that is dropped after the last of them. That is when they were sent or given up.
-pub fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
-    Bytes::from_owner(Holding { bytes, _held: held })
-}
-
-/// What the buffers of a connection have instead of the bytes themselves.
-struct Holding<T> {
-    bytes: Bytes,
-    _held: T,
-}
-
-impl<T> AsRef<[u8]> for Holding<T> {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
 
 /// Passes `body` on. What it answers goes through `look` first, which may change it, and which owns whatever has to stay
 /// until the body is sent or given up.

@@ -3,12 +3,11 @@
 //!
 //! All bodies together have room for [`MAX_BODY_BYTES_IN_FLIGHT`]. A request for which none is left is refused at once:
 //! if it waited, requests that each hold a part of the room would wait for each other. For the same reason there is
-//! always some left: one user can take half of the room, and the next one half of what is left.
+//! always some left ([`DynamicThreshold`]).
 //!
 //! A request takes memory before any byte of its body has come. So it counts with its head and [`REQUEST_BYTES`] from the
 //! beginning.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,6 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use admission::{DynamicThreshold, network_of};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
@@ -28,22 +28,13 @@ use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::body::{NextFrame, Observed};
-use crate::connections::network_of;
 
 /// A cheap handle; clones share the room.
 #[derive(Clone)]
 pub struct BodyLimits {
-    room: Arc<Mutex<Room>>,
+    room: Arc<Mutex<DynamicThreshold<Sender>>>,
     /// What each request counts beside its head and its body.
     request_bytes: usize,
-}
-
-/// In bytes.
-struct Room {
-    free: usize,
-    taken: BTreeMap<Sender, usize>,
-    /// No sender gets more, however much is free.
-    most: usize,
 }
 
 /// For whom a request counts.
@@ -78,9 +69,9 @@ impl BodyLimits {
         Self { request_bytes: REQUEST_BYTES + HTTP2_STREAM_WINDOW_BYTES as usize, ..Self::with_room(bytes) }
     }
 
-    fn new(free: usize, most: usize) -> Self {
+    fn new(bytes: usize, max_per_sender: usize) -> Self {
         Self {
-            room: Arc::new(Mutex::new(Room { free, taken: BTreeMap::new(), most })),
+            room: Arc::new(Mutex::new(DynamicThreshold::new(bytes).with_max_per_key(max_per_sender))),
             request_bytes: REQUEST_BYTES,
         }
     }
@@ -135,7 +126,7 @@ fn head_bytes(request: &Request) -> usize {
 
 /// What one request has of the room, given back on drop.
 pub struct Held {
-    room: Arc<Mutex<Room>>,
+    room: Arc<Mutex<DynamicThreshold<Sender>>>,
     sender: Sender,
     bytes: AtomicUsize,
     /// Why its body was cut off.
@@ -145,24 +136,15 @@ pub struct Held {
 impl Held {
     fn take(&self, bytes: usize) -> Result<(), DfsError> {
         // Most bodies fit into their buffer, and the last frame is often empty.
-        if bytes == 0 {
-            return Ok(());
+        if bytes > 0 && !self.room().try_take(&self.sender, bytes) {
+            let message = "too many requests are being received: retry later";
+            return Err(DfsError::new(ErrorCode::Overloaded, message));
         }
-        let mut room = self.room();
-        let taken = room.taken.get(&self.sender).copied().unwrap_or(0) + bytes;
-        let Some(free) = room.free.checked_sub(bytes).filter(|free| taken <= room.most.min(*free)) else {
-            return Err(DfsError::new(
-                ErrorCode::Overloaded,
-                "too many requests are being received: retry later",
-            ));
-        };
-        room.free = free;
-        room.taken.insert(self.sender, taken);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 
-    fn room(&self) -> MutexGuard<'_, Room> {
+    fn room(&self) -> MutexGuard<'_, DynamicThreshold<Sender>> {
         self.room.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -174,14 +156,7 @@ impl Held {
 impl Drop for Held {
     fn drop(&mut self) {
         let bytes = *self.bytes.get_mut();
-        let mut room = self.room();
-        room.free += bytes;
-        let left = room.taken.get(&self.sender).map_or(0, |taken| taken - bytes);
-        if left == 0 {
-            room.taken.remove(&self.sender);
-        } else {
-            room.taken.insert(self.sender, left);
-        }
+        self.room().release(&self.sender, bytes);
     }
 }
 
@@ -263,8 +238,7 @@ mod tests {
         assert_eq!(answer.expect("the request stays open"), 504);
         assert_eq!(begun.elapsed().as_millis() as u64, BODY_DEADLINE_MS);
         let room = bodies.room.lock().unwrap();
-        assert_eq!(room.free, MAX_BODY_BYTES_IN_FLIGHT, "all of its room is free again");
-        assert!(room.taken.is_empty());
+        assert_eq!(room.free(), MAX_BODY_BYTES_IN_FLIGHT, "all of its room is free again");
     }
 
     /// One user could fill the room with bodies that never end, and nobody else could send anything.
@@ -276,14 +250,14 @@ mod tests {
             tokio::spawn(async move { send(&bodies, user, stalled(worth(3))).await })
         };
         let mut waiting: Vec<_> = [1, 1, 1].map(begin).into();
-        while bodies.room.lock().unwrap().free > 6 * ONE {
+        while bodies.room.lock().unwrap().free() > 6 * ONE {
             tokio::task::yield_now().await;
         }
         assert_eq!(send(&bodies, 1, Body::from("x")).await, 429);
         assert_eq!(send(&bodies, 2, Body::from(worth(3))).await, 200);
         assert_eq!(send(&bodies, 2, Body::from(worth(4))).await, 429);
         waiting.push(begin(2));
-        while bodies.room.lock().unwrap().free > 3 * ONE {
+        while bodies.room.lock().unwrap().free() > 3 * ONE {
             tokio::task::yield_now().await;
         }
         assert_eq!(send(&bodies, 3, Body::from("x")).await, 200);

@@ -18,11 +18,12 @@
 //! (see [`Connection::poll_may_read`]), because the windows of HTTP/2 would make the server keep 16 MiB for each connection.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll};
 
+use admission::network_of;
 use dfs_types::PrincipalId;
 use dfs_types::limits::MAX_STRANGER_BYTES;
 use futures::task::AtomicWaker;
@@ -402,14 +403,6 @@ impl Drop for OpenRequest {
     }
 }
 
-/// The owner of one IPv6 address has all addresses of its /64 network.
-pub fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -587,19 +580,6 @@ mod tests {
             assert_eq!(request.known().await, user(number));
         }
         assert_eq!(connection.user.get(), Some(&user(1)), "the connection counts for the first");
-    }
-
-    #[test]
-    fn one_network_of_ipv6_is_one_address() {
-        for (one, other, same) in [
-            ("2001:db8:0:1::1", "2001:db8:0:1:ffff::7", true),
-            ("2001:db8:0:1::1", "2001:db8:0:2::1", false),
-            ("::ffff:10.0.0.1", "10.0.0.1", true),
-            ("10.0.0.1", "10.0.0.2", false),
-        ] {
-            let networks = [one, other].map(|address| network_of(address.parse().unwrap()));
-            assert_eq!(networks[0] == networks[1], same, "{one} {other}");
-        }
     }
 
     /// HTTP/2 lets a caller send 16 MiB before anything reads them. The server also kept them for callers

@@ -43,11 +43,12 @@ pub mod tls;
 mod unread;
 mod verify;
 
+pub use admission::network_of;
 pub use body_limits::BodyLimits;
 #[cfg(feature = "authority")]
 pub use ca::{Authority, Issued};
 pub use certificate::Certificate;
-pub use connections::{Caller, RequestUser, admit, admit_user, network_of, serve_for};
+pub use connections::{Caller, RequestUser, admit, admit_user, serve_for};
 pub use dial::{Dialer, Expect};
 pub use error::TransportError;
 pub use identity::{Identity, PeerIdentity, Role, require_peer};

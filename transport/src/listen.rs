@@ -11,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use admission::network_of;
 use dfs_types::limits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -20,7 +21,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::buffers::{Batch, ReadAhead};
 use crate::certificate::Revoked;
-use crate::connections::{Connections, network_of};
+use crate::connections::Connections;
 use crate::error::TransportError;
 use crate::socket::Socket;
 use crate::stream::PeerStream;

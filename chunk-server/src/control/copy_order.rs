@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use admission::Permit;
 use bytes::{Bytes, BytesMut};
 use chunk_format::tree::GroupHash;
 use dfs_proto::status::from_status;
@@ -11,7 +12,6 @@ use dfs_proto::v1::{
 };
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 use dfs_types::{DfsError, ErrorCode, Position, TaskId};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tonic::Streaming;
 
@@ -28,9 +28,6 @@ pub(super) struct CopyOrder {
     task: TaskId,
     pub(super) target: Target,
 }
-
-/// Held while a chunk arrives.
-pub(super) type Room = OwnedSemaphorePermit;
 
 impl CopyOrder {
     pub(super) fn accept(data: &DataPlane, request: &CopyChunkRequest) -> Result<Self, DfsError> {
@@ -49,7 +46,7 @@ impl CopyOrder {
     }
 
     /// Reserves room for the chunk. None if a good copy is here already; it then has the epoch of the order, durably.
-    pub(super) async fn room(&self, data: &DataPlane) -> Result<Option<Room>, DfsError> {
+    pub(super) async fn room(&self, data: &DataPlane) -> Result<Option<Permit>, DfsError> {
         let (store, key, epoch) = (self.target.store.clone(), self.target.key, self.target.epoch);
         let held = data.pool.run(move || touch_held(&*store, &key, epoch)).await?;
         if held == Some(self.target.sealed_length) {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
+use admission::DynamicThreshold;
 use chunk_format::grant::{Allows, Grant, GrantCall, GrantOp};
 use dfs_types::limits::MAX_COUNTED_GRANTS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, PrincipalId, RealmId};
@@ -18,11 +19,10 @@ pub struct Grants {
     counted: Mutex<Counted>,
 }
 
-#[derive(Default)]
 struct Counted {
     used: BTreeMap<GrantHash, Used>,
     /// How many of them each caller has.
-    of: BTreeMap<PrincipalId, usize>,
+    entries: DynamicThreshold<PrincipalId>,
     next_look_ms: u64,
 }
 
@@ -39,7 +39,7 @@ struct Used {
 
 impl Grants {
     pub fn new(node: Arc<Node>) -> Self {
-        Self { node, counted: Mutex::default() }
+        Self { node, counted: Mutex::new(Counted::new()) }
     }
 
     /// Checks a GET grant for one chunk.
@@ -108,6 +108,10 @@ impl Grants {
 }
 
 impl Counted {
+    fn new() -> Self {
+        Self { used: BTreeMap::new(), entries: DynamicThreshold::new(MAX_COUNTED_GRANTS), next_look_ms: 0 }
+    }
+
     /// What was done with this grant. A new one needs a place in the table.
     fn used_of(
         &mut self,
@@ -116,32 +120,19 @@ impl Counted {
         expires_ms: u64,
         now_ms: u64,
     ) -> Result<&mut Used, DfsError> {
-        if !self.used.contains_key(&name) {
-            if !self.has_room(caller) && now_ms >= self.next_look_ms {
-                self.next_look_ms = now_ms + LOOK_MS;
-                self.forget_expired(now_ms);
+        let mut has_entry = self.used.contains_key(&name) || self.entries.try_take_entry(&caller);
+        if !has_entry && now_ms >= self.next_look_ms {
+            self.next_look_ms = now_ms + LOOK_MS;
+            for (_, expired) in self.used.extract_if(.., |_, used| used.expires_ms <= now_ms) {
+                self.entries.release(&expired.caller, 1);
             }
-            if !self.has_room(caller) {
-                return Err(DfsError::new(ErrorCode::Overloaded, "too many of your grants are in use"));
-            }
-            *self.of.entry(caller).or_default() += 1;
+            has_entry = self.entries.try_take_entry(&caller);
+        }
+        if !has_entry {
+            return Err(DfsError::new(ErrorCode::Overloaded, "too many of your grants are in use"));
         }
         let new = || Used { caller, chunks: BTreeSet::new(), bytes: 0, expires_ms };
         Ok(self.used.entry(name).or_insert_with(new))
-    }
-
-    /// One caller can take at most half of the table, and the next one half of what is left.
-    fn has_room(&self, caller: PrincipalId) -> bool {
-        let own = self.of.get(&caller).copied().unwrap_or(0);
-        own < MAX_COUNTED_GRANTS.saturating_sub(self.used.len())
-    }
-
-    fn forget_expired(&mut self, now_ms: u64) {
-        self.used.retain(|_, used| used.expires_ms > now_ms);
-        self.of.clear();
-        for used in self.used.values() {
-            *self.of.entry(used.caller).or_default() += 1;
-        }
     }
 }
 
@@ -158,7 +149,7 @@ mod tests {
     #[test]
     fn one_caller_does_not_fill_the_table() {
         const EXPIRES: u64 = 60_000;
-        let mut counted = Counted::default();
+        let mut counted = Counted::new();
         let mut next = 0u64;
         let mut fill = |counted: &mut Counted, caller: u8, now_ms: u64| {
             (0..MAX_COUNTED_GRANTS)
@@ -173,6 +164,6 @@ mod tests {
         assert_eq!(fill(&mut counted, 2, 0), MAX_COUNTED_GRANTS / 4);
         // Expired grants make room.
         assert_eq!(fill(&mut counted, 1, EXPIRES), MAX_COUNTED_GRANTS / 2);
-        assert_eq!(counted.of.values().sum::<usize>(), counted.used.len());
+        assert_eq!(MAX_COUNTED_GRANTS - counted.entries.free(), counted.used.len());
     }
 }

@@ -15,7 +15,7 @@ mod untaken;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::{FairLimiter, Permit};
+use admission::{ConcurrencyLimiter, FairLimiter, Permit};
 use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_data_server::ChunkData;
 use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
@@ -25,7 +25,6 @@ use dfs_types::limits::{
     MAX_INGEST_BYTES_PER_STREAM, MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -60,24 +59,8 @@ pub struct DataPlane {
     coding: FairLimiter,
     reads: FairLimiter,
     /// Repair has places of its own, so that users cannot hold it up.
-    reads_for_copies: Arc<Semaphore>,
-    copies: Arc<Semaphore>,
-}
-
-/// Held while a chunk is read.
-pub(crate) enum ReadPlace {
-    User(Permit),
-    Copy { _place: OwnedSemaphorePermit },
-}
-
-impl ReadPlace {
-    /// Returns when others need the place more.
-    async fn recalled(&self) {
-        match self {
-            Self::User(place) => place.recalled().await,
-            Self::Copy { .. } => std::future::pending().await,
-        }
-    }
+    reads_for_copies: ConcurrencyLimiter,
+    copies: ConcurrencyLimiter,
 }
 
 impl DataPlane {
@@ -91,8 +74,14 @@ impl DataPlane {
             early: FairLimiter::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
             coding: FairLimiter::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
             reads: FairLimiter::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
-            reads_for_copies: Arc::new(Semaphore::new(MAX_GETS_FOR_COPIES)),
-            copies: Arc::new(Semaphore::new(MAX_COPIES)),
+            reads_for_copies: ConcurrencyLimiter::new(
+                MAX_GETS_FOR_COPIES,
+                "this node has no free slot for a read by another node now: retry later",
+            ),
+            copies: ConcurrencyLimiter::new(
+                MAX_COPIES,
+                "this node has no free slot for another replication now: retry later",
+            ),
         }
     }
 
@@ -141,25 +130,16 @@ impl DataPlane {
     ///
     /// # Errors
     /// As for memory.
-    pub(crate) async fn reserve_copy(&self) -> Result<OwnedSemaphorePermit, DfsError> {
+    pub(crate) async fn reserve_copy(&self) -> Result<Permit, DfsError> {
         let places = if self.node.user_streams() > 0 { MAX_COPIES / COPIES_BESIDE_USERS } else { 1 };
-        permit(self.copies.clone(), places as u32, "free slot for another replication").await
+        self.copies.acquire(places as u32, Instant::now() + IDLE).await
     }
 
-    async fn reserve_read(&self, caller: PrincipalId) -> Result<ReadPlace, DfsError> {
-        if caller != PrincipalId::default() {
-            return Ok(ReadPlace::User(self.reads.acquire(caller, 1, Instant::now() + IDLE).await?));
-        }
-        let place = permit(self.reads_for_copies.clone(), 1, "free slot for a read by another node").await?;
-        Ok(ReadPlace::Copy { _place: place })
-    }
-}
-
-async fn permit(semaphore: Arc<Semaphore>, count: u32, what: &str) -> Result<OwnedSemaphorePermit, DfsError> {
-    match tokio::time::timeout(IDLE, semaphore.acquire_many_owned(count)).await {
-        Ok(permit) => Ok(permit.expect("these semaphores are never closed")),
-        Err(_) => {
-            Err(DfsError::new(ErrorCode::Overloaded, format!("this node has no {what} now: retry later")))
+    async fn reserve_read(&self, caller: PrincipalId) -> Result<Permit, DfsError> {
+        if caller == PrincipalId::default() {
+            self.reads_for_copies.acquire(1, Instant::now() + IDLE).await
+        } else {
+            self.reads.acquire(caller, 1, Instant::now() + IDLE).await
         }
     }
 }

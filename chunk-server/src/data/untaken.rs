@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Permit, holding};
 use bytes::Bytes;
 use dfs_types::limits::{RECALL_AFTER_MS, STREAM_IDLE_MS};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-use transport::body::holding;
 
-use super::{IDLE, ReadPlace};
+use super::IDLE;
 
 /// How long a reader has for the rest when others need its place more. They do not wait longer than [`IDLE`] for it.
 const RETURN_MS: u64 = 7_000;
@@ -25,7 +25,7 @@ const _: () = assert!(RECALL_AFTER_MS + RETURN_MS < STREAM_IDLE_MS);
 pub(super) struct Untaken(Arc<Shared>);
 
 struct Shared {
-    place: ReadPlace,
+    place: Permit,
     waiting: watch::Sender<Waiting>,
 }
 
@@ -49,7 +49,7 @@ impl Drop for Slice {
 }
 
 impl Untaken {
-    pub fn new(place: ReadPlace) -> Self {
+    pub fn new(place: Permit) -> Self {
         let waiting = watch::Sender::new(Waiting { slices: 0, since: Instant::now() });
         Self(Arc::new(Shared { place, waiting }))
     }
@@ -109,7 +109,7 @@ mod tests {
     const BOB: PrincipalId = PrincipalId([0xbb; 16]);
 
     fn get(places: &FairLimiter) -> Untaken {
-        Untaken::new(ReadPlace::User(places.try_acquire(ANN, 1).unwrap()))
+        Untaken::new(places.try_acquire(ANN, 1).unwrap())
     }
 
     #[tokio::test(start_paused = true)]

@@ -8,9 +8,9 @@
 //! A call takes memory while it waits, even if nothing has come. Strangers have few connections, but a user can have
 //! thousands. So the calls on the connections of users share a room until their first message is there.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use admission::ConcurrencyLimiter;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
 use bytes::{Buf as _, BufMut as _, BytesMut};
@@ -19,7 +19,6 @@ use dfs_types::limits::{
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
-use tokio::sync::Semaphore;
 use transport::BodyLimits;
 
 use super::message_cuts::cut;
@@ -31,13 +30,17 @@ pub(super) const PREFIX_BYTES: usize = 5;
 /// A cheap handle; clones share the places.
 #[derive(Clone)]
 pub(super) struct FirstMessages {
-    places: Arc<Semaphore>,
+    partial: ConcurrencyLimiter,
     waiting: BodyLimits,
 }
 
 impl Default for FirstMessages {
     fn default() -> Self {
-        Self { places: Arc::new(Semaphore::new(MAX_PARTIAL_FIRST_MESSAGES)), waiting: BodyLimits::default() }
+        let refusal = "too many calls begin at the same time: retry later";
+        Self {
+            partial: ConcurrencyLimiter::new(MAX_PARTIAL_FIRST_MESSAGES, refusal),
+            waiting: BodyLimits::default(),
+        }
     }
 }
 
@@ -81,9 +84,7 @@ impl FirstMessages {
         if is_whole(&piece)? {
             return Ok(piece);
         }
-        let _place = self.places.try_acquire().map_err(|_| {
-            DfsError::new(ErrorCode::Overloaded, "too many calls begin at the same time: retry later")
-        })?;
+        let _permit = self.partial.try_acquire()?;
         // Copied, because a piece of a few bytes may hold on to the whole buffer that it was received in.
         let mut message = BytesMut::from(&piece[..]);
         drop(piece);
@@ -139,12 +140,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_message_in_one_piece_needs_no_place() {
-        let messages = FirstMessages { places: Arc::new(Semaphore::new(1)), ..Default::default() };
+        let messages = FirstMessages { partial: ConcurrencyLimiter::new(1, "busy"), ..Default::default() };
         let stalled = tokio::spawn({
             let messages = messages.clone();
             async move { code(&messages, call(&[&GRANT[..7]])).await }
         });
-        while messages.places.available_permits() == 1 {
+        while messages.partial.available() == 1 {
             tokio::task::yield_now().await;
         }
         assert_eq!(code(&messages, call(&[&GRANT[..9], &GRANT[9..]])).await, Some(ErrorCode::Overloaded));

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::fair_shares::{FairShares, Number};
+use crate::permit::{Permit, Source};
 
 /// A cheap handle; clones share the capacity.
 #[derive(Clone)]
@@ -25,8 +26,8 @@ struct Shared {
     signals: BTreeMap<Number, Arc<Notify>>,
 }
 
-/// What a caller has of it. It is given back on drop.
-pub struct Permit {
+/// Stands in the queue until it is granted. Dropping it leaves the queue, or releases what it holds.
+pub(crate) struct FairPermit {
     limiter: FairLimiter,
     caller: PrincipalId,
     number: Number,
@@ -55,21 +56,21 @@ impl FairLimiter {
                 permit.recall_from_others();
             }
         }
-        Ok(permit)
+        Ok(Permit(Source::Fair(permit)))
     }
 
     /// The same without waiting.
     pub fn try_acquire(&self, caller: PrincipalId, amount: u64) -> Result<Permit, DfsError> {
         let permit = self.ask(caller, amount)?;
-        if permit.is_granted() { Ok(permit) } else { Err(self.overloaded()) }
+        if permit.is_granted() { Ok(Permit(Source::Fair(permit))) } else { Err(self.overloaded()) }
     }
 
-    fn ask(&self, caller: PrincipalId, amount: u64) -> Result<Permit, DfsError> {
+    fn ask(&self, caller: PrincipalId, amount: u64) -> Result<FairPermit, DfsError> {
         let mut shared = self.lock();
         let number = shared.shares.ask(caller, amount).ok_or_else(|| self.overloaded())?;
         let signal = Arc::new(Notify::new());
         shared.signals.insert(number, Arc::clone(&signal));
-        Ok(Permit { limiter: self.clone(), caller, number, signal })
+        Ok(FairPermit { limiter: self.clone(), caller, number, signal })
     }
 
     fn overloaded(&self) -> DfsError {
@@ -87,7 +88,7 @@ impl Shared {
     }
 }
 
-impl Permit {
+impl FairPermit {
     fn is_granted(&self) -> bool {
         self.limiter.lock().shares.holds(self.caller, self.number)
     }
@@ -98,8 +99,6 @@ impl Permit {
         shared.wake(&recalled);
     }
 
-    /// Returns when others wait for this, who have less than this caller. The holder has a moment to end, and
-    /// nothing is taken away by force.
     pub async fn recalled(&self) {
         while !self.limiter.lock().shares.is_recalled(self.caller, self.number) {
             self.signal.notified().await;
@@ -107,7 +106,7 @@ impl Permit {
     }
 }
 
-impl Drop for Permit {
+impl Drop for FairPermit {
     fn drop(&mut self) {
         let mut shared = self.limiter.lock();
         shared.signals.remove(&self.number);

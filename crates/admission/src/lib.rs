@@ -2,8 +2,16 @@
 //! `OVERVIEW.md` beside this crate says which mechanism fits where. The values stand beside the code that they protect.
 
 mod byte_budget;
+mod concurrency_limiter;
+mod dynamic_threshold;
 mod fair_limiter;
 mod fair_shares;
+mod network;
+mod permit;
 
 pub use byte_budget::ByteBudget;
-pub use fair_limiter::{FairLimiter, Permit};
+pub use concurrency_limiter::ConcurrencyLimiter;
+pub use dynamic_threshold::DynamicThreshold;
+pub use fair_limiter::FairLimiter;
+pub use network::network_of;
+pub use permit::{Permit, holding};

@@ -33,7 +33,7 @@ use crate::fault::Fault;
 use crate::telemetry::{self, Timer};
 
 /// How long a request waits for a place.
-const PATIENCE: Duration = Duration::from_millis(3 * RECALL_AFTER_MS);
+pub const PATIENCE: Duration = Duration::from_millis(3 * RECALL_AFTER_MS);
 
 /// What the requests of one port need.
 #[derive(Clone)]
@@ -165,10 +165,18 @@ pub async fn middleware(State(requests): State<Requests>, mut request: Request, 
     };
     let (response, place) = requests.run(user, work).await;
     let timer = Timer::answered(begun, name, &response);
-    // Both last until the answer is sent or given up.
-    let mut ends = place.map(|place| Box::pin(async move { place.recalled().await }));
+    until_sent(response, place, timer)
+}
+
+/// The response keeps its permit and `guard` until it is sent or given up. It ends early if the permit is recalled.
+pub fn until_sent(
+    response: Response,
+    permit: Option<Permit>,
+    guard: impl Send + Unpin + 'static,
+) -> Response {
+    let mut ends = permit.map(|permit| Box::pin(async move { permit.recalled().await }));
     let hold = move |frame: NextFrame<axum::Error>, cx: &mut Context<'_>| {
-        let _measured = &timer;
+        let _kept = &guard;
         if ends.as_mut().is_some_and(|ends| ends.as_mut().poll(cx).is_ready()) {
             ends = None;
             telemetry::refused("places");

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cid::Cid;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::DfsError;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use libp2p::PeerId;
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 
 use super::bounds::{MAX_ASKED, MAX_NAMED};
 use super::message::{Entry, Want};
@@ -45,10 +45,7 @@ impl<B: OwnBlocks> Exchange<B> {
             return Ok(ipfs_format::inline_block(&cid));
         }
         let ends = Instant::now() + patience;
-        let Ok(_place) = timeout_at(ends, self.shared.fetches.acquire()).await else {
-            let message = "too many gateways wait for blocks of others: try again later";
-            return Err(DfsError::new(ErrorCode::Overloaded, message));
-        };
+        let _permit = self.shared.fetches.acquire(1, ends).await?;
         let mut want = OwnWant::begin(self, cid);
         let likely = lock(&self.shared.sources).of(cid.hash().digest());
         let connected = self.who_speaks();

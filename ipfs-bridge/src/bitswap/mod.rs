@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use admission::ConcurrencyLimiter;
 use bytes::Bytes;
 use cid::Cid;
 use dfs_types::DfsError;
@@ -60,7 +61,7 @@ struct Shared<B> {
     lookups: Semaphore,
     expected: Semaphore,
     unexpected: Semaphore,
-    fetches: Semaphore,
+    fetches: ConcurrencyLimiter,
     wanted: Mutex<OwnWants>,
     sources: Mutex<Sources>,
     /// When the log last said that a block cannot be served.
@@ -83,7 +84,10 @@ impl<B: OwnBlocks> Exchange<B> {
             lookups: Semaphore::new(LOOKUPS_AT_ONCE),
             expected: Semaphore::new(EXPECTED_MESSAGES),
             unexpected: Semaphore::new(UNEXPECTED_MESSAGES),
-            fetches: Semaphore::new(MAX_FETCHES),
+            fetches: ConcurrencyLimiter::new(
+                MAX_FETCHES,
+                "too many gateways wait for blocks of others: try again later",
+            ),
             wanted: Mutex::default(),
             sources: Mutex::default(),
             complained: Mutex::default(),

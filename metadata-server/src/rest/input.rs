@@ -247,7 +247,7 @@ mod tests {
         let buffer = std::sync::Arc::new(());
         let pieces = futures::stream::iter(["{", "\"a\":1", "}"]).map(move |text| {
             assert_eq!(std::sync::Arc::strong_count(&buffer), 1, "a piece before {text:?} is still there");
-            let piece = transport::body::holding(bytes::Bytes::from(text), std::sync::Arc::clone(&buffer));
+            let piece = admission::holding(bytes::Bytes::from(text), std::sync::Arc::clone(&buffer));
             Ok::<_, std::io::Error>(piece)
         });
         let read = json::<serde_json::Value>(&HeaderMap::new(), Body::from_stream(pieces)).await;

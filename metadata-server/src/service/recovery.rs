@@ -2,9 +2,9 @@
 //! its own state, whether there is a leader or not.
 
 use std::collections::{BTreeSet, HashSet};
-use std::sync::Arc;
 use std::time::Duration;
 
+use admission::ConcurrencyLimiter;
 use dfs_proto::status::{from_status, to_status};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
@@ -18,7 +18,7 @@ use metadata_core::apply::{ENTRY_FORMAT, LATEST_FEATURE_LEVEL};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use metadata_core::rights::Operation;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codegen::BoxStream;
@@ -37,12 +37,13 @@ pub struct RecoveryService {
     operations: Operations,
     again: StartAgain,
     /// One backup at a time: each keeps old tables on the disk.
-    backups: Arc<Semaphore>,
+    backups: ConcurrencyLimiter,
 }
 
 impl RecoveryService {
     pub fn server(operations: Operations, again: StartAgain) -> RecoveryServer<Self> {
-        RecoveryServer::new(Self { operations, again, backups: Arc::new(Semaphore::new(1)) })
+        let backups = ConcurrencyLimiter::new(1, "another backup is under way here");
+        RecoveryServer::new(Self { operations, again, backups })
     }
 
     /// The caller must be an admin according to the state of this server. `recorded::whole_call` has checked that before
@@ -264,8 +265,7 @@ impl Recovery for RecoveryService {
     ) -> Result<Response<BoxStream<v1::BackupPart>>, Status> {
         let admitted = self.admit_to_backup(request.extensions()).await;
         admitted.map_err(|error| to_status(&error))?;
-        let busy = || to_status(&DfsError::new(ErrorCode::Overloaded, "another backup is under way here"));
-        let one = Arc::clone(&self.backups).try_acquire_owned().map_err(|_| busy())?;
+        let one = self.backups.try_acquire().map_err(|error| to_status(&error))?;
         let request = request.into_inner();
         let (copy, head) = self.copy_for(&request).await.map_err(|error| to_status(&error))?;
         let (parts, stream) = mpsc::channel(PARTS_IN_FLIGHT);

@@ -16,10 +16,10 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("admission", 1, &["dfs-types"]),
-    ("transport", 2, &["dfs-types"]),
+    ("transport", 2, &["dfs-types", "admission"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &["dfs-types"]),
-    ("server-kit", 2, &["dfs-types", "traces"]),
+    ("server-kit", 2, &["dfs-types", "admission", "traces"]),
     // Only tests use it.
     ("test-requests", 2, &["dfs-types", "dfs-proto"]),
     (
@@ -42,7 +42,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // Only tests use it, those of the SDK too: see `FOR_TESTS`.
     ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
     // dfs-proto and transport: to call a bridge to IPFS.
-    ("ipfs-content", 4, &["dfs-types", "dfs-proto", "ipfs-format", "transport", "dfs-client"]),
+    ("ipfs-content", 4, &["dfs-types", "dfs-proto", "ipfs-format", "admission", "transport", "dfs-client"]),
     // Programs over the SDK, as a user's would be.
     // dfs-proto: a gateway reads the errors of a bridge to IPFS.
     (
@@ -63,7 +63,16 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     (
         "ipfs-bridge",
         5,
-        &["dfs-types", "dfs-proto", "transport", "server-kit", "dfs-client", "ipfs-format", "ipfs-content"],
+        &[
+            "dfs-types",
+            "dfs-proto",
+            "admission",
+            "transport",
+            "server-kit",
+            "dfs-client",
+            "ipfs-format",
+            "ipfs-content",
+        ],
     ),
     (
         "dfsctl",

@@ -1,5 +1,6 @@
 //! One block as an answer, for clients that check it themselves.
 
+use admission::holding;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
@@ -12,7 +13,6 @@ use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use ipfs_content::{Found, PublishedFile};
 use ipfs_format::Cid;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::part::{Part, put, sent};
 use super::source::Source;
@@ -106,25 +106,13 @@ pub fn counted(memory: &Memory, bytes: Bytes) -> Option<Bytes> {
         return Some(bytes);
     }
     let permit = memory.try_take(bytes.len() as u64)?;
-    Some(Bytes::from_owner(Held { bytes, _permit: permit }))
+    Some(holding(bytes, permit))
 }
 
 /// The error for bytes that could not be [`counted`].
 pub fn no_memory() -> DfsError {
     telemetry::refused("memory");
     DfsError::new(ErrorCode::Overloaded, "no memory for this block: retry later")
-}
-
-/// Bytes that give their memory back when they are dropped.
-struct Held {
-    bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
-}
-
-impl AsRef<[u8]> for Held {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 /// What these bytes have of a range. They begin at `at`.

@@ -71,6 +71,7 @@ use super::caller::Callers;
 use super::strangers::{SharedMemory, network};
 use crate::bridge::Bridge;
 use crate::fault::Fault;
+use crate::server::requests::until_sent;
 use crate::signed::client_address;
 use crate::{Gateway, percent, telemetry};
 
@@ -337,7 +338,7 @@ impl Ipfs {
         if !self.options.fetch {
             keep_from_others(response.headers_mut());
         }
-        Ok(foreign::with_place(response, place))
+        Ok(until_sent(response, Some(place), ()))
     }
 
     async fn give(&self, asked: &Asked<'_>, elsewhere: Option<Elsewhere>) -> Result<Response, Problem> {

@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use admission::FairLimiter;
+use admission::{DynamicThreshold, FairLimiter};
 use dfs_client::{ErrorCode, Memory, Progress};
 use dfs_types::PrincipalId;
 use dfs_types::limits::PINNING_BYTES;
@@ -45,10 +45,11 @@ struct Inner {
     known: Mutex<Known>,
 }
 
-#[derive(Default)]
 struct Known {
-    /// The pins on which this gateway works, or that wait here, by the bucket of their owner.
-    own: HashMap<String, HashSet<String>>,
+    /// The pins on which this gateway works, or that wait here: the bucket of the owner, and the id.
+    own: HashSet<(String, String)>,
+    /// How many of them each bucket has.
+    entries: DynamicThreshold<String>,
     /// The versions of notes that others write, and since when we know them. They are named by the bucket and the id.
     others: HashMap<String, (u64, Instant)>,
 }
@@ -59,7 +60,7 @@ impl Work {
             ipfs: Arc::clone(ipfs),
             memory: Memory::new(PINNING_BYTES),
             places: FairLimiter::new(AT_ONCE, "free slot for pins at this gateway"),
-            known: Mutex::default(),
+            known: Mutex::new(Known::new()),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -102,22 +103,19 @@ impl Work {
 }
 
 impl Known {
-    /// Notes a pin for this gateway. Returns false if it is there already, or too many are. One user can have at most half of
-    /// them, and the next one half of what is left.
+    fn new() -> Self {
+        Self { own: HashSet::new(), entries: DynamicThreshold::new(MOST_WAITING), others: HashMap::new() }
+    }
+
+    /// Notes a pin for this gateway. Returns false if it is there already, or too many of its owner are.
     fn begin(&mut self, bucket: &str, id: &str) -> bool {
-        let left = MOST_WAITING - self.own.values().map(HashSet::len).sum::<usize>();
-        if self.own.get(bucket).map_or(0, HashSet::len) >= left {
-            return false;
-        }
-        self.own.entry(bucket.to_owned()).or_default().insert(id.to_owned())
+        let pin = (bucket.to_owned(), id.to_owned());
+        !self.own.contains(&pin) && self.entries.try_take_entry(&pin.0) && self.own.insert(pin)
     }
 
     fn end(&mut self, bucket: &str, id: &str) {
-        if let Some(own) = self.own.get_mut(bucket) {
-            own.remove(id);
-            if own.is_empty() {
-                self.own.remove(bucket);
-            }
+        if let Some((bucket, _)) = self.own.take(&(bucket.to_owned(), id.to_owned())) {
+            self.entries.release(&bucket, 1);
         }
     }
 
@@ -229,7 +227,7 @@ mod tests {
 
     #[test]
     fn one_user_leaves_room_for_the_pins_of_others() {
-        let mut known = Known::default();
+        let mut known = Known::new();
         let mut begin =
             |bucket: &str| (0..MOST_WAITING).filter(|id| known.begin(bucket, &id.to_string())).count();
         assert_eq!((begin("ipfs-greedy"), begin("ipfs-ann")), (MOST_WAITING / 2, MOST_WAITING / 4));
@@ -237,7 +235,7 @@ mod tests {
         for id in 0..MOST_WAITING {
             known.end("ipfs-greedy", &id.to_string());
         }
-        assert!(!known.own.contains_key("ipfs-greedy") && !known.begin("ipfs-ann", "0"));
+        assert!(known.entries.free() == MOST_WAITING / 4 * 3 && !known.begin("ipfs-ann", "0"));
         assert!(known.begin("ipfs-greedy", "0"));
     }
 }
