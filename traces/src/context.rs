@@ -1,18 +1,26 @@
 //! A span's place in its trace, between processes: the header `traceparent` of W3C Trace Context on
 //! calls, and 25 bytes where there is no header. `tracestate` is not carried.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use http::{HeaderMap, HeaderValue};
 use opentelemetry::Context;
 use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt, TraceFlags, TraceId, TraceState};
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 
-use crate::export::on;
-
 pub(crate) const HEADER: &str = "traceparent";
 /// `00-<32 hex>-<16 hex>-<2 hex>`
 const TEXT_BYTES: usize = 55;
 const RAW_BYTES: usize = 25;
+
+/// Set by the exporter when it has started.
+pub(crate) static EXPORTING: AtomicBool = AtomicBool::new(false);
+
+/// Whether this process sends traces.
+pub fn on() -> bool {
+    EXPORTING.load(Ordering::Acquire)
+}
 
 /// The span another process works for.
 #[derive(Clone, PartialEq, Eq, Debug)]

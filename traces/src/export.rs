@@ -20,6 +20,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::context::EXPORTING;
 use crate::sampler::{OnlyUserTraces, share};
 use crate::tls::Tls;
 
@@ -38,11 +39,6 @@ struct Started {
     provider: SdkTracerProvider,
     /// Lives as long as the process: the connection runs on it.
     _runtime: Runtime,
-}
-
-/// Whether this process sends traces.
-pub fn on() -> bool {
-    STARTED.get().is_some()
 }
 
 /// Starts sending and gives the layer that gathers spans; `None` unless [`ENDPOINT`] is set and not empty.
@@ -69,6 +65,7 @@ where
     if STARTED.set(started).is_err() {
         return Err("no traces: they were started twice".to_owned());
     }
+    EXPORTING.store(true, Ordering::Release);
     let ours = filter_fn(|of| {
         let (name, _) = of.target().split_once("::").unwrap_or((of.target(), ""));
         of.is_span() && OURS.contains(&name)

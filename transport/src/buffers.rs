@@ -41,6 +41,7 @@ impl ReadAhead {
         Self { socket, buffers: &LARGE_BUFFERS, is_busy: false, ahead: None }
     }
 
+    #[cfg(feature = "server")]
     pub(crate) fn socket(&self) -> &TcpStream {
         &self.socket
     }
@@ -112,12 +113,14 @@ impl AsyncWrite for ReadAhead {
 }
 
 /// Decides how much TLS may encrypt at once for one connection. It keeps as much if the peer does not take it.
+#[cfg(feature = "server")]
 pub(crate) struct Batch {
     usual: usize,
     buffers: &'static Semaphore,
     large: Option<SemaphorePermit<'static>>,
 }
 
+#[cfg(feature = "server")]
 impl Batch {
     pub fn new(usual: usize) -> Self {
         Self { usual, buffers: &LARGE_BUFFERS, large: None }

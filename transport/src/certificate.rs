@@ -69,6 +69,7 @@ impl Revoked {
     }
 
     /// Returns when this certificate is revoked. Never, if there is none.
+    #[cfg(feature = "server")]
     pub async fn revokes(&self, certificate: Option<Certificate>) {
         let Some(Certificate { fingerprint, .. }) = certificate else { return std::future::pending().await };
         // It fails only without a sender, and that is here.

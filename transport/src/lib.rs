@@ -16,46 +16,65 @@
 //! - [`probe`](mod@probe): is a server alive, is it ready? `proxy`: connections to gateways that may have a proxy before them.
 //! - [`silence`]: is a server that is slow still there?
 //!
+//! Listening and serving need the feature `server`, which the SDK leaves out.
+//!
 //! Nothing here is written to disk. Only a proxy before gateways is trusted because of the host name in its certificate.
 
+#[cfg(feature = "server")]
 mod answers;
+#[cfg(feature = "server")]
 pub mod body;
+#[cfg(feature = "server")]
 pub mod body_limits;
 pub mod buffers;
 #[cfg(feature = "authority")]
 pub mod ca;
 pub mod certificate;
+#[cfg(feature = "server")]
 mod connections;
 pub mod dial;
 pub mod error;
+#[cfg(feature = "server")]
 mod expectation;
+#[cfg(feature = "server")]
 mod heads;
 pub mod identity;
+#[cfg(feature = "server")]
 pub mod listen;
 pub mod pool;
 pub mod probe;
 mod proxy;
+#[cfg(feature = "server")]
 pub mod serve;
 pub mod silence;
+#[cfg(feature = "server")]
 mod socket;
+#[cfg(feature = "server")]
 pub mod stream;
 pub mod tls;
+#[cfg(feature = "server")]
 mod unread;
 mod verify;
 
+#[cfg(feature = "server")]
 pub use admission::network_of;
+#[cfg(feature = "server")]
 pub use body_limits::BodyLimits;
 #[cfg(feature = "authority")]
 pub use ca::{Authority, Issued};
 pub use certificate::Certificate;
+#[cfg(feature = "server")]
 pub use connections::{Caller, RequestUser, admit, admit_user, serve_for};
 pub use dial::{Dialer, Expect};
 pub use error::TransportError;
 pub use identity::{Identity, PeerIdentity, Role, require_peer};
+#[cfg(feature = "server")]
 pub use listen::{ListenLimits, TlsListener};
 pub use pool::ChannelPool;
 pub use probe::probe;
+#[cfg(feature = "server")]
 pub use serve::{ServeOptions, serve};
 pub use silence::Silence;
+#[cfg(feature = "server")]
 pub use stream::{PeerInfo, PeerStream};
 pub use tls::Tls;

@@ -96,6 +96,7 @@ impl Tls {
         }
     }
 
+    #[cfg(feature = "server")]
     pub(crate) fn revoked(&self) -> &Revoked {
         &self.revoked
     }
@@ -233,6 +234,7 @@ impl Loaded {
         })
     }
 
+    #[cfg_attr(not(feature = "server"), allow(dead_code, reason = "only a listener calls it"))]
     pub(crate) fn server_config(&self, http1_only: bool) -> Option<Arc<ServerConfig>> {
         self.own.as_ref().map(|own| Arc::clone(if http1_only { &own.http1 } else { &own.server }))
     }
