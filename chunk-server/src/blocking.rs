@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dfs_types::DfsError;
-use dfs_types::limits::{MAX_BLOCKING_CALLS, MAX_WAITING_BLOCKING_CALLS};
+
+/// Store calls that one chunk server runs at once; more wait.
+const MAX_BLOCKING_CALLS: usize = 64;
+const MAX_WAITING_BLOCKING_CALLS: usize = 4_096;
 
 /// A cheap handle; clones share the bounds.
 #[derive(Clone)]

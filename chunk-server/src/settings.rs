@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dfs_types::limits::{
-    GIB, MAX_ADDRESS_BYTES, MAX_DOMAIN_BYTES, MAX_SEGMENT_BYTES, MAX_STRANGERS, MIN_SEGMENT_BYTES,
-    STRANGERS_PER_ADDRESS,
+    GIB, MAX_ADDRESS_BYTES, MAX_DOMAIN_BYTES, MAX_STRANGERS, MIB, STRANGERS_PER_ADDRESS,
 };
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use serde::{Deserialize, Serialize};
@@ -21,6 +20,11 @@ use crate::node::identity::Identity;
 use crate::server::Setup;
 use crate::store::StoreKind;
 use crate::upkeep::{Pace, SCRUB_PERIOD_DAYS};
+
+/// Bounds for the size of a segment file. With less, each chunk would be a file of its own. With more, more
+/// space must be kept free, because compaction writes a whole segment again.
+const MIN_SEGMENT_BYTES: u64 = 4 * MIB;
+const MAX_SEGMENT_BYTES: u64 = 64 * GIB;
 
 const MAX_SCRUB_PERIOD_DAYS: u64 = 365;
 

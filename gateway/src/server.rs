@@ -18,8 +18,8 @@ use dfs_client::v1::AdmitRequest;
 use dfs_client::{ChunkCache, Client, Config, Memory};
 use dfs_types::limits::{
     GATEWAY_CACHE_BYTES, GATEWAY_CONTENT_BYTES, GATEWAY_FREE_BYTES, GATEWAY_MEMORY_BYTES, GATEWAY_STALL_MS,
-    KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS,
-    MAX_UNPROVEN_REQUESTS, PINNING_BYTES, PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
+    KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS, PINNING_BYTES,
+    PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
 };
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
@@ -38,6 +38,9 @@ use crate::cors::Remembered;
 use crate::s3::error::S3Error;
 use crate::web::ipfs::{self, Ipfs};
 use crate::{Behaviour, Gateway, publishing, s3, telemetry, web};
+
+/// Requests whose signature goes along with their first call, at once. Until it is answered, their caller is unauthenticated.
+const MAX_UNPROVEN_REQUESTS: usize = 256;
 
 /// The health component that waits for a metadata server.
 const CLUSTER: &str = "cluster";

@@ -14,11 +14,14 @@ use std::sync::{Arc, PoisonError, RwLock};
 use cid::multibase::Base;
 use cid::multihash::Multihash;
 use dfs_types::ids::from_hex;
-use dfs_types::limits::{KIB, MAX_DENIED};
+use dfs_types::limits::KIB;
 use dfs_types::percent;
 use ipfs_format::{Cid, DAG_PB, RAW, parse_cid, sha256};
 
 use crate::{DfsError, ErrorCode, Root};
+
+/// Entries of a denylist. Each takes about 50 bytes of memory.
+const MAX_DENIED: usize = 1_000_000;
 
 const LONGEST_LINE: u64 = 16 * KIB;
 /// So many entries that nobody understands are named in the log.

@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use admission::network_of;
 use axum::extract::ConnectInfo;
-use dfs_types::limits::MAX_HEALTH_WATCHES;
 use futures::{Stream, StreamExt};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
@@ -24,6 +23,9 @@ use tonic_health::pb::health_server::{Health as Service, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use crate::Health;
+
+/// Watches of gRPC health that one server keeps, as they need no credential.
+const MAX_HEALTH_WATCHES: usize = 256;
 
 /// A gRPC service and the components it cannot do without.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dfs_types::limits::{TRACE_BATCH_SPANS, TRACE_QUEUE_SPANS, TRACE_TIMEOUT_MS};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::{RetryPolicy, SpanExporter as Otlp, WithExportConfig, WithTonicConfig};
@@ -23,6 +22,12 @@ use tracing_subscriber::registry::LookupSpan;
 use crate::context::EXPORTING;
 use crate::sampler::{OnlyUserTraces, share};
 use crate::tls::Tls;
+
+/// Spans of traces that wait to be sent to a collector; more are dropped.
+const TRACE_QUEUE_SPANS: usize = 4_096;
+const TRACE_BATCH_SPANS: usize = 512;
+/// How long a collector may take for a call, unless `OTEL_EXPORTER_OTLP_TIMEOUT` says otherwise.
+const TRACE_TIMEOUT_MS: u64 = 10_000;
 
 /// Names the collector: `http://127.0.0.1:4317` (OTLP over gRPC), or `https://` with [`crate::CERTIFICATE`].
 pub const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_types::limits::{TRACE_HANDSHAKE_MS, TRACE_PEM_BYTES};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -14,6 +13,11 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
+
+/// Size of a file with certificates for a collector. The one of a system has about 250 KB.
+const TRACE_PEM_BYTES: u64 = 4 << 20;
+/// How long a collector may take for connection and TLS handshake.
+const TRACE_HANDSHAKE_MS: u64 = 5_000;
 
 /// A PEM file of the authorities that the collector's certificate may come from. Required for `https://`:
 /// the system's own are not looked for, as images have none; where they are wanted, name their file.

@@ -10,11 +10,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use admission::holding;
-use dfs_types::limits::ANSWER_BUFFER_BYTES;
+use dfs_types::limits::KIB;
 use hyper::body::Bytes;
 use tokio::sync::Notify;
 
 use crate::connections::Connection;
+
+/// What each waiting answer counts beside its own bytes. gRPC writes the shortest one into a buffer of this length, and a user
+/// can have hundreds of thousands of answers.
+pub(crate) const ANSWER_BUFFER_BYTES: usize = 8 * KIB as usize;
 
 /// What the table of all connections has of each: how much waits for its caller, and how to end it.
 #[derive(Default)]

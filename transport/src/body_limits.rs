@@ -21,13 +21,16 @@ use axum::extract::{ConnectInfo, Request};
 use axum::middleware::Next;
 use axum::response::Response;
 use dfs_types::limits::{
-    BODY_DEADLINE_MS, HEADER_ENTRY_BYTES, HTTP2_STREAM_WINDOW_BYTES, MAX_BODY_BYTES_IN_FLIGHT,
-    REQUEST_BUFFER_BYTES, REQUEST_BYTES, STRANGER_ROOM_PARTS,
+    BODY_DEADLINE_MS, HTTP2_STREAM_WINDOW_BYTES, MAX_BODY_BYTES_IN_FLIGHT, REQUEST_BUFFER_BYTES,
+    REQUEST_BYTES, STRANGER_ROOM_PARTS,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::body::{NextFrame, Observed};
+
+/// What a header takes in memory beside its name and value.
+const HEADER_ENTRY_BYTES: usize = 128;
 
 /// A cheap handle; clones share the room.
 #[derive(Clone)]

@@ -9,11 +9,16 @@ use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use dfs_types::limits::{LARGE_BUFFER_BYTES, MAX_LARGE_BUFFERS};
+use dfs_types::limits::KIB;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::coop;
+
+/// A connection that moves much content reads or writes so many bytes with one call to the system, if it gets a large buffer.
+const LARGE_BUFFER_BYTES: usize = 256 * KIB as usize;
+/// The large buffers of all connections of one process.
+const MAX_LARGE_BUFFERS: usize = 32;
 
 /// One permit for each large buffer that this process may have.
 static LARGE_BUFFERS: Semaphore = Semaphore::const_new(MAX_LARGE_BUFFERS);

@@ -25,13 +25,17 @@ use std::task::{Context, Poll};
 
 use admission::network_of;
 use dfs_types::PrincipalId;
-use dfs_types::limits::MAX_STRANGER_BYTES;
+use dfs_types::limits::{HTTP2_MAX_FRAME_BYTES, KIB};
 use futures::task::AtomicWaker;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 use crate::answers::ConnectionHandle;
 use crate::listen::ListenLimits;
+
+/// Bytes that HTTP gets of a stranger's connection before a credential: one frame of data, which may begin with the grant
+/// for the rest, and the heads of some requests.
+const MAX_STRANGER_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize + 64 * KIB as usize;
 
 /// Says that a request has shown a valid credential, by the request's extensions: its connection keeps its place from
 /// now on. Does nothing for requests that came in some other way than through this crate.
@@ -406,8 +410,7 @@ impl Drop for OpenRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::answers::counted;
-    use dfs_types::limits::ANSWER_BUFFER_BYTES;
+    use crate::answers::{ANSWER_BUFFER_BYTES, counted};
     use futures::FutureExt;
     use futures::future::poll_fn;
     use hyper::body::Bytes;

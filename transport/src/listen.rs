@@ -27,6 +27,10 @@ use crate::socket::Socket;
 use crate::stream::PeerStream;
 use crate::tls::Tls;
 
+/// TLS handshakes under way at once.
+const MAX_HANDSHAKES: usize = 1024;
+const HANDSHAKE_DEADLINE_MS: u64 = 5_000;
+
 /// Connections that may wait between their handshake and their first request.
 const READY_CONNECTIONS: usize = 64;
 /// The pause after an accept that failed because there were no file descriptors or no memory.
@@ -60,8 +64,8 @@ impl Default for ListenLimits {
             for_servers: limits::CONNECTIONS_FOR_SERVERS,
             strangers: limits::MAX_STRANGERS,
             strangers_per_address: limits::STRANGERS_PER_ADDRESS,
-            handshakes: limits::MAX_HANDSHAKES,
-            handshake: Duration::from_millis(limits::HANDSHAKE_DEADLINE_MS),
+            handshakes: MAX_HANDSHAKES,
+            handshake: Duration::from_millis(HANDSHAKE_DEADLINE_MS),
             tls_batch: 64 * limits::KIB as usize,
             answer_bytes: None,
         }

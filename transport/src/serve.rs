@@ -34,6 +34,11 @@ use crate::listen::{OnRefusal, TlsListener};
 use crate::stream::PeerStream;
 use crate::unread::Shared;
 
+/// A connection that has shown no credential is closed after this time without a request.
+const STRANGER_IDLE_MS: u64 = 60_000;
+/// The same for clients that have shown one. They connect again when they send their next request.
+const CLIENT_IDLE_MS: u64 = 10 * 60_000;
+
 /// What may differ between servers and tests.
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
@@ -58,8 +63,8 @@ impl Default for ServeOptions {
         Self {
             max_streams: limits::MAX_STREAMS_PER_CONNECTION,
             drain: Duration::from_millis(limits::DRAIN_DEADLINE_MS),
-            stranger_idle: Duration::from_millis(limits::STRANGER_IDLE_MS),
-            client_idle: Duration::from_millis(limits::CLIENT_IDLE_MS),
+            stranger_idle: Duration::from_millis(STRANGER_IDLE_MS),
+            client_idle: Duration::from_millis(CLIENT_IDLE_MS),
             http1_buffer: limits::HTTP2_MAX_FRAME_BYTES as usize,
             answer_stall: None,
             refused_body: None,

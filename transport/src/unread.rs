@@ -10,11 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use dfs_types::limits::{MAX_UNREAD_BODY_BYTES, UNREAD_BODY_DEADLINE_MS};
+use dfs_types::limits::KIB;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use tokio::time::timeout;
 
 use crate::expectation::Expectation;
+
+/// How much of a body that no handler wants is read with HTTP/1, and for how long. The next request comes behind that body.
+const MAX_UNREAD_BODY_BYTES: u64 = 64 * KIB;
+const UNREAD_BODY_DEADLINE_MS: u64 = 1_000;
 
 /// The body of one request. The handler has one of these, and the connection keeps another.
 pub(crate) struct Shared<B>(Arc<Mutex<Inner<B>>>);

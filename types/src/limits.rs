@@ -11,10 +11,6 @@ pub const MAX_BUCKET_NAME_BYTES: usize = 63;
 pub const MAX_KEY_BYTES: usize = 1024;
 pub const MAX_NODE_ID_BYTES: usize = 63;
 pub const MAX_DOMAIN_BYTES: usize = 255;
-/// Bounds for the size of a segment file. With less, each chunk would be a file of its own. With more, more
-/// space must be kept free, because compaction writes a whole segment again.
-pub const MIN_SEGMENT_BYTES: u64 = 4 * MIB;
-pub const MAX_SEGMENT_BYTES: u64 = 64 * GIB;
 pub const MAX_ADDRESS_BYTES: usize = 255;
 pub const MAX_PRINCIPAL_NAME_BYTES: usize = 63;
 pub const MAX_LABEL_BYTES: usize = 255;
@@ -228,16 +224,11 @@ pub const STRANGER_ROOM_PARTS: usize = 32;
 pub const REQUEST_BYTES: usize = 16 * KIB as usize;
 /// The part of this that is the buffer. So the first bytes of a body need no more room.
 pub const REQUEST_BUFFER_BYTES: usize = 8 * KIB as usize;
-/// What a header takes in memory beside its name and value.
-pub const HEADER_ENTRY_BYTES: usize = 128;
 /// The body of such a request must have arrived after this time.
 pub const BODY_DEADLINE_MS: u64 = DEFAULT_DEADLINE_MS;
 /// The bytes of all answers of a metadata server that wait for their callers. If there are more, the user who has most of them
 /// loses a connection. A list has at most a few megabytes.
 pub const MAX_WAITING_ANSWER_BYTES: usize = 128 * MIB as usize;
-/// What each of these answers counts beside its own bytes. gRPC writes the shortest one into a buffer of this length, and a user
-/// can have hundreds of thousands of answers.
-pub const ANSWER_BUFFER_BYTES: usize = 8 * KIB as usize;
 /// Path and query of a REST call: a key, a cursor and a delimiter, each percent-encoded, have room.
 pub const MAX_URI_BYTES: usize = 16 * 1024;
 
@@ -249,15 +240,9 @@ pub const HTTP2_MAX_FRAME_BYTES: u32 = DATA_MESSAGE_BYTES as u32 + KIB as u32;
 /// What TLS encrypts at once where chunks are sent, and keeps if the peer does not take it. This is half a frame, so two calls
 /// to the system send one. With the 64 KiB that are usual elsewhere it would take five, the last one for a few bytes.
 pub const TLS_BATCH_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize / 2 + KIB as usize;
-/// A connection that moves much content reads or writes so many bytes with one call to the system, if it gets a large buffer.
-pub const LARGE_BUFFER_BYTES: usize = 256 * KIB as usize;
-/// The large buffers of all connections of one process.
-pub const MAX_LARGE_BUFFERS: usize = 32;
 pub const MAX_HEADER_LIST_BYTES: u32 = 32 * KIB as u32;
 /// Chunks under target that one cluster status counts by copies.
 pub const MAX_DEFICITS_LOOKED_AT: usize = 1000;
-/// Watches of gRPC health that one server keeps, as they need no credential.
-pub const MAX_HEALTH_WATCHES: usize = 256;
 /// API keys unknown to a metadata server about which it asks the leader at once.
 pub const MAX_KEY_QUESTIONS: usize = 64;
 pub const MAX_CONNECTIONS: usize = 4096;
@@ -268,21 +253,8 @@ pub const MAX_STRANGERS: usize = 512;
 /// How many of these may come from one address. So one address cannot take all places. It is far more than one
 /// proxy or one machine needs between handshake and first request.
 pub const STRANGERS_PER_ADDRESS: usize = 256;
-/// Bytes that HTTP gets of a stranger's connection before a credential: one frame of data, which may begin with the grant
-/// for the rest, and the heads of some requests.
-pub const MAX_STRANGER_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize + 64 * KIB as usize;
-/// TLS handshakes under way at once.
-pub const MAX_HANDSHAKES: usize = 1024;
 pub const MAX_POOLED_CHANNELS: usize = 1024;
-pub const HANDSHAKE_DEADLINE_MS: u64 = 5_000;
 pub const HEADER_READ_DEADLINE_MS: u64 = 10_000;
-/// How much of a body that no handler wants is read with HTTP/1, and for how long. The next request comes behind that body.
-pub const MAX_UNREAD_BODY_BYTES: u64 = 64 * KIB;
-pub const UNREAD_BODY_DEADLINE_MS: u64 = 1_000;
-/// A connection that has shown no credential is closed after this time without a request.
-pub const STRANGER_IDLE_MS: u64 = 60_000;
-/// The same for clients that have shown one. They connect again when they send their next request.
-pub const CLIENT_IDLE_MS: u64 = 10 * 60_000;
 pub const CONNECT_DEADLINE_MS: u64 = 5_000;
 pub const CONNECT_ATTEMPT_DEADLINE_MS: u64 = 2_000;
 /// After this time without any data a connection is tested by an HTTP/2 PING. Together with the time for the
@@ -293,8 +265,6 @@ pub const KEEPALIVE_TIMEOUT_MS: u64 = 5_000;
 pub const DRAIN_DEADLINE_MS: u64 = 10_000;
 
 // Fair shares of callers (admission/src/fair_shares.rs).
-/// How many may wait for the same thing, such as a place among the reads of a chunk server.
-pub const MAX_WAITING_FOR_PLACES: usize = 4096;
 /// Who has waited for so long although it has little gets something that others have to give back.
 pub const RECALL_AFTER_MS: u64 = 1_000;
 /// Requests of users that the metadata leader works on at once. One with a long message counts as several, so that
@@ -342,51 +312,13 @@ pub const MAX_DEADLINE_MS: u64 = 60_000;
 pub const MAX_TIMEOUT_SECONDS: u64 = 3600;
 
 // Chunk servers.
-/// The first message of a put or get, which holds its grant.
-pub const MAX_FIRST_MESSAGE_BYTES: usize = 16 * KIB as usize;
-/// First messages that have come in part, at one chunk server. Almost all come whole.
-pub const MAX_PARTIAL_FIRST_MESSAGES: usize = 1024;
-/// The head of a call to a chunk server, without its path.
-pub const MAX_CALL_HEADERS_BYTES: usize = 4 * KIB as usize;
-/// Bytes of chunks that may be on their way through one chunk server's memory in puts.
-pub const MAX_INGEST_BYTES_IN_FLIGHT: u64 = 256 * MIB;
-/// How many of these bytes one put may hold: two batches and the forward queue.
-pub const MAX_INGEST_BYTES_PER_STREAM: u64 = 8 * MIB;
-/// A small chunk counts for so many, because the call itself takes memory too.
-pub const MIN_INGEST_BYTES_PER_STREAM: u64 = 64 * KIB;
-/// Bytes that came before there was memory for them, from callers that do not ask first, as those of release 0.1. HTTP/2
-/// keeps them meanwhile.
-pub const MAX_EARLY_BYTES: u64 = 128 * MIB;
 /// Received slices are hashed and written in batches of this size.
 pub const INGEST_BATCH_BYTES: usize = MIB as usize;
-/// Messages of a put that may wait for the next node.
-pub const FORWARD_QUEUE_MESSAGES: usize = 16;
-/// How many further nodes a put may name.
-pub const MAX_FORWARD_NODES: usize = MAX_RECEIPTS_PER_CHUNK - 1;
-/// A stream on which nothing moves for this long is ended.
-pub const STREAM_IDLE_MS: u64 = 10_000;
 /// How long a node may delay the node before it. The time is multiplied by the number of nodes from there to
 /// the end of the list.
 pub const FORWARD_STALL_MS: u64 = 4_000;
-/// A whole stream may take this long, and another second for each MIN_STREAM_BYTES_PER_SEC.
-pub const STREAM_BASE_MS: u64 = 30_000;
-pub const MIN_STREAM_BYTES_PER_SEC: u64 = MIB;
-/// Reads of users that one chunk server serves at once. Each counts until its last byte was sent.
-pub const MAX_GET_STREAMS: usize = 256;
-/// Reads of other chunk servers that make copies. Users cannot take these places.
-pub const MAX_GETS_FOR_COPIES: usize = 64;
 /// Copies of repair that one chunk server pulls at once.
 pub const MAX_COPIES: usize = 8;
-/// Memory of a chunk server for chunks that it encodes or decodes. Each takes twice its length.
-pub const MAX_CODING_BYTES: u64 = 192 * MIB;
-const _: () = assert!(2 * MAX_SEALED_BYTES <= MAX_CODING_BYTES);
-/// The same while it serves users.
-pub const COPIES_BESIDE_USERS: usize = 2;
-/// Store calls that one chunk server runs at once; more wait.
-pub const MAX_BLOCKING_CALLS: usize = 64;
-pub const MAX_WAITING_BLOCKING_CALLS: usize = 4_096;
-/// PUT grants whose use a chunk server counts at once.
-pub const MAX_COUNTED_GRANTS: usize = 65_536;
 pub const MAX_FAULTS_PER_HEARTBEAT: usize = 256;
 /// Counts of refusals in one heartbeat. When half of them are in use, further addresses are counted together.
 pub const MAX_REFUSALS_PER_HEARTBEAT: usize = 128;
@@ -394,24 +326,12 @@ pub const MAX_REFUSALS_PER_HEARTBEAT: usize = 128;
 pub const MAX_MERGE_TRIES: usize = 4096;
 pub const MAX_FAULTS_WAITING: usize = 16_384;
 pub const MAX_INVENTORY_ENTRIES: u32 = 4_096;
-/// How many changes of its chunk index a node keeps in memory while its disk accepts no writes: about 200 MiB.
-pub const MAX_INDEX_ROWS_IN_MEMORY: usize = 1 << 20;
 /// Inventories that a leader waits for at once. Each answer may take 400 KB.
 pub const MAX_INVENTORIES_AT_ONCE: usize = 64;
 /// How many copies a leader has under way at once, however large the cluster is. There are also bounds for each
 /// node.
 pub const MAX_COPIES_UNDER_WAY: usize = 4_096;
 pub const HEARTBEAT_DEADLINE_MS: u64 = 3_000;
-
-/// Spans of traces that wait to be sent to a collector; more are dropped.
-pub const TRACE_QUEUE_SPANS: usize = 4_096;
-pub const TRACE_BATCH_SPANS: usize = 512;
-/// Size of a file with certificates for a collector. The one of a system has about 250 KB.
-pub const TRACE_PEM_BYTES: u64 = 4 << 20;
-/// How long a collector may take for a call, unless `OTEL_EXPORTER_OTLP_TIMEOUT` says otherwise.
-pub const TRACE_TIMEOUT_MS: u64 = 10_000;
-/// How long a collector may take for connection and TLS handshake.
-pub const TRACE_HANDSHAKE_MS: u64 = 5_000;
 
 // The audit log.
 /// One page of a search: records in the answer, their bytes, and records that were looked at.
@@ -454,8 +374,6 @@ pub const MAX_MULTIPARTS_OF_USER: u64 = 10_000;
 pub const MAX_SIGNED_BYTES: usize = 2 * MAX_HEADER_LIST_BYTES as usize;
 /// If what was signed is not longer than this, it goes along with the first call of its request, in a header.
 pub const MAX_SIGNED_ALONG_BYTES: usize = 4 * KIB as usize;
-/// Requests at one gateway that do this at the same time. Until the call is answered, nobody has proved whose they are.
-pub const MAX_UNPROVEN_REQUESTS: usize = 256;
 /// All that a form of a web page has beside the file. It is read before the signature can be checked.
 pub const MAX_FORM_BYTES: usize = 32 * 1024;
 /// How far the time of a signed request may be from that of the cluster.
@@ -514,8 +432,6 @@ pub const MAX_LINK_REQUESTS: u64 = 256;
 /// The content that all these requests share in memory, together with those for published files. Each has a little of its own
 /// beside it.
 pub const LINK_CONTENT_BYTES: u64 = 32 * MIB;
-/// The longest list of files at the end of a zip. It is in memory until the end.
-pub const MAX_ZIP_LIST_BYTES: usize = 4 * MIB as usize;
 
 // Published files.
 /// The data of a publication is sent and kept in pieces of this length: the digests of 2,048 blocks.
@@ -555,10 +471,6 @@ pub const MAX_RENAMED_PUBLICATIONS: usize = 64;
 pub const MAX_IPFS_REQUESTS: u64 = 256;
 /// Memory for what they and people with share links cannot do without: the entries of large folders, and the lists of zips.
 pub const STRANGERS_RESERVE_BYTES: u64 = 16 * MIB;
-/// How many of these requests may wait for content of other peers of IPFS.
-pub const MAX_FOREIGN_REQUESTS: u64 = 16;
-/// Blocks of other peers that one gateway keeps in memory, if it has a bridge.
-pub const FOREIGN_BLOCKS_BYTES: usize = 32 * MIB as usize;
 /// What a gateway has in memory of a file while it computes its CID.
 pub const PUBLISHING_BYTES: u64 = 8 * MIB;
 /// The largest file that a gateway publishes because its bucket wants it. The digests of its blocks have 64 MiB, and are in
@@ -566,8 +478,6 @@ pub const PUBLISHING_BYTES: u64 = 8 * MIB;
 pub const MAX_FILE_TO_PUBLISH_BYTES: u64 = 512 * GIB;
 /// Content that a gateway stores because somebody has pinned it, on its way to chunk servers.
 pub const PINNING_BYTES: u64 = 8 * MIB;
-/// Entries of a denylist. Each takes about 50 bytes of memory.
-pub const MAX_DENIED: usize = 1_000_000;
 
 // Chunk lengths by offset inside a version.
 pub const CHUNK_BYTES_FIRST: u64 = 4 * MIB;
@@ -603,12 +513,7 @@ const _: () = assert!(MAX_COMMANDS_PER_ENTRY <= 1 << 16);
 // The cluster's own commands always have room.
 const _: () = assert!(MAX_USER_REQUESTS * BYTES_PER_USER_REQUEST <= MAX_WAITING_BYTES / 4 * 3);
 const _: () = assert!(MAX_USER_REQUESTS <= MAX_WAITING_COMMANDS as u64 / 2);
-const _: () = assert!(
-    2 * INGEST_BATCH_BYTES as u64 + (FORWARD_QUEUE_MESSAGES * DATA_MESSAGE_BYTES) as u64
-        <= MAX_INGEST_BYTES_PER_STREAM
-);
 const _: () = assert!(MAX_INVENTORY_ENTRIES as usize * 128 <= MAX_GRPC_MESSAGE_BYTES);
-const _: () = assert!(COPIES_BESIDE_USERS > 0 && COPIES_BESIDE_USERS <= MAX_COPIES);
 const _: () = assert!(2 * TOKEN_LEEWAY_MS < ACCESS_TOKEN_MS && ACCESS_TOKEN_MS < SESSION_MS);
 const _: () = assert!(MAX_SESSIONS < MAX_CREDENTIALS);
 // A request that waits for memory always gets it from others, which then send what they have.

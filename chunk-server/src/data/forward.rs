@@ -9,7 +9,6 @@ use bytes::Bytes;
 use dfs_proto::put::FIRST_ANSWER;
 use dfs_proto::status::from_status;
 use dfs_proto::v1::{PutFailure, PutRequest, PutResponse, put_request::Part};
-use dfs_types::limits::FORWARD_QUEUE_MESSAGES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::StreamExt as _;
 use server_kit::request_id;
@@ -18,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::FORWARD_QUEUE_MESSAGES;
 use super::order::{NextNode, stream_deadline};
 use crate::peers::{PeerNode, Peers, within};
 use crate::telemetry;

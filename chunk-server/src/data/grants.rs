@@ -6,10 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use admission::DynamicThreshold;
 use chunk_format::grant::{Allows, Grant, GrantCall, GrantOp};
-use dfs_types::limits::MAX_COUNTED_GRANTS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, PrincipalId, RealmId};
 
 use crate::node::Node;
+
+/// PUT grants whose use a chunk server counts at once.
+const MAX_COUNTED_GRANTS: usize = 65_536;
 
 /// Between two looks for expired grants while there is no room.
 const LOOK_MS: u64 = 1_000;

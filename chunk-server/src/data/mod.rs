@@ -20,9 +20,7 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_data_server::ChunkData;
 use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
 use dfs_types::limits::{
-    COPIES_BESIDE_USERS, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_CODING_BYTES, MAX_COPIES,
-    MAX_EARLY_BYTES, MAX_GET_STREAMS, MAX_GETS_FOR_COPIES, MAX_INGEST_BYTES_IN_FLIGHT,
-    MAX_INGEST_BYTES_PER_STREAM, MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
+    DATA_MESSAGE_BYTES, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_COPIES, MAX_SEALED_BYTES, MIB,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::Instant;
@@ -34,6 +32,34 @@ use crate::blocking::BlockingPool;
 use crate::node::Node;
 use crate::peers::Peers;
 use grants::Grants;
+
+/// Bytes of chunks that may be on their way through one chunk server's memory in puts.
+pub(crate) const MAX_INGEST_BYTES_IN_FLIGHT: u64 = 256 * MIB;
+/// How many of these bytes one put may hold: two batches and the forward queue.
+const MAX_INGEST_BYTES_PER_STREAM: u64 = 8 * MIB;
+/// A small chunk counts for so many, because the call itself takes memory too.
+const MIN_INGEST_BYTES_PER_STREAM: u64 = 64 * KIB;
+/// Bytes that came before there was memory for them, from callers that do not ask first, as those of release 0.1. HTTP/2
+/// keeps them meanwhile.
+pub(crate) const MAX_EARLY_BYTES: u64 = 128 * MIB;
+/// Messages of a put that may wait for the next node.
+pub(crate) const FORWARD_QUEUE_MESSAGES: usize = 16;
+/// A stream on which nothing moves for this long is ended.
+pub(crate) const STREAM_IDLE_MS: u64 = 10_000;
+/// Reads of users that one chunk server serves at once. Each counts until its last byte was sent.
+pub(crate) const MAX_GET_STREAMS: usize = 256;
+/// Reads of other chunk servers that make copies. Users cannot take these places.
+const MAX_GETS_FOR_COPIES: usize = 64;
+/// Of [`MAX_COPIES`], so many run at once while users are served.
+const COPIES_BESIDE_USERS: usize = 2;
+/// Memory of a chunk server for chunks that it encodes or decodes. Each takes twice its length.
+const MAX_CODING_BYTES: u64 = 192 * MIB;
+const _: () = assert!(2 * MAX_SEALED_BYTES <= MAX_CODING_BYTES);
+const _: () = assert!(COPIES_BESIDE_USERS > 0 && COPIES_BESIDE_USERS <= MAX_COPIES);
+const _: () = assert!(
+    2 * INGEST_BATCH_BYTES as u64 + (FORWARD_QUEUE_MESSAGES * DATA_MESSAGE_BYTES) as u64
+        <= MAX_INGEST_BYTES_PER_STREAM
+);
 
 /// A stream on which no byte moved for this long is ended.
 pub const IDLE: Duration = Duration::from_millis(STREAM_IDLE_MS);

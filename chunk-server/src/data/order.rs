@@ -5,14 +5,19 @@ use std::time::Duration;
 use chunk_format::seal::plain_length;
 use dfs_proto::v1::{ForwardTo, PutHeader, StripePut};
 use dfs_types::limits::{
-    DATA_MESSAGE_BYTES, FORWARD_STALL_MS, MAX_FORWARD_NODES, MAX_SEALED_BYTES, MIN_STREAM_BYTES_PER_SEC,
-    STREAM_BASE_MS,
+    DATA_MESSAGE_BYTES, FORWARD_STALL_MS, MAX_RECEIPTS_PER_CHUNK, MAX_SEALED_BYTES, MIB,
 };
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use server_kit::request_id::RequestIdText;
 
 use crate::peers::PeerNode;
 use crate::store::ChunkKey;
+
+/// How many further nodes a put may name.
+const MAX_FORWARD_NODES: usize = MAX_RECEIPTS_PER_CHUNK - 1;
+/// A whole stream may take this long, and another second for each MIN_STREAM_BYTES_PER_SEC.
+const STREAM_BASE_MS: u64 = 30_000;
+const MIN_STREAM_BYTES_PER_SEC: u64 = MIB;
 
 /// A put's header with its fields read.
 #[derive(Clone, Debug)]

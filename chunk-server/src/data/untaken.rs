@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use admission::{Permit, holding};
 use bytes::Bytes;
-use dfs_types::limits::{RECALL_AFTER_MS, STREAM_IDLE_MS};
+use dfs_types::limits::RECALL_AFTER_MS;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::IDLE;
+use super::{IDLE, STREAM_IDLE_MS};
 
 /// How long a reader has for the rest when others need its place more. They do not wait longer than [`IDLE`] for it.
 const RETURN_MS: u64 = 7_000;

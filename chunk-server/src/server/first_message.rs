@@ -14,15 +14,20 @@ use admission::ConcurrencyLimiter;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
 use bytes::{Buf as _, BufMut as _, BytesMut};
-use dfs_types::limits::{
-    BODY_DEADLINE_MS, MAX_CALL_HEADERS_BYTES, MAX_FIRST_MESSAGE_BYTES, MAX_PARTIAL_FIRST_MESSAGES,
-};
+use dfs_types::limits::{BODY_DEADLINE_MS, KIB};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use transport::BodyLimits;
 
 use super::message_cuts::cut;
 use crate::peers::within;
+
+/// The first message of a put or get, which holds its grant.
+pub(crate) const MAX_FIRST_MESSAGE_BYTES: usize = 16 * KIB as usize;
+/// First messages that have come in part, at one chunk server. Almost all come whole.
+const MAX_PARTIAL_FIRST_MESSAGES: usize = 1024;
+/// The head of a call to a chunk server, without its path.
+const MAX_CALL_HEADERS_BYTES: usize = 4 * KIB as usize;
 
 /// gRPC puts this before each message: whether it is compressed, and its length.
 pub(super) const PREFIX_BYTES: usize = 5;

@@ -8,11 +8,10 @@ use axum::handler::Handler as _;
 use axum::response::Response;
 use dfs_proto::give::{answer, asked};
 use dfs_proto::v1::chunk_data_server::ChunkData as _;
-use dfs_types::limits::MAX_FIRST_MESSAGE_BYTES;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::first_message::PREFIX_BYTES;
+use super::first_message::{MAX_FIRST_MESSAGE_BYTES, PREFIX_BYTES};
 use crate::data::DataPlane;
 
 const GET: &str = "/dfs.v1.ChunkData/Get";

@@ -8,7 +8,7 @@ use chunk_format::seal::SealedChunk;
 use dfs_proto::status::from_status;
 use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::{ForwardTo, GetRequest, PutHeader, PutRequest, PutResponse, put_request::Part};
-use dfs_types::limits::{GIB, MAX_GET_STREAMS, MAX_INGEST_BYTES_IN_FLIGHT, MIB};
+use dfs_types::limits::{GIB, MIB};
 use dfs_types::{ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use tokio::task::JoinSet;
@@ -18,6 +18,7 @@ use tonic::transport::Channel;
 
 use super::cluster::{REALM, TestCluster, TestNode, chunk, sign};
 use super::control::copy_of;
+use crate::data::{MAX_GET_STREAMS, MAX_INGEST_BYTES_IN_FLIGHT};
 
 const GREEDY: PrincipalId = PrincipalId([0x66; 16]);
 const ANN: PrincipalId = PrincipalId([0xaa; 16]);

@@ -8,7 +8,7 @@ use dfs_proto::status::from_status;
 use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::{PutHeader, PutResponse};
 use dfs_types::ErrorCode;
-use dfs_types::limits::{INGEST_BATCH_BYTES, MAX_EARLY_BYTES, MAX_INGEST_BYTES_IN_FLIGHT};
+use dfs_types::limits::INGEST_BATCH_BYTES;
 use futures::StreamExt as _;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use super::cluster::{TestCluster, TestNode, chunk, messages};
-use crate::data::IDLE;
+use crate::data::{IDLE, MAX_EARLY_BYTES, MAX_INGEST_BYTES_IN_FLIGHT};
 
 /// A put whose caller has asked whether it may send the bytes, and sends none.
 struct Asked {

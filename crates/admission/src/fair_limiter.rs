@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dfs_types::limits::{MAX_WAITING_FOR_PLACES, RECALL_AFTER_MS};
+use dfs_types::limits::RECALL_AFTER_MS;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::fair_shares::{FairShares, Number};
 use crate::permit::{Permit, Source};
+
+/// The length of one limiter's queue.
+const MAX_QUEUED_PERMITS: usize = 4096;
 
 /// A cheap handle; clones share the capacity.
 #[derive(Clone)]
@@ -36,7 +39,7 @@ pub(crate) struct FairPermit {
 
 impl FairLimiter {
     pub fn new(capacity: u64, what: &'static str) -> Self {
-        let shares = FairShares::new(capacity, MAX_WAITING_FOR_PLACES);
+        let shares = FairShares::new(capacity, MAX_QUEUED_PERMITS);
         Self { shared: Arc::new(Mutex::new(Shared { shares, signals: BTreeMap::new() })), what }
     }
 

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use dfs_types::limits::MAX_INDEX_ROWS_IN_MEMORY;
-
 use super::{Index, IndexBatch, IndexError, IndexRow};
+
+/// How many changes of its chunk index a node keeps in memory while its disk accepts no writes: about 200 MiB.
+const MAX_INDEX_ROWS_IN_MEMORY: usize = 1 << 20;
 
 /// Rows that changed; none for those that were removed.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;

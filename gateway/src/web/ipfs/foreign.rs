@@ -3,13 +3,15 @@
 
 use admission::{FairLimiter, Permit};
 use dfs_client::DfsError;
-use dfs_types::limits::MAX_FOREIGN_REQUESTS;
 use http::request::Parts;
 use tokio::time::Instant;
 
 use crate::server::requests::PATIENCE;
 use crate::telemetry;
 use crate::web::strangers::network;
+
+/// How many requests for published files may wait for content of other peers of IPFS.
+const MAX_FOREIGN_REQUESTS: u64 = 16;
 
 pub struct Foreign(FairLimiter);
 

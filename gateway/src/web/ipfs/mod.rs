@@ -44,7 +44,7 @@ use axum::routing::get;
 use bytes::Bytes;
 use dfs_client::{DfsError, ErrorCode};
 use dfs_types::PrincipalId;
-use dfs_types::limits::FOREIGN_BLOCKS_BYTES;
+use dfs_types::limits::MIB;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LOCATION, CONTENT_SECURITY_POLICY,
     CONTENT_TYPE, LOCATION, X_CONTENT_TYPE_OPTIONS,
@@ -74,6 +74,9 @@ use crate::fault::Fault;
 use crate::server::requests::until_sent;
 use crate::signed::client_address;
 use crate::{Gateway, percent, telemetry};
+
+/// Blocks of other peers that one gateway keeps in memory, if it has a bridge.
+const FOREIGN_BLOCKS_BYTES: usize = 32 * MIB as usize;
 
 /// For connections, all who read published files are one user, who makes room for others first.
 const READERS: PrincipalId = PrincipalId([0xfc; 16]);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::{Client, DfsError, ErrorCode, ReadRange};
-use dfs_types::limits::{GATEWAY_FREE_BYTES, MAX_ZIP_LIST_BYTES};
+use dfs_types::limits::{GATEWAY_FREE_BYTES, MIB};
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_TYPE};
 use http::{HeaderValue, Method};
@@ -24,6 +24,8 @@ use crate::web::strangers::SharedMemory;
 use crate::web::written;
 use crate::{percent, telemetry};
 
+/// The longest list of files at the end of a zip. It is in memory until the end.
+const MAX_ZIP_LIST_BYTES: usize = 4 * MIB as usize;
 const MOST: u64 = MAX_ZIP_LIST_BYTES as u64;
 
 /// The files below a folder, and how they are called in the zip.
