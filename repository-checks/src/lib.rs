@@ -2,5 +2,6 @@
 //!
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
 //! - `documents.rs`: what the documents name and link to exists;
+//! - `limits.rs`: the page of overload limits has the values of the code. Its template is `src/limits.md`;
 //! - `image_context.rs`: images are built from every file that the sources include;
 //! - `kubernetes.rs`: the manifests say what the types of the Kubernetes API say.

@@ -5,4 +5,5 @@ mod documents;
 mod image_context;
 mod kubernetes;
 mod layers;
+mod limits;
 mod linked;
