@@ -1,12 +1,13 @@
 //! Starts the two ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
 
 mod proxies;
-mod requests;
+pub(crate) mod requests;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::FairLimiter;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -17,14 +18,14 @@ use dfs_client::v1::AdmitRequest;
 use dfs_client::{ChunkCache, Client, Config, Memory};
 use dfs_types::limits::{
     GATEWAY_CACHE_BYTES, GATEWAY_CONTENT_BYTES, GATEWAY_FREE_BYTES, GATEWAY_MEMORY_BYTES, GATEWAY_STALL_MS,
-    KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS,
-    MAX_UNPROVEN_REQUESTS, PINNING_BYTES, PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
+    KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS, PINNING_BYTES,
+    PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
 };
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
 use http::Method;
 use http::header::CONTENT_LENGTH;
-use server_kit::{GrpcMethods, Health, Places, Problem, Shutdown};
+use server_kit::{GrpcMethods, Health, Problem, Shutdown};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
@@ -37,6 +38,9 @@ use crate::cors::Remembered;
 use crate::s3::error::S3Error;
 use crate::web::ipfs::{self, Ipfs};
 use crate::{Behaviour, Gateway, publishing, s3, telemetry, web};
+
+/// Requests whose signature goes along with their first call, at once. Until it is answered, their caller is unauthenticated.
+const MAX_UNPROVEN_REQUESTS: usize = 256;
 
 /// The health component that waits for a metadata server.
 const CLUSTER: &str = "cluster";
@@ -135,12 +139,13 @@ impl Server {
             refused_body: Some(REFUSED_BODY),
             ..ServeOptions::default()
         };
-        let places = Places::new(MAX_GATEWAY_REQUESTS, "free request slot at this gateway");
+        let places = FairLimiter::new(MAX_GATEWAY_REQUESTS, "free request slot at this gateway");
         let s3_requests = Requests::new(places.clone(), |fault| S3Error::from(fault).into_response());
         let web_requests = Requests::new(places, |fault| Problem::from(fault).into_response());
-        let for_visitors = Places::new(MAX_LINK_REQUESTS, "free slot for share links at this gateway");
+        let for_visitors = FairLimiter::new(MAX_LINK_REQUESTS, "free slot for share links at this gateway");
         let link_requests = Requests::new(for_visitors, web::links::refuse);
-        let for_readers = Places::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
+        let for_readers =
+            FairLimiter::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
         let ipfs_requests = Requests::new(for_readers, ipfs::refuse);
         let s3_routes = observed(s3::router(gateway.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);

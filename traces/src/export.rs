@@ -5,7 +5,6 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dfs_types::limits::{TRACE_BATCH_SPANS, TRACE_QUEUE_SPANS, TRACE_TIMEOUT_MS};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_otlp::{RetryPolicy, SpanExporter as Otlp, WithExportConfig, WithTonicConfig};
@@ -20,8 +19,15 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::context::EXPORTING;
 use crate::sampler::{OnlyUserTraces, share};
 use crate::tls::Tls;
+
+/// Spans of traces that wait to be sent to a collector; more are dropped.
+const TRACE_QUEUE_SPANS: usize = 4_096;
+const TRACE_BATCH_SPANS: usize = 512;
+/// How long a collector may take for a call, unless `OTEL_EXPORTER_OTLP_TIMEOUT` says otherwise.
+const TRACE_TIMEOUT_MS: u64 = 10_000;
 
 /// Names the collector: `http://127.0.0.1:4317` (OTLP over gRPC), or `https://` with [`crate::CERTIFICATE`].
 pub const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
@@ -39,11 +45,6 @@ struct Started {
     provider: SdkTracerProvider,
     /// Lives as long as the process: the connection runs on it.
     _runtime: Runtime,
-}
-
-/// Whether this process sends traces.
-pub fn on() -> bool {
-    STARTED.get().is_some()
 }
 
 /// Starts sending and gives the layer that gathers spans; `None` unless [`ENDPOINT`] is set and not empty.
@@ -70,6 +71,7 @@ where
     if STARTED.set(started).is_err() {
         return Err("no traces: they were started twice".to_owned());
     }
+    EXPORTING.store(true, Ordering::Release);
     let ours = filter_fn(|of| {
         let (name, _) = of.target().split_once("::").unwrap_or((of.target(), ""));
         of.is_span() && OURS.contains(&name)

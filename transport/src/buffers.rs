@@ -9,11 +9,16 @@ use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
-use dfs_types::limits::{LARGE_BUFFER_BYTES, MAX_LARGE_BUFFERS};
+use dfs_types::limits::KIB;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::coop;
+
+/// A connection that moves much content reads or writes so many bytes with one call to the system, if it gets a large buffer.
+const LARGE_BUFFER_BYTES: usize = 256 * KIB as usize;
+/// The large buffers of all connections of one process.
+const MAX_LARGE_BUFFERS: usize = 32;
 
 /// One permit for each large buffer that this process may have.
 static LARGE_BUFFERS: Semaphore = Semaphore::const_new(MAX_LARGE_BUFFERS);
@@ -41,6 +46,7 @@ impl ReadAhead {
         Self { socket, buffers: &LARGE_BUFFERS, is_busy: false, ahead: None }
     }
 
+    #[cfg(feature = "server")]
     pub(crate) fn socket(&self) -> &TcpStream {
         &self.socket
     }
@@ -112,12 +118,14 @@ impl AsyncWrite for ReadAhead {
 }
 
 /// Decides how much TLS may encrypt at once for one connection. It keeps as much if the peer does not take it.
+#[cfg(feature = "server")]
 pub(crate) struct Batch {
     usual: usize,
     buffers: &'static Semaphore,
     large: Option<SemaphorePermit<'static>>,
 }
 
+#[cfg(feature = "server")]
 impl Batch {
     pub fn new(usual: usize) -> Self {
         Self { usual, buffers: &LARGE_BUFFERS, large: None }

@@ -18,19 +18,24 @@
 //! (see [`Connection::poll_may_read`]), because the windows of HTTP/2 would make the server keep 16 MiB for each connection.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll};
 
+use admission::network_of;
 use dfs_types::PrincipalId;
-use dfs_types::limits::MAX_STRANGER_BYTES;
+use dfs_types::limits::{HTTP2_MAX_FRAME_BYTES, KIB};
 use futures::task::AtomicWaker;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 use crate::answers::ConnectionHandle;
 use crate::listen::ListenLimits;
+
+/// Bytes that HTTP gets of a stranger's connection before a credential: one frame of data, which may begin with the grant
+/// for the rest, and the heads of some requests.
+const MAX_STRANGER_BYTES: usize = HTTP2_MAX_FRAME_BYTES as usize + 64 * KIB as usize;
 
 /// Says that a request has shown a valid credential, by the request's extensions: its connection keeps its place from
 /// now on. Does nothing for requests that came in some other way than through this crate.
@@ -402,19 +407,10 @@ impl Drop for OpenRequest {
     }
 }
 
-/// The owner of one IPv6 address has all addresses of its /64 network.
-pub fn network_of(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-        address => address,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::answers::counted;
-    use dfs_types::limits::ANSWER_BUFFER_BYTES;
+    use crate::answers::{ANSWER_BUFFER_BYTES, counted};
     use futures::FutureExt;
     use futures::future::poll_fn;
     use hyper::body::Bytes;
@@ -587,19 +583,6 @@ mod tests {
             assert_eq!(request.known().await, user(number));
         }
         assert_eq!(connection.user.get(), Some(&user(1)), "the connection counts for the first");
-    }
-
-    #[test]
-    fn one_network_of_ipv6_is_one_address() {
-        for (one, other, same) in [
-            ("2001:db8:0:1::1", "2001:db8:0:1:ffff::7", true),
-            ("2001:db8:0:1::1", "2001:db8:0:2::1", false),
-            ("::ffff:10.0.0.1", "10.0.0.1", true),
-            ("10.0.0.1", "10.0.0.2", false),
-        ] {
-            let networks = [one, other].map(|address| network_of(address.parse().unwrap()));
-            assert_eq!(networks[0] == networks[1], same, "{one} {other}");
-        }
     }
 
     /// HTTP/2 lets a caller send 16 MiB before anything reads them. The server also kept them for callers

@@ -11,6 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use admission::network_of;
 use dfs_types::limits;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -20,11 +21,15 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::buffers::{Batch, ReadAhead};
 use crate::certificate::Revoked;
-use crate::connections::{Connections, network_of};
+use crate::connections::Connections;
 use crate::error::TransportError;
 use crate::socket::Socket;
 use crate::stream::PeerStream;
 use crate::tls::Tls;
+
+/// TLS handshakes under way at once.
+const MAX_HANDSHAKES: usize = 1024;
+const HANDSHAKE_DEADLINE_MS: u64 = 5_000;
 
 /// Connections that may wait between their handshake and their first request.
 const READY_CONNECTIONS: usize = 64;
@@ -59,8 +64,8 @@ impl Default for ListenLimits {
             for_servers: limits::CONNECTIONS_FOR_SERVERS,
             strangers: limits::MAX_STRANGERS,
             strangers_per_address: limits::STRANGERS_PER_ADDRESS,
-            handshakes: limits::MAX_HANDSHAKES,
-            handshake: Duration::from_millis(limits::HANDSHAKE_DEADLINE_MS),
+            handshakes: MAX_HANDSHAKES,
+            handshake: Duration::from_millis(HANDSHAKE_DEADLINE_MS),
             tls_batch: 64 * limits::KIB as usize,
             answer_bytes: None,
         }

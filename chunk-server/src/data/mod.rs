@@ -15,17 +15,14 @@ mod untaken;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{ConcurrencyLimiter, FairLimiter, Permit};
 use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_data_server::ChunkData;
 use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
 use dfs_types::limits::{
-    COPIES_BESIDE_USERS, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_CODING_BYTES, MAX_COPIES,
-    MAX_EARLY_BYTES, MAX_GET_STREAMS, MAX_GETS_FOR_COPIES, MAX_INGEST_BYTES_IN_FLIGHT,
-    MAX_INGEST_BYTES_PER_STREAM, MIN_INGEST_BYTES_PER_STREAM, STREAM_IDLE_MS,
+    DATA_MESSAGE_BYTES, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_COPIES, MAX_SEALED_BYTES, MIB,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use server_kit::{Place, Places};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -35,6 +32,34 @@ use crate::blocking::BlockingPool;
 use crate::node::Node;
 use crate::peers::Peers;
 use grants::Grants;
+
+/// Bytes of chunks that may be on their way through one chunk server's memory in puts.
+pub(crate) const MAX_INGEST_BYTES_IN_FLIGHT: u64 = 256 * MIB;
+/// How many of these bytes one put may hold: two batches and the forward queue.
+const MAX_INGEST_BYTES_PER_STREAM: u64 = 8 * MIB;
+/// A small chunk counts for so many, because the call itself takes memory too.
+const MIN_INGEST_BYTES_PER_STREAM: u64 = 64 * KIB;
+/// Bytes that came before there was memory for them, from callers that do not ask first, as those of release 0.1. HTTP/2
+/// keeps them meanwhile.
+pub(crate) const MAX_EARLY_BYTES: u64 = 128 * MIB;
+/// Messages of a put that may wait for the next node.
+pub(crate) const FORWARD_QUEUE_MESSAGES: usize = 16;
+/// A stream on which nothing moves for this long is ended.
+pub(crate) const STREAM_IDLE_MS: u64 = 10_000;
+/// Reads of users that one chunk server serves at once. Each counts until its last byte was sent.
+pub(crate) const MAX_GET_STREAMS: usize = 256;
+/// Reads of other chunk servers that make copies. Users cannot take these places.
+const MAX_GETS_FOR_COPIES: usize = 64;
+/// Of [`MAX_COPIES`], so many run at once while users are served.
+const COPIES_BESIDE_USERS: usize = 2;
+/// Memory of a chunk server for chunks that it encodes or decodes. Each takes twice its length.
+const MAX_CODING_BYTES: u64 = 192 * MIB;
+const _: () = assert!(2 * MAX_SEALED_BYTES <= MAX_CODING_BYTES);
+const _: () = assert!(COPIES_BESIDE_USERS > 0 && COPIES_BESIDE_USERS <= MAX_COPIES);
+const _: () = assert!(
+    2 * INGEST_BATCH_BYTES as u64 + (FORWARD_QUEUE_MESSAGES * DATA_MESSAGE_BYTES) as u64
+        <= MAX_INGEST_BYTES_PER_STREAM
+);
 
 /// A stream on which no byte moved for this long is ended.
 pub const IDLE: Duration = Duration::from_millis(STREAM_IDLE_MS);
@@ -52,32 +77,16 @@ pub struct DataPlane {
     pub(crate) peers: Peers,
     grants: Arc<Grants>,
     /// KiB of memory for bytes on their way in, by the count of nodes behind.
-    memory: [Places; MEMORY_CLASSES],
+    memory: [FairLimiter; MEMORY_CLASSES],
     /// KiB for bytes that came before there was memory for them.
-    early: Places,
+    early: FairLimiter,
     /// KiB for chunks that are encoded or decoded. An encoder waits for the nodes of its shards, so it must not take the
     /// memory that they need.
-    coding: Places,
-    reads: Places,
+    coding: FairLimiter,
+    reads: FairLimiter,
     /// Repair has places of its own, so that users cannot hold it up.
-    reads_for_copies: Arc<Semaphore>,
-    copies: Arc<Semaphore>,
-}
-
-/// Held while a chunk is read.
-pub(crate) enum ReadPlace {
-    User(Place),
-    Copy { _place: OwnedSemaphorePermit },
-}
-
-impl ReadPlace {
-    /// Returns when others need the place more.
-    async fn recalled(&self) {
-        match self {
-            Self::User(place) => place.recalled().await,
-            Self::Copy { .. } => std::future::pending().await,
-        }
-    }
+    reads_for_copies: ConcurrencyLimiter,
+    copies: ConcurrencyLimiter,
 }
 
 impl DataPlane {
@@ -87,12 +96,18 @@ impl DataPlane {
             node,
             pool,
             peers,
-            memory: std::array::from_fn(|_| Places::new(CLASS_KIB, "memory for incoming chunks")),
-            early: Places::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
-            coding: Places::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
-            reads: Places::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
-            reads_for_copies: Arc::new(Semaphore::new(MAX_GETS_FOR_COPIES)),
-            copies: Arc::new(Semaphore::new(MAX_COPIES)),
+            memory: std::array::from_fn(|_| FairLimiter::new(CLASS_KIB, "memory for incoming chunks")),
+            early: FairLimiter::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
+            coding: FairLimiter::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
+            reads: FairLimiter::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
+            reads_for_copies: ConcurrencyLimiter::new(
+                MAX_GETS_FOR_COPIES,
+                "this node has no free slot for a read by another node now: retry later",
+            ),
+            copies: ConcurrencyLimiter::new(
+                MAX_COPIES,
+                "this node has no free slot for another replication now: retry later",
+            ),
         }
     }
 
@@ -109,10 +124,10 @@ impl DataPlane {
         caller: PrincipalId,
         sealed_length: u64,
         behind: usize,
-    ) -> Result<Place, DfsError> {
+    ) -> Result<Permit, DfsError> {
         let most = if behind == 0 { 2 * INGEST_BATCH_BYTES as u64 } else { MAX_INGEST_BYTES_PER_STREAM };
         let kib = sealed_length.clamp(MIN_INGEST_BYTES_PER_STREAM, most).div_ceil(KIB);
-        self.memory[behind.min(MEMORY_CLASSES - 1)].take(caller, kib, Instant::now() + IDLE).await
+        self.memory[behind.min(MEMORY_CLASSES - 1)].acquire(caller, kib, Instant::now() + IDLE).await
     }
 
     /// Memory for a chunk and its shards.
@@ -123,17 +138,17 @@ impl DataPlane {
         &self,
         caller: PrincipalId,
         sealed_length: u64,
-    ) -> Result<Place, DfsError> {
+    ) -> Result<Permit, DfsError> {
         shards::check_codec()?;
-        self.coding.take(caller, (2 * sealed_length).div_ceil(KIB), Instant::now() + IDLE).await
+        self.coding.acquire(caller, (2 * sealed_length).div_ceil(KIB), Instant::now() + IDLE).await
     }
 
     /// Counts the bytes of a put that did not wait until there is memory for them.
     ///
     /// # Errors
     /// `overloaded` if too many wait already. They are given back to the system when the call ends.
-    fn count_early(&self, caller: PrincipalId, sealed_length: u64) -> Result<Place, DfsError> {
-        self.early.try_take(caller, sealed_length.min(HTTP2_STREAM_WINDOW_BYTES.into()).div_ceil(KIB))
+    fn count_early(&self, caller: PrincipalId, sealed_length: u64) -> Result<Permit, DfsError> {
+        self.early.try_acquire(caller, sealed_length.min(HTTP2_STREAM_WINDOW_BYTES.into()).div_ceil(KIB))
     }
 
     /// A place among the copies that this node pulls at once. While users are served, each copy takes several places,
@@ -141,25 +156,16 @@ impl DataPlane {
     ///
     /// # Errors
     /// As for memory.
-    pub(crate) async fn reserve_copy(&self) -> Result<OwnedSemaphorePermit, DfsError> {
+    pub(crate) async fn reserve_copy(&self) -> Result<Permit, DfsError> {
         let places = if self.node.user_streams() > 0 { MAX_COPIES / COPIES_BESIDE_USERS } else { 1 };
-        permit(self.copies.clone(), places as u32, "free slot for another replication").await
+        self.copies.acquire(places as u32, Instant::now() + IDLE).await
     }
 
-    async fn reserve_read(&self, caller: PrincipalId) -> Result<ReadPlace, DfsError> {
-        if caller != PrincipalId::default() {
-            return Ok(ReadPlace::User(self.reads.take(caller, 1, Instant::now() + IDLE).await?));
-        }
-        let place = permit(self.reads_for_copies.clone(), 1, "free slot for a read by another node").await?;
-        Ok(ReadPlace::Copy { _place: place })
-    }
-}
-
-async fn permit(semaphore: Arc<Semaphore>, count: u32, what: &str) -> Result<OwnedSemaphorePermit, DfsError> {
-    match tokio::time::timeout(IDLE, semaphore.acquire_many_owned(count)).await {
-        Ok(permit) => Ok(permit.expect("these semaphores are never closed")),
-        Err(_) => {
-            Err(DfsError::new(ErrorCode::Overloaded, format!("this node has no {what} now: retry later")))
+    async fn reserve_read(&self, caller: PrincipalId) -> Result<Permit, DfsError> {
+        if caller == PrincipalId::default() {
+            self.reads_for_copies.acquire(1, Instant::now() + IDLE).await
+        } else {
+            self.reads.acquire(caller, 1, Instant::now() + IDLE).await
         }
     }
 }

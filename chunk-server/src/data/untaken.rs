@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Permit, holding};
 use bytes::Bytes;
-use dfs_types::limits::{RECALL_AFTER_MS, STREAM_IDLE_MS};
+use dfs_types::limits::RECALL_AFTER_MS;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-use transport::body::holding;
 
-use super::{IDLE, ReadPlace};
+use super::{IDLE, STREAM_IDLE_MS};
 
 /// How long a reader has for the rest when others need its place more. They do not wait longer than [`IDLE`] for it.
 const RETURN_MS: u64 = 7_000;
@@ -25,7 +25,7 @@ const _: () = assert!(RECALL_AFTER_MS + RETURN_MS < STREAM_IDLE_MS);
 pub(super) struct Untaken(Arc<Shared>);
 
 struct Shared {
-    place: ReadPlace,
+    place: Permit,
     waiting: watch::Sender<Waiting>,
 }
 
@@ -49,7 +49,7 @@ impl Drop for Slice {
 }
 
 impl Untaken {
-    pub fn new(place: ReadPlace) -> Self {
+    pub fn new(place: Permit) -> Self {
         let waiting = watch::Sender::new(Waiting { slices: 0, since: Instant::now() });
         Self(Arc::new(Shared { place, waiting }))
     }
@@ -100,21 +100,21 @@ impl Untaken {
 
 #[cfg(test)]
 mod tests {
+    use admission::FairLimiter;
     use dfs_types::PrincipalId;
-    use server_kit::Places;
 
     use super::*;
 
     const ANN: PrincipalId = PrincipalId([0xaa; 16]);
     const BOB: PrincipalId = PrincipalId([0xbb; 16]);
 
-    fn get(places: &Places) -> Untaken {
-        Untaken::new(ReadPlace::User(places.try_take(ANN, 1).unwrap()))
+    fn get(places: &FairLimiter) -> Untaken {
+        Untaken::new(places.try_acquire(ANN, 1).unwrap())
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_reader_may_be_slow_but_not_stand_still() {
-        let places = Places::new(1, "place");
+        let places = FairLimiter::new(1, "place");
         let untaken = get(&places);
         let slices = [1, 2, 3].map(|byte| untaken.count(Bytes::from(vec![byte; 9])));
         let slow = async {
@@ -131,15 +131,15 @@ mod tests {
         assert!(!untaken.all_taken().await);
         assert_eq!(begun.elapsed().as_secs(), IDLE.as_secs());
         drop(untaken);
-        assert!(places.try_take(BOB, 1).is_err(), "the place is free before the bytes are gone");
+        assert!(places.try_acquire(BOB, 1).is_err(), "the place is free before the bytes are gone");
         drop(left);
-        assert!(places.try_take(BOB, 1).is_ok());
+        assert!(places.try_acquire(BOB, 1).is_ok());
     }
 
     /// Others wait for a place for at most [`IDLE`], so it must be free before that.
     #[tokio::test(start_paused = true)]
     async fn a_place_that_others_need_comes_back_in_time() {
-        let places = Places::new(2, "place");
+        let places = FairLimiter::new(2, "place");
         let _older = get(&places);
         let newer = get(&places);
         let mut slices: Vec<_> = (0..20).map(|byte| newer.count(Bytes::from(vec![byte; 9]))).collect();
@@ -155,7 +155,7 @@ mod tests {
                 all = newer.all_taken() => assert!(!all),
             }
         };
-        let (place, ()) = tokio::join!(places.take(BOB, 1, Instant::now() + IDLE), dribbling);
+        let (place, ()) = tokio::join!(places.acquire(BOB, 1, Instant::now() + IDLE), dribbling);
         assert!(place.is_ok());
     }
 }

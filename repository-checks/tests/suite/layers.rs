@@ -17,10 +17,11 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
-    ("transport", 2, &["dfs-types"]),
+    ("admission", 1, &["dfs-types"]),
+    ("transport", 2, &["dfs-types", "admission"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &["dfs-types"]),
-    ("server-kit", 2, &["dfs-types", "traces"]),
+    ("server-kit", 2, &["dfs-types", "admission", "traces"]),
     // Only tests use it.
     ("test-requests", 2, &["dfs-types", "dfs-proto"]),
     (
@@ -38,6 +39,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "metadata-raft",
             "chunk-format",
             "s3-protocol",
+            "admission",
             "transport",
             "server-kit",
             "traces",
@@ -47,13 +49,13 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     (
         "chunk-server",
         3,
-        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "transport", "server-kit"],
+        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "server-kit"],
     ),
-    ("dfs-client", 3, &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "transport", "traces"]),
+    ("dfs-client", 3, &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "traces"]),
     // Only tests use it, those of the SDK too: see `FOR_TESTS`.
     ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
     // dfs-proto and transport: to call a bridge to IPFS.
-    ("ipfs-content", 4, &["dfs-types", "dfs-proto", "ipfs-format", "transport", "dfs-client"]),
+    ("ipfs-content", 4, &["dfs-types", "dfs-proto", "ipfs-format", "admission", "transport", "dfs-client"]),
     // Programs over the SDK, as a user's would be.
     // dfs-proto: a gateway reads the errors of a bridge to IPFS.
     (
@@ -65,6 +67,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "chunk-format",
             "ipfs-format",
             "s3-protocol",
+            "admission",
             "transport",
             "server-kit",
             "dfs-client",
@@ -74,7 +77,16 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     (
         "ipfs-bridge",
         5,
-        &["dfs-types", "dfs-proto", "transport", "server-kit", "dfs-client", "ipfs-format", "ipfs-content"],
+        &[
+            "dfs-types",
+            "dfs-proto",
+            "admission",
+            "transport",
+            "server-kit",
+            "dfs-client",
+            "ipfs-format",
+            "ipfs-content",
+        ],
     ),
     (
         "dfsctl",
@@ -247,7 +259,7 @@ fn the_table_itself_only_goes_downward() {
         for edge in *edges {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
-            let same_layer = [("dfs-proto", "dfs-types"), ("traces", "dfs-types")].contains(&(*name, *edge));
+            let same_layer = *edge == "dfs-types" && ["dfs-proto", "traces", "admission"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }
