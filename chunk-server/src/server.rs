@@ -263,7 +263,7 @@ fn start_workers(membership: Membership, pace: Pace) -> Workers {
     workers.start("heartbeat", Heartbeats::new(membership));
     workers.start("compaction", Compactor { node: node.clone(), pool: pool.clone(), pace: pace.clone() });
     workers.start("scrub", Scrubber::new(node, pool, pace, data_dir, scrub));
-    workers.start("metrics", http::MetricsUpkeep);
+    workers.start("metrics", server_kit::metrics::MetricsUpkeep);
     workers
 }
 

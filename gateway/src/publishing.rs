@@ -12,43 +12,26 @@ use dfs_client::{Client, DfsError, ErrorCode, FileRef, customer_key};
 use dfs_types::limits::{MAX_FILE_TO_PUBLISH_BYTES, PUBLISHING_BYTES};
 use ipfs_content::publish_file;
 use ipfs_format::Profile;
-use server_kit::Shutdown;
+use server_kit::{Backoff, Next, Work};
 
 /// How often a gateway asks if there was nothing to do.
 const LOOK: Duration = Duration::from_secs(2);
-/// The longest pause after failures in a row.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// Runs until the gateway stops. What is broken off then comes again.
-pub async fn run(client: Client, shutdown: Shutdown) {
-    let client = client.with_memory_bytes(PUBLISHING_BYTES);
-    let mut failures = 0u32;
-    loop {
-        let pause = tokio::select! {
-            () = shutdown.wait() => return,
-            done = publish_next(&client) => match done {
-                Ok(true) => {
-                    failures = 0;
-                    continue;
-                }
-                Ok(false) => {
-                    failures = 0;
-                    LOOK
-                }
-                Err(error) => {
-                    failures = failures.saturating_add(1);
-                    // An old cluster does not know the question, and a cluster that is away is in the log already.
-                    if failures == 1 && !error.is_retryable() && error.code != ErrorCode::Unimplemented {
-                        tracing::warn!(code = %error.code, error = %error.message, "a file was not published");
-                    }
-                    LOOK.saturating_mul(1 << failures.min(5)).min(LONGEST_PAUSE)
-                }
-            },
-        };
-        tokio::select! {
-            () = shutdown.wait() => return,
-            () = tokio::time::sleep(pause) => {}
-        }
+/// One unit publishes one file.
+pub struct Publisher(Client);
+
+impl Publisher {
+    pub fn new(client: &Client) -> Self {
+        Self(client.with_memory_bytes(PUBLISHING_BYTES))
+    }
+}
+
+impl Work for Publisher {
+    /// Long, because a failed try may have read a large file.
+    const BACKOFF: Backoff = Backoff { first: Duration::from_secs(4), longest: Duration::from_secs(60) };
+
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        Ok(if publish_next(&self.0).await? { Next::Now } else { Next::After(LOOK) })
     }
 }
 

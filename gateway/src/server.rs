@@ -24,7 +24,8 @@ use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
 use http::Method;
 use http::header::CONTENT_LENGTH;
-use server_kit::{GrpcMethods, Health, Places, Problem, Shutdown};
+use server_kit::metrics::MetricsUpkeep;
+use server_kit::{GrpcMethods, Health, Next, Places, Problem, Shutdown, Work, Workers};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
@@ -34,16 +35,17 @@ pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
 use crate::content::DOCUMENTS_BYTES;
 use crate::cors::Remembered;
+use crate::publishing::Publisher;
 use crate::s3::error::S3Error;
 use crate::web::ipfs::{self, Ipfs};
-use crate::{Behaviour, Gateway, publishing, s3, telemetry, web};
+use crate::{Behaviour, Gateway, s3, telemetry, web};
 
 /// The health component that waits for a metadata server.
 const CLUSTER: &str = "cluster";
 /// How often a gateway looks whether the cluster is there.
 const LOOK: Duration = Duration::from_secs(1);
-/// How often the samples of histograms are folded, if nobody reads the metrics.
-const UPKEEP: Duration = Duration::from_secs(60);
+/// How long workers may finish their unit when the gateway stops. A file that is cut off is published by another gateway.
+const WORKERS_GRACE: Duration = Duration::from_secs(1);
 /// Each connection reads so much ahead. It has room for the longest head.
 const READ_AHEAD: usize = 64 * KIB as usize;
 /// A client may go on for so long with a body that was refused.
@@ -90,6 +92,7 @@ pub struct Server {
     web: SocketAddr,
     health: Health,
     serving: JoinSet<()>,
+    workers: Workers,
 }
 
 impl Server {
@@ -157,9 +160,10 @@ impl Server {
                     .await?,
             );
         }
-        serving.spawn(publishing::run(client.clone(), shutdown.clone()));
-        serving.spawn(look_for_cluster(client, health.clone(), shutdown.clone()));
-        serving.spawn(keep_metrics_small(shutdown.clone()));
+        let workers = Workers::new(shutdown.token());
+        workers.start("publishing", Publisher::new(&client));
+        workers.start("readiness", ReadinessProbe { client, health: health.clone() });
+        workers.start("metrics", MetricsUpkeep);
         for (listener, routes) in [(for_s3, s3_routes), (for_web, web_routes)] {
             let routes = routes.layer(from_fn_with_state(
                 (setup.trusted_proxies.clone(), !setup.plain_http),
@@ -175,7 +179,7 @@ impl Server {
             );
         }
         tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
-        Ok(Self { s3, web, health, serving })
+        Ok(Self { s3, web, health, serving, workers })
     }
 
     /// The address for S3, with the port the system picked.
@@ -195,11 +199,16 @@ impl Server {
     /// Waits for the shutdown, and takes the server down.
     ///
     /// # Errors
-    /// If a port stops being served before.
-    pub async fn finished(mut self) -> Result<(), DfsError> {
-        while let Some(ended) = self.serving.join_next().await {
-            ended.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
-        }
+    /// If a port stops being served before, or a worker panics.
+    pub async fn finished(self) -> Result<(), DfsError> {
+        let Self { mut serving, workers, .. } = self;
+        let served = async {
+            while let Some(ended) = serving.join_next().await {
+                ended.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
+            }
+            Ok(())
+        };
+        tokio::try_join!(served, workers.supervise(WORKERS_GRACE))?;
         tracing::info!("stopped");
         Ok(())
     }
@@ -250,30 +259,20 @@ async fn stopping(shutdown: Shutdown, health: Health) {
 }
 
 /// Keeps saying whether the cluster is there. A request that shows nothing is refused, and that is an answer.
-async fn look_for_cluster(client: Client, health: Health, shutdown: Shutdown) {
-    loop {
-        match client.admit(AdmitRequest::default()).await {
-            Ok(_) => health.ready(CLUSTER),
-            Err(error) => {
-                tracing::debug!(%error, "no metadata server answers");
-                health.not_ready(CLUSTER, "no metadata server answers");
-            }
-        }
-        tokio::select! {
-            () = shutdown.wait() => return,
-            () = tokio::time::sleep(LOOK) => {}
-        }
-    }
+struct ReadinessProbe {
+    client: Client,
+    health: Health,
 }
 
-async fn keep_metrics_small(shutdown: Shutdown) {
-    loop {
-        tokio::select! {
-            () = shutdown.wait() => return,
-            () = tokio::time::sleep(UPKEEP) => {}
+impl Work for ReadinessProbe {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        match self.client.admit(AdmitRequest::default()).await {
+            Ok(_) => self.health.ready(CLUSTER),
+            Err(error) => {
+                tracing::debug!(%error, "no metadata server answers");
+                self.health.not_ready(CLUSTER, "no metadata server answers");
+            }
         }
-        if let Some(metrics) = server_kit::metrics::installed() {
-            metrics.upkeep();
-        }
+        Ok(Next::After(LOOK))
     }
 }

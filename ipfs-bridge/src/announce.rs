@@ -11,13 +11,15 @@ use cid::Cid;
 use cid::multihash::Multihash;
 use dfs_client::Client;
 use dfs_client::v1::PublishedRoot;
+use dfs_types::DfsError;
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use ipfs_content::Denylist;
 use ipfs_format::{Layout, Profile, RAW};
-use server_kit::Health;
+use server_kit::{Health, Next, Work};
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::network::Network;
 use crate::telemetry;
@@ -45,26 +47,56 @@ const PACE: Duration = Duration::from_millis(20);
 const MOST_ROOTS: usize = 200_000;
 const SHA2_256: u64 = 0x12;
 
-/// Runs until it is dropped. `newcomers` changes when somebody has come who may not have heard of anything yet. `announced`
-/// says how many roots others know.
-pub async fn announce(
+/// One unit handles one event: an announcement has ended, a peer has come, or the cluster is due to be polled.
+pub struct Announcer {
     client: Client,
-    denylist: Denylist,
     network: Network,
     health: Health,
-    mut newcomers: watch::Receiver<u64>,
+    newcomers: watch::Receiver<u64>,
     announced: Arc<AtomicU64>,
-) {
-    let (mut schedule, mut walk) = (Schedule::default(), Walk { denylist, ..Walk::default() });
-    let mut underway = FuturesUnordered::new();
-    let mut look = interval(LOOK);
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
+    schedule: Schedule,
+    walk: Walk,
+    /// Each yields its publication and CID, and whether a peer has heard it.
+    underway: FuturesUnordered<BoxFuture<'static, (u64, Cid, bool)>>,
+    poll: Interval,
+}
+
+impl Announcer {
+    /// `newcomers` changes when somebody has come who may not have heard of anything yet. `announced` says how many roots
+    /// others know.
+    pub fn new(
+        client: Client,
+        denylist: Denylist,
+        network: Network,
+        health: Health,
+        newcomers: watch::Receiver<u64>,
+        announced: Arc<AtomicU64>,
+    ) -> Self {
+        let (schedule, walk) = (Schedule::default(), Walk { denylist, ..Walk::default() });
+        let mut poll = interval(LOOK);
+        poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self {
+            client,
+            network,
+            health,
+            newcomers,
+            announced,
+            schedule,
+            walk,
+            underway: FuturesUnordered::new(),
+            poll,
+        }
+    }
+}
+
+impl Work for Announcer {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let Self { client, network, health, newcomers, announced, schedule, walk, underway, poll } = self;
         while underway.len() < AT_ONCE
             && let Some((publication, cid)) = schedule.next(Instant::now())
         {
             let network = network.clone();
-            underway.push(async move { (publication, cid, network.announce(&cid).await) });
+            underway.push(Box::pin(async move { (publication, cid, network.announce(&cid).await) }));
         }
         tokio::select! {
             Some((publication, cid, heard)) = underway.next(), if !underway.is_empty() => {
@@ -75,13 +107,14 @@ pub async fn announce(
                 }
             }
             Ok(()) = newcomers.changed() => schedule.again(Instant::now()),
-            _ = look.tick() => match walk.step(&client, &mut schedule).await {
+            _ = poll.tick() => match walk.step(client, schedule).await {
                 Ok(withdrawn) => {
                     health.ready(CLUSTER);
                     for cid in withdrawn {
                         network.withdraw(&cid).await;
                     }
                 }
+                // Not an error of the unit, because a backoff would hold up the announcements under way.
                 Err(error) => {
                     tracing::debug!(%error, "the cluster does not say what is published");
                     health.not_ready(CLUSTER, "no metadata server answers");
@@ -90,6 +123,7 @@ pub async fn announce(
         }
         announced.store(schedule.heard, Relaxed);
         telemetry::blocks(schedule.blocks);
+        Ok(Next::Now)
     }
 }
 

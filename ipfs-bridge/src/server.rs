@@ -20,12 +20,13 @@ use dfs_types::limits::{GATEWAY_CACHE_BYTES, MIB};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use ipfs_content::{Denylist, Published};
 use libp2p::{Multiaddr, PeerId};
-use server_kit::{GrpcHealth, GrpcMethods, Health, Problem, ServiceHealth, Shutdown};
+use server_kit::metrics::MetricsUpkeep;
+use server_kit::{GrpcHealth, GrpcMethods, Health, Problem, ServiceHealth, Shutdown, Workers};
 use tokio::task::JoinSet;
 use tonic::service::Routes;
 use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener, require_peer};
 
-use crate::announce::{CLUSTER, announce};
+use crate::announce::{Announcer, CLUSTER};
 use crate::bitswap::{Exchange, OwnBlocks};
 use crate::names::{self, Names};
 use crate::network::Network;
@@ -37,8 +38,8 @@ use crate::{identity, telemetry};
 const SERVICES: &[ServiceHealth] = &[ServiceHealth { name: "dfs.v1.Bridge", needs: &[] }];
 /// Content that is read from the cluster and not yet checked.
 const CONTENT_BYTES: u64 = 128 * MIB;
-/// How often the samples of histograms are folded, if nobody reads the metrics.
-const UPKEEP: Duration = Duration::from_secs(60);
+/// How long workers may finish their unit when the bridge stops.
+const WORKERS_GRACE: Duration = Duration::from_secs(2);
 
 /// Checked settings of one bridge.
 #[derive(Clone, Debug)]
@@ -66,6 +67,7 @@ pub struct Server {
     serving: JoinSet<()>,
     /// The tasks that end with the program.
     beside: JoinSet<()>,
+    workers: Workers,
 }
 
 /// What the cluster publishes, for other peers.
@@ -120,15 +122,17 @@ impl Server {
         let announced = Arc::new(AtomicU64::new(0));
         let mut beside = JoinSet::new();
         beside.spawn(node.run());
-        beside.spawn(announce(
+        let workers = Workers::new(shutdown.token());
+        let announcer = Announcer::new(
             client,
             denylist,
             network.clone(),
             health.clone(),
             newcomers,
             Arc::clone(&announced),
-        ));
-        beside.spawn(keep_metrics_small());
+        );
+        workers.start("announce", announcer);
+        workers.start("metrics", MetricsUpkeep);
 
         let own_id = network.own_id();
         let names = Names::new(network.clone(), dns)?;
@@ -146,7 +150,7 @@ impl Server {
         let options = ServeOptions { drain: setup.drain, ..ServeOptions::default() };
         serving.spawn(transport::serve(listener, routes, stopping(shutdown, health), options));
         tracing::info!(%address, peer = %own_id, "serving");
-        Ok(Self { address, own_id, peers_at, serving, beside })
+        Ok(Self { address, own_id, peers_at, serving, beside, workers })
     }
 
     /// The address for gateways, with the port the system picked.
@@ -163,21 +167,25 @@ impl Server {
     ///
     /// # Errors
     /// If a part of it has failed.
-    pub async fn finished(mut self) -> Result<(), DfsError> {
+    pub async fn finished(self) -> Result<(), DfsError> {
+        let Self { mut serving, mut beside, workers, .. } = self;
         let failed = |what: String| DfsError::new(ErrorCode::Internal, what);
-        loop {
-            tokio::select! {
-                ended = self.serving.join_next() => match ended {
-                    Some(ended) => ended.map_err(|error| failed(error.to_string()))?,
-                    None => break,
-                },
-                // They never end by themselves.
-                Some(_) = self.beside.join_next() => {
-                    return Err(failed("a part of the bridge has stopped: see the log".to_owned()));
+        let served = async {
+            loop {
+                tokio::select! {
+                    ended = serving.join_next() => match ended {
+                        Some(ended) => ended.map_err(|error| failed(error.to_string()))?,
+                        None => return Ok(()),
+                    },
+                    // They never end by themselves.
+                    Some(_) = beside.join_next() => {
+                        return Err(failed("a part of the bridge has stopped: see the log".to_owned()));
+                    }
                 }
             }
-        }
-        self.beside.shutdown().await;
+        };
+        tokio::try_join!(served, workers.supervise(WORKERS_GRACE))?;
+        beside.shutdown().await;
         tracing::info!("stopped");
         Ok(())
     }
@@ -219,15 +227,6 @@ async fn metrics_for_servers(request: Request) -> Response {
         Some(transport::PeerIdentity(Some(_))) => server_kit::metrics::response(),
         _ => Problem::new(ErrorCode::Unauthenticated, "only servers of the cluster may read metrics here")
             .into_response(),
-    }
-}
-
-async fn keep_metrics_small() {
-    loop {
-        tokio::time::sleep(UPKEEP).await;
-        if let Some(metrics) = server_kit::metrics::installed() {
-            metrics.upkeep();
-        }
     }
 }
 

@@ -89,7 +89,8 @@ fn changed(failed: dfs_client::DfsError, create: bool, from: &Path, to: &Path) -
 
 /// The options of the SDK for these attributes and tags.
 pub(crate) fn put_options(attributes: &Attributes, tags: &TagSet) -> Result<dfs_client::PutOptions> {
-    let tags = dfs_types::percent::query(tags.encoded()).ok_or_else(|| generic("the tags cannot be decoded"))?;
+    let tags =
+        dfs_types::percent::query(tags.encoded()).ok_or_else(|| generic("the tags cannot be decoded"))?;
     let tags = tags.into_iter().collect();
     let (content_type, user_metadata) = attributes::stored(attributes)?;
     Ok(dfs_client::PutOptions { content_type, user_metadata, tags, ..Default::default() })

@@ -42,4 +42,4 @@ pub use probe::Probe;
 pub use problem::Problem;
 pub use program::{ProgramSignals, ServerSettings};
 pub use shutdown::Shutdown;
-pub use worker::{Next, Work, WorkerStatus, Workers};
+pub use worker::{Backoff, Next, Work, WorkerStatus, Workers};

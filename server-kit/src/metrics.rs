@@ -10,6 +10,7 @@
 
 use std::fmt::Write;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
@@ -23,7 +24,7 @@ use futures::future::BoxFuture;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 
-use crate::{Problem, Shutdown};
+use crate::{Problem, Shutdown, Work, worker};
 
 /// Upper bounds of histograms whose name ends in `_seconds`.
 const SECONDS: &[f64] =
@@ -116,6 +117,20 @@ pub const COMMON: &[Metric] = &[
         "Time from a gRPC call to the head of its answer",
     ),
     Metric::new("fs_requests_in_flight", Gauge, &[], "REST and gRPC requests whose answer has not begun"),
+    Metric::new(
+        "fs_worker_runs_total",
+        Counter,
+        &["worker"],
+        "Units of background work done, idle polls included",
+    ),
+    Metric::new("fs_worker_errors_total", Counter, &["worker"], "Units of background work that failed"),
+    Metric::new(
+        "fs_worker_failing",
+        Gauge,
+        &["worker"],
+        "1 while the worker's last unit has failed or panicked",
+    ),
+    Metric::new("fs_worker_paused", Gauge, &["worker"], "1 while an operator has paused the worker"),
     Metric::new("process_resident_memory_bytes", Gauge, &[], "Resident memory of the process"),
     Metric::new("process_cpu_seconds_total", Counter, &[], "User and system CPU time of the process"),
     Metric::new("process_open_fds", Gauge, &[], "Open files, sockets among them"),
@@ -268,8 +283,8 @@ pub fn markdown(table: &[Metric]) -> String {
 }
 
 impl Metrics {
-    /// The exposition text. Also does the upkeep of histograms, so a server that is never scraped
-    /// should call [`Metrics::upkeep`] now and then.
+    /// The exposition text. Also does the upkeep of histograms, which [`MetricsUpkeep`] does
+    /// for a server that is never scraped.
     pub fn render(&self) -> String {
         self.handle.run_upkeep();
         let mut text = self.handle.render();
@@ -277,14 +292,21 @@ impl Metrics {
         text
     }
 
-    /// Folds the samples that wait in histograms; every minute or so keeps their memory small.
-    pub fn upkeep(&self) {
-        self.handle.run_upkeep();
-    }
-
     /// Answer for `GET /metrics`.
     pub fn response(&self) -> Response {
         ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], self.render()).into_response()
+    }
+}
+
+/// The worker that folds the samples waiting in histograms, which keeps their memory small if nobody scrapes.
+pub struct MetricsUpkeep;
+
+impl Work for MetricsUpkeep {
+    async fn step(&mut self) -> Result<worker::Next, DfsError> {
+        if let Some(metrics) = installed() {
+            metrics.handle.run_upkeep();
+        }
+        Ok(worker::Next::After(Duration::from_secs(60)))
     }
 }
 

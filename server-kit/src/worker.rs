@@ -1,7 +1,10 @@
-//! All background work has one shape: a name, one unit of work, and the time until the next unit. So every worker can be
-//! paused, woken, listed and stopped in the same way, and its errors are logged in one place.
+//! All background work has one shape: a name, one unit of work, and the time until the next unit. So every worker is
+//! listed, measured, paused and stopped in the same way, and its errors are logged in one place.
 //!
-//! A worker is stopped between two units. So a unit must be short, and it must have stored its result when it returns.
+//! A worker is paused and stopped between two units. So a unit must be short, and it must have stored its result when it
+//! returns.
+
+mod status;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -9,19 +12,18 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dfs_types::DfsError;
+use dfs_types::{DfsError, ErrorCode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use serde::Serialize;
-use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-/// Waits after the first error; doubled with each further one. Never for long, because what stops background work, such
-/// as a full disk or a lost majority, ends at a moment that nobody announces.
-const FIRST_RETRY: Duration = Duration::from_millis(500);
-const LONGEST_RETRY: Duration = Duration::from_secs(5);
+use self::status::Control;
+pub use self::status::{WorkerState, WorkerStatus};
+
+/// A paused worker that is not nudged finds out after this time that it was resumed.
+const PAUSE_POLL: Duration = Duration::from_secs(1);
 
 /// When the next unit is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,46 +37,42 @@ pub enum Next {
     Done,
 }
 
+/// The wait after the first error, which doubles with each further one up to the longest.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    pub first: Duration,
+    pub longest: Duration,
+}
+
 /// Something done over and over in the background.
 pub trait Work: Send + 'static {
-    /// One bounded unit. An error is logged, and the unit tried again after a growing wait.
+    /// Short by default, because what stops background work, such as a full disk or a lost quorum, ends at a moment that
+    /// nobody announces.
+    const BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), longest: Duration::from_secs(5) };
+
+    /// One bounded unit. An error is logged, and the unit tried again after the backoff.
     fn step(&mut self) -> impl Future<Output = Result<Next, DfsError>> + Send;
+
+    /// Takes the place of [`Work::step`] during a pause: finishes what is under way, and starts nothing. The worker counts as
+    /// paused once this returns something else than [`Next::Now`].
+    fn wind_down(&mut self) -> impl Future<Output = Result<Next, DfsError>> + Send {
+        std::future::ready(Ok(Next::Idle))
+    }
 }
 
 /// The work of any worker. So the code around it is compiled once, and not again for each worker.
 trait AnyWork: Send {
-    fn unit(&mut self) -> BoxFuture<'_, Result<Next, DfsError>>;
+    fn unit(&mut self, paused: bool) -> BoxFuture<'_, Result<Next, DfsError>>;
 }
 
 impl<W: Work> AnyWork for W {
-    fn unit(&mut self) -> BoxFuture<'_, Result<Next, DfsError>> {
-        Box::pin(self.step())
+    fn unit(&mut self, paused: bool) -> BoxFuture<'_, Result<Next, DfsError>> {
+        if paused { Box::pin(self.wind_down()) } else { Box::pin(self.step()) }
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WorkerState {
-    Working,
-    Waiting,
-    Paused,
-    /// A unit failed and is tried again after a wait.
-    Retrying,
-    /// A unit panicked; only a restart of the server helps.
-    Failed,
-    Done,
-}
-
-/// For listings.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct WorkerStatus {
-    pub name: String,
-    pub state: WorkerState,
-    /// Units done without an error.
-    pub units: u64,
-    pub errors: u64,
-    pub last_error: Option<String>,
-}
+/// Whether the worker of this name is paused.
+type PauseCheck = dyn Fn(&str) -> Result<bool, DfsError> + Send + Sync;
 
 /// All background work of a server. A cheap handle.
 #[derive(Clone)]
@@ -83,55 +81,62 @@ pub struct Workers {
 }
 
 struct Shared {
-    stop: CancellationToken,
+    signals: Signals,
     all: Mutex<BTreeMap<String, Arc<Control>>>,
     tasks: Mutex<JoinSet<()>>,
 }
 
-struct Control {
-    status: Mutex<WorkerStatus>,
-    paused: watch::Sender<bool>,
-    nudged: Notify,
+#[derive(Clone)]
+struct Signals {
+    stop: CancellationToken,
+    panicked: CancellationToken,
+    is_paused: Arc<PauseCheck>,
 }
 
 impl Workers {
-    /// Work ends when `stop` is cancelled; [`Workers::finish`] waits for it.
+    /// Work ends when `stop` is cancelled; [`Workers::finish`] waits for it. None of it can be paused.
     pub fn new(stop: CancellationToken) -> Self {
-        Self { shared: Arc::new(Shared { stop, all: Mutex::default(), tasks: Mutex::default() }) }
+        Self::pausable(stop, |_| Ok(false))
+    }
+
+    /// `is_paused` is asked before each unit, so the owner of the pauses keeps the only copy of them. If it fails, the unit
+    /// does not run. [`Workers::nudge`] makes a waiting worker ask at once.
+    pub fn pausable(
+        stop: CancellationToken,
+        is_paused: impl Fn(&str) -> Result<bool, DfsError> + Send + Sync + 'static,
+    ) -> Self {
+        let signals = Signals { stop, panicked: CancellationToken::new(), is_paused: Arc::new(is_paused) };
+        Self { shared: Arc::new(Shared { signals, all: Mutex::default(), tasks: Mutex::default() }) }
     }
 
     /// Starts `work` under a name of its own. A finished worker of that name is replaced.
     ///
     /// # Panics
     /// If a worker of that name is still at work: two of them would do it twice.
-    pub fn start(&self, name: &str, work: impl Work) {
-        self.start_any(name, Box::new(work));
+    pub fn start<W: Work>(&self, name: &str, work: W) {
+        self.start_any(name, Box::new(work), W::BACKOFF);
     }
 
-    fn start_any(&self, name: &str, work: Box<dyn AnyWork>) {
-        let status = WorkerStatus {
-            name: name.to_owned(),
-            state: WorkerState::Working,
-            units: 0,
-            errors: 0,
-            last_error: None,
-        };
-        let control = Arc::new(Control {
-            status: Mutex::new(status),
-            paused: watch::Sender::new(false),
-            nudged: Notify::new(),
-        });
+    fn start_any(&self, name: &str, work: Box<dyn AnyWork>, backoff: Backoff) {
+        let control = Arc::new(Control::new(name));
         let previous = lock(&self.shared.all).insert(name.to_owned(), Arc::clone(&control));
         let ended = |state| matches!(state, WorkerState::Done | WorkerState::Failed);
         assert!(
-            previous.is_none_or(|previous| ended(lock(&previous.status).state)),
+            previous.is_none_or(|previous| ended(previous.status().state)),
             "two workers are called {name}"
         );
-        lock(&self.shared.tasks).spawn(run(name.to_owned(), work, control, self.shared.stop.clone()));
+        lock(&self.shared.tasks).spawn(run(
+            name.to_owned(),
+            work,
+            backoff,
+            control,
+            self.shared.signals.clone(),
+        ));
     }
 
+    /// In the order of their names.
     pub fn statuses(&self) -> Vec<WorkerStatus> {
-        lock(&self.shared.all).values().map(|control| lock(&control.status).clone()).collect()
+        lock(&self.shared.all).values().map(|control| control.status()).collect()
     }
 
     /// Makes the worker's next unit due now. No effect on an unknown name.
@@ -141,73 +146,81 @@ impl Workers {
         }
     }
 
-    /// Stops the worker between units until it is resumed. Returns whether there is such a worker.
-    pub fn pause(&self, name: &str, paused: bool) -> bool {
-        let all = lock(&self.shared.all);
-        all.get(name).map(|control| control.paused.send_replace(paused)).is_some()
+    /// For workers without which the server must not go on: waits for the stop, and gives them `grace` to finish.
+    ///
+    /// # Errors
+    /// As soon as one of them has panicked.
+    pub async fn supervise(self, grace: Duration) -> Result<(), DfsError> {
+        let signals = &self.shared.signals;
+        if signals.panicked.run_until_cancelled(signals.stop.cancelled()).await.is_none() {
+            return Err(DfsError::new(ErrorCode::Internal, "a background worker panicked: see the log"));
+        }
+        self.finish(Instant::now() + grace).await;
+        Ok(())
     }
 
     /// Stops all workers: each finishes its unit, up to the deadline, after which it is cut off.
     pub async fn finish(&self, deadline: Instant) {
-        self.shared.stop.cancel();
+        self.shared.signals.stop.cancel();
         let mut tasks = std::mem::take(&mut *lock(&self.shared.tasks));
         let finished = timeout_at(deadline, async { while tasks.join_next().await.is_some() {} }).await;
         if finished.is_err() {
             tracing::warn!(workers = tasks.len(), "cutting off workers that did not finish");
             tasks.shutdown().await;
         }
+        for control in lock(&self.shared.all).values() {
+            control.set(WorkerState::Done);
+        }
     }
 }
 
-async fn run(name: String, mut work: Box<dyn AnyWork>, control: Arc<Control>, stop: CancellationToken) {
+async fn run(
+    name: String,
+    mut work: Box<dyn AnyWork>,
+    backoff: Backoff,
+    control: Arc<Control>,
+    signals: Signals,
+) {
     let mut failures = 0u32;
-    loop {
-        let mut resumed = control.paused.subscribe();
-        if *resumed.borrow() {
-            control.set(WorkerState::Paused);
-            tokio::select! {
-                () = stop.cancelled() => return control.set(WorkerState::Done),
-                _ = resumed.wait_for(|paused| !paused) => {}
-            }
-        }
-        if stop.is_cancelled() {
-            return control.set(WorkerState::Done);
-        }
-        control.set(WorkerState::Working);
-        let wait = match AssertUnwindSafe(work.unit()).catch_unwind().await {
+    while !signals.stop.is_cancelled() {
+        let mut paused = false;
+        let unit = async {
+            paused = (signals.is_paused)(&name)?;
+            control.began(paused);
+            work.unit(paused).await
+        };
+        let outcome = AssertUnwindSafe(unit).catch_unwind().await;
+        let wait = match outcome {
             Ok(Ok(next)) => {
                 failures = 0;
-                control.succeeded();
+                control.succeeded(paused, next);
                 match next {
                     Next::Now => {
                         // Lets others on this thread run between the units of a long job.
                         tokio::task::yield_now().await;
                         continue;
                     }
-                    Next::After(wait) => Some(wait),
-                    Next::Idle => None,
-                    Next::Done => return control.set(WorkerState::Done),
+                    Next::Done => break,
+                    Next::After(wait) => Some(if paused { wait.min(PAUSE_POLL) } else { wait }),
+                    Next::Idle => paused.then_some(PAUSE_POLL),
                 }
             }
             Ok(Err(error)) => {
-                let wait = FIRST_RETRY.saturating_mul(1 << failures.min(10)).min(LONGEST_RETRY);
+                let wait = backoff.first.saturating_mul(1 << failures.min(10)).min(backoff.longest);
                 failures = failures.saturating_add(1);
                 // The log mentions work that goes on failing less and less often.
                 if failures.is_power_of_two() {
                     tracing::warn!(worker = name, code = %error.code, %error, failures, "background work failed");
                 }
-                control.failed_once(error.to_string());
+                control.failed(&error.to_string(), WorkerState::Retrying);
                 Some(wait)
             }
             Err(_) => {
                 tracing::error!(worker = name, "background work panicked and stays off until a restart");
-                control.failed_once("panic".to_owned());
-                return control.set(WorkerState::Failed);
+                control.failed("panic", WorkerState::Failed);
+                return signals.panicked.cancel();
             }
         };
-        if failures == 0 {
-            control.set(WorkerState::Waiting);
-        }
         let due = async {
             match wait {
                 Some(wait) => sleep(wait).await,
@@ -215,28 +228,12 @@ async fn run(name: String, mut work: Box<dyn AnyWork>, control: Arc<Control>, st
             }
         };
         tokio::select! {
-            () = stop.cancelled() => {}
+            () = signals.stop.cancelled() => {}
             () = control.nudged.notified() => {}
             () = due => {}
         }
     }
-}
-
-impl Control {
-    fn set(&self, state: WorkerState) {
-        lock(&self.status).state = state;
-    }
-
-    fn succeeded(&self) {
-        lock(&self.status).units += 1;
-    }
-
-    fn failed_once(&self, error: String) {
-        let mut status = lock(&self.status);
-        status.state = WorkerState::Retrying;
-        status.errors += 1;
-        status.last_error = Some(error);
-    }
+    control.set(WorkerState::Done);
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -246,8 +243,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use dfs_types::ErrorCode;
-    use tokio::sync::mpsc;
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use tokio::sync::{mpsc, watch};
 
     /// A worker that gets the result of each unit of work from the test, and reports each unit.
     struct Obedient {
@@ -289,9 +286,10 @@ mod tests {
         let start = Instant::now();
         reports.recv().await.unwrap();
         reports.recv().await.unwrap();
-        assert_eq!(start.elapsed(), FIRST_RETRY);
+        assert_eq!(start.elapsed(), Obedient::BACKOFF.first);
         let status = workers.statuses().remove(0);
-        assert_eq!((status.units, status.errors, status.last_error.as_deref()), (3, 1, Some("disk")));
+        assert_eq!((status.runs, status.errors, status.last_error.as_str()), (3, 1, "disk"));
+        assert!(status.last_run_unix_ms > 0 && status.last_error_unix_ms > 0, "{status:?}");
         workers.finish(Instant::now() + Duration::from_secs(1)).await;
         assert_eq!(workers.statuses()[0].state, WorkerState::Done);
     }
@@ -312,20 +310,109 @@ mod tests {
         workers.finish(Instant::now() + Duration::from_secs(1)).await;
     }
 
+    /// Each step starts a task, and each unit of a pause finishes one.
+    struct Starter(Arc<AtomicU32>);
+
+    impl Work for Starter {
+        async fn step(&mut self) -> Result<Next, DfsError> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            Ok(Next::After(HOUR))
+        }
+
+        async fn wind_down(&mut self) -> Result<Next, DfsError> {
+            if self.0.load(Ordering::Relaxed) == 0 {
+                return Ok(Next::Idle);
+            }
+            sleep(HOUR).await;
+            self.0.fetch_sub(1, Ordering::Relaxed);
+            Ok(Next::Now)
+        }
+    }
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    fn pausable(at_first: Result<bool, DfsError>) -> (Workers, watch::Sender<Result<bool, DfsError>>) {
+        let (pause, is_paused) = watch::channel(at_first);
+        (Workers::pausable(CancellationToken::new(), move |_| is_paused.borrow().clone()), pause)
+    }
+
+    fn state_and_runs(workers: &Workers) -> (WorkerState, u64) {
+        let status = workers.statuses().remove(0);
+        (status.state, status.runs)
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_paused_worker_does_nothing_until_resumed() {
-        let workers = Workers::new(CancellationToken::new());
+        // Neither does one of which it is not known whether it is paused.
+        let (workers, pause) = pausable(Err(DfsError::new(ErrorCode::Io, "disk")));
         let (order, mut reports) = started(&workers);
-        assert!(workers.pause("w", true));
-        assert!(!workers.pause("nobody", true));
         order.send(Ok(Next::Now)).unwrap();
         order.send(Ok(Next::Now)).unwrap();
-        assert!(tokio::time::timeout(Duration::from_secs(600), reports.recv()).await.is_err());
-        assert_eq!(workers.statuses()[0].state, WorkerState::Paused);
-        workers.pause("w", false);
+        assert!(tokio::time::timeout(HOUR, reports.recv()).await.is_err());
+        assert_eq!(state_and_runs(&workers), (WorkerState::Retrying, 0));
+        pause.send(Ok(true)).unwrap();
+        assert!(tokio::time::timeout(HOUR, reports.recv()).await.is_err());
+        assert_eq!(state_and_runs(&workers), (WorkerState::Paused, 0));
+        pause.send(Ok(false)).unwrap();
         reports.recv().await.unwrap();
         reports.recv().await.unwrap();
         // The worker is in the middle of a unit that never ends by itself, so it is stopped at the deadline.
         workers.finish(Instant::now() + Duration::from_secs(1)).await;
+        assert_eq!(state_and_runs(&workers), (WorkerState::Done, 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_is_paused_once_what_it_started_has_ended() {
+        let ((workers, pause), under_way) = (pausable(Ok(false)), Arc::new(AtomicU32::new(0)));
+        workers.start("w", Starter(Arc::clone(&under_way)));
+        sleep(HOUR * 3 / 2).await;
+        assert_eq!(state_and_runs(&workers), (WorkerState::Waiting, 2));
+        pause.send(Ok(true)).unwrap();
+        workers.nudge("w");
+        sleep(HOUR * 3 / 2).await;
+        assert_eq!(
+            (state_and_runs(&workers), under_way.load(Ordering::Relaxed)),
+            ((WorkerState::Working, 2), 1)
+        );
+        sleep(HOUR).await;
+        assert_eq!(
+            (state_and_runs(&workers), under_way.load(Ordering::Relaxed)),
+            ((WorkerState::Paused, 2), 0)
+        );
+    }
+
+    /// Fails twice with a long text, and then panics.
+    struct Doomed(u32);
+
+    impl Work for Doomed {
+        const BACKOFF: Backoff = Backoff { first: HOUR, longest: Duration::from_secs(5400) };
+
+        async fn step(&mut self) -> Result<Next, DfsError> {
+            self.0 += 1;
+            assert!(self.0 < 3, "the third unit panics");
+            Err(DfsError::new(ErrorCode::Io, "€".repeat(1000)))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_worker_keeps_its_own_backoff_and_its_panic_reaches_the_supervisor() {
+        let (workers, start) = (Workers::new(CancellationToken::new()), Instant::now());
+        workers.start("w", Doomed(0));
+        sleep(HOUR / 2).await;
+        assert_eq!(workers.statuses()[0].last_error, "€".repeat(85));
+        assert_eq!(workers.clone().supervise(HOUR).await.unwrap_err().code, ErrorCode::Internal);
+        assert_eq!(start.elapsed(), HOUR * 5 / 2);
+        assert_eq!(state_and_runs(&workers), (WorkerState::Failed, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_supervisor_ends_with_the_stop() {
+        let stop = CancellationToken::new();
+        let workers = Workers::new(stop.clone());
+        workers.start("w", Starter(Arc::default()));
+        assert!(tokio::time::timeout(HOUR / 2, workers.clone().supervise(HOUR)).await.is_err());
+        stop.cancel();
+        workers.clone().supervise(HOUR).await.unwrap();
+        assert_eq!(state_and_runs(&workers), (WorkerState::Done, 1));
     }
 }

@@ -64,7 +64,10 @@ mod tests {
         let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let want = vec![pair("uploads", ""), pair("prefix", "a b&"), pair("x", "1=2")];
         assert_eq!(query("uploads&prefix=a+b%26&&x=1=2"), Some(want));
-        assert_eq!(query("cost+centre=a+b&c%2B%2B=1"), Some(vec![pair("cost centre", "a b"), pair("c++", "1")]));
+        assert_eq!(
+            query("cost+centre=a+b&c%2B%2B=1"),
+            Some(vec![pair("cost centre", "a b"), pair("c++", "1")])
+        );
         assert_eq!(query(""), Some(Vec::new()));
         assert_eq!(query("a=%"), None);
     }

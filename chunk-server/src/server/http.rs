@@ -1,8 +1,6 @@
 //! Reflection and `/metrics`. On the main port only servers of the cluster get them, because a chunk server knows no API
 //! keys. An operator can open a port of its own for `/metrics`, which asks for no credential.
 
-use std::time::Duration;
-
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware;
@@ -10,7 +8,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use dfs_proto::status::to_status;
 use dfs_types::{DfsError, ErrorCode};
-use server_kit::{Next, Problem, ServiceHealth, Work};
+use server_kit::{Problem, ServiceHealth};
 use transport::PeerIdentity;
 
 pub(super) fn metrics_for_servers() -> Router {
@@ -38,16 +36,4 @@ pub(super) fn reflection_for_servers(services: &'static [ServiceHealth]) -> Resu
             }
         },
     )))
-}
-
-/// Keeps the memory of histograms small on a server that nobody scrapes.
-pub(super) struct MetricsUpkeep;
-
-impl Work for MetricsUpkeep {
-    async fn step(&mut self) -> Result<Next, DfsError> {
-        if let Some(metrics) = server_kit::metrics::installed() {
-            metrics.upkeep();
-        }
-        Ok(Next::After(Duration::from_secs(60)))
-    }
 }

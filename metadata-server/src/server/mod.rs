@@ -20,13 +20,14 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_BODY_BYTES_IN_FLIGHT, MAX_KEY_QUESTIONS, MAX_WAITING_ANSWER_BYTES};
 use dfs_types::{Clock, DfsError, Entropy, ErrorCode, OsEntropy, PrincipalId, SystemClock};
 use metadata_core::query;
-use server_kit::{Health, Shutdown};
+use server_kit::metrics::MetricsUpkeep;
+use server_kit::{Health, Shutdown, Workers};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 use transport::{ChannelPool, Dialer, ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
 use self::router::{router, serve_metrics};
-use self::tasks::{leave, reread_master_keys, stopping, watch_consensus, watch_readiness};
+use self::tasks::{MasterKeyReload, leave, stopping, watch_consensus, watch_readiness};
 use crate::audit::Audit;
 use crate::audit::refusals::Refusal;
 use crate::audit::webhook::{self, Webhook};
@@ -40,7 +41,7 @@ use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::raft::{Consensus, RaftSettings};
-use crate::service::audit::{TickNotes, keep};
+use crate::service::audit::{AuditSync, TickNotes};
 use crate::service::login::{Attempts, Passwords};
 use crate::service::node_control::{NodeControl, RemoteNodes};
 use crate::service::{NodeKeyCache, Operations, Parts, Rebalancing, UserPlaces, needed_keys};
@@ -49,6 +50,8 @@ use crate::start_again::StartAgain;
 
 /// The health component that waits for a leader and for the cluster to be made.
 const CLUSTER: &str = "cluster";
+/// How long this member's workers may finish their unit when the server stops.
+const WORKERS_GRACE: Duration = Duration::from_secs(10);
 
 /// The parts of a server that tests replace with their own.
 pub struct Doors {
@@ -184,11 +187,14 @@ impl Server {
         let mut tasks = JoinSet::new();
         tasks.spawn(leave(asked.clone(), shutdown.clone(), consensus.clone(), health.clone()));
         tasks.spawn(watch_readiness(operations.clone(), health.clone(), shutdown.clone()));
-        tasks.spawn(reread_master_keys(operations.clone(), shutdown.clone()));
         tasks.spawn(needed_keys::record(operations.clone(), setup.data_dir, shutdown.clone()));
         tasks.spawn(rejoining);
         tasks.spawn(space::watch(space, shutdown.clone()));
-        tasks.spawn(keep(operations.clone(), shutdown.clone()));
+        let workers = Workers::new(shutdown.token());
+        workers.start("audit-sync", AuditSync(operations.clone()));
+        workers.start("key-reload", MasterKeyReload(operations.clone()));
+        workers.start("metrics", MetricsUpkeep);
+        tasks.spawn(workers.supervise(WORKERS_GRACE));
         tell_about_events(&operations, setup.audit.webhook, events);
         tasks.spawn(watch_consensus(consensus.clone(), health.clone(), shutdown.clone()));
         tasks.spawn(bootstrap::run(

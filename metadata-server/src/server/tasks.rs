@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use dfs_types::{DfsError, ErrorCode};
-use server_kit::{Health, Shutdown};
+use server_kit::{Health, Next, Shutdown, Work};
+use tokio::task::JoinError;
 
 use super::CLUSTER;
 use crate::raft::Consensus;
@@ -94,15 +95,16 @@ pub(super) async fn watch_readiness(
 }
 
 /// Reads the master key file again and again, so that a new generation needs no restart.
-pub(super) async fn reread_master_keys(operations: Operations, shutdown: Shutdown) -> Result<(), DfsError> {
-    loop {
-        tokio::select! {
-            () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(REREAD_INTERVAL) => {}
-        }
-        let operations = operations.clone();
+pub(super) struct MasterKeyReload(pub Operations);
+
+impl Work for MasterKeyReload {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let operations = self.0.clone();
         let read = tokio::task::spawn_blocking(move || operations.reread_master_keys()).await;
-        read.map_err(|panic| DfsError::new(ErrorCode::Internal, panic.to_string()))?;
+        if let Err(Ok(panic)) = read.map_err(JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
+        }
+        Ok(Next::After(REREAD_INTERVAL))
     }
 }
 

@@ -15,7 +15,7 @@ use metadata_core::access::{EVERYONE, STRANGER_NAME};
 use metadata_core::audit::End;
 use metadata_core::query;
 use prost::Message;
-use server_kit::Shutdown;
+use server_kit::{Backoff, Next, Work};
 use tokio::time::Instant;
 use transport::ChannelPool;
 
@@ -341,21 +341,20 @@ fn network_of(address: IpAddr) -> Bytes {
     bytes.slice(..length)
 }
 
-/// Keeps this member's audit log durable, until the server stops.
-pub async fn keep(operations: Operations, shutdown: Shutdown) -> Result<(), DfsError> {
-    loop {
-        tokio::select! {
-            () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(SECOND) => {}
+/// The worker that keeps this member's audit log durable.
+pub struct AuditSync(pub Operations);
+
+impl Work for AuditSync {
+    const BACKOFF: Backoff = Backoff { first: SECOND, longest: SECOND };
+
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let end = self.0.parts.audit.second().await.inspect_err(|error| {
+            tracing::error!(%error, "records of the last second could be lost in a power loss");
+        })?;
+        if let Err(error) = self.0.tell_end(end).await {
+            tracing::debug!(%error, "the end of the audit log will be reported later");
         }
-        match operations.parts.audit.second().await {
-            Ok(end) => {
-                if let Err(error) = operations.tell_end(end).await {
-                    tracing::debug!(%error, "the end of the audit log will be reported later");
-                }
-            }
-            Err(error) => tracing::error!(%error, "records of the last second could be lost in a power loss"),
-        }
+        Ok(Next::After(SECOND))
     }
 }
 
