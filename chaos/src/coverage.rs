@@ -61,6 +61,7 @@ const REPAIR: &[&str] = &[
     "copies-changed",
     "drain-and-remove",
     "orphans-collected",
+    "paused-workers",
     "read-only-disk",
     "rebalance",
     "remove-dead-node",

@@ -33,6 +33,7 @@ use crate::node::metadata_servers::MetadataServers;
 use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::node::scrub_state::ScrubStatus;
+use crate::node::workers::NodeWorkers;
 use crate::peers::{MAX_DATA_MESSAGE, Peers};
 use crate::store::segment::OpenReport;
 use crate::store::{ChunkStore, StoreError, StoreKind};
@@ -134,6 +135,7 @@ impl ChunkServer {
         let peers = Peers::new(Dialer::new(tls.clone()));
         let pool = BlockingPool::new();
         let data = DataPlane::new(node.clone(), pool.clone(), peers.clone());
+        let workers = NodeWorkers::default();
 
         let metrics = match &setup.metrics_listen {
             Some(listen) => Some(tokio::spawn(
@@ -153,7 +155,7 @@ impl ChunkServer {
         listener.on_refusal(move |from| refusals.of_connection(from));
         let serving = tokio::spawn(transport::serve(
             listener,
-            router(data, node.refusals.clone(), &health)?,
+            router(data, workers.clone(), node.refusals.clone(), &health)?,
             stopping(shutdown.clone(), health.clone(), node.clone()),
             ServeOptions::default(),
         ));
@@ -179,6 +181,7 @@ impl ChunkServer {
             pool,
             health: health.clone(),
             scrub,
+            workers,
             data_dir,
             formatted,
             format_empty: setup.format_empty,
@@ -204,10 +207,6 @@ impl ChunkServer {
 
     pub fn node(&self) -> &Arc<Node> {
         &self.node
-    }
-
-    pub fn workers(&self) -> &Workers {
-        &self.workers
     }
 
     /// Waits for the shutdown, and takes the server down.
@@ -256,8 +255,7 @@ fn open_data_dir(setup: &Setup, tls: &Tls, clock: &dyn Clock) -> Result<DataDir,
 }
 
 fn start_workers(membership: Membership, pace: Pace) -> Workers {
-    // They have a token of their own and not the shutdown's, because heartbeats go on while calls finish.
-    let workers = Workers::new(Default::default());
+    let workers = membership.workers.all.clone();
     let (node, pool) = (membership.node.clone(), membership.pool.clone());
     let (data_dir, scrub) = (membership.data_dir.clone(), membership.scrub.clone());
     workers.start("heartbeat", Heartbeats::new(membership));
@@ -267,8 +265,13 @@ fn start_workers(membership: Membership, pace: Pace) -> Workers {
     workers
 }
 
-fn router(data: DataPlane, refusals: Arc<Refusals>, health: &Health) -> Result<axum::Router, DfsError> {
-    let control = ChunkControlServer::new(ControlPlane::new(data.clone()))
+fn router(
+    data: DataPlane,
+    workers: NodeWorkers,
+    refusals: Arc<Refusals>,
+    health: &Health,
+) -> Result<axum::Router, DfsError> {
+    let control = ChunkControlServer::new(ControlPlane::new(data.clone(), workers))
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     let control = Routes::from(axum::Router::new()).add_service(control).into_axum_router();

@@ -206,7 +206,7 @@ impl Server {
             while let Some(ended) = serving.join_next().await {
                 ended.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
             }
-            Ok(())
+            Ok::<_, DfsError>(())
         };
         tokio::try_join!(served, workers.supervise(WORKERS_GRACE))?;
         tracing::info!("stopped");

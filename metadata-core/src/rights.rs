@@ -87,6 +87,8 @@ operations! {
     AllowNode: Administer,
     GetBalance: Observe,
     SetBalance: Administer,
+    ListWorkers: Administer,
+    SetWorker: Administer,
     ClusterStatus: Observe,
     ListMembers: Observe,
     AddMember: Administer,

@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// From below to above. Modules in one line may not use each other.
 const ORDER: &[&[&str]] = &[
-    &["telemetry", "keyring", "node_registry", "start_again"],
+    &["telemetry", "keyring", "node_registry", "start_again", "workers"],
     &["kv", "space"],
     &["audit"],
     &["raft"],

@@ -4,7 +4,7 @@
 //!
 //! - [`raft`], [`kv`]: consensus and storage; nothing above them knows how they work
 //! - [`service`]: the operations, which gRPC, REST and forwarded calls share
-//! - [`rest`]: the REST face; [`leader`]: background work of the leader
+//! - [`rest`]: the REST face; [`leader`]: background work of the leader; [`workers`]: which workers can be paused
 //! - [`node_registry`]: what the leader knows about chunk servers, below both
 //! - [`program`], [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
 //! - [`audit`]: this member's own audit log, and what tells about security events
@@ -28,3 +28,4 @@ pub mod service;
 pub mod space;
 pub mod start_again;
 pub mod telemetry;
+pub mod workers;

@@ -89,6 +89,8 @@ cases! {
     allow_node: AllowNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     get_balance: GetBalanceRequest, Whole, |t| {};
     set_balance: SetBalanceRequest, Admin, |t| { mutation: mutation(), paused: Some(false) };
+    list_workers: ListWorkersRequest, Admin, |t| {};
+    set_worker: SetWorkerRequest, Admin, |t| { mutation: mutation(), name: "repair".into(), paused: false };
     list_certificates: ListCertificatesRequest, Admin, |t| {};
     revoke_certificate: RevokeCertificateRequest, Admin, |t| {
         mutation: mutation(), certificate: Some(a_certificate())

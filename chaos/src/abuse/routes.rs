@@ -60,6 +60,8 @@ const ROUTES: &[Route] = &[
     ),
     ("GET /cluster", "/cluster", "", WHOLE),
     ("GET /cluster/members", "/cluster/members", "", WHOLE),
+    ("GET /cluster/workers", "/cluster/workers", "", ADMIN),
+    ("PUT /cluster/workers/{name}", "/cluster/workers/repair", r#"{"paused":false}"#, ADMIN),
     ("POST /commit_upload", "/commit_upload", r#"{"upload_id":"<upload>","chunks":[]}"#, OWNERS),
     ("GET /files", "/files?prefix=/photos/", "", READERS),
     ("POST /files", "/files", r#"{"path":"/photos/<new>"}"#, OWNERS),

@@ -78,6 +78,7 @@ mod traced;
 mod unmounted;
 mod upgrade;
 mod wire;
+mod workers;
 
 /// The argument of every scenario.
 pub struct Context {
@@ -192,6 +193,7 @@ pub const SCENARIOS: &[Scenario] = &[
     metadata_disk::METADATA_DISK_FULL,
     metrics::WALK,
     paused::PAUSED_LEADER,
+    workers::PAUSED_WORKERS,
     plain_gateway::PLAIN_GATEWAY,
     quotas::QUOTA_EDGE,
     reads::READS_SPREAD,

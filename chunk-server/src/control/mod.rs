@@ -17,8 +17,8 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::chunk_control_server::ChunkControl;
 use dfs_proto::v1::{
     ChunkKey as WireKey, CopyChunkRequest, CopyChunkResponse, DeleteChunksRequest, DeleteChunksResponse,
-    DescribeShardsResponse, InventoryRequest, InventoryResponse, ProbeRequest, ProbeResponse, SplitRequest,
-    SplitResponse, TouchRequest, TouchResponse,
+    DescribeShardsResponse, InventoryRequest, InventoryResponse, ProbeRequest, ProbeResponse,
+    ReportWorkersRequest, SplitRequest, SplitResponse, TouchRequest, TouchResponse, WorkerReport,
 };
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, ErrorCode};
@@ -28,6 +28,7 @@ use tracing::Instrument;
 use transport::{Role, require_peer};
 
 use crate::data::{DataPlane, log_refusal};
+use crate::node::workers::NodeWorkers;
 use crate::store::ChunkKey;
 
 /// Store calls that one order runs at once. Together they need few fsyncs.
@@ -37,11 +38,12 @@ const ORDER_CONCURRENCY: usize = 16;
 #[derive(Clone)]
 pub struct ControlPlane {
     data: DataPlane,
+    workers: NodeWorkers,
 }
 
 impl ControlPlane {
-    pub fn new(data: DataPlane) -> Self {
-        Self { data }
+    pub fn new(data: DataPlane, workers: NodeWorkers) -> Self {
+        Self { data, workers }
     }
 
     /// Admits the caller, runs one order, and logs how it ended.
@@ -107,6 +109,10 @@ impl ChunkControl for ControlPlane {
 
     async fn inventory(&self, request: Request<InventoryRequest>) -> Answer<InventoryResponse> {
         self.order("inventory", request, |request| inventory::inventory(&self.data, request)).await
+    }
+
+    async fn report_workers(&self, request: Request<ReportWorkersRequest>) -> Answer<WorkerReport> {
+        self.order("workers", request, |_| std::future::ready(Ok(self.workers.report()))).await
     }
 }
 

@@ -21,6 +21,7 @@ use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
 use super::scrub_state::ScrubStatus;
+use super::workers::NodeWorkers;
 use super::{disk_state, mounts, revoked};
 use crate::blocking::BlockingPool;
 use crate::peers::{Peers, within};
@@ -49,6 +50,7 @@ pub struct Membership {
     pub pool: BlockingPool,
     pub health: Health,
     pub scrub: ScrubStatus,
+    pub workers: NodeWorkers,
     pub data_dir: Arc<Mutex<DataDir>>,
     /// Whether the data directory is formatted.
     pub formatted: watch::Sender<bool>,
@@ -294,6 +296,7 @@ impl Heartbeats {
         }
         node.faults.reported(&faults);
         node.refusals.reported(&refusals);
+        self.membership.workers.follow(answer.paused_workers);
         self.learn_revoked(answer.revoked).await?;
         self.learn_members(answer.members).await;
         self.learn_founding(&answer.founding_id).await;

@@ -12,6 +12,7 @@ mod mounts;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
+pub mod workers;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};

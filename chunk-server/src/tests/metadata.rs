@@ -52,6 +52,7 @@ pub struct Told {
     pub certificates: BTreeMap<String, Fingerprint>,
     /// Addresses of the metadata servers.
     pub members: Vec<String>,
+    pub paused_workers: Vec<String>,
 }
 
 pub fn node_secret(node: &str) -> Secret<32> {
@@ -94,6 +95,10 @@ impl FakeMetadata {
         let revoked = &mut self.told.lock().unwrap().revoked;
         revoked.fingerprints.push(fingerprint.to_vec().into());
         revoked.position += 1;
+    }
+
+    pub fn pause_workers(&self, names: &[&str]) {
+        self.tell(|told| told.paused_workers = names.iter().map(|name| (*name).to_owned()).collect());
     }
 
     pub fn forget(&self, node: &str) {
@@ -179,9 +184,11 @@ impl Cluster for FakeMetadata {
         check_caller(&request, &request.get_ref().node_id)?;
         let request = request.into_inner();
         let (mut register_again, mut revoked, mut members) = (false, None, Vec::new());
+        let mut paused_workers = Vec::new();
         self.tell(|told| {
             revoked = Some(&told.revoked).filter(|all| all.position != request.revoked_position).cloned();
             members.clone_from(&told.members);
+            paused_workers.clone_from(&told.paused_workers);
             register_again = told.forgotten.contains(&request.node_id);
             told.forgotten.retain(|node| *node != request.node_id);
             told.faults.extend(request.faults.iter().cloned());
@@ -197,6 +204,7 @@ impl Cluster for FakeMetadata {
             redundancy: Some(Redundancy { chunks: 4, copies: 10, wanted_copies: 12 }),
             revoked,
             members,
+            paused_workers,
             founding_id: vec![0xf0; 16].into(),
         }))
     }

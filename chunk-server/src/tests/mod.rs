@@ -16,3 +16,4 @@ mod put_memory;
 mod rebuild;
 mod shards;
 mod untaken;
+mod workers;

@@ -89,6 +89,39 @@ impl Client {
         self.change(|mutation| v1::SetBalanceRequest { mutation: Some(mutation), paused, start_now }).await
     }
 
+    /// Admin: the background workers of the metadata servers and the chunk servers, or only those of one server or of one
+    /// name. A server that does not answer is listed without workers.
+    pub async fn workers(&self, server: Option<&str>, name: Option<&str>) -> Result<v1::ListWorkersResponse> {
+        let [server, name] = [server, name].map(|text| text.unwrap_or_default().to_owned());
+        self.ask(v1::ListWorkersRequest { server, name }).await
+    }
+
+    /// Admin: pauses a worker wherever it runs, or on one chunk server. The pause outlasts restarts and leaders, and has taken
+    /// effect when [`Self::workers`] says `paused`. `failed_precondition` for a worker on which the cluster depends.
+    pub async fn pause_worker(&self, name: &str, node_id: Option<&str>) -> Result<v1::CommitPosition> {
+        self.set_worker(name, node_id, true).await
+    }
+
+    /// Admin: ends the pause on one chunk server, or all pauses of this worker.
+    pub async fn resume_worker(&self, name: &str, node_id: Option<&str>) -> Result<v1::CommitPosition> {
+        self.set_worker(name, node_id, false).await
+    }
+
+    async fn set_worker(
+        &self,
+        name: &str,
+        node_id: Option<&str>,
+        paused: bool,
+    ) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetWorkerRequest {
+            mutation: Some(mutation),
+            name: name.to_owned(),
+            node_id: node_id.unwrap_or_default().to_owned(),
+            paused,
+        };
+        self.change(build).await
+    }
+
     pub async fn status(&self) -> Result<v1::ClusterStatusResponse> {
         self.ask(v1::ClusterStatusRequest {}).await
     }

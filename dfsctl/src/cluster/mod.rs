@@ -10,6 +10,7 @@ pub(crate) mod join;
 mod recover;
 mod restore;
 mod status;
+mod workers;
 
 use clap::Subcommand;
 use dfs_client::v1;
@@ -30,6 +31,7 @@ enum ClusterCommand {
     Status,
     Fsck(fsck::FsckArgs),
     Balance(balance::BalanceArgs),
+    Workers(workers::WorkersArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
     Recover(recover::RecoverArgs),
@@ -111,6 +113,7 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
     match args.command {
         ClusterCommand::Fsck(args) => fsck::run(args, context).await,
         ClusterCommand::Balance(args) => balance::run(args, &client, context).await,
+        ClusterCommand::Workers(args) => workers::run(args, &client, context).await,
         ClusterCommand::Backup(args) => backup::run(args, context).await,
         ClusterCommand::Restore(args) => restore::run(args, context).await,
         ClusterCommand::Recover(args) => recover::run(args, context).await,

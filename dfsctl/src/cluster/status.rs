@@ -3,7 +3,7 @@
 use dfs_client::{Client, ErrorCode, v1};
 use serde_json::{Value, json};
 
-use super::{level, member_json, members, public_access, recover};
+use super::{level, member_json, members, public_access, recover, workers};
 use crate::{CliError, Context, format, node, table};
 
 pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {
@@ -43,6 +43,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "feature_level": status.feature_level,
         "feature_level_supported": status.feature_level_supported,
         "public_access": !status.strangers_forbidden,
+        "paused_workers": workers::pauses_json(&status.paused_workers),
         "inconsistent_rows": status.inconsistent_count,
         "inconsistent": status.inconsistent.iter().map(inconsistent_json).collect::<Vec<_>>(),
         "recovery": status.recovery.as_ref().map(recover::recovery_json),
@@ -93,6 +94,7 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
     ];
     let recovery = status.recovery.as_ref().map(|open| recover::described(open, status.nodes.len()));
     let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
+    let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));
     format!(
         "{}\n\n{}\n\n{}{}",
         table::fields(head.map(|(name, says)| [name.to_owned(), says])),

@@ -32,6 +32,7 @@ mod forget_changes;
 mod forget_results;
 mod hash_rows;
 mod pause_rebalancing;
+mod pause_worker;
 mod publish;
 mod purge_chunks;
 mod purge_done;
@@ -245,6 +246,7 @@ operations! {
     HashRows => hash_rows,
     SettleChunks => settle_chunks,
     PauseRebalancing => pause_rebalancing,
+    PauseWorker => pause_worker,
     ScrubState => scrub_state,
   }
 }

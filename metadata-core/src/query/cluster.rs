@@ -15,6 +15,18 @@ pub fn cluster(kv: &dyn KvRead) -> Result<Option<v1::ClusterRow>, DfsError> {
     Ok(rows::get::<ClusterMeta>(kv, &Field)?)
 }
 
+/// The worker whose pause is that of rebalancing, and has a command of its own.
+pub const REBALANCE_WORKER: &str = "rebalance";
+
+/// The background workers that operators have paused.
+pub fn paused_workers(kv: &dyn KvRead) -> Result<Vec<v1::WorkerPause>, DfsError> {
+    let v1::ClusterRow { mut paused_workers, rebalancing_paused, .. } = cluster(kv)?.unwrap_or_default();
+    if rebalancing_paused {
+        paused_workers.push(v1::WorkerPause { name: REBALANCE_WORKER.to_owned(), node_id: String::new() });
+    }
+    Ok(paused_workers)
+}
+
 /// Cluster time in ms and the epoch floor. Both are zero in a blank state.
 pub fn clock(kv: &dyn KvRead) -> Result<v1::ClockRow, DfsError> {
     Ok(rows::get::<Clock>(kv, &Field)?.unwrap_or_default())

@@ -55,8 +55,8 @@ pub use chunks::{
     ChunkView, CopyView, WorstChunk, begins_page, chunk, chunk_of_version, lost_chunk, own_chunk, worst_chunk,
 };
 pub use cluster::{
-    applied, clock, cluster, compared_hash, counters, open_recovery, position_at, recovered_at, scrub,
-    state_hash,
+    REBALANCE_WORKER, applied, clock, cluster, compared_hash, counters, open_recovery, paused_workers,
+    position_at, recovered_at, scrub, state_hash,
 };
 pub(crate) use conversions::chunks_of_page;
 pub use conversions::{

@@ -143,6 +143,13 @@ fn must_wait(view: &StateView) -> Result<bool, DfsError> {
 }
 
 impl Work for AutoDrain {
+    /// Disks are not watched during a pause, so each gets a whole period after it.
+    async fn wind_down(&mut self) -> Result<Next, DfsError> {
+        self.disks.clear();
+        self.dry_run = None;
+        Ok(Next::Idle)
+    }
+
     async fn step(&mut self) -> Result<Next, DfsError> {
         let (began, now) = (Instant::now(), self.operations.now());
         let view = self.operations.parts.consensus.local_view()?;

@@ -41,11 +41,14 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::DEFAULT_DEADLINE_MS;
 use dfs_types::{DfsError, ErrorCode};
 use futures::future::BoxFuture;
-use server_kit::{Next, Work, Workers};
+use metadata_core::query;
+use server_kit::{Backoff, Next, Work, Workers};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::raft::Consensus;
 use crate::service::Operations;
+use crate::workers::LEADER;
 
 /// The default of [`Timing::state_scrub_interval_ms`].
 pub const STATE_SCRUB_INTERVAL_MS: u64 = 60_000;
@@ -127,14 +130,18 @@ pub async fn run(operations: Operations, timing: Timing, stop: CancellationToken
                 // The first call tries again; until then no node is known.
                 tracing::error!(code = %error.code, %error, "cannot read the nodes");
             }
-            let workers = Workers::new(CancellationToken::new());
+            let consensus = operations.parts.consensus.clone();
+            let workers =
+                Workers::pausable(CancellationToken::new(), move |name| is_paused(&consensus, name));
             start(&operations, timing, now.term, &workers);
+            *operations.parts.workers.leader() = Some(workers.clone());
             // Another term means another leadership, even if this server won it again.
             let ended = leadership.wait_for(|later| !later.leading || later.term != now.term);
             let end = tokio::select! {
                 () = stop.cancelled() => true,
                 ended = ended => ended.is_err(),
             };
+            *operations.parts.workers.leader() = None;
             workers.finish(Instant::now() + FINISH_LIMIT).await;
             tracing::info!(term = now.term, "not leading any more");
             if end {
@@ -147,6 +154,14 @@ pub async fn run(operations: Operations, timing: Timing, stop: CancellationToken
             }
         }
     }
+}
+
+/// The state has all that earlier leaders committed, so a new leader runs no unit of a paused worker.
+fn is_paused(consensus: &Consensus, name: &str) -> Result<bool, DfsError> {
+    if !LEADER.pausable.contains(&name) {
+        return Ok(false);
+    }
+    Ok(query::paused_workers(&consensus.local_view()?)?.iter().any(|pause| pause.name == name))
 }
 
 /// Starts workers that go past inconsistent rows. Otherwise a worker would meet the same row again and again, and would
@@ -168,6 +183,12 @@ struct GoesPast<W> {
 }
 
 impl<W: Work> Work for GoesPast<W> {
+    const BACKOFF: Backoff = W::BACKOFF;
+
+    fn wind_down(&mut self) -> impl Future<Output = Result<Next, DfsError>> + Send {
+        self.work.wind_down()
+    }
+
     async fn step(&mut self) -> Result<Next, DfsError> {
         match self.work.step().await {
             Err(error) if error.code == ErrorCode::Inconsistent && !error.row.is_empty() => {
@@ -206,18 +227,18 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     let pace = copying::Pace::new(timing.repair_bytes_per_second);
     workers.start("repair", repair::Repair::new(operations.clone(), timing, term, pace.clone()));
     workers.start("recode", recode::Recode::new(operations.clone(), timing, term, pace.clone()));
-    workers.start("stray shards", stray_shards::StrayShardCheck::new(operations.clone(), timing, term));
+    workers.start("stray-shards", stray_shards::StrayShardCheck::new(operations.clone(), timing, term));
     let mover = || moving::Mover::new(operations.clone(), timing, term, pace.clone());
-    workers.start("domain balance", domain_balance::DomainBalance::new(mover()));
-    workers.start("rebalance", rebalance::Rebalance::new(mover()));
-    workers.start("lost chunks", lost_chunks::LostChunks::new(operations.clone(), timing, term));
+    workers.start("domain-balance", domain_balance::DomainBalance::new(mover()));
+    workers.start(query::REBALANCE_WORKER, rebalance::Rebalance::new(mover()));
+    workers.start("lost-chunks", lost_chunks::LostChunks::new(operations.clone(), timing, term));
     workers.start("trim", trim::Trim::new(operations.clone(), timing));
     workers.start("convert", convert::Convert::new(operations.clone(), timing));
     workers.start("lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
     workers.start("tickets", tickets::Tickets::new(operations.clone(), timing, term));
     workers.start("inventory", inventory::Inventory::new(operations.clone(), timing));
     if timing.auto_drain_ms > 0 {
-        workers.start("auto drain", auto_drain::AutoDrain::new(operations.clone(), timing));
+        workers.start("auto-drain", auto_drain::AutoDrain::new(operations.clone(), timing));
     }
     workers.start("census", census::CensusWalk::new(operations.clone(), timing));
     workers.start("reservations", housekeeping::EndedUploads::new(operations.clone(), timing));
@@ -229,12 +250,12 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     chore!(workers, "uploads", operations, timing, housekeeping::end_uploads);
     chore!(workers, "versions", operations, timing, housekeeping::purge_versions);
     chore!(workers, "floor", operations, timing, housekeeping::raise_floor);
-    chore!(workers, "master key", operations, timing, rewrap::step);
-    chore!(workers, "signing keys", operations, timing, signing_keys::step);
+    chore!(workers, "master-key", operations, timing, rewrap::step);
+    chore!(workers, "signing-keys", operations, timing, signing_keys::step);
     chore!(workers, "usage", operations, timing, usage::step);
     chore!(workers, "results", operations, timing, housekeeping::forget_results);
     chore!(workers, "changes", operations, timing, housekeeping::forget_changes);
-    chore!(workers, "scrub", operations, timing, scrub::step);
+    chore!(workers, "state-scrub", operations, timing, scrub::step);
     chore!(workers, "rebuild", operations, timing, rebuild::step);
     chore!(workers, "gauges", operations, timing, measure);
 }

@@ -125,6 +125,11 @@ impl Rebalance {
 }
 
 impl Work for Rebalance {
+    /// A step moves nothing during a pause (`balance::hold`). It still trims the last round, and keeps the gauges current.
+    async fn wind_down(&mut self) -> Result<Next, DfsError> {
+        self.step().await
+    }
+
     async fn step(&mut self) -> Result<Next, DfsError> {
         let (began, operations, timing) = (Instant::now(), self.mover.operations.clone(), self.mover.timing);
         let backoff = Next::After(Duration::from_millis(timing.background_ms.saturating_mul(BACKOFF_PAUSES)));

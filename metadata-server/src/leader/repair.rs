@@ -181,6 +181,26 @@ impl Repair {
         asks
     }
 
+    /// Waits for a task to end until `patience`, and for further ones until `next_plan`.
+    async fn collect(&mut self, patience: Instant, next_plan: Instant) -> Result<Next, DfsError> {
+        let mut done = Vec::new();
+        while done.len() < MAX_CHUNKS_PER_BACKGROUND_COMMAND {
+            let until = if done.is_empty() { patience } else { next_plan };
+            match timeout_at(until, self.under_way.join_next()).await {
+                Ok(Some(Ok(ended))) => done.push(ended),
+                // One that was cancelled ended with the whole program.
+                Ok(Some(Err(error))) => {
+                    if let Ok(panic) = error.try_into_panic() {
+                        std::panic::resume_unwind(panic);
+                    }
+                }
+                Ok(None) | Err(_) => break,
+            }
+        }
+        self.finish(done).await?;
+        Ok(Next::Now)
+    }
+
     /// Notes what ended, and commits the copies that were made.
     async fn finish(&mut self, done: Vec<Done>) -> Result<(), DfsError> {
         let now = self.operations.now();
@@ -241,22 +261,16 @@ impl Work for Repair {
         // If nothing could be begun, another plan is worth while once something ended, or further down the list.
         let idle = Duration::from_millis(self.timing.background_ms) / if more { WALKS_PER_PAUSE } else { 1 };
         let patience = if started == 0 { next_plan.max(began + idle) } else { next_plan };
-        let mut done = Vec::new();
-        while done.len() < MAX_CHUNKS_PER_BACKGROUND_COMMAND {
-            let until = if done.is_empty() { patience } else { next_plan };
-            match timeout_at(until, self.under_way.join_next()).await {
-                Ok(Some(Ok(ended))) => done.push(ended),
-                // One that was cancelled ended with the whole program.
-                Ok(Some(Err(error))) => {
-                    if let Ok(panic) = error.try_into_panic() {
-                        std::panic::resume_unwind(panic);
-                    }
-                }
-                Ok(None) | Err(_) => break,
-            }
+        self.collect(patience, next_plan).await
+    }
+
+    /// Lists the copies that were under way, which would otherwise be orphans.
+    async fn wind_down(&mut self) -> Result<Next, DfsError> {
+        if self.under_way.is_empty() {
+            return Ok(Next::Idle);
         }
-        self.finish(done).await?;
-        Ok(Next::Now)
+        let until = Instant::now() + Duration::from_millis(self.timing.background_ms);
+        self.collect(until, until).await
     }
 }
 

@@ -13,7 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
-use super::{Rest, buckets, cluster, docs, files, guard, links, login, quotas, uploads, users};
+use super::{Rest, buckets, cluster, docs, files, guard, links, login, quotas, uploads, users, workers};
 
 const INTRODUCTION: &str = "\
 Metadata of a Distribute cluster over REST: names, versions, uploads, nodes. Content goes between clients and chunk servers, \
@@ -83,6 +83,8 @@ pub(super) fn parts() -> Parts {
         .routes(routes!(cluster::get_node))
         .routes(routes!(cluster::cluster_status))
         .routes(routes!(cluster::list_members))
+        .routes(routes!(workers::list_workers))
+        .routes(routes!(workers::set_worker))
         .routes(routes!(cluster::whoami))
         .routes(routes!(users::list_users, users::create_user))
         .routes(routes!(users::get_user, users::set_user, users::remove_user))

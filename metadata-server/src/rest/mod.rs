@@ -27,6 +27,7 @@ mod shapes;
 pub mod time;
 mod uploads;
 mod users;
+mod workers;
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, HeaderName};

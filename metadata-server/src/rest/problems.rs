@@ -113,6 +113,8 @@ sets! {
     /// Looks at a file.
     OfFileLook: false, &[], [InvalidName, NotFound, BucketNotFound, VersionMismatch];
     OfNodeLook: false, &[], [NodeNotFound];
+    OfWorkerLook: false, &[], [NotFound, NodeNotFound, Unimplemented];
+    OfWorkerChange: true, CHANGES, [InvalidName, NotFound, NodeNotFound, FailedPrecondition, Unimplemented];
     OfChunkLook: false, &[], [InvalidName, ChunkNotFound, NotFound, BucketNotFound];
     OfUploadLook: false, &[], [UploadNotFound];
     OfUploadAbort: false, CHANGES, [UploadNotFound];

@@ -47,6 +47,7 @@ use crate::service::node_control::{NodeControl, RemoteNodes};
 use crate::service::{NodeKeyCache, Operations, Parts, Rebalancing, UserPlaces, needed_keys};
 use crate::space::{self, Space};
 use crate::start_again::StartAgain;
+use crate::workers::LocalWorkers;
 
 /// The health component that waits for a leader and for the cluster to be made.
 const CLUSTER: &str = "cluster";
@@ -141,6 +142,7 @@ impl Server {
                 setup.timing.rebalance_delay_ms,
                 setup.timing.repair_bytes_per_second,
             ),
+            workers: LocalWorkers::new(Workers::new(shutdown.token())),
             waiting: WaitingServers::default(),
             certificates: ShownCertificates::default(),
             liveness: setup.liveness,
@@ -190,7 +192,7 @@ impl Server {
         tasks.spawn(needed_keys::record(operations.clone(), setup.data_dir, shutdown.clone()));
         tasks.spawn(rejoining);
         tasks.spawn(space::watch(space, shutdown.clone()));
-        let workers = Workers::new(shutdown.token());
+        let workers = operations.parts.workers.member.clone();
         workers.start("audit-sync", AuditSync(operations.clone()));
         workers.start("key-reload", MasterKeyReload(operations.clone()));
         workers.start("metrics", MetricsUpkeep);

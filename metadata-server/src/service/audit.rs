@@ -21,6 +21,7 @@ use transport::ChannelPool;
 
 use super::api_keys::hide_request_text;
 use super::session::Session;
+use super::workers::REPORT_WORKERS;
 use super::{Operations, member_questions};
 use crate::audit::refusals::address_bytes;
 use crate::audit::{event, file};
@@ -38,7 +39,7 @@ const NOTE_END: &str = "member.NoteAuditEnd";
 
 /// Whether this is a question of one member to another, which need not lead.
 pub(super) fn is_for_members(method: &str) -> bool {
-    [READ, VERIFY, NOTE_END].contains(&method)
+    [READ, VERIFY, NOTE_END, REPORT_WORKERS].contains(&method)
 }
 
 /// What the next tick shall note. Only the leader collects it.
@@ -148,7 +149,7 @@ fn decode<M: Message + Default>(payload: Bytes) -> Result<M, DfsError> {
 
 impl Operations {
     /// Asks the member with this name, which can be this one.
-    async fn ask_member<A: Message + Default>(
+    pub(super) async fn ask_member<A: Message + Default>(
         &self,
         name: &str,
         method: &str,
@@ -216,6 +217,7 @@ impl Operations {
                 };
                 Ok(blocking(verify).await?.encode_to_vec().into())
             }
+            REPORT_WORKERS => Ok(self.parts.workers.report().encode_to_vec().into()),
             _ => {
                 self.take_end(decode(payload)?)?;
                 Ok(Bytes::new())

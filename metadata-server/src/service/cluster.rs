@@ -110,6 +110,7 @@ impl Session {
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
             recovery: query::open_recovery(&view)?.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,
+            paused_workers: query::paused_workers(&view)?,
         })
     }
 

@@ -1,5 +1,5 @@
-//! Asks another member something that only members may ask. All of it is about the audit log (`audit.rs`), and can be asked
-//! twice: it reads, or says how far a log goes. So if the connection breaks, the question is sent again on a new one.
+//! Asks another member something that only members may ask. It is about the audit log (`audit.rs`) or its workers, and
+//! can be asked twice: it reads, or says how far a log goes. So if the connection breaks, it is sent again on a new one.
 
 use std::time::Duration;
 

@@ -75,6 +75,7 @@ mod uploads;
 mod user_places;
 mod verify_copies;
 mod versions;
+mod workers;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -94,6 +95,7 @@ use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::raft::Consensus;
+use crate::workers::LocalWorkers;
 
 pub use balance::Rebalancing;
 pub use call::{Call, Who};
@@ -124,6 +126,7 @@ pub struct Parts {
     pub unclaimed: UnclaimedByNode,
     pub strays: StrayShards,
     pub rebalancing: Rebalancing,
+    pub workers: LocalWorkers,
     /// Chunk servers that were refused just now.
     pub waiting: WaitingServers,
     pub certificates: ShownCertificates,

@@ -75,6 +75,7 @@ pub trait NodeControl: Send + Sync {
         request: v1::InventoryRequest,
         limit: Duration,
     ) -> Result<v1::InventoryResponse, DfsError>;
+    async fn report_workers(&self, node: &NodeTarget, limit: Duration) -> Result<v1::WorkerReport, DfsError>;
 }
 
 /// The real nodes, over mutual TLS.
@@ -192,5 +193,9 @@ impl NodeControl for RemoteNodes {
         limit: Duration,
     ) -> Result<v1::InventoryResponse, DfsError> {
         within(node, limit, self.client(node)?.inventory(request)).await
+    }
+
+    async fn report_workers(&self, node: &NodeTarget, limit: Duration) -> Result<v1::WorkerReport, DfsError> {
+        within(node, limit, self.client(node)?.report_workers(v1::ReportWorkersRequest {})).await
     }
 }

@@ -15,6 +15,7 @@ use super::certificates::revoked_since;
 use super::node_control::NodeTarget;
 use super::nodes::find;
 use super::session::{Session, cluster_row};
+use super::workers::paused_on;
 use crate::node_registry::heartbeats::LivenessTimes;
 
 /// Faults taken from one heartbeat.
@@ -366,6 +367,7 @@ impl Session {
             redundancy: self.parts().registry.redundancy(),
             revoked: revoked_since(&view, request.revoked_position)?,
             members: self.parts().consensus.addresses(),
+            paused_workers: paused_on(&query::paused_workers(&view)?, node.as_str()),
             founding_id: founding_to_note(&view)?,
         })
     }

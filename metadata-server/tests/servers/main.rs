@@ -39,4 +39,5 @@ mod scrub;
 mod support;
 mod tags;
 mod unreadable;
+mod workers;
 mod zones;

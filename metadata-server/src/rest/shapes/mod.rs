@@ -10,6 +10,7 @@ mod login;
 mod quotas;
 mod uploads;
 mod users;
+mod workers;
 
 pub use buckets::*;
 pub use cluster::*;
@@ -19,6 +20,7 @@ pub use login::*;
 pub use quotas::*;
 pub use uploads::*;
 pub use users::*;
+pub use workers::*;
 
 use std::collections::BTreeMap;
 use std::fmt;

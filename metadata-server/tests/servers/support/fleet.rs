@@ -48,6 +48,8 @@ pub struct Fleet {
     /// Copies, and inventories, end only once so many of them are under way at the same time.
     pub copies_together: Mutex<Option<Arc<Barrier>>>,
     pub inventories_together: Mutex<Option<Arc<Barrier>>>,
+    /// What nodes say of their workers. The others do not know the call, as those of release 0.8.
+    pub workers: Mutex<BTreeMap<NodeId, v1::WorkerReport>>,
 }
 
 /// The leader knows of a node as soon as it has registered, which may be before the test has noted it.
@@ -325,5 +327,13 @@ impl NodeControl for Fleet {
             })
             .collect();
         Ok(v1::InventoryResponse { end: entries.len() < limit, entries })
+    }
+
+    async fn report_workers(&self, node: &NodeTarget, _: Duration) -> Result<v1::WorkerReport, DfsError> {
+        if self.unreachable.lock().unwrap().contains(&node.node) {
+            return Err(unknown());
+        }
+        let report = self.workers.lock().unwrap().get(&node.node).cloned();
+        report.ok_or_else(|| DfsError::new(ErrorCode::Unimplemented, "no such call"))
     }
 }
