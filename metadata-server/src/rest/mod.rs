@@ -26,6 +26,7 @@ mod quotas;
 mod shapes;
 mod uploads;
 mod users;
+mod workers;
 
 use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, ETAG, HeaderName};

@@ -15,12 +15,13 @@ use metadata_core::access::{EVERYONE, STRANGER_NAME};
 use metadata_core::audit::End;
 use metadata_core::query;
 use prost::Message;
-use server_kit::Shutdown;
+use server_kit::{Backoff, Next, Work};
 use tokio::time::Instant;
 use transport::ChannelPool;
 
 use super::api_keys::hide_request_text;
 use super::session::Session;
+use super::workers::REPORT_WORKERS;
 use super::{Operations, member_questions};
 use crate::audit::refusals::address_bytes;
 use crate::audit::{event, file};
@@ -38,7 +39,7 @@ const NOTE_END: &str = "member.NoteAuditEnd";
 
 /// Whether this is a question of one member to another, which need not lead.
 pub(super) fn is_for_members(method: &str) -> bool {
-    [READ, VERIFY, NOTE_END].contains(&method)
+    [READ, VERIFY, NOTE_END, REPORT_WORKERS].contains(&method)
 }
 
 /// What the next tick shall note. Only the leader collects it.
@@ -148,7 +149,7 @@ fn decode<M: Message + Default>(payload: Bytes) -> Result<M, DfsError> {
 
 impl Operations {
     /// Asks the member with this name, which can be this one.
-    async fn ask_member<A: Message + Default>(
+    pub(super) async fn ask_member<A: Message + Default>(
         &self,
         name: &str,
         method: &str,
@@ -216,6 +217,7 @@ impl Operations {
                 };
                 Ok(blocking(verify).await?.encode_to_vec().into())
             }
+            REPORT_WORKERS => Ok(self.parts.workers.report().encode_to_vec().into()),
             _ => {
                 self.take_end(decode(payload)?)?;
                 Ok(Bytes::new())
@@ -341,21 +343,20 @@ fn network_of(address: IpAddr) -> Bytes {
     bytes.slice(..length)
 }
 
-/// Keeps this member's audit log durable, until the server stops.
-pub async fn keep(operations: Operations, shutdown: Shutdown) -> Result<(), DfsError> {
-    loop {
-        tokio::select! {
-            () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(SECOND) => {}
+/// The worker that keeps this member's audit log durable.
+pub struct AuditSync(pub Operations);
+
+impl Work for AuditSync {
+    const BACKOFF: Backoff = Backoff { first: SECOND, longest: SECOND };
+
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let end = self.0.parts.audit.second().await.inspect_err(|error| {
+            tracing::error!(%error, "records of the last second could be lost in a power loss");
+        })?;
+        if let Err(error) = self.0.tell_end(end).await {
+            tracing::debug!(%error, "the end of the audit log will be reported later");
         }
-        match operations.parts.audit.second().await {
-            Ok(end) => {
-                if let Err(error) = operations.tell_end(end).await {
-                    tracing::debug!(%error, "the end of the audit log will be reported later");
-                }
-            }
-            Err(error) => tracing::error!(%error, "records of the last second could be lost in a power loss"),
-        }
+        Ok(Next::After(SECOND))
     }
 }
 
