@@ -11,8 +11,8 @@ use dfs_proto::v1::CredentialKind;
 use dfs_types::limits::MAX_REVOKED_CERTIFICATES;
 use dfs_types::{BucketId, FileId, NULL_VERSION, PrincipalId, RealmId, UploadId};
 
-use crate::access::ALL_USERS;
 use crate::audit::Check;
+use crate::authz::ALL_USERS;
 use crate::kv::KvRead;
 use crate::policy::reference_target;
 use crate::query;

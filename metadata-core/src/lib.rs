@@ -5,7 +5,7 @@
 //! - [`rows`]: the rows of the state, a file for each kind
 //! - [`apply`]: applies log entries. `ops` has a file for each command, and `rules` what several commands share
 //! - [`query`]: answers questions about the state
-//! - [`access`]: who may do what; [`rights`]: which right an operation needs
+//! - [`authz`]: who may do what; [`rights`]: which right an operation needs
 //! - [`audit`]: the audit log and its alarms
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
@@ -16,9 +16,9 @@
 //! - [`traffic`], [`walks`]: how much background work each node gets, and when
 //! - [`invariants`]: checks what must hold after every entry
 
-pub mod access;
 pub mod apply;
 pub mod audit;
+pub mod authz;
 pub mod balance;
 pub mod drain_trial;
 pub mod invariants;
@@ -33,7 +33,6 @@ pub mod policy;
 pub mod query;
 pub mod recheck;
 pub mod repair;
-pub mod rights;
 pub mod rows;
 mod rules;
 pub mod spread;
@@ -45,5 +44,6 @@ pub mod traffic;
 pub mod walks;
 
 pub use apply::{Applied, ApplyError, apply_entry, validate};
+pub use authz::rights;
 pub use kv::{KvError, KvRead, MemoryKv, Overlay, Space, WriteSet};
 pub use ops::name as command_name;

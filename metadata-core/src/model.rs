@@ -9,7 +9,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, ErrorCode, FileId, PrincipalId};
 use proptest::prelude::*;
 
-use crate::access::Action;
+use crate::authz::Action;
 use crate::query;
 use crate::rules::features::{FIRST, LATEST, RELEASE_0_2, RELEASE_0_3, RELEASE_0_6};
 use crate::testing::*;

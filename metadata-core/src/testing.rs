@@ -10,8 +10,8 @@ use dfs_types::{
     BucketId, ChunkId, CredentialId, DfsError, ErrorCode, FileId, PrincipalId, RealmId, UploadId,
 };
 
-use crate::access::{Actions, Viewer};
 use crate::apply::{ENTRY_FORMAT, apply_entry, validate};
+use crate::authz::{Actions, Viewer};
 use crate::invariants::check_invariants;
 use crate::kv::{MemoryKv, WriteSet};
 use crate::query;

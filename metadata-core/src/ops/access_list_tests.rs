@@ -7,7 +7,7 @@ use dfs_proto::v1::{AccessSetting, ListedRight, ObjectOwnership, Versioning};
 use dfs_types::limits::MAX_FILES_OF_STRANGERS;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 
-use crate::access::{ALL_USERS, Actions, EVERYONE, S3Action, Viewer, Wish, access};
+use crate::authz::{ALL_USERS, Actions, EVERYONE, S3Action, Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows::bucket_access::FilesOfStrangers;

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{CredentialId, ErrorCode, FileId, PrincipalId};
 
-use crate::access::{ALL_USERS, Action, Actions, Viewer, Wish, access};
+use crate::authz::{ALL_USERS, Action, Actions, Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
 use crate::testing::*;

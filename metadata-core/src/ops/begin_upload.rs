@@ -6,7 +6,7 @@ use dfs_types::limits::MAX_VERSION_BYTES;
 use dfs_types::{DfsError, ErrorCode, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{S3Action, Target};
+use crate::authz::{S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rows::meta::{ClusterMeta, Field};

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::Target as Wanted;
+use crate::authz::Target as Wanted;
 use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rules::forms::{self, Check};

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{S3Action, Target as Wanted, Wish};
+use crate::authz::{S3Action, Target as Wanted, Wish};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{CredentialId, DfsError, ErrorCode, FileId, Incarnation, PrincipalId};
 
-use crate::access::{Action, Answer, EVERYONE, S3Action, Target, Viewer, Wish, access, forbidden_by_policy};
+use crate::authz::{Action, Answer, EVERYONE, S3Action, Target, Viewer, Wish, access, forbidden_by_policy};
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::query::{self, ChunkView};
 use crate::rights::{self, Caller, Operation};
@@ -166,7 +166,7 @@ impl<'a> Ctx<'a> {
         self.caller == EVERYONE
     }
 
-    /// Whether the caller has no key of a user, but something that a user has given (`rules/given.rs`).
+    /// Whether the caller has no key of a user, but something that a user has given (`authz/given.rs`).
     pub fn has_link(&self) -> bool {
         self.viewer.as_ref().is_some_and(Viewer::has_link)
     }

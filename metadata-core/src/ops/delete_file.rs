@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{S3Action, Target};
+use crate::authz::{S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, OpResult, refuse};
-use crate::access::S3Action;
+use crate::authz::S3Action;
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rows::buckets::{Buckets, BucketsByName};

@@ -6,7 +6,7 @@ use dfs_types::limits::{MAX_EXPIRED_AT_ONCE, MAX_LIFECYCLE_RULES};
 use dfs_types::{BucketId, FileId, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult};
-use crate::access::name_of_tags;
+use crate::authz::name_of_tags;
 use crate::kv::KvRead;
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;

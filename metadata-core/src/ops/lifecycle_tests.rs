@@ -6,7 +6,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::{LockMode, Versioning};
 use dfs_types::{BucketId, ErrorCode, PrincipalId, Tags};
 
-use crate::access::OpenTags;
+use crate::authz::OpenTags;
 use crate::kv::WriteSet;
 use crate::query::{self, LifecycleWalk};
 use crate::rows::meta::{Clock, Field};
@@ -176,7 +176,7 @@ fn old_versions_and_deletions_without_versions_go() {
         &world.viewer(ann),
         &"/photos/a".parse().unwrap(),
         Some(versions[2]),
-        crate::access::Action::Read,
+        crate::authz::Action::Read,
     );
     assert!(left.unwrap().row.is_some());
 
@@ -329,7 +329,7 @@ fn only_who_manages_a_bucket_sets_its_rules() {
     let (mut world, ann, photos) = world(Versioning::Off);
     let bob = world.user("bob");
     let rules = || set(vec![v1::LifecycleRule { expire_days: 1, ..rule("a") }]);
-    world.ok(ann, share("photos", bob, crate::access::Actions::WRITE));
+    world.ok(ann, share("photos", bob, crate::authz::Actions::WRITE));
     world.fails(bob, rules(), ErrorCode::PermissionDenied);
     world.ok(ann, rules());
     let id = BucketId::from_slice(&photos).unwrap();

@@ -8,7 +8,7 @@ use dfs_types::limits::MAX_LINKS;
 use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
 use super::access_list_tests::Case;
-use crate::access::{Action, Actions, Viewer, Wish, access};
+use crate::authz::{Action, Actions, Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
 use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_7, RELEASE_0_8};

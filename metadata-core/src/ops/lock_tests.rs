@@ -8,7 +8,7 @@ use dfs_types::{BucketId, ErrorCode, FileId, PrincipalId};
 
 use super::access_list_tests::set as set_access;
 use super::ctx::Ctx;
-use crate::access::{Actions, EVERYONE};
+use crate::authz::{Actions, EVERYONE};
 use crate::query;
 use crate::rows;
 use crate::rows::RowError;

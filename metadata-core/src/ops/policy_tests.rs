@@ -8,7 +8,7 @@ use dfs_proto::v1::{AccessSetting, PolicyTest};
 use dfs_types::{ErrorCode, PrincipalId, Tags};
 
 use super::access_list_tests::{Case, by_s3, code, set};
-use crate::access::{
+use crate::authz::{
     Actions, Answer, EVERYONE, OpenTags, S3Action, Target, Viewer, Wish, access, name_of_tags,
 };
 use crate::query;

@@ -12,7 +12,7 @@ use dfs_types::{ErrorCode, PrincipalId};
 use sha2::{Digest as _, Sha256};
 
 use super::published_tests::{digest, found, publish, unpublish, world};
-use crate::access::Actions;
+use crate::authz::Actions;
 use crate::query;
 use crate::rows;
 use crate::rows::pages::{Entry, clear_list};

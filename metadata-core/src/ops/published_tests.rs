@@ -9,7 +9,7 @@ use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::access_list_tests::set;
 use super::published_data_tests::folder;
-use crate::access::{Action, Actions, EVERYONE, Viewer, Wish, access};
+use crate::authz::{Action, Actions, EVERYONE, Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows;

@@ -2,14 +2,14 @@
 //!
 //! Nobody gets more out of a credential that was lent, found or copied than it is good for. So an API key makes none
 //! that lives longer than itself, and a session makes one for its user only together with the password. A restricted
-//! key makes none at all (`rights.rs`).
+//! key makes none at all (`authz/rights.rs`).
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CREDENTIAL_LIFETIME_MS, MAX_CREDENTIALS, MAX_RESTRICTION_BUCKETS};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::Actions;
+use crate::authz::Actions;
 use crate::rights::Operation;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{credentials, principals};

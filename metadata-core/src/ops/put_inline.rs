@@ -5,7 +5,7 @@ use dfs_types::limits::MAX_INLINE_BYTES;
 use dfs_types::{ChunkId, DfsError, ErrorCode, FileId, UploadId};
 
 use super::ctx::{Ctx, OpResult, refuse};
-use crate::access::{S3Action, Target as Wanted};
+use crate::authz::{S3Action, Target as Wanted};
 use crate::rights::Operation;
 use crate::rows::inline::Inlines;
 use crate::rows::manifests::Manifests;

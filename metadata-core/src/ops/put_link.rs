@@ -6,7 +6,7 @@ use dfs_types::limits::{MAX_CREDENTIAL_LIFETIME_MS, MAX_LINKS};
 use dfs_types::{BucketId, CredentialId, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{S3Action, Target};
+use crate::authz::{S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::versions::{Newest, Versions};

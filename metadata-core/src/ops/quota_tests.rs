@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
 
-use crate::access::{Actions, EVERYONE};
+use crate::authz::{Actions, EVERYONE};
 use crate::query;
 use crate::rules::features::RELEASE_0_5;
 use crate::rules::usage::Account;

@@ -17,8 +17,8 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::policies::{TAG_FACT, names};
-use crate::access::{S3Action, Target as Wanted, Wish};
+use crate::authz::policies::{TAG_FACT, names};
+use crate::authz::{S3Action, Target as Wanted, Wish};
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::files::Files;

@@ -6,7 +6,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_SESSIONS, SESSION_MS};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 
-use crate::access::{Viewer, Wish, access};
+use crate::authz::{Viewer, Wish, access};
 use crate::query;
 use crate::rights::Operation;
 use crate::testing::*;

@@ -8,7 +8,7 @@ use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::put_bucket;
-use crate::access::{Action, S3Action, Target};
+use crate::authz::{Action, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::conversions::Conversions;

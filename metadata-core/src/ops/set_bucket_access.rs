@@ -5,8 +5,8 @@ use dfs_proto::v1::{AccessSetting, ObjectOwnership};
 use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::lists::{self, ListTarget};
-use crate::access::{EVERYONE, S3Action, policies};
+use crate::authz::lists::{self, ListTarget};
+use crate::authz::{EVERYONE, S3Action, policies};
 use crate::rights::Operation;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets};

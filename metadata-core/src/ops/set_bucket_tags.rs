@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_SEALED_BUCKET_TAGS_BYTES;
 
 use super::ctx::{Ctx, OpResult};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rules::buckets;

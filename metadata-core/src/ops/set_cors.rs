@@ -5,7 +5,7 @@ use dfs_types::limits::{MAX_CORS_BYTES, MAX_CORS_RULES};
 use prost::Message as _;
 
 use super::ctx::{Ctx, OpResult};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::rights::Operation;
 use crate::rows::cors::Cors;
 use crate::rules::buckets;

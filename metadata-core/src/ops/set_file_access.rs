@@ -4,8 +4,8 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, FileId};
 
 use super::ctx::{Ctx, OpResult, refuse};
-use crate::access::lists::{self, ListTarget};
-use crate::access::{S3Action, Target, owner_of_file};
+use crate::authz::lists::{self, ListTarget};
+use crate::authz::{S3Action, Target, owner_of_file};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;

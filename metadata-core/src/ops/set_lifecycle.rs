@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
-use crate::access::{Action, S3Action, Target};
+use crate::authz::{Action, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rules::clocks::{in_cluster_time, today};

@@ -5,7 +5,7 @@ use dfs_types::limits::MAX_PERMISSIONS;
 use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{ALL_USERS, Action, Actions, EVERYONE};
+use crate::authz::{ALL_USERS, Action, Actions, EVERYONE};
 use crate::rights::Operation;
 use crate::rows;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::{S3Action, Target};
+use crate::authz::{S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
@@ -66,7 +66,7 @@ mod tests {
     use dfs_types::limits::MAX_SEALED_TAGS_BYTES;
 
     use super::*;
-    use crate::access::Actions;
+    use crate::authz::Actions;
     use crate::rows;
     use crate::rules::features::{RELEASE_0_4, RELEASE_0_5};
     use crate::testing::{World, bucket, copy, purge, put_inline, rename, share};

@@ -10,7 +10,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, DfsError, ErrorCode, NULL_VERSION, PrincipalId};
 use proptest::prelude::*;
 
-use crate::access::Action;
+use crate::authz::Action;
 use crate::query::{self, ListParams, ListedVersion};
 use crate::rows::Tail;
 use crate::rows::heads::Heads;
@@ -178,7 +178,7 @@ fn versioning_is_not_turned_off_while_there_are_files() {
     world.ok(ann, put_inline(&photos, "a", b"two"));
     assert_eq!(of_a(&world, &photos), [0]);
     let bob = world.user("bob");
-    world.ok(ann, share("photos", bob, crate::access::Actions::WRITE));
+    world.ok(ann, share("photos", bob, crate::authz::Actions::WRITE));
     world.fails(bob, set(Versioning::On), ErrorCode::PermissionDenied);
 }
 
@@ -192,7 +192,7 @@ fn without_versioning_null_is_the_file_itself() {
     let found = query::find_by_path(&world.kv, &viewer, &path, Some(NULL_VERSION), Action::Read).unwrap();
     assert_eq!((found.version, found.current, found.version_id()), (put.version, true, String::new()));
     let bob = world.user("bob");
-    world.ok(ann, share("photos", bob, crate::access::Actions::WRITE));
+    world.ok(ann, share("photos", bob, crate::authz::Actions::WRITE));
     let gone = world.ok(bob, delete_version(&photos, "a", NULL_VERSION));
     assert!(!gone.marker && world.head(&photos, "a").unwrap().deleted);
     assert_eq!(world.counters().versions, 1, "it is kept for a while");

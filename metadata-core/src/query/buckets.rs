@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
 use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
 
-use crate::access::{Action, Answer, Rules, S3Action, Target, Viewer, Wish, access, shared_buckets};
+use crate::authz::{Action, Answer, Rules, S3Action, Target, Viewer, Wish, access, shared_buckets};
 use crate::kv::KvRead;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rows::{self, Tail};

@@ -6,7 +6,7 @@ use dfs_types::{ChunkId, DfsError, ErasureCode, RealmId};
 use super::cluster::cluster;
 use super::read::{manifest_id, page_entries};
 use super::stripes::{self, StripeView};
-use crate::access::Viewer;
+use crate::authz::Viewer;
 use crate::kv::KvRead;
 use crate::rows::chunks::Chunks;
 use crate::rows::pages::Pages;

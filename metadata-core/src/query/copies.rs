@@ -14,7 +14,7 @@ use super::chunks::{ChunkView, view_chunk};
 use super::conversions::copies_asked;
 use super::files::{FileView, head};
 use super::read::{manifest_id, page_entries};
-use crate::access::{Action, Viewer, Wish, access};
+use crate::authz::{Action, Viewer, Wish, access};
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::pages::Pages;

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, NULL_VERSION};
 
 use super::buckets::{bucket_by_id, bucket_by_name, may, not_seen};
-use crate::access::{Action, Answer, S3Action, Target, Viewer, Wish, access, may_list};
+use crate::authz::{Action, Answer, S3Action, Target, Viewer, Wish, access, may_list};
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;

@@ -8,7 +8,7 @@ use dfs_types::{BucketId, DfsError, FileId, UploadId};
 use super::cluster::clock;
 use super::list::{ListParams, Listed, list};
 use super::uploads::{multiparts_page, upload};
-use crate::access::{OpenTags, name_of_tags};
+use crate::authz::{OpenTags, name_of_tags};
 use crate::kv::KvRead;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;

@@ -5,12 +5,12 @@ use dfs_types::limits::MAX_LINKS;
 use dfs_types::{BucketId, CredentialId, DfsError, PrincipalId};
 
 use super::files::head;
-use crate::access::{S3Action, Target, Viewer, Wish, access};
+use crate::authz::given::Given;
+use crate::authz::{S3Action, Target, Viewer, Wish, access};
 use crate::kv::KvRead;
 use crate::rows;
 use crate::rows::links::{Links, LinksByOwner};
 use crate::rows::versions::{Newest, Versions};
-use crate::rules::given::Given;
 use crate::rules::links::is_used_up;
 use crate::rules::versions::file_of;
 

@@ -29,7 +29,7 @@ mod uploads;
 mod usage;
 mod work;
 
-pub use crate::rules::given::{credential_of_publication, credential_to_publish};
+pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::rules::lifecycle::lifecycle_day_ms;
 pub use crate::rules::links::is_used_up as link_is_used_up;
 pub use crate::rules::published_data::published_data;

@@ -11,7 +11,7 @@ use dfs_types::limits::{
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 use sha2::{Digest as _, Sha256};
 
-use crate::access::{Action, S3Action, Target, Viewer, Wish, access};
+use crate::authz::{Action, S3Action, Target, Viewer, Wish, access};
 use crate::kv::KvRead;
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;

@@ -138,7 +138,7 @@ mod tests {
         world.ok(ann, commit(&upload, 6));
         let path = "/photos/a".parse().unwrap();
         let view =
-            query::find_by_path(&world.kv, &world.viewer(ann), &path, None, crate::access::Action::Read)
+            query::find_by_path(&world.kv, &world.viewer(ann), &path, None, crate::authz::Action::Read)
                 .unwrap();
         (world, view.row.unwrap())
     }

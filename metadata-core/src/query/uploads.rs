@@ -6,7 +6,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, RealmId, UploadId};
 use super::buckets::{bucket_by_id, may};
 use super::chunks::{ChunkView, view_chunk};
 use super::read::page_entries;
-use crate::access::{Action, S3Action, Target, Viewer, Wish, manages};
+use crate::authz::{Action, S3Action, Target, Viewer, Wish, manages};
 use crate::kv::KvRead;
 use crate::rows::pages::{Entry, Pages};
 use crate::rows::parts::{Multiparts, Parts, listed, listed_as};

@@ -1,5 +1,5 @@
 //! Access lists of buckets and files: who may let whom in, and what follows from it. What a list means is in
-//! `access/lists.rs`.
+//! `authz/lists.rs`.
 //!
 //! Those who manage a bucket can let anybody in. Those who only write there can name users. They can open a file to many only
 //! where the bucket's own list is open to the same ones.
@@ -11,8 +11,8 @@ use dfs_types::limits::MAX_FILES_OF_STRANGERS;
 use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::features::{RELEASE_0_5, RELEASE_0_7};
-use crate::access::lists::{self, ListTarget};
-use crate::access::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
+use crate::authz::lists::{self, ListTarget};
+use crate::authz::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::buckets::Buckets;

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
-use crate::access::{Answer, S3Action, Target, Wish};
+use crate::authz::{Answer, S3Action, Target, Wish};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};

@@ -6,7 +6,7 @@
 //!
 //! **Tags** are sealed, and only servers have the keys. So the leader finds out which rules with tags are about a version. The
 //! command says so, and for which tags. Apply relies on that as long as the version has these tags and the bucket these rules.
-//! Policies do the same (`access/tags.rs`).
+//! Policies do the same (`authz/tags.rs`).
 
 use dfs_proto::v1;
 use dfs_types::limits::{

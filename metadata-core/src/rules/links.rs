@@ -1,4 +1,4 @@
-//! Writes the rows of share links. What a link gives is in `given.rs`.
+//! Writes the rows of share links. What a link gives is in `authz/given.rs`.
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_LINKS};
@@ -7,7 +7,7 @@ use dfs_types::{BucketId, CredentialId, PrincipalId};
 use super::features::RELEASE_0_9;
 use super::forms::{self, Check, invalid};
 use super::usage;
-use crate::access::has_expired;
+use crate::authz::has_expired;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::buckets::Buckets;

@@ -24,7 +24,7 @@ use super::buckets;
 use super::clocks::{DAY_MS, both_passed, in_cluster_time, today};
 use super::features::needs_0_5;
 use super::forms::{Check, invalid};
-use crate::access::{Action, S3Action, Target};
+use crate::authz::{Action, S3Action, Target};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows;
 use crate::rows::versions::{Newest, Versions};

@@ -11,7 +11,6 @@ pub(crate) mod clocks;
 pub(crate) mod credentials;
 pub(crate) mod features;
 pub(crate) mod forms;
-pub(crate) mod given;
 pub(crate) mod housekeeping;
 pub(crate) mod inconsistencies;
 pub(crate) mod lifecycle;

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, PrincipalId};
 
-use crate::access::{ALL_USERS_NAME, EVERYONE_NAME};
+use crate::authz::{ALL_USERS_NAME, EVERYONE_NAME};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::principals::Principals;
 

@@ -14,7 +14,7 @@ use super::access_lists::NO_STRANGERS;
 use super::buckets;
 use super::forms::{self, Check, invalid};
 use super::published::{bucket_of, file_of, is_complete, of_version};
-use crate::access::{Action, EVERYONE, Rules, S3Action, Target};
+use crate::authz::{Action, EVERYONE, Rules, S3Action, Target};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::buckets::Buckets;

@@ -10,7 +10,7 @@ use dfs_types::{ErrorCode, PrincipalId};
 use super::allowances;
 use super::features::RELEASE_0_9;
 use super::usage::{Account, Part};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;

@@ -6,7 +6,7 @@ use dfs_types::limits::MAX_SEALED_TAGS_BYTES;
 
 use super::features;
 use super::forms::{self, Check};
-use crate::access::{S3Action, Target};
+use crate::authz::{S3Action, Target};
 use crate::ops::ctx::{Ctx, Fault};
 
 /// Of a version. They may be missing.

@@ -8,7 +8,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, UploadId};
 
 use super::{buckets, lower, usage, versions};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::buckets::Buckets;
 use crate::rows::parts::{Multiparts, Parts, listed_as};

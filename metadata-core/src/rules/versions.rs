@@ -12,7 +12,7 @@ use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
 use super::{locks, lower, published, versioning};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
 use crate::rows::buckets::Buckets;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
 use dfs_types::{ErrorCode, NodeId};
-use metadata_core::access::EVERYONE;
+use metadata_core::authz::EVERYONE;
 
 use super::by_minute::{ByMinute, Count};
 

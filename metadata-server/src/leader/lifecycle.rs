@@ -7,7 +7,7 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, DfsError, MonotonicMillis};
-use metadata_core::access::OpenTags;
+use metadata_core::authz::OpenTags;
 use metadata_core::query::{self, LifecycleStep, LifecycleWalk};
 use server_kit::{Next, Work};
 

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{BucketId, BucketName, CredentialId, DfsError, ErrorCode, PrincipalId, RequestId};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::{ApiKey, equal};

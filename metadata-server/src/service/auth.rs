@@ -11,7 +11,7 @@ use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 use http::HeaderMap;
-use metadata_core::access::{Answer, Wish, access};
+use metadata_core::authz::{Answer, Wish, access};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use metadata_core::rights::Operation;

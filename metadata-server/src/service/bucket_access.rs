@@ -1,12 +1,12 @@
 //! Who else may do something in a bucket, in the words of S3: access lists, a policy, and what limits both. Also whether
-//! callers without a credential may do anything in the cluster. What it all means is in `metadata_core::access`.
+//! callers without a credential may do anything in the cluster. What it all means is in `metadata_core::authz`.
 
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::{AccessSetting, ListedRight, ObjectOwnership};
 use dfs_types::{BucketName, DfsError, ErrorCode};
-use metadata_core::access::{ALL_USERS, EVERYONE, Rules, S3Action, Viewer, owner_of_file, stands_for_many};
+use metadata_core::authz::{ALL_USERS, EVERYONE, Rules, S3Action, Viewer, owner_of_file, stands_for_many};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
-use metadata_core::access::{
+use metadata_core::authz::{
     ALL_USERS, ALL_USERS_NAME, Action, EVERYONE, EVERYONE_NAME, Viewer, Wish, access,
 };
 use metadata_core::kv::KvRead;

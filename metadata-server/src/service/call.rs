@@ -9,7 +9,7 @@ use server_kit::request_id::{self, RequestIdText};
 
 use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS};
 use dfs_types::{CredentialId, DfsError, ErrorCode, NodeId, PrincipalId};
-use metadata_core::access::Viewer;
+use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, DfsError, ErrorCode};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::query::{self, ChunkView, LackingVersion, UncheckedVersion, VersionChunks};
 
 use super::chunks::locations_message;

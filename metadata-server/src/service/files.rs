@@ -10,7 +10,7 @@ use chunk_format::root::{open_root, seal_root};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
-use metadata_core::access::{Action, S3Action};
+use metadata_core::authz::{Action, S3Action};
 use metadata_core::query::{self, FileView, ListParams, Listed};
 
 use super::buckets::list_limit;

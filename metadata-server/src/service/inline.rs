@@ -8,7 +8,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_INLINE_BYTES;
 use dfs_types::{BucketId, ChunkId, DfsError, DfsPath, ErrorCode, Secret, UploadId};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::policy;
 
 use super::labels::seal_etag;

@@ -12,7 +12,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_PASSWORD_BYTES};
 use dfs_types::path::split_path;
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::S3Action;
+use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use zeroize::Zeroizing;

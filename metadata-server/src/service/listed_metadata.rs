@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::query;
 
 use super::buckets::list_limit;

@@ -4,7 +4,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::access::S3Action;
+use metadata_core::authz::S3Action;
 
 use super::session::{Session, deleted};
 

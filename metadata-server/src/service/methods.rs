@@ -6,7 +6,7 @@
 
 pub(crate) use dfs_proto::metadata_methods;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::access::{Answer, Viewer, Wish, access};
+use metadata_core::authz::{Answer, Viewer, Wish, access};
 use metadata_core::kv::KvRead;
 use metadata_core::rights::{self, Right};
 

@@ -9,7 +9,7 @@ use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
-use metadata_core::access::Viewer;
+use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place};
 use metadata_core::query;

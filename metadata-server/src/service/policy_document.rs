@@ -1,4 +1,4 @@
-//! Reads a bucket policy as S3 has it, in JSON, and makes statements of it that `metadata_core::access` understands.
+//! Reads a bucket policy as S3 has it, in JSON, and makes statements of it that `metadata_core::authz` understands.
 //!
 //! Statements that cannot be expressed with these are refused here, and nothing is stored. Otherwise somebody would believe
 //! that a bucket is closed, and it is open. A statement may allow something to users whom this cluster does not have, because
@@ -14,11 +14,11 @@ use dfs_proto::v1::PolicyTest;
 use dfs_types::ids::from_hex;
 use dfs_types::limits::MAX_POLICY_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::policies::{
+use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::authz::policies::{
     DELIMITER, FACTS, TAG_FACT, VARIABLES, fits, is_of_level_9, substituted,
 };
-use metadata_core::access::{EVERYONE, S3Action};
-use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::authz::{EVERYONE, S3Action};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use serde::Deserialize;

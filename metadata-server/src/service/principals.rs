@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, RequestId};
-use metadata_core::access::{ALL_USERS, ALL_USERS_NAME, EVERYONE, STRANGER_NAME, Viewer};
+use metadata_core::authz::{ALL_USERS, ALL_USERS_NAME, EVERYONE, STRANGER_NAME, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::{ApiKey, equal};

@@ -7,7 +7,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::limits::{DIGEST_BYTES, MAX_CURSOR_BYTES, MAX_UNPUBLISHED_AT_ONCE};
 use dfs_types::path::split_path;
 use dfs_types::{BucketId, DfsError, ErrorCode};
-use metadata_core::access::{Action, S3Action, Target, Wish, access};
+use metadata_core::authz::{Action, S3Action, Target, Wish, access};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView, Numbered, PlaceOfRoot};
 

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 

@@ -10,7 +10,7 @@ use chunk_format::root::open_root;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, Secret, UploadId};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView, FileView, Window};
 

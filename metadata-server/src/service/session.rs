@@ -10,7 +10,7 @@ use dfs_types::{
     BucketId, BucketName, DfsError, DfsPath, ErrorCode, FileId, NodeId, PrincipalId, RequestId, Secret,
     UploadId,
 };
-use metadata_core::access::{Action, S3Action, Viewer, list_is_asked_for};
+use metadata_core::authz::{Action, S3Action, Viewer, list_is_asked_for};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView};
 use tokio::time::Instant;

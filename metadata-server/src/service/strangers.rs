@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use dfs_types::limits::{MAX_CHANGES_OF_STRANGERS, MS_PER_CHANGE_OF_STRANGERS};
 use dfs_types::{DfsError, ErrorCode, MonotonicMillis};
-use metadata_core::access::Viewer;
+use metadata_core::authz::Viewer;
 
 /// Each change uses up some milliseconds, and later changes begin behind them. This is the time up to which all are used.
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl ChangesOfStrangers {
 mod tests {
     use dfs_proto::v1;
     use dfs_types::{BucketId, CredentialId, PrincipalId};
-    use metadata_core::access::EVERYONE;
+    use metadata_core::authz::EVERYONE;
     use metadata_core::kv::{MemoryKv, Space, WriteSet};
     use metadata_core::rows::buckets::Buckets;
     use metadata_core::rows::links::Links;

@@ -9,7 +9,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_BUCKET_TAGS, MAX_TAGS};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, Tags, tags};
-use metadata_core::access::{Action, OpenTags, S3Action, Target, Wish, access, manages, name_of_tags};
+use metadata_core::authz::{Action, OpenTags, S3Action, Target, Wish, access, manages, name_of_tags};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView};
 

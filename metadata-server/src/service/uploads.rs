@@ -13,7 +13,7 @@ use dfs_types::limits::{
     MAX_VERSION_BYTES, chunk_bytes_at,
 };
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, UploadId};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::kv::KvRead;
 use metadata_core::rows::{self, pages::Pages};
 use metadata_core::{policy, query};

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, BucketName, DfsError};
-use metadata_core::access::Action;
+use metadata_core::authz::Action;
 use metadata_core::query::{self, ListParams, ListedVersion};
 
 use super::files::OwnerNames;

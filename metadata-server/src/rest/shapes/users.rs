@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_types::CredentialId;
-use metadata_core::access::Actions;
+use metadata_core::authz::Actions;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -6,7 +6,7 @@ use dfs_proto::v1::AdmitRefusal;
 use dfs_proto::v1::admit_request::Shown;
 use dfs_types::ids::hex;
 use dfs_types::{ClusterId, CredentialId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::{EVERYONE, Viewer};
+use metadata_core::authz::{EVERYONE, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use zeroize::Zeroizing;

@@ -12,7 +12,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::LinkRefusal;
 use dfs_types::limits::TICKET_MS;
 use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::Viewer;
+use metadata_core::authz::Viewer;
 use metadata_core::query;
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;

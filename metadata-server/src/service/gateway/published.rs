@@ -15,7 +15,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::published_question::Asked;
 use dfs_types::limits::{MAX_LEFT_OUT, MAX_PUBLISHED_READ_BYTES, MAX_UNPUBLISHED_AT_ONCE, TICKET_MS};
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, FileId, PrincipalId};
-use metadata_core::access::{Action, Actions, EVERYONE, S3Action, Viewer};
+use metadata_core::authz::{Action, Actions, EVERYONE, S3Action, Viewer};
 use metadata_core::query::{self, PublishedBlock, Waiting};
 use metadata_core::rows;
 use metadata_core::rows::versions::{Newest, Versions};

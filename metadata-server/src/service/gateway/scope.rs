@@ -7,8 +7,8 @@ use dfs_proto::v1;
 use dfs_types::Action;
 use dfs_types::limits::{MAX_BUCKET_NAME_BYTES, MAX_FACTS_BYTES, MAX_KEY_BYTES, SHORT_TICKET_MS, TICKET_MS};
 use dfs_types::percent::decode;
-use metadata_core::access::policies::{DELIMITER, REFERER};
-use metadata_core::access::{LISTED_METADATA, S3Action, is_looked_at};
+use metadata_core::authz::policies::{DELIMITER, REFERER};
+use metadata_core::authz::{LISTED_METADATA, S3Action, is_looked_at};
 
 /// A read goes on with the same version if the file is written over meanwhile.
 const READ: u32 = Action::Read as u32 | Action::History as u32;

@@ -13,7 +13,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, UploadId};
-use metadata_core::access::S3Action;
+use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 

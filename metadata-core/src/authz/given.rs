@@ -7,15 +7,13 @@
 //! - A version that is **to be published** is given to a gateway, which reads and publishes it in the name of the bucket's
 //!   owner.
 //!
-//! All of them end with what they are for. For `access.rs` they are one thing.
+//! All of them end with what they are for. For `authz/mod.rs` they are one thing.
 
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::{BucketId, CredentialId, DfsError, FileId, PrincipalId};
 
-use super::links::{is_over, is_revoked};
-use super::{published, publishing};
-use crate::access::{Action, Actions, EVERYONE, S3Action};
+use crate::authz::{Action, Actions, EVERYONE, S3Action};
 use crate::kv::KvRead;
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
@@ -25,6 +23,8 @@ use crate::rows::links::Links;
 use crate::rows::meta::{Clock, Field};
 use crate::rows::published::{Publications, ToPublish};
 use crate::rows::{self, Tail};
+use crate::rules::links::{is_over, is_revoked};
+use crate::rules::{published, publishing};
 
 /// These credentials follow from a position, behind a prefix that no UUIDv7 reaches for thousands of years. Only tickets name
 /// them, which the cluster has signed.

@@ -8,20 +8,22 @@
 //! 3. Nobody at all may do in a bucket what its policy forbids.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
 //! 5. Others need a permission: their own, one of a group of theirs, or one of all users. Or the bucket's owner has let them
-//!    in with the means of S3: access lists (`access/lists.rs`) and a policy (`access/policies.rs`). `access/rules.rs` puts
+//!    in with the means of S3: access lists (`authz/lists.rs`) and a policy (`authz/policies.rs`). `authz/rules.rs` puts
 //!    these together.
 //!
 //! A caller who comes through a gateway has a ticket for one request. Its scope is another upper bound, which only the
 //! leader looks at: a command says who asked for it, and not for what the ticket was.
 //!
-//! Somebody with a share link counts as its maker, and can do no more than the link gives (`rules/given.rs`).
+//! Somebody with a share link counts as its maker, and can do no more than the link gives (`authz/given.rs`).
 //!
 //! Somebody without a credential is a caller too, whom only gateways bring. Such a **stranger** has the id [`EVERYONE`], owns
 //! nothing, and may do only what a bucket's owner allows to everybody. That can be one version of a file, because it was
 //! published.
 
+pub(crate) mod given;
 pub(crate) mod lists;
 pub mod policies;
+pub mod rights;
 mod rules;
 mod s3_action;
 mod tags;
@@ -34,16 +36,16 @@ use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
 pub use dfs_types::{Action, Actions};
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, FileId, PrincipalId};
 
+use crate::authz::given::Given;
 use crate::kv::KvRead;
-use crate::rights::{self, Operation};
 use crate::rows::credentials::Credentials;
 use crate::rows::meta::{Clock, ClusterMeta, Field};
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError};
 use crate::rules::features::RELEASE_0_5;
-use crate::rules::given::Given;
 pub use lists::{is_asked_for as list_is_asked_for, is_looked_at, owner_of_file};
+use rights::Operation;
 pub use rules::{Rules, stands_for_many};
 pub use s3_action::S3Action;
 pub use tags::{OpenTags, name_of_tags};
