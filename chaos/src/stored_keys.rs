@@ -84,7 +84,7 @@ pub fn stored_keys(data_dir: &Path, master_key_file: &Path) -> Result<Vec<Stored
             file: FileId::from_slice(&row.seal_file)?,
             upload: UploadId::from_slice(&row.seal_upload)?,
         };
-        let bucket = query::bucket_by_id(&db, bound.bucket)?.context("the bucket of a version")?;
+        let bucket = query::system::bucket_by_id(&db, bound.bucket)?.context("the bucket of a version")?;
         let kek = keyring.bucket_kek(&bound.bucket, bucket.kek_generation, &bucket.wrapped_kek)?;
         let raw = keyring.version_key(&kek, &bound, &row.wrapped_version_key)?;
         add(format!("the key of a version of {file}"), &row.wrapped_version_key, raw);
@@ -98,7 +98,7 @@ pub fn stored_keys(data_dir: &Path, master_key_file: &Path) -> Result<Vec<Stored
             file: FileId::from_slice(&row.file_id)?,
             upload: id,
         };
-        let bucket = query::bucket_by_id(&db, bound.bucket)?.context("the bucket of an upload")?;
+        let bucket = query::system::bucket_by_id(&db, bound.bucket)?.context("the bucket of an upload")?;
         let kek = keyring.bucket_kek(&bound.bucket, bucket.kek_generation, &bucket.wrapped_kek)?;
         let raw = keyring.version_key(&kek, &bound, &row.wrapped_version_key)?;
         add(format!("the key of upload {id}"), &row.wrapped_version_key, raw);

@@ -568,7 +568,7 @@ impl Run {
         let kv = &self.world.kv;
         let bucket = BucketId::from_slice(&self.bucket).unwrap();
         let params = query::ListParams { include_deleted: true, ..Default::default() };
-        let page = query::list(kv, bucket, &params).unwrap();
+        let page = query::system::list(kv, bucket, &params).unwrap();
         let found: Vec<(String, Vec<u8>, Option<u64>)> = page
             .entries
             .iter()
@@ -588,7 +588,7 @@ impl Run {
         assert_eq!(found, expected);
         for (file, versions) in &self.model.files {
             let id = FileId::from_slice(file).unwrap();
-            let found: BTreeMap<u64, Option<u64>> = query::versions_page(kv, id, None, 100)
+            let found: BTreeMap<u64, Option<u64>> = query::system::versions_page(kv, id, None, 100)
                 .unwrap()
                 .into_iter()
                 .map(|(version, row)| (version, (row.expires_ms != 0).then_some(row.expires_ms)))
@@ -600,7 +600,7 @@ impl Run {
         for key in self.model.names.keys() {
             let path = format!("/photos/{key}").parse().unwrap();
             let view = query::find_by_path(kv, &viewer, &path, None, Action::Read).unwrap();
-            let Some(row) = view.row.filter(|row| !row.inline) else { continue };
+            let Some(row) = view.content().filter(|row| !row.inline) else { continue };
             let window = query::window(kv, &row, 0, 0, 0).unwrap();
             assert_eq!(window.chunks.len(), row.chunks as usize);
             let mut offset = 0;

@@ -195,7 +195,7 @@ impl World {
     }
 
     pub fn head(&self, bucket: &[u8], key: &str) -> Option<v1::HeadRow> {
-        query::head(&self.kv, BucketId::from_slice(bucket).unwrap(), key).unwrap()
+        query::system::head(&self.kv, BucketId::from_slice(bucket).unwrap(), key).unwrap()
     }
 
     pub fn position(&self) -> u64 {
@@ -248,7 +248,7 @@ impl World {
     /// Walks over the files of buckets that were set, as the leader does.
     pub fn convert_versions(&mut self) {
         while let Some((id, row)) = query::next_conversion(&self.kv).unwrap() {
-            let bucket = query::bucket_by_id(&self.kv, id).unwrap().unwrap();
+            let bucket = query::system::bucket_by_id(&self.kv, id).unwrap().unwrap();
             let mut walk = query::ConversionWalk::new(&bucket).unwrap();
             let mut done = false;
             while !done {

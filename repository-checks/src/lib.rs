@@ -1,6 +1,7 @@
 //! Tests that only read the repository. They are in `tests/suite/`, one file for each thing that they hold together:
 //!
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
+//! - `authorization.rs`: only `authz` reads the scope of a ticket;
 //! - `documents.rs`: what the documents name and link to exists;
 //! - `image_context.rs`: images are built from every file that the sources include;
 //! - `kubernetes.rs`: the manifests say what the types of the Kubernetes API say.

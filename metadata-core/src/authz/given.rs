@@ -7,7 +7,7 @@
 //! - A version that is **to be published** is given to a gateway, which reads and publishes it in the name of the bucket's
 //!   owner.
 //!
-//! All of them end with what they are for. For `authz/mod.rs` they are one thing.
+//! All of them end with what they are for. For [`authorize`](super::authorize) they are one thing.
 
 use bytes::Bytes;
 use dfs_proto::v1;
@@ -155,12 +155,12 @@ impl Given {
         if matches!(self.what, What::ToPublish(..)) { reads.with(Action::Manage) } else { reads }
     }
 
-    pub fn most(&self, bucket: &v1::BucketRow) -> Actions {
+    pub(super) fn most(&self, bucket: &v1::BucketRow) -> Actions {
         if bucket.bucket_id == self.bucket_id { self.actions() } else { Actions::NONE }
     }
 
     /// The operations for which it is good.
-    pub fn is_for(&self, operation: Operation) -> bool {
+    pub(super) fn is_for(&self, operation: Operation) -> bool {
         match self.what {
             What::File | What::Folder => operation.is_for_links(),
             What::Published(..) | What::PublishedNames => operation.is_for_readers_of_published(),
@@ -173,7 +173,7 @@ impl Given {
     }
 
     /// Whether it allows this by itself. A link does not: its maker must be allowed to do it.
-    pub fn allows(&self, bucket: &v1::BucketRow, key: &str, called: S3Action) -> bool {
+    pub(super) fn allows(&self, bucket: &v1::BucketRow, key: &str, called: S3Action) -> bool {
         let is_given = match self.what {
             What::Published(..) => {
                 key == self.key && matches!(called, S3Action::GetObject | S3Action::GetObjectVersion)
@@ -184,7 +184,7 @@ impl Given {
         is_given && bucket.bucket_id == self.bucket_id
     }
 
-    pub fn covers(&self, bucket: &str, key: &str, action: Action) -> bool {
+    pub(super) fn covers(&self, bucket: &str, key: &str, action: Action) -> bool {
         let is_inside = match self.what {
             What::Folder => key.starts_with(&self.key),
             What::File | What::Published(..) | What::ToPublish(..) => key == self.key,
@@ -194,7 +194,7 @@ impl Given {
     }
 
     /// Whether it is good for this version of a file that it covers.
-    pub fn covers_version(&self, file: FileId, version: u64) -> bool {
+    pub(super) fn covers_version(&self, file: FileId, version: u64) -> bool {
         match self.what {
             What::File | What::Folder => true,
             What::Published(..) | What::PublishedNames | What::ToPublish(..) => {
@@ -204,8 +204,8 @@ impl Given {
     }
 
     /// Whether all names that begin with `prefix` may be listed. Those of deleted files may not.
-    pub fn covers_names(&self, bucket: &str, prefix: &str, action: Action) -> bool {
-        self.what == What::Folder
+    pub(super) fn covers_names(&self, bucket: &str, prefix: &str, action: Action) -> bool {
+        matches!(self.what, What::Folder | What::PublishedNames)
             && bucket == self.bucket
             && prefix.starts_with(&self.key)
             && action == Action::List

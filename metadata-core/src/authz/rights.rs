@@ -1,5 +1,5 @@
 //! What a role may do at most. One table says which right an operation needs, and another which rights a role has. What
-//! a caller may do in a certain bucket is decided in `authz/mod.rs`.
+//! a caller may do in a certain bucket is decided by [`authorize`](super::authorize).
 
 use dfs_proto::v1::Role;
 use dfs_types::{DfsError, ErrorCode};

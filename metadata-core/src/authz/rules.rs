@@ -5,7 +5,8 @@ use dfs_proto::v1;
 use dfs_proto::v1::{ListedRight, ObjectOwnership};
 use dfs_types::{Actions, DfsError, PrincipalId};
 
-use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, bucket_id, policies};
+use super::permissions::bucket_id;
+use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, policies};
 use crate::kv::KvRead;
 use crate::rows::bucket_access::BucketAccess;
 use crate::rows::{self, RowError};

@@ -1,8 +1,8 @@
 //! What S3 calls an action. Bucket policies name them, and they say more exactly than [`Action`] what somebody does: it is
 //! one thing to read a file, and another one to see who else may read it.
 //!
-//! A new operation that a policy can allow or forbid needs a line here, and asks [`access`](super::access) for it with
-//! `Wish::Target`.
+//! A new operation that a policy can allow or forbid needs a line here, and asks [`authorize`](super::authorize) for it with
+//! `AccessRequest::Target`.
 
 use dfs_types::Action;
 

@@ -56,13 +56,15 @@ pub fn name_of_tags(sealed: &[u8]) -> Bytes {
 
 impl Viewer {
     /// The same caller on a server that can open tags.
-    pub fn with_tags(self, keys: Arc<impl OpenTags + 'static>) -> Self {
-        Self { tags: TagReader::Server(keys), ..self }
+    pub fn with_tags(mut self, keys: Arc<impl OpenTags + 'static>) -> Self {
+        self.tags = TagReader::Server(keys);
+        self
     }
 
     /// The same caller where a command is applied.
-    pub(crate) fn checked_by_leader(self) -> Self {
-        Self { tags: TagReader::Leader, ..self }
+    pub(crate) fn checked_by_leader(mut self) -> Self {
+        self.tags = TagReader::Leader;
+        self
     }
 
     pub(super) fn tags_of(&self, target: &Target<'_>) -> Found {
@@ -73,7 +75,7 @@ impl Viewer {
             TagReader::Nobody => Found::Unknown,
             TagReader::Leader => {
                 let name = name_of_tags(&version.sealed_tags);
-                if self.facts.compared_tags.contains(&name) { Found::Compared } else { Found::Unknown }
+                if self.facts().compared_tags.contains(&name) { Found::Compared } else { Found::Unknown }
             }
             TagReader::Server(keys) => {
                 keys.open_tags(target.bucket, version).map_or(Found::Unknown, Found::Tags)

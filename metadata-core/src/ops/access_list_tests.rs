@@ -7,7 +7,7 @@ use dfs_proto::v1::{AccessSetting, ListedRight, ObjectOwnership, Versioning};
 use dfs_types::limits::MAX_FILES_OF_STRANGERS;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 
-use crate::authz::{ALL_USERS, Actions, EVERYONE, S3Action, Viewer, Wish, access};
+use crate::authz::{ALL_USERS, AccessRequest, Actions, EVERYONE, S3Action, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows::bucket_access::FilesOfStrangers;
@@ -102,8 +102,9 @@ fn a_private_bucket_is_nothing_for_strangers() {
     case.world.fails(EVERYONE, bucket("theirs", 3, 0), ErrorCode::PermissionDenied);
     assert!(query::buckets_page(&case.world.kv, &case.viewer(EVERYONE), None, 9).unwrap().buckets.is_empty());
     for operation in Operation::ALL {
-        let answer = access(&case.world.kv, &case.viewer(EVERYONE), Wish::Operation(*operation)).unwrap();
-        assert_eq!(answer.is_yes(), operation.is_for_strangers(), "{operation:?}");
+        let answer =
+            authorize(&case.world.kv, &case.viewer(EVERYONE), AccessRequest::Operation(*operation)).unwrap();
+        assert_eq!(answer.is_allowed(), operation.is_for_strangers(), "{operation:?}");
     }
 }
 

@@ -5,7 +5,9 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{CredentialId, ErrorCode, FileId, PrincipalId};
 
-use crate::authz::{ALL_USERS, Action, Actions, Viewer, Wish, access};
+use crate::authz::{
+    ALL_USERS, AccessRequest, Action, Actions, BucketChange, ScopeRequest, Viewer, authorize,
+};
 use crate::query;
 use crate::rights::Operation;
 use crate::testing::*;
@@ -362,7 +364,8 @@ fn a_ticket_is_good_for_what_it_was_given_and_no_more() {
     let copy = world.viewer(ann).within(places(&[("photos", "a", Actions::READ), ("photos", "b", write)]));
     assert_eq!(found(&copy, "/photos/a", Action::Read), Ok(()));
     assert_eq!(found(&copy, "/photos/b", Action::Read), Err(ErrorCode::NotFound));
-    assert!(copy.covers("photos", "b", Action::Write) && !copy.covers("photos", "a", Action::Write));
+    let writes = |key| query::bucket_for_key(&world.kv, &copy, "photos", key, Action::Write.into()).map(drop);
+    assert_eq!((writes("b"), writes("a").map_err(|e| e.code)), (Ok(()), Err(ErrorCode::PermissionDenied)));
     assert_eq!(found(&copy, "/photos/b", Action::Delete), Err(ErrorCode::PermissionDenied));
     let seen = |viewer: &Viewer, name| query::bucket_seen(&world.kv, viewer, name).is_ok();
     assert!(seen(&copy, "photos") && !seen(&copy, "other"));
@@ -371,8 +374,9 @@ fn a_ticket_is_good_for_what_it_was_given_and_no_more() {
     assert_eq!(refused(&copy, "other"), ErrorCode::PermissionDenied);
     assert_eq!(refused(&copy, "nobodys"), ErrorCode::BucketNotFound);
 
-    let allowed =
-        |viewer: &Viewer, operation| access(&world.kv, viewer, Wish::Operation(operation)).unwrap().is_yes();
+    let allowed = |viewer: &Viewer, operation| {
+        authorize(&world.kv, viewer, AccessRequest::Operation(operation)).unwrap().is_allowed()
+    };
     assert!(allowed(&copy, Operation::Copy) && allowed(&copy, Operation::Stat));
     for operation in [Operation::CreateBucket, Operation::CreateApiKey, Operation::ListNodes] {
         assert!(!allowed(&copy, operation), "{operation:?}");
@@ -388,4 +392,40 @@ fn a_ticket_is_good_for_what_it_was_given_and_no_more() {
     // The service's root lists the buckets.
     let list = world.viewer(ann).within(places(&[("", "", Actions::READ)]));
     assert!(seen(&list, "photos") && seen(&list, "other"));
+}
+
+/// Each part of a scope, for a caller who may do everything without the ticket.
+#[test]
+fn a_ticket_limits_lists_changes_and_locks() {
+    let (world, ann, _, _) = world();
+    let place =
+        v1::ScopePlace { bucket: "photos".into(), actions: Actions::ALL.bits(), ..Default::default() };
+    let ticket = |place| world.viewer(ann).within(v1::Scope { places: vec![place] });
+    let of_key = ticket(v1::ScopePlace { key: "a".into(), lifts_locks: true, ..place.clone() });
+    let for_cors = ticket(v1::ScopePlace { setting: "cors".into(), begins_locks: true, ..place });
+    let (kv, owner) = (&world.kv, world.viewer(ann));
+    let of_each = |allows: &dyn Fn(&Viewer) -> bool| [allows(&of_key), allows(&for_cors), allows(&owner)];
+
+    let lists = of_each(&|viewer| query::listing(kv, viewer, "photos", "a", Action::List).is_ok());
+    assert_eq!(lists, [false, true, true]);
+    assert_eq!(of_each(&|viewer| query::managed_bucket(kv, viewer, "photos").is_ok()), [false, true, true]);
+    let changes =
+        |change| of_each(&|viewer| query::bucket_to_change(kv, viewer, "photos", &[change]).is_ok());
+    assert_eq!(changes(BucketChange::Cors), [false, true, true]);
+    assert_eq!(changes(BucketChange::Lifecycle), [false, false, true]);
+    assert_eq!(changes(BucketChange::Native), [false, false, true]);
+    for (request, allowed) in [
+        (ScopeRequest::BeginLock, [false, true, true]),
+        (ScopeRequest::LiftLock("photos", "a"), [true, false, true]),
+        (ScopeRequest::LiftLock("photos", "b"), [false, false, true]),
+        (ScopeRequest::Key("photos", "b", Action::Delete), [false, true, true]),
+        (ScopeRequest::ListPublications, [false, false, true]),
+    ] {
+        let asked = AccessRequest::Scope(request);
+        assert_eq!(
+            of_each(&|viewer| authorize(kv, viewer, asked).unwrap().is_allowed()),
+            allowed,
+            "{request:?}"
+        );
+    }
 }

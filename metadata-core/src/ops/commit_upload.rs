@@ -159,7 +159,7 @@ mod tests {
         let position = world.position();
         world.ok(CLUSTER, Kind::RaiseEpochFloor(v1::RaiseEpochFloor { position }));
         world.fails(ann, commit(&upload, 2), ErrorCode::UploadNotFound);
-        assert_eq!(crate::query::upload(&world.kv, upload_id(&upload)).unwrap(), None);
+        assert_eq!(crate::query::system::upload(&world.kv, upload_id(&upload)).unwrap(), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::authz::{S3Action, Target as Wanted, Wish};
+use crate::authz::{AccessRequest, S3Action, Target as Wanted};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
@@ -105,7 +105,7 @@ fn may_read(
     if !buckets::may(ctx, wanted, S3Action::GetObject)? {
         return Ok(false);
     }
-    if ctx.answer(Wish::Target(wanted, S3Action::GetObjectVersion))?.is_yes() {
+    if ctx.authorize(AccessRequest::Target(wanted, S3Action::GetObjectVersion))?.is_allowed() {
         return Ok(true);
     }
     let head = versions::head(ctx, BucketId::from_slice(&home.bucket_id)?, &file.key)?;

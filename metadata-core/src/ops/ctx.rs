@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-use dfs_types::{CredentialId, DfsError, ErrorCode, FileId, Incarnation, PrincipalId};
+use dfs_types::{CredentialId, DfsError, ErrorCode, Incarnation, PrincipalId};
 
-use crate::authz::{Action, Answer, EVERYONE, S3Action, Target, Viewer, Wish, access, forbidden_by_policy};
+use crate::authz::{
+    self, AccessRequest, Action, Decision, EVERYONE, S3Action, Target, Viewer, authorize, forbidden_by_policy,
+};
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::query::{self, ChunkView};
 use crate::rights::{self, Caller, Operation};
@@ -125,25 +127,21 @@ impl<'a> Ctx<'a> {
 
     pub fn require(&self, operation: Operation) -> Result<(), Fault> {
         match &self.viewer {
-            Some(viewer) => match access(&self.tx, viewer, Wish::Operation(operation))? {
-                Answer::Yes => Ok(()),
-                Answer::No(error) => Err(error.into()),
-                Answer::Hidden => refuse(ErrorCode::NotFound, "there is no such thing"),
-            },
+            Some(viewer) => Ok(authz::require(&self.tx, viewer, AccessRequest::Operation(operation))?),
             None => Ok(rights::require(Caller::Cluster, operation)?),
         }
     }
 
-    /// Whether the caller may do this in the bucket.
-    pub fn access(&self, bucket: &v1::BucketRow, action: Action) -> Result<Answer, RowError> {
-        self.answer(Wish::Bucket(bucket, action))
+    /// Whether the caller has this permission in the bucket.
+    pub fn has_permission(&self, bucket: &v1::BucketRow, action: Action) -> Result<bool, RowError> {
+        Ok(self.authorize(AccessRequest::Permission(bucket, action))?.is_allowed())
     }
 
-    /// The same for anything in a bucket. The cluster itself does nothing there as a user does.
-    pub fn answer(&self, wish: Wish<'_>) -> Result<Answer, RowError> {
+    /// Decides a request about a bucket. The cluster itself does nothing there as a user does.
+    pub fn authorize(&self, request: AccessRequest<'_>) -> Result<Decision, RowError> {
         match &self.viewer {
-            Some(viewer) => access(&self.tx, viewer, wish),
-            None => Ok(Answer::Hidden),
+            Some(viewer) => authorize(&self.tx, viewer, request),
+            None => Ok(Decision::Hidden),
         }
     }
 
@@ -164,16 +162,6 @@ impl<'a> Ctx<'a> {
     /// Whether the caller has shown no credential.
     pub fn is_stranger(&self) -> bool {
         self.caller == EVERYONE
-    }
-
-    /// Whether the caller has no key of a user, but something that a user has given (`authz/given.rs`).
-    pub fn has_link(&self) -> bool {
-        self.viewer.as_ref().is_some_and(Viewer::has_link)
-    }
-
-    /// Whether what the caller was given is for this version, if the caller has only that.
-    pub fn covers_version(&self, file: FileId, version: u64) -> bool {
-        self.viewer.as_ref().is_none_or(|viewer| viewer.covers_version(file, version))
     }
 
     pub fn is_admin(&self) -> bool {

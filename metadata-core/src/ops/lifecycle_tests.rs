@@ -333,9 +333,12 @@ fn only_who_manages_a_bucket_sets_its_rules() {
     world.fails(bob, rules(), ErrorCode::PermissionDenied);
     world.ok(ann, rules());
     let id = BucketId::from_slice(&photos).unwrap();
-    assert_eq!(query::lifecycle(&world.kv, id).unwrap().unwrap().rules.len(), 1);
+    assert_eq!(
+        query::lifecycle(&world.kv, crate::authz::Authorized::system(id)).unwrap().unwrap().rules.len(),
+        1
+    );
     world.ok(ann, drop_bucket("photos"));
-    assert_eq!(query::lifecycle(&world.kv, id).unwrap(), None);
+    assert_eq!(query::lifecycle(&world.kv, crate::authz::Authorized::system(id)).unwrap(), None);
 
     let mut old = World::at_level(RELEASE_0_4);
     let ann = old.user("ann");

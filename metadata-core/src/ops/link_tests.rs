@@ -8,7 +8,7 @@ use dfs_types::limits::MAX_LINKS;
 use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
 use super::access_list_tests::Case;
-use crate::authz::{Action, Actions, Viewer, Wish, access};
+use crate::authz::{AccessRequest, Action, Actions, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
 use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_7, RELEASE_0_8};
@@ -76,6 +76,9 @@ fn a_link_gives_what_was_shared_and_nothing_beside_it() {
         assert_eq!(reads(&world, bob, link, path), Err(ErrorCode::NotFound), "{path}");
     }
     let (file, folder) = (viewer(&world, bob, &file).unwrap(), viewer(&world, bob, &folder).unwrap());
+    let lists = |viewer: &Viewer, prefix: &str, action: Action| {
+        query::listing(&world.kv, viewer, "photos", prefix, action).is_ok()
+    };
     for (prefix, action, listed) in [
         ("sub/", Action::List, true),
         ("sub/x", Action::List, true),
@@ -83,16 +86,19 @@ fn a_link_gives_what_was_shared_and_nothing_beside_it() {
         ("", Action::List, false),
         ("sub/", Action::History, false),
     ] {
-        assert_eq!(folder.covers_names("photos", prefix, action), listed, "{prefix:?} {action:?}");
-        assert!(!file.covers_names("photos", prefix, action));
+        assert_eq!(lists(&folder, prefix, action), listed, "{prefix:?} {action:?}");
+        assert!(!lists(&file, prefix, action));
     }
     for operation in Operation::ALL {
-        let may = access(&world.kv, &file, Wish::Operation(*operation)).unwrap().is_yes();
+        let may = authorize(&world.kv, &file, AccessRequest::Operation(*operation)).unwrap().is_allowed();
         assert_eq!(may, operation.is_for_links(), "{operation:?}");
     }
     let bucket = world.bucket("photos");
     for action in [Action::Write, Action::Delete, Action::Manage] {
-        assert!(!access(&world.kv, &folder, Wish::Bucket(&bucket, action)).unwrap().is_yes(), "{action:?}");
+        assert!(
+            !authorize(&world.kv, &folder, AccessRequest::Permission(&bucket, action)).unwrap().is_allowed(),
+            "{action:?}"
+        );
     }
 }
 

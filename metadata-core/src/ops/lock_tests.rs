@@ -147,7 +147,10 @@ fn a_locked_version_survives_everything() {
     assert!(lock_of(&world, &held).unwrap().legal_hold);
     for it in [&made, &held] {
         let row = rows::must_get::<Versions>(&world.kv, &name(it)).unwrap();
-        assert!(query::inline(&world.kv, &row).is_ok(), "its content is there");
+        assert!(
+            query::inline(&world.kv, &crate::authz::Authorized::system(row.clone())).is_ok(),
+            "its content is there"
+        );
     }
 }
 
@@ -317,7 +320,7 @@ fn only_versions_of_a_bucket_with_object_lock_are_locked() {
     let gone = world.ok(ann, delete(&photos, "a"));
     world.fails(ann, hold(&gone, true), ErrorCode::NotFound);
     let id = BucketId::from_slice(&photos).unwrap();
-    assert_eq!(query::bucket_by_id(&world.kv, id).unwrap().unwrap().object_lock, Some(NO_RULE));
+    assert_eq!(query::system::bucket_by_id(&world.kv, id).unwrap().unwrap().object_lock, Some(NO_RULE));
 
     let mut old = World::at_level(RELEASE_0_4);
     let ann = old.user("ann");

@@ -9,7 +9,7 @@ use dfs_types::{ErrorCode, PrincipalId, Tags};
 
 use super::access_list_tests::{Case, by_s3, code, set};
 use crate::authz::{
-    Actions, Answer, EVERYONE, OpenTags, S3Action, Target, Viewer, Wish, access, name_of_tags,
+    AccessRequest, Actions, Decision, EVERYONE, OpenTags, S3Action, Target, Viewer, authorize, name_of_tags,
 };
 use crate::query;
 use crate::rules::features::{RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9};
@@ -40,9 +40,9 @@ fn policy(statements: Vec<v1::PolicyStatement>) -> Kind {
     set(AccessSetting::Policy, |c| c.policy = Some(policy))
 }
 
-fn answer(case: &Case, viewer: &Viewer, key: &str, called: S3Action) -> Answer {
+fn answer(case: &Case, viewer: &Viewer, key: &str, called: S3Action) -> Decision {
     let bucket = case.world.bucket("photos");
-    access(&case.world.kv, viewer, Wish::Target(Target::file(&bucket, key), called)).unwrap()
+    authorize(&case.world.kv, viewer, AccessRequest::Target(Target::file(&bucket, key), called)).unwrap()
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn conditions_about_the_request() {
     for (address, expected) in [(&[10, 1, 1, 1][..], true), (&[11, 1, 1, 1], false), (&[], false)] {
         let from = v1::RequestFacts { address: address.to_vec().into(), ..Default::default() };
         let viewer = case.viewer(EVERYONE).with_facts(from);
-        assert_eq!(answer(&case, &viewer, "a", S3Action::GetObject).is_yes(), expected, "{address:?}");
+        assert_eq!(answer(&case, &viewer, "a", S3Action::GetObject).is_allowed(), expected, "{address:?}");
     }
 
     // No file without a word about encryption, and none that everybody may read.
@@ -244,9 +244,9 @@ fn a_policy_can_demand_tls() {
         let allows = when(statement(false, bob, "s3:*", "photos*"), "true");
         for (who, statement, [with_tls, without]) in [(ann, denies, ["b", "c"]), (bob, allows, ["d", "e"])] {
             case.world.ok(ann, policy(vec![statement]));
-            assert!(answer(&case, &case.viewer(who), "a", S3Action::GetObject).is_yes());
+            assert!(answer(&case, &case.viewer(who), "a", S3Action::GetObject).is_allowed());
             let viewer = case.viewer(who).with_facts(plain.clone());
-            let Answer::No(refusal) = answer(&case, &viewer, "a", S3Action::GetObject) else {
+            let Decision::Deny(refusal) = answer(&case, &viewer, "a", S3Action::GetObject) else {
                 panic!("a read without TLS is not refused at level {level}")
             };
             assert!(refusal.message.contains("X-Forwarded-Proto"), "{refusal}");

@@ -9,7 +9,7 @@ use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::access_list_tests::set;
 use super::published_data_tests::folder;
-use crate::authz::{Action, Actions, EVERYONE, Viewer, Wish, access};
+use crate::authz::{AccessRequest, Action, Actions, EVERYONE, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows;
@@ -99,13 +99,16 @@ fn a_stranger_reads_the_published_version_and_nothing_else() {
 
     let viewer = stranger(&world, publication).unwrap();
     for operation in Operation::ALL {
-        let may = access(&world.kv, &viewer, Wish::Operation(*operation)).unwrap().is_yes();
+        let may = authorize(&world.kv, &viewer, AccessRequest::Operation(*operation)).unwrap().is_allowed();
         let expected = matches!(operation, Operation::Stat | Operation::OpenRead);
         assert_eq!(may, expected, "{operation:?}");
     }
     let bucket = world.bucket("photos");
     for action in [Action::Read, Action::List, Action::Write, Action::Delete, Action::History] {
-        assert!(!access(&world.kv, &viewer, Wish::Bucket(&bucket, action)).unwrap().is_yes(), "{action:?}");
+        assert!(
+            !authorize(&world.kv, &viewer, AccessRequest::Permission(&bucket, action)).unwrap().is_allowed(),
+            "{action:?}"
+        );
     }
 }
 
@@ -335,7 +338,9 @@ fn what_waits_in_a_folder_is_found_piece_by_piece() {
     let [one, _, two, three] =
         ["d/1", "e", "d/2", "d/3"].map(|key| world.ok(ann, put_inline(&photos, key, b"one")).version);
     let bucket = BucketId::from_slice(&photos).unwrap();
-    let below = |after| query::waiting_below(&world.kv, bucket, "d/", after, 2).unwrap();
+    let below = |after| {
+        query::waiting_below(&world.kv, crate::authz::Authorized::system(bucket), "d/", after, 2).unwrap()
+    };
     assert_eq!(below(0), (vec![one, two], two, true));
     assert_eq!(below(two), (vec![three], three, false));
 }

@@ -337,12 +337,12 @@ mod tests {
         let kept = part(&mut world, ann, &photos, &whole, 1, &[7]);
         world.ok(ann, kept);
         let bucket = BucketId::from_slice(&photos).unwrap();
-        let open = query::multiparts_page(&world.kv, bucket, "", None, 9).unwrap();
+        let open = query::system::multiparts_page(&world.kv, bucket, "", None, 9).unwrap();
         assert_eq!(open, [("film".to_owned(), upload_id(&whole))]);
         world.ok(ann, drop_bucket("photos"));
         world.release_all();
         assert_eq!((world.counters().uploads, world.counters().trash_chunks), (0, 6));
-        assert!(query::multiparts_page(&world.kv, bucket, "", None, 9).unwrap().is_empty());
+        assert!(query::system::multiparts_page(&world.kv, bucket, "", None, 9).unwrap().is_empty());
     }
 
     #[test]

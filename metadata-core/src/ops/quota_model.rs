@@ -392,7 +392,7 @@ impl Run {
         let id = self.buckets[bucket].id.clone();
         let head = self.world.head(&id, &name(key)).unwrap();
         let file = FileId::from_slice(&head.file_id).unwrap();
-        let versions = query::versions_page(&self.world.kv, file, None, 2).unwrap();
+        let versions = query::system::versions_page(&self.world.kv, file, None, 2).unwrap();
         let older = versions.get(1).map(|(_, row)| row.size);
         let fits = older.is_none_or(|size| self.fits(bucket, key, size));
         if self.try_if(fits, delete_version(&id, &name(key), head.version)).is_some() {
@@ -433,7 +433,9 @@ impl Run {
         for bucket in 0..BUCKETS {
             for (account, theirs) in self.accounts(bucket) {
                 let usage = match account {
-                    Account::Bucket(id) => query::bucket_usage(&self.world.kv, id),
+                    Account::Bucket(id) => {
+                        query::bucket_usage(&self.world.kv, crate::authz::Authorized::system(id))
+                    }
                     Account::Owner(id) => query::owner_usage(&self.world.kv, id),
                 };
                 let usage = usage.unwrap().unwrap();

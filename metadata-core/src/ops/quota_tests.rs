@@ -32,7 +32,7 @@ fn bucket_account(id: &Bytes) -> Account {
 
 fn usage(world: &World, account: Account) -> v1::Usage {
     let usage = match account {
-        Account::Bucket(id) => query::bucket_usage(&world.kv, id),
+        Account::Bucket(id) => query::bucket_usage(&world.kv, crate::authz::Authorized::system(id)),
         Account::Owner(id) => query::owner_usage(&world.kv, id),
     };
     usage.unwrap().expect("the cluster counts")
@@ -301,7 +301,7 @@ fn there_may_be_as_many_open_multipart_uploads_as_files() {
 #[test]
 fn open_multipart_uploads_have_a_bound_without_a_quota() {
     let (mut world, ann, photos) = at(World::at_level_4());
-    let row = |world: &World| query::bucket_by_id(&world.kv, BucketId::from_slice(&photos).unwrap());
+    let row = |world: &World| query::system::bucket_by_id(&world.kv, BucketId::from_slice(&photos).unwrap());
     let may = |world: &World| query::may_begin_multipart(&world.kv, &row(world).unwrap().unwrap(), ann, 2);
     let mut uploads = Vec::new();
     for _ in 0..2 {

@@ -18,7 +18,7 @@ use dfs_types::{BucketId, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::policies::{TAG_FACT, names};
-use crate::authz::{S3Action, Target as Wanted, Wish};
+use crate::authz::{AccessRequest, S3Action, Target as Wanted};
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::files::Files;
@@ -61,8 +61,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     let target = versions::head(ctx, bucket_id, &c.to)?;
     check_version(target.as_ref(), c.if_to_version)?;
     // Older versions would go along, and a policy can allow more under the new name. Who may not see them leaves them behind.
-    let history = Wish::Target(Wanted::file(&bucket, &c.from), S3Action::GetObjectVersion);
-    let leaves_history = bucket.has_access_row && !ctx.answer(history)?.is_yes();
+    let history = AccessRequest::Target(Wanted::file(&bucket, &c.from), S3Action::GetObjectVersion);
+    let leaves_history = bucket.has_access_row && !ctx.authorize(history)?.is_allowed();
     let is_guarded = is_guarded(ctx, &bucket, &c.from)?;
     let stays = leaves_history || is_guarded || published::has_many(ctx, file_of(&head)?)?;
     let writes_over = versioning::has_versions(&bucket) || target.is_some() || stays;
@@ -104,7 +104,7 @@ fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, 
     }
     let for_good = S3Action::DeleteObjectVersion;
     let is_named = policy.statements.iter().any(|statement| names(&statement.actions, for_good));
-    Ok(is_named && !ctx.answer(Wish::Target(Wanted::file(bucket, key), for_good))?.is_yes())
+    Ok(is_named && !ctx.authorize(AccessRequest::Target(Wanted::file(bucket, key), for_good))?.is_allowed())
 }
 
 /// The current version of a file becomes that of the file with the new name. `is_kept`: it is also kept under the old name, as
@@ -195,7 +195,7 @@ mod tests {
         let history = |world: &World, key: &str| -> Vec<u64> {
             let Some(head) = world.head(&id, key) else { return Vec::new() };
             let file = FileId::from_slice(&head.file_id).unwrap();
-            let page = query::versions_page(&world.kv, file, None, 9).unwrap();
+            let page = query::system::versions_page(&world.kv, file, None, 9).unwrap();
             page.into_iter().map(|(version, _)| version).collect()
         };
         let first = world.ok(ann, put_inline(&id, "a", b"0"));

@@ -6,7 +6,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_SESSIONS, SESSION_MS};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 
-use crate::authz::{Viewer, Wish, access};
+use crate::authz::{AccessRequest, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
 use crate::testing::*;
@@ -89,10 +89,15 @@ fn a_password_begins_sessions_and_does_nothing_else() {
     let id = CredentialId::from_slice(&secret).unwrap();
     let viewer = Viewer::load(&world.kv, ann, id).unwrap();
     for operation in Operation::ALL {
-        let allowed = access(&world.kv, &viewer, Wish::Operation(*operation)).unwrap().is_yes();
+        let allowed =
+            authorize(&world.kv, &viewer, AccessRequest::Operation(*operation)).unwrap().is_allowed();
         assert_eq!(allowed, *operation == Operation::BeginSession, "{operation:?}");
     }
-    assert!(!access(&world.kv, &viewer, Wish::See(&world.bucket("photos"))).unwrap().is_yes());
+    assert!(
+        !authorize(&world.kv, &viewer, AccessRequest::SeeBucket(&world.bucket("photos")))
+            .unwrap()
+            .is_allowed()
+    );
 }
 
 #[test]

@@ -45,7 +45,8 @@ mod tests {
         let set = |tags: &'static [u8]| {
             Kind::SetBucketTags(v1::SetBucketTags { name: "photos".into(), sealed_tags: tags.into() })
         };
-        let tags = |world: &World| query::bucket_tags(&world.kv, id).unwrap();
+        let tags =
+            |world: &World| query::bucket_tags(&world.kv, crate::authz::Authorized::system(id)).unwrap();
         world.ok(ann, set(b"1"));
         world.fails(bob, set(b"2"), ErrorCode::BucketNotFound);
         assert_eq!(tags(&world).as_ref(), b"1");

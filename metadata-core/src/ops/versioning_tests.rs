@@ -53,7 +53,7 @@ fn listed(world: &World, bucket: &[u8], limit: u32) -> BTreeMap<String, Vec<Show
     let (mut found, mut cursor) = (BTreeMap::<String, Vec<Shown>>::new(), String::new());
     loop {
         let params = ListParams { cursor: &cursor, limit, ..Default::default() };
-        let page = query::bucket_versions(&world.kv, bucket, &params, None).unwrap();
+        let page = query::system::bucket_versions(&world.kv, bucket, &params, None).unwrap();
         assert!(page.entries.len() <= limit as usize);
         for entry in page.entries {
             let ListedVersion::Version { key, version, row, current, .. } = entry else {
@@ -221,7 +221,11 @@ fn past_versions_count_for_the_quota_and_deletions_are_always_possible() {
     let admin = world.admin;
     world.ok(admin, set_quota(account, Some(10), Some(2)));
     let stored = |world: &World| {
-        let usage = query::bucket_usage(&world.kv, BucketId::from_slice(&photos).unwrap()).unwrap();
+        let usage = query::bucket_usage(
+            &world.kv,
+            crate::authz::Authorized::system(BucketId::from_slice(&photos).unwrap()),
+        )
+        .unwrap();
         let stored = usage.unwrap().stored.unwrap();
         (stored.bytes, stored.files)
     };
@@ -321,7 +325,7 @@ fn folders_are_folded_and_pages_begin_anywhere() {
     world.ok(ann, delete(&photos, "c/1"));
     let bucket = BucketId::from_slice(&photos).unwrap();
     let page = |params: &ListParams<'_>, after| {
-        let page = query::bucket_versions(&world.kv, bucket, params, after).unwrap();
+        let page = query::system::bucket_versions(&world.kv, bucket, params, after).unwrap();
         let word = |entry: &ListedVersion| match entry {
             ListedVersion::Version { key, version, .. } => {
                 format!("{key}{}", of_b.iter().position(|known| known == version).unwrap_or(9))
@@ -348,7 +352,7 @@ fn folders_are_folded_and_pages_begin_anywhere() {
     assert_eq!(page(&under, None).0, "c/19 c/19");
     for cursor in ["x.01", "7.0161ff", "7."] {
         let params = ListParams { cursor, ..Default::default() };
-        let error = query::bucket_versions(&world.kv, bucket, &params, None).unwrap_err();
+        let error = query::system::bucket_versions(&world.kv, bucket, &params, None).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidArgument, "{cursor}");
     }
 }

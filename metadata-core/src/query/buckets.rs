@@ -1,84 +1,18 @@
-//! Buckets that the caller may see. For all others the answer is the same as if they did not exist.
+//! Rows of buckets, and the list of those that a caller may see. `authz/lookup.rs` finds one bucket for a caller.
 
 use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
-use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
+use dfs_types::{BucketId, DfsError, PrincipalId};
 
-use crate::authz::{Action, Answer, Rules, S3Action, Target, Viewer, Wish, access, shared_buckets};
+use crate::authz::{AccessRequest, Rules, Viewer, authorize, shared_buckets};
 use crate::kv::KvRead;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rows::{self, Tail};
 
-/// Whether the viewer may do this in a bucket. False: for this viewer the bucket does not exist. Errors:
-/// `permission_denied` if the viewer may do something there, but not this.
-pub(super) fn may(kv: &dyn KvRead, viewer: &Viewer, wish: Wish<'_>) -> Result<bool, DfsError> {
-    match access(kv, viewer, wish)? {
-        Answer::Yes => Ok(true),
-        Answer::Hidden => Ok(false),
-        Answer::No(error) => Err(error),
-    }
-}
-
-/// Whether the viewer may do anything at all in the bucket.
-fn may_see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<bool, DfsError> {
-    Ok(access(kv, viewer, Wish::See(bucket))?.is_yes())
-}
-
 pub fn bucket_by_id(kv: &dyn KvRead, id: BucketId) -> Result<Option<v1::BucketRow>, DfsError> {
     Ok(rows::get::<Buckets>(kv, &id)?)
-}
-
-/// The bucket of this name, in which the viewer wants to do this. Errors: `bucket_not_found`, `permission_denied`.
-pub fn bucket_for(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    name: &str,
-    action: Action,
-) -> Result<v1::BucketRow, DfsError> {
-    match bucket_by_name(kv, name)? {
-        Some(bucket) if may(kv, viewer, Wish::Bucket(&bucket, action))? => Ok(bucket),
-        found => Err(not_seen(viewer, name, found.is_some())),
-    }
-}
-
-/// The same for one key in it, or for a list of keys that begin with this one.
-pub fn bucket_for_key(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    name: &str,
-    key: &str,
-    called: S3Action,
-) -> Result<v1::BucketRow, DfsError> {
-    find(kv, viewer, name, key, called, false)
-}
-
-/// The same for a viewer who goes on with an upload to this key.
-pub fn bucket_to_go_on(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    name: &str,
-    key: &str,
-) -> Result<v1::BucketRow, DfsError> {
-    find(kv, viewer, name, key, S3Action::PutObject, true)
-}
-
-fn find(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    name: &str,
-    key: &str,
-    called: S3Action,
-    goes_on: bool,
-) -> Result<v1::BucketRow, DfsError> {
-    let may_do = |bucket: &v1::BucketRow| {
-        may(kv, viewer, Wish::Target(Target { goes_on, ..Target::file(bucket, key) }, called))
-    };
-    match bucket_by_name(kv, name)? {
-        Some(bucket) if may_do(&bucket)? => Ok(bucket),
-        found => Err(not_seen(viewer, name, found.is_some())),
-    }
 }
 
 /// The access lists and the policy of a bucket, and what limits them. None: the bucket has only permissions.
@@ -86,32 +20,11 @@ pub fn bucket_rules(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<Option<Ru
     Ok(Rules::of(kv, bucket)?)
 }
 
-/// The bucket of this name, if the viewer may do anything in it. Errors: `bucket_not_found`, and `permission_denied` for
-/// viewers with a ticket.
-pub fn bucket_seen(kv: &dyn KvRead, viewer: &Viewer, name: &str) -> Result<v1::BucketRow, DfsError> {
-    match bucket_by_name(kv, name)? {
-        Some(bucket) if may_see(kv, viewer, &bucket)? => Ok(bucket),
-        found => Err(not_seen(viewer, name, found.is_some())),
-    }
-}
-
-pub(super) fn bucket_by_name(kv: &dyn KvRead, name: &str) -> Result<Option<v1::BucketRow>, DfsError> {
+pub fn bucket_by_name(kv: &dyn KvRead, name: &str) -> Result<Option<v1::BucketRow>, DfsError> {
     match rows::get::<BucketsByName>(kv, &Tail(name.to_owned()))? {
         Some(index) => Ok(Some(rows::must_get::<Buckets>(kv, &BucketId::from_slice(&index.id)?)?)),
         None => Ok(None),
     }
-}
-
-/// Clients of S3 ask whether a name is free before they make a bucket, and S3 tells them. Names of buckets are no secret,
-/// because making one tells it too. All others get the same answer for both.
-pub(super) fn not_seen(viewer: &Viewer, name: &str, exists: bool) -> DfsError {
-    if exists && viewer.has_ticket() {
-        return DfsError::new(
-            ErrorCode::PermissionDenied,
-            format!("bucket {name:?} belongs to somebody else"),
-        );
-    }
-    DfsError::new(ErrorCode::BucketNotFound, format!("there is no bucket {name:?}"))
 }
 
 /// Some buckets, ordered by name.
@@ -142,8 +55,8 @@ pub fn buckets_page(
         let id = BucketId::from_slice(&index.id)?;
         let bucket = rows::must_get::<Buckets>(kv, &id)?;
         // Most buckets belong to others and are not shared, and need no further look.
-        let owns = viewer.is_admin() || bucket.owner.as_ref() == viewer.id().as_bytes();
-        if (owns || shared.contains(&id)) && may_see(kv, viewer, &bucket)? {
+        let is_candidate = viewer.acts_as(&bucket.owner) || shared.contains(&id);
+        if is_candidate && authorize(kv, viewer, AccessRequest::SeeBucket(&bucket))?.is_allowed() {
             if page.buckets.len() == limit {
                 page.next_after = page.buckets.last().map(|bucket| bucket.name.clone());
                 return Ok(page);

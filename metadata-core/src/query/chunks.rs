@@ -6,7 +6,7 @@ use dfs_types::{ChunkId, DfsError, ErasureCode, RealmId};
 use super::cluster::cluster;
 use super::read::{manifest_id, page_entries};
 use super::stripes::{self, StripeView};
-use crate::authz::Viewer;
+use crate::authz::{Authorized, Viewer};
 use crate::kv::KvRead;
 use crate::rows::chunks::Chunks;
 use crate::rows::pages::Pages;
@@ -114,7 +114,7 @@ pub(super) fn copies(
 /// another, and there are at most 4,096.
 pub fn chunk_of_version(
     kv: &dyn KvRead,
-    version: &v1::VersionRow,
+    version: &Authorized<v1::VersionRow>,
     chunk: ChunkId,
 ) -> Result<Option<(u32, ChunkView)>, DfsError> {
     let mut first = 0;
@@ -141,7 +141,11 @@ pub struct WorstChunk {
 }
 
 /// Whether a page of this version begins with this chunk.
-pub fn begins_page(kv: &dyn KvRead, version: &v1::VersionRow, index: u32) -> Result<bool, DfsError> {
+pub fn begins_page(
+    kv: &dyn KvRead,
+    version: &Authorized<v1::VersionRow>,
+    index: u32,
+) -> Result<bool, DfsError> {
     Ok(!version.inline && rows::exists::<Pages>(kv, &(manifest_id(version)?, index))?)
 }
 
@@ -149,7 +153,7 @@ pub fn begins_page(kv: &dyn KvRead, version: &v1::VersionRow, index: u32) -> Res
 /// caller keeps the worst of all pages. `each` sees every chunk.
 pub fn worst_chunk(
     kv: &dyn KvRead,
-    version: &v1::VersionRow,
+    version: &Authorized<v1::VersionRow>,
     first_index: u32,
     each: &mut dyn FnMut(&ChunkView),
 ) -> Result<WorstChunk, DfsError> {
@@ -167,7 +171,7 @@ pub fn worst_chunk(
 /// of the chunk at which to go on.
 pub fn lost_chunk(
     kv: &dyn KvRead,
-    version: &v1::VersionRow,
+    version: &Authorized<v1::VersionRow>,
     first_index: u32,
 ) -> Result<(Option<u32>, Option<u32>), DfsError> {
     let mut lost = None;

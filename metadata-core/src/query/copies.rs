@@ -14,7 +14,7 @@ use super::chunks::{ChunkView, view_chunk};
 use super::conversions::copies_asked;
 use super::files::{FileView, head};
 use super::read::{manifest_id, page_entries};
-use crate::authz::{Action, Viewer, Wish, access};
+use crate::authz::{AccessRequest, Action, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::pages::Pages;
@@ -207,7 +207,8 @@ impl Walk<'_> {
         if !self.seen.contains_key(&bucket) {
             let mut row = bucket_by_id(self.kv, bucket)?;
             if let Some(found) = &row
-                && !access(self.kv, self.viewer, Wish::Bucket(found, Action::History))?.is_yes()
+                && !authorize(self.kv, self.viewer, AccessRequest::Permission(found, Action::History))?
+                    .is_allowed()
             {
                 row = None;
             }

@@ -1,10 +1,9 @@
-//! Files and their versions, by path or id.
+//! Files and their versions. `authz/lookup.rs` finds a file for a caller.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, NULL_VERSION};
+use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION};
 
-use super::buckets::{bucket_by_id, bucket_by_name, may, not_seen};
-use crate::authz::{Action, Answer, S3Action, Target, Viewer, Wish, access, may_list};
+use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -79,144 +78,8 @@ pub fn head(kv: &dyn KvRead, bucket: BucketId, key: &str) -> Result<Option<v1::H
     Ok(rows::get::<Heads>(kv, &(bucket, Tail(key.to_owned())))?)
 }
 
-/// The file that a selector names, with which the viewer wants to do this. Versions that are not current also need
-/// [`Action::History`]. For a deleted file `row` is None. Errors: `bucket_not_found`, `not_found`,
-/// `permission_denied`, `invalid_name`, `invalid_argument`.
-pub fn find_file(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    selector: &v1::FileSelector,
-    called: impl Into<S3Action>,
-) -> Result<FileView, DfsError> {
-    match &selector.by {
-        Some(v1::file_selector::By::Path(path)) => {
-            find_by_path(kv, viewer, &path.parse()?, selector.version, called)
-        }
-        Some(v1::file_selector::By::FileId(id)) => {
-            find_by_id(kv, viewer, FileId::from_slice(id)?, selector.version, called)
-        }
-        None => Err(DfsError::new(ErrorCode::InvalidArgument, "name the file by path or file_id")),
-    }
-}
-
-pub fn find_by_path(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    path: &DfsPath,
-    version: Option<u64>,
-    called: impl Into<S3Action>,
-) -> Result<FileView, DfsError> {
-    let (name, key, called) = (path.bucket.as_str(), path.key.as_str(), called.into());
-    let hidden = || not_seen(viewer, name, true);
-    let missing = || not_found(format!("there is no file {path}"));
-    let bucket = bucket_by_name(kv, name)?.ok_or_else(|| not_seen(viewer, name, false))?;
-    let asked = Asked { kv, viewer, bucket: &bucket, key, called };
-    if !asked.may_all()? {
-        return Err(hidden());
-    }
-    if !asked.is_covered() {
-        return Err(missing());
-    }
-    let look_up = || {
-        let head = head(kv, BucketId::from_slice(&bucket.bucket_id)?, key)?.ok_or_else(missing)?;
-        let file_id = FileId::from_slice(&head.file_id)?;
-        let created_unix_ms = head.created_unix_ms;
-        let file = FileFacts { key: key.to_owned(), created_unix_ms, detached: false };
-        view(kv, bucket.clone(), file_id, file, Some(head), version)
-    };
-    asked.answer(look_up(), missing, hidden)
-}
-
-pub fn find_by_id(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    file_id: FileId,
-    version: Option<u64>,
-    called: impl Into<S3Action>,
-) -> Result<FileView, DfsError> {
-    let missing = || not_found(format!("there is no file {file_id}"));
-    let file = rows::get::<Files>(kv, &file_id)?.filter(|file| !file.purged).ok_or_else(missing)?;
-    let bucket_id = BucketId::from_slice(&file.bucket_id)?;
-    let bucket = bucket_by_id(kv, bucket_id)?.ok_or_else(missing)?;
-    let asked = Asked { kv, viewer, bucket: &bucket, key: &file.key, called: called.into() };
-    if !asked.may_all()? || !asked.is_covered() {
-        return Err(missing());
-    }
-    let look_up = || {
-        let head = if file.detached { None } else { head(kv, bucket_id, &file.key)? };
-        view(kv, bucket.clone(), file_id, file.clone().into(), head, version)
-    };
-    asked.answer(look_up(), missing, missing)
-}
-
-/// What a viewer wants to do with the file of this name.
-struct Asked<'a> {
-    kv: &'a dyn KvRead,
-    viewer: &'a Viewer,
-    bucket: &'a v1::BucketRow,
-    key: &'a str,
-    called: S3Action,
-}
-
-impl Asked<'_> {
-    /// Whether the viewer may do this with all files, in a bucket where it is the same for all. Where it is not, this says
-    /// yes, and [`Asked::answer`] decides it for the version that was found.
-    fn may_all(&self) -> Result<bool, DfsError> {
-        if self.bucket.has_access_row {
-            return Ok(true);
-        }
-        may(self.kv, self.viewer, Wish::Target(Target::file(self.bucket, self.key), self.called))
-    }
-
-    fn is_covered(&self) -> bool {
-        let covers = |action| self.viewer.covers(&self.bucket.name, self.key, action);
-        // A ticket names settings by themselves, and `access` looks at that.
-        self.called.action().is_none_or(covers)
-    }
-
-    /// The answer for this viewer. Viewers who may not do this do not learn whether there is such a file, unless they may list
-    /// the bucket.
-    fn answer(
-        &self,
-        found: Result<FileView, DfsError>,
-        missing: impl Fn() -> DfsError,
-        hidden: impl Fn() -> DfsError,
-    ) -> Result<FileView, DfsError> {
-        let Self { kv, viewer, bucket, key, called } = *self;
-        // What was deleted is not for everybody who may read the bucket. For the others a deleted file does not exist.
-        // Only a repeated delete finds it, because it must get its first answer again, and one that names versions, because a
-        // delete marker can be a version.
-        let deletes = matches!(called, S3Action::DeleteObject | S3Action::DeleteObjectVersion);
-        let is_hidden = |found: &FileView| found.row.is_none() && !deletes;
-        let found = match found {
-            Ok(found)
-                if is_hidden(&found)
-                    && !access(kv, viewer, Wish::Bucket(bucket, Action::History))?.is_yes() =>
-            {
-                Err(missing())
-            }
-            Ok(found) if !viewer.covers_version(found.file_id, found.version) => Err(missing()),
-            found => found,
-        };
-        let version = found.as_ref().ok().and_then(|found| found.row.as_ref());
-        let target = Target { version, ..Target::file(bucket, key) };
-        let mut answer = match bucket.has_access_row {
-            true => access(kv, viewer, Wish::Target(target, called))?,
-            false => Answer::Yes,
-        };
-        if answer.is_yes() && found.as_ref().is_ok_and(|found| !found.current) {
-            answer = access(kv, viewer, Wish::Target(target, S3Action::GetObjectVersion))?;
-        }
-        match answer {
-            Answer::Yes => found,
-            _ if found.is_err() && may_list(kv, viewer, bucket, key)? => found,
-            Answer::No(error) => Err(error),
-            Answer::Hidden => Err(hidden()),
-        }
-    }
-}
-
-fn view(
+/// A file in this version, or in its current one.
+pub(crate) fn file_view(
     kv: &dyn KvRead,
     bucket: v1::BucketRow,
     file_id: FileId,
@@ -265,7 +128,7 @@ pub(super) fn null_version(
 /// most `limit` of them, and only those older than `before` if that is given.
 pub fn history(
     kv: &dyn KvRead,
-    found: &FileView,
+    found: &Authorized<FileView>,
     before: Option<u64>,
     limit: usize,
 ) -> Result<Vec<FileView>, DfsError> {
@@ -282,21 +145,20 @@ pub fn history(
             row: None,
             current: true,
             marker: Some(marker),
-            ..found.clone()
+            ..FileView::clone(found)
         })
         .into_iter()
         .collect();
     for (version, row) in versions_page(kv, file_id, before, limit.saturating_sub(page.len()))? {
         let current = current == Some(version);
-        let view = FileView { version, row: Some(row), marker: None, current, ..found.clone() };
+        let view = FileView { version, row: Some(row), marker: None, current, ..FileView::clone(found) };
         page.push(view.with_marker());
     }
     page.truncate(limit);
     Ok(page)
 }
 
-/// Up to `limit` versions of a file, newest first, and only those older than `before` if that is given. The
-/// caller must have checked with [`find_file`] that the viewer may see them.
+/// Up to `limit` versions of a file, newest first, and only those older than `before` if that is given.
 pub fn versions_page(
     kv: &dyn KvRead,
     file_id: FileId,
@@ -308,13 +170,20 @@ pub fn versions_page(
     Ok(page.into_iter().map(|((_, version), row)| (version.0, row)).collect())
 }
 
+pub fn version(kv: &dyn KvRead, file: FileId, version: u64) -> Result<Option<v1::VersionRow>, DfsError> {
+    Ok(rows::get::<Versions>(kv, &(file, Newest(version)))?)
+}
+
 fn not_found(message: String) -> DfsError {
     DfsError::new(ErrorCode::NotFound, message)
 }
 
 #[cfg(test)]
 mod tests {
+    use dfs_types::{Action, DfsPath};
+
     use super::*;
+    use crate::query::{find_by_id, find_by_path};
     use crate::testing::{World, bucket, delete, put_inline, rename};
 
     #[test]
@@ -332,13 +201,13 @@ mod tests {
         let by_id = |world: &World, who, version| {
             find_by_id(&world.kv, &world.viewer(who), file, version, Action::Read)
         };
-        let code = |found: Result<FileView, DfsError>| found.unwrap_err().code;
+        let code = |found: Result<Authorized<FileView>, DfsError>| found.unwrap_err().code;
 
         let view = by_path(&world, ann, None).unwrap();
         assert_eq!((view.version, view.current), (two.version, true));
         assert_eq!(by_id(&world, ann, None).unwrap(), view);
         let old = by_id(&world, world.admin, Some(one.version)).unwrap();
-        assert!(!old.current && old.row.unwrap().expires_ms > 0);
+        assert!(!old.current && old.content().unwrap().expires_ms > 0);
         assert_eq!(code(by_path(&world, bob, None)), ErrorCode::BucketNotFound);
         assert_eq!(code(by_id(&world, bob, None)), ErrorCode::NotFound);
         assert_eq!(code(by_id(&world, ann, Some(3))), ErrorCode::NotFound);

@@ -8,7 +8,7 @@ use dfs_types::{BucketId, DfsError, FileId, UploadId};
 use super::cluster::clock;
 use super::list::{ListParams, Listed, list};
 use super::uploads::{multiparts_page, upload};
-use crate::authz::{OpenTags, name_of_tags};
+use crate::authz::{Authorized, OpenTags, name_of_tags};
 use crate::kv::KvRead;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
@@ -26,7 +26,10 @@ use crate::rules::versions::file_of;
 const LOOKED_AT: usize = 256;
 
 /// The lifecycle rules of a bucket.
-pub fn lifecycle(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<v1::LifecycleRow>, DfsError> {
+pub fn lifecycle(
+    kv: &dyn KvRead,
+    bucket: Authorized<BucketId>,
+) -> Result<Option<v1::LifecycleRow>, DfsError> {
     Ok(rows::get::<Lifecycles>(kv, &bucket)?)
 }
 
@@ -38,7 +41,9 @@ pub fn expiration(
     key: &str,
     version: &v1::VersionRow,
 ) -> Result<Option<v1::Expiration>, DfsError> {
-    let Some(row) = lifecycle(kv, BucketId::from_slice(&bucket.bucket_id)?)? else { return Ok(None) };
+    let Some(row) = rows::get::<Lifecycles>(kv, &BucketId::from_slice(&bucket.bucket_id)?)? else {
+        return Ok(None);
+    };
     let asked = Asked { due: Due::new(&row, clock(kv)?, DAY_MS), bucket: bucket.clone(), keys };
     Ok(asked.due.expiration(key, version, &asked.tagged(version).by_tags))
 }
@@ -48,7 +53,9 @@ pub fn upload_expiration(
     kv: &dyn KvRead,
     upload: &v1::UploadRow,
 ) -> Result<Option<v1::Expiration>, DfsError> {
-    let Some(row) = lifecycle(kv, BucketId::from_slice(&upload.bucket_id)?)? else { return Ok(None) };
+    let Some(row) = rows::get::<Lifecycles>(kv, &BucketId::from_slice(&upload.bucket_id)?)? else {
+        return Ok(None);
+    };
     Ok(Due::new(&row, clock(kv)?, DAY_MS).end_of_upload(upload))
 }
 
@@ -148,7 +155,7 @@ enum Place {
 impl LifecycleWalk {
     /// None: the bucket has no rules that could be read.
     pub fn new(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<Self>, DfsError> {
-        let Some(row) = lifecycle(kv, bucket)? else { return Ok(None) };
+        let Some(row) = lifecycle(kv, Authorized::system(bucket))? else { return Ok(None) };
         let mut all: Vec<_> =
             row.rules.iter().filter(|rule| !rule.disabled).map(|rule| &rule.prefix).collect();
         all.sort();
@@ -165,7 +172,7 @@ impl LifecycleWalk {
     /// Looks at the next names or uploads. `keys` open the tags of files.
     pub fn step(&mut self, kv: &dyn KvRead, keys: &dyn OpenTags) -> Result<LifecycleStep, DfsError> {
         let mut found = LifecycleStep::default();
-        let row = lifecycle(kv, self.bucket)?.filter(|row| row.position == self.position);
+        let row = lifecycle(kv, Authorized::system(self.bucket))?.filter(|row| row.position == self.position);
         let bucket = rows::get::<Buckets>(kv, &self.bucket)?;
         let (Some(row), Some(bucket), Some(prefix)) = (row, bucket, self.prefixes.last().cloned()) else {
             self.ended = true;

@@ -6,7 +6,7 @@ use dfs_types::{BucketId, CredentialId, DfsError, PrincipalId};
 
 use super::files::head;
 use crate::authz::given::Given;
-use crate::authz::{S3Action, Target, Viewer, Wish, access};
+use crate::authz::{AccessRequest, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rows;
 use crate::rows::links::{Links, LinksByOwner};
@@ -41,11 +41,11 @@ pub fn link_gives(
 ) -> Result<bool, DfsError> {
     let target = Target::file(bucket, &row.key);
     if row.file_id.is_empty() {
-        return Ok(access(kv, viewer, Wish::Target(target, S3Action::ListBucket))?.is_yes());
+        return Ok(authorize(kv, viewer, AccessRequest::Target(target, S3Action::ListBucket))?.is_allowed());
     }
     let head = head(kv, BucketId::from_slice(&row.bucket_id)?, &row.key)?;
     let Some(head) = head.filter(|head| !head.deleted) else { return Ok(false) };
     let version = rows::must_get::<Versions>(kv, &(file_of(&head)?, Newest(head.version)))?;
     let target = Target { version: Some(&version), ..target };
-    Ok(access(kv, viewer, Wish::Target(target, S3Action::GetObject))?.is_yes())
+    Ok(authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObject))?.is_allowed())
 }

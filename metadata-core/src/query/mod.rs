@@ -1,6 +1,8 @@
 //! Answers questions about the state, over any view of it. Every function does bounded work: pages have limits,
 //! and lists stop after a number of rows. The error is `io` if the store fails and `inconsistent` if rows
 //! contradict each other. All other errors say what the caller did wrong.
+//!
+//! Questions about a bucket or a file take an [`Authorized`](crate::authz::Authorized). The exceptions are in [`system`].
 
 mod audit;
 mod bucket_settings;
@@ -16,6 +18,7 @@ mod inconsistencies;
 mod lifecycle;
 mod links;
 mod list;
+mod listings;
 mod master_key;
 mod nodes;
 mod principals;
@@ -30,6 +33,11 @@ mod usage;
 mod work;
 
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
+pub use crate::authz::lookup::{
+    Listing, UploadView, as_manager, bucket_for, bucket_for_key, bucket_for_setting, bucket_seen,
+    bucket_to_change, bucket_to_go_on, find_by_id, find_by_path, find_file, listing, managed_bucket,
+    upload_for,
+};
 pub use crate::rules::lifecycle::lifecycle_day_ms;
 pub use crate::rules::links::is_used_up as link_is_used_up;
 pub use crate::rules::published_data::published_data;
@@ -44,11 +52,8 @@ pub use audit::{
     verify_changes,
 };
 pub use bucket_settings::{bucket_tags, cors, cors_by_name};
-pub use bucket_versions::{ListedVersion, VersionsPage, bucket_versions};
-pub use buckets::{
-    BucketPage, bucket_by_id, bucket_for, bucket_for_key, bucket_rules, bucket_seen, bucket_to_go_on,
-    buckets_page, first_bucket_of,
-};
+pub use bucket_versions::{ListedVersion, VersionsPage};
+pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};
 pub use certificates::revoked_certificates;
 pub(crate) use chunks::view;
 pub use chunks::{
@@ -66,15 +71,14 @@ pub use conversions::{
 pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
-pub use files::{
-    FileFacts, FileView, find_by_id, find_by_path, find_file, head, history, version_id, versions_page,
-};
+pub(crate) use files::file_view;
+pub use files::{FileFacts, FileView, history, version_id};
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
 };
 pub use links::{link, link_gives, link_has_ended, links_of};
-pub use list::{ListPage, ListParams, Listed, list};
+pub use list::{ListPage, ListParams, Listed};
 pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
     to_erase,
@@ -97,7 +101,7 @@ pub use sessions::{password_of, signing_key, signing_key_in_use, signing_keys, w
 pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
 pub use unlisted::{DeficitTotals, deficit_totals};
-pub use uploads::{multiparts_page, part, parts_page, upload, upload_chunks, upload_entries, upload_for};
+pub use uploads::{parts_page, upload_chunks, upload_entries, upload_head, upload_now};
 pub use usage::{
     bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,
 };
@@ -106,3 +110,14 @@ pub use work::{
     deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_at, lost_page,
     oldest_request, pending_purges, trash_due,
 };
+
+/// Look-ups without authorization, for what the cluster does for itself: workers of the leader, keys, and rows that an
+/// authorized row or command refers to. Never pass them a name or an id from a request. Write `system::` at each call, so
+/// that a search finds them all.
+pub mod system {
+    pub use super::bucket_versions::bucket_versions;
+    pub use super::buckets::{bucket_by_id, bucket_by_name};
+    pub use super::files::{head, version, versions_page};
+    pub use super::list::list;
+    pub use super::uploads::{multiparts_page, part, upload};
+}

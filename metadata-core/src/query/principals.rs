@@ -4,6 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_PERMISSIONS};
 use dfs_types::{BucketId, CredentialId, DfsError, PrincipalId};
 
+use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows::credentials::{Credentials, CredentialsByPrincipal};
 use crate::rows::permissions::Permissions;
@@ -55,7 +56,7 @@ pub fn credentials_of(kv: &dyn KvRead, id: PrincipalId) -> Result<Vec<v1::Creden
 /// With whom a bucket is shared.
 pub fn permissions_of(
     kv: &dyn KvRead,
-    bucket: BucketId,
+    bucket: Authorized<BucketId>,
 ) -> Result<Vec<(PrincipalId, v1::PermissionRow)>, DfsError> {
     let page = rows::scan::<Permissions>(kv, &bucket, None, MAX_PERMISSIONS)?;
     Ok(page.into_iter().map(|((_, subject), row)| (subject, row)).collect())

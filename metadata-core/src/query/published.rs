@@ -11,7 +11,8 @@ use dfs_types::limits::{
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 use sha2::{Digest as _, Sha256};
 
-use crate::authz::{Action, S3Action, Target, Viewer, Wish, access};
+use super::FileView;
+use crate::authz::{AccessRequest, Action, Authorized, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
@@ -141,15 +142,16 @@ pub fn publication_gives(
     let Some(bucket) = rows::get::<Buckets>(kv, &bucket_id)? else { return Ok(false) };
     let target = Target::file(&bucket, &row.key);
     if row.folder {
-        return Ok(access(kv, viewer, Wish::Target(target, S3Action::ListBucket))?.is_yes());
+        return Ok(authorize(kv, viewer, AccessRequest::Target(target, S3Action::ListBucket))?.is_allowed());
     }
     let version = rows::get::<Versions>(kv, &(FileId::from_slice(&row.file_id)?, Newest(row.version)))?;
     let Some(version) = version else { return Ok(false) };
     let target = Target { version: Some(&version), ..target };
-    if !access(kv, viewer, Wish::Target(target, S3Action::GetObject))?.is_yes() {
+    if !authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObject))?.is_allowed() {
         return Ok(false);
     }
-    Ok(is_current(kv, row)? || access(kv, viewer, Wish::Target(target, S3Action::GetObjectVersion))?.is_yes())
+    Ok(is_current(kv, row)?
+        || authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObjectVersion))?.is_allowed())
 }
 
 /// Whether the file has the published version now.
@@ -169,13 +171,13 @@ pub fn publications_page(kv: &dyn KvRead, after: u64, limit: usize) -> Result<Ve
 /// Publications of keys that begin with `prefix`, and behind which row the next page begins. None: there is no next page.
 pub fn publications_below(
     kv: &dyn KvRead,
-    bucket: BucketId,
+    bucket: Authorized<BucketId>,
     prefix: &str,
     after: Option<&str>,
     limit: usize,
 ) -> Result<(Vec<Numbered>, Option<String>), DfsError> {
-    let after = after.map(|after| (bucket, Tail(after.to_owned())));
-    let below = (bucket, Tail(prefix.to_owned()));
+    let after = after.map(|after| (*bucket, Tail(after.to_owned())));
+    let below = (*bucket, Tail(prefix.to_owned()));
     let page = rows::scan::<PublicationsByKey>(kv, &below, after.as_ref(), limit)?;
     let next = page.last().filter(|_| page.len() == limit).map(|((_, tail), ())| tail.0.clone());
     let row_of = |((_, tail), ()): &((BucketId, Tail), ())| {
@@ -187,8 +189,12 @@ pub fn publications_below(
 }
 
 /// Publications of a file, in all its versions.
-pub fn publications_of_file(kv: &dyn KvRead, file: FileId, limit: usize) -> Result<Vec<Numbered>, DfsError> {
-    let page = rows::scan::<PublicationsByFile>(kv, &file, None, limit)?;
+pub fn publications_of_file(
+    kv: &dyn KvRead,
+    file: &Authorized<FileView>,
+    limit: usize,
+) -> Result<Vec<Numbered>, DfsError> {
+    let page = rows::scan::<PublicationsByFile>(kv, &file.file_id, None, limit)?;
     let row_of = |((_, _, number), ())| Ok((number, rows::must_get::<Publications>(kv, &number)?));
     page.into_iter().map(row_of).collect()
 }
@@ -226,13 +232,11 @@ fn may_unpublish(kv: &dyn KvRead, viewer: &Viewer, row: &v1::PublicationRow) -> 
     let Some(bucket) = rows::get::<Buckets>(kv, &BucketId::from_slice(&row.bucket_id)?)? else {
         return Ok(false);
     };
-    if row.folder {
-        let wish = Wish::Target(Target::of(&bucket), S3Action::PutBucketAcl);
-        return Ok(access(kv, viewer, wish)?.is_yes());
-    }
-    let version = rows::get::<Versions>(kv, &(FileId::from_slice(&row.file_id)?, Newest(row.version)))?;
-    let target = Target { version: version.as_ref(), ..Target::file(&bucket, &row.key) };
-    Ok(access(kv, viewer, Wish::Target(target, S3Action::PutObjectAcl))?.is_yes())
+    let version = match row.folder {
+        true => None,
+        false => rows::get::<Versions>(kv, &(FileId::from_slice(&row.file_id)?, Newest(row.version)))?,
+    };
+    Ok(authorize(kv, viewer, AccessRequest::Publication(&bucket, row, version.as_ref()))?.is_allowed())
 }
 
 /// Publications with this root that the viewer may end, and whether there are more. Both have at most `most` of them at once,
@@ -277,7 +281,7 @@ pub fn is_to_publish(kv: &dyn KvRead, version: u64) -> Result<bool, DfsError> {
 /// searched, and whether there is more of it.
 pub fn waiting_below(
     kv: &dyn KvRead,
-    bucket: BucketId,
+    bucket: Authorized<BucketId>,
     prefix: &str,
     after: u64,
     most: usize,
@@ -290,7 +294,7 @@ pub fn waiting_below(
             return Ok((found, last, true));
         }
         last = version;
-        if row.bucket_id[..] != bucket.0[..] {
+        if row.bucket_id[..] != bucket.as_bytes()[..] {
             continue;
         }
         let file = rows::get::<Files>(kv, &FileId::from_slice(&row.file_id)?)?;
@@ -336,7 +340,7 @@ pub fn publishing_refusal(
     viewer: &Viewer,
     bucket: &v1::BucketRow,
 ) -> Result<Option<&'static str>, DfsError> {
-    let manages = access(kv, viewer, Wish::Bucket(bucket, Action::Manage))?.is_yes();
+    let manages = authorize(kv, viewer, AccessRequest::Permission(bucket, Action::Manage))?.is_allowed();
     Ok(why_closed(kv, bucket, manages)?)
 }
 
@@ -345,14 +349,14 @@ pub fn publishing_refusal(
 pub fn can_publish(kv: &dyn KvRead, viewer: &Viewer, version: u64, file: &Waiting) -> Result<bool, DfsError> {
     let row = rows::get::<Versions>(kv, &(file.file_id, Newest(version)))?;
     let target = Target { version: row.as_ref(), ..Target::file(&file.bucket, &file.key) };
-    let wishes = [
-        Wish::Operation(Operation::Publish),
-        Wish::Target(target, S3Action::GetObject),
-        Wish::Target(target, S3Action::PutObjectAcl),
-        Wish::Bucket(&file.bucket, Action::Manage),
+    let requests = [
+        AccessRequest::Operation(Operation::Publish),
+        AccessRequest::Target(target, S3Action::GetObject),
+        AccessRequest::Target(target, S3Action::PutObjectAcl),
+        AccessRequest::Permission(&file.bucket, Action::Manage),
     ];
-    for wish in wishes {
-        if !access(kv, viewer, wish)?.is_yes() {
+    for request in requests {
+        if !authorize(kv, viewer, request)?.is_allowed() {
             return Ok(false);
         }
     }

@@ -6,6 +6,7 @@ use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{DfsError, ErrorCode, RealmId, UploadId};
 
 use super::chunks::{ChunkView, view_chunk};
+use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows::inline::Inlines;
 use crate::rows::pages::{self, PageStarts, Pages};
@@ -36,7 +37,7 @@ pub struct WindowChunk {
 }
 
 /// The sealed content of an inline version. Errors: `internal` if the version is not inline.
-pub fn inline(kv: &dyn KvRead, version: &v1::VersionRow) -> Result<v1::InlineRow, DfsError> {
+pub fn inline(kv: &dyn KvRead, version: &Authorized<v1::VersionRow>) -> Result<v1::InlineRow, DfsError> {
     Ok(rows::must_get::<Inlines>(kv, &manifest_id(version)?)?)
 }
 
@@ -45,7 +46,7 @@ pub fn inline(kv: &dyn KvRead, version: &v1::VersionRow) -> Result<v1::InlineRow
 /// offset beyond the end.
 pub fn window(
     kv: &dyn KvRead,
-    version: &v1::VersionRow,
+    version: &Authorized<v1::VersionRow>,
     offset: u64,
     length: u64,
     max_chunks: usize,
@@ -123,7 +124,7 @@ mod tests {
     use crate::testing::{CHUNK_BYTES, World, begin, commit, page};
 
     /// Three pages of 2, 1 and 3 chunks of 1,000 bytes.
-    fn file() -> (World, v1::VersionRow) {
+    fn file() -> (World, Authorized<v1::VersionRow>) {
         let (mut world, ann, bucket) = World::with_nodes(&["a", "b", "c"], 3);
         let c = begin(&world, ann, &bucket, "a", 3);
         let upload = world.ok(ann, c).created_id;
@@ -132,15 +133,16 @@ mod tests {
         world.ok(ann, page(&upload, 2, &[3], &at[..2]));
         world.ok(ann, page(&upload, 3, &[4, 1, 5], &at));
         let id = UploadId::from_slice(&upload).unwrap();
-        let (first, entries) = query::upload_entries(&world.kv, id, 4).unwrap().unwrap();
+        let open = query::upload_for(&world.kv, &world.viewer(ann), id).unwrap();
+        let (first, entries) = query::upload_entries(&world.kv, &open, 4).unwrap().unwrap();
         assert_eq!((first, entries.len()), (3, 3));
-        assert_eq!(query::upload_entries(&world.kv, id, 6).unwrap(), None);
+        assert_eq!(query::upload_entries(&world.kv, &open, 6).unwrap(), None);
         world.ok(ann, commit(&upload, 6));
         let path = "/photos/a".parse().unwrap();
         let view =
             query::find_by_path(&world.kv, &world.viewer(ann), &path, None, crate::authz::Action::Read)
                 .unwrap();
-        (world, view.row.unwrap())
+        (world, view.content().unwrap())
     }
 
     fn shown(window: &Window) -> Vec<(u32, u64, u8)> {

@@ -1,12 +1,13 @@
 //! Uploads, and the parts of multipart uploads.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, DfsError, ErrorCode, RealmId, UploadId};
+use dfs_types::{BucketId, DfsError, RealmId, UploadId};
 
-use super::buckets::{bucket_by_id, may};
 use super::chunks::{ChunkView, view_chunk};
+use super::files::head;
 use super::read::page_entries;
-use crate::authz::{Action, S3Action, Target, Viewer, Wish, manages};
+use crate::authz::Authorized;
+use crate::authz::lookup::UploadView;
 use crate::kv::KvRead;
 use crate::rows::pages::{Entry, Pages};
 use crate::rows::parts::{Multiparts, Parts, listed, listed_as};
@@ -20,45 +21,31 @@ pub fn upload(kv: &dyn KvRead, id: UploadId) -> Result<Option<v1::UploadRow>, Df
     Ok(rows::get::<Uploads>(kv, &id)?)
 }
 
-/// An upload that is open or committed. It must belong to the viewer, unless that is an administrator, and the viewer must
-/// still be allowed to write in its bucket. Those who manage the bucket see all multipart uploads there. Errors:
-/// `upload_not_found`, `permission_denied`.
-pub fn upload_for(kv: &dyn KvRead, viewer: &Viewer, id: UploadId) -> Result<v1::UploadRow, DfsError> {
-    let missing = || DfsError::new(ErrorCode::UploadNotFound, format!("there is no upload {id}"));
-    let row = upload(kv, id)?.filter(|row| row.state() != v1::UploadState::Ended).ok_or_else(missing)?;
-    let bucket = bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
-    if !viewer.is_admin() && row.owner.as_ref() != viewer.id().as_bytes() {
-        match &bucket {
-            Some(bucket) if row.multipart && manages(kv, viewer, bucket)? => {}
-            _ => return Err(missing()),
-        }
-    }
-    let may_write = |bucket: &v1::BucketRow| {
-        if bucket.has_access_row && row.key.is_empty() {
-            return Ok(true);
-        }
-        let target = Target { goes_on: true, ..Target::file(bucket, &row.key) };
-        may(kv, viewer, Wish::Target(target, S3Action::PutObject))
-    };
-    match bucket {
-        // The row of a committed upload has no key any more, and only says what the commit answered.
-        Some(bucket) if !may_write(&bucket)? => Err(missing()),
-        Some(bucket) if !row.key.is_empty() && !viewer.covers(&bucket.name, &row.key, Action::Write) => {
-            Err(missing())
-        }
-        _ => Ok(row),
-    }
+/// The row of an upload in a later state than that in which it was found.
+pub fn upload_now(
+    kv: &dyn KvRead,
+    found: &Authorized<UploadView>,
+) -> Result<Option<v1::UploadRow>, DfsError> {
+    upload(kv, found.id)
+}
+
+/// The head of the name to which an upload writes.
+pub fn upload_head(
+    kv: &dyn KvRead,
+    upload: &Authorized<UploadView>,
+) -> Result<Option<v1::HeadRow>, DfsError> {
+    head(kv, BucketId::from_slice(&upload.bucket_id)?, &upload.key)
 }
 
 /// The page of an open upload that holds chunk `index`: the index of its first chunk, and its entries. None: no
 /// page holds it yet. It goes through the pages from the start, and there are at most 4,096.
 pub fn upload_entries(
     kv: &dyn KvRead,
-    id: UploadId,
+    upload: &Authorized<UploadView>,
     index: u32,
 ) -> Result<Option<(u32, Vec<Entry>)>, DfsError> {
     let mut first = 0;
-    while let Some(page) = rows::get::<Pages>(kv, &(id, first))? {
+    while let Some(page) = rows::get::<Pages>(kv, &(upload.id, first))? {
         let entries = page_entries(&page)?;
         let next = first + entries.len() as u32;
         if index < next || entries.is_empty() {
@@ -86,15 +73,14 @@ pub fn multiparts_page(
     Ok(page.iter().filter_map(|((_, tail), ())| listed(tail)).map(|(key, id)| (key.to_owned(), id)).collect())
 }
 
-/// Up to `limit` parts of a multipart upload with a higher number than `after`. The caller must have found the upload with
-/// [`upload_for`].
+/// Up to `limit` parts of a multipart upload with a higher number than `after`.
 pub fn parts_page(
     kv: &dyn KvRead,
-    whole: UploadId,
+    whole: &Authorized<UploadView>,
     after: u32,
     limit: usize,
 ) -> Result<Vec<(u32, v1::PartRow)>, DfsError> {
-    let page = rows::scan::<Parts>(kv, &whole, Some(&(whole, after)), limit)?;
+    let page = rows::scan::<Parts>(kv, &whole.id, Some(&(whole.id, after)), limit)?;
     Ok(page.into_iter().map(|((_, number), row)| (number, row)).collect())
 }
 
@@ -106,11 +92,11 @@ pub fn part(kv: &dyn KvRead, whole: UploadId, number: u32) -> Result<Option<v1::
 /// The chunks of the upload's page that begins with chunk `first`.
 pub fn upload_chunks(
     kv: &dyn KvRead,
-    id: UploadId,
+    upload: &Authorized<UploadView>,
     realm: RealmId,
     first: u32,
 ) -> Result<Vec<ChunkView>, DfsError> {
-    let page = rows::must_get::<Pages>(kv, &(id, first))?;
+    let page = rows::must_get::<Pages>(kv, &(upload.id, first))?;
     let (mut roster, mut chunks) = (Roster::default(), Vec::new());
     for entry in page_entries(&page)? {
         chunks.push(view_chunk(kv, &mut roster, ChunkKey { realm, chunk: entry.chunk })?);

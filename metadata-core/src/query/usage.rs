@@ -6,6 +6,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, PrincipalId};
 
+use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows::buckets::Buckets;
 use crate::rows::meta::{ClusterMeta, Field};
@@ -14,7 +15,7 @@ use crate::rows::{self, Kind, RowError};
 use crate::rules::features::{self, RELEASE_0_3, RELEASE_0_5};
 
 /// None below feature level 3, because nothing is counted there.
-pub fn bucket_usage(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<v1::Usage>, DfsError> {
+pub fn bucket_usage(kv: &dyn KvRead, bucket: Authorized<BucketId>) -> Result<Option<v1::Usage>, DfsError> {
     usage(kv, rows::get::<BucketUsage>(kv, &bucket)?)
 }
 

@@ -108,7 +108,7 @@ pub(crate) fn asked(
     if !names_others(&list, caller.as_bytes(), bucket) && (!bucket.has_access_row || list.grants.is_empty()) {
         return Ok(None);
     }
-    if !bucket.has_access_row && !ctx.access(bucket, Action::Manage)?.is_yes() {
+    if !bucket.has_access_row && !ctx.has_permission(bucket, Action::Manage)? {
         return refuse(ErrorCode::PermissionDenied, ONLY_MANAGERS);
     }
     check_grantees(ctx, bucket, &rules, &list)?;
@@ -158,7 +158,7 @@ pub(crate) fn check_grantees(
     list: &v1::AccessList,
 ) -> Result<(), Fault> {
     lists::check(list)?;
-    let manages = ctx.access(bucket, Action::Manage)?.is_yes();
+    let manages = ctx.has_permission(bucket, Action::Manage)?;
     for grant in &list.grants {
         if !stands_for_many(&grant.grantee) {
             let user = ctx.get::<Principals>(&PrincipalId::from_slice(&grant.grantee)?)?;

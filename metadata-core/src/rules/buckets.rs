@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
-use crate::authz::{Answer, S3Action, Target, Wish};
+use crate::authz::{AccessRequest, Decision, S3Action, Target};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
@@ -71,9 +71,14 @@ pub(crate) fn may_go_on(
 
 /// False if the caller must not learn that the bucket exists. Refused if the caller may know it, but not do this.
 pub(crate) fn may(ctx: &Ctx<'_>, target: Target<'_>, called: S3Action) -> Result<bool, Fault> {
-    match ctx.answer(Wish::Target(target, called))? {
-        Answer::Yes => Ok(true),
-        Answer::No(error) => Err(error.into()),
-        Answer::Hidden => Ok(false),
+    allows(ctx, AccessRequest::Target(target, called))
+}
+
+/// The same for any request.
+pub(crate) fn allows(ctx: &Ctx<'_>, request: AccessRequest<'_>) -> Result<bool, Fault> {
+    match ctx.authorize(request)? {
+        Decision::Allow(_) => Ok(true),
+        Decision::Deny(error) | Decision::OutOfScope(error) => Err(error.into()),
+        Decision::Hidden => Ok(false),
     }
 }

@@ -230,7 +230,7 @@ mod tests {
 
         assert_eq!(code(&apply(&mut world, ann, set_bucket("photos", 1)).unwrap()), None);
         let (bucket, conversion) = query::next_conversion(&world.kv).unwrap().unwrap();
-        let row = query::bucket_by_id(&world.kv, bucket).unwrap().unwrap();
+        let row = query::system::bucket_by_id(&world.kv, bucket).unwrap().unwrap();
         let mut count = query::FileCount::default();
         count.step(&world.kv, bucket).unwrap();
         assert_eq!((count.files, count.ended), (5, true));
@@ -294,7 +294,7 @@ mod tests {
         }
         let bucket_id = BucketId::from_slice(&bucket).unwrap();
         world.plant::<Heads>(&(bucket_id, rows::Tail("b".into())), Some(b"\x01\xff"));
-        let page = query::list(&world.kv, bucket_id, &Default::default()).unwrap();
+        let page = query::system::list(&world.kv, bucket_id, &Default::default()).unwrap();
         assert_eq!(page.entries.len(), 3);
         assert_eq!(
             code(&apply(&mut world, ann, delete(&bucket, "b")).unwrap()),

@@ -14,7 +14,7 @@ use super::access_lists::NO_STRANGERS;
 use super::buckets;
 use super::forms::{self, Check, invalid};
 use super::published::{bucket_of, file_of, is_complete, of_version};
-use crate::authz::{Action, EVERYONE, Rules, S3Action, Target};
+use crate::authz::{AccessRequest, Action, EVERYONE, Rules};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::buckets::Buckets;
@@ -93,7 +93,7 @@ pub(crate) fn is_there(
 
 /// Refused unless the caller may let everybody read in this bucket, and everybody could.
 pub(crate) fn may_open(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<(), Fault> {
-    let manages = ctx.access(bucket, Action::Manage)?.is_yes();
+    let manages = ctx.has_permission(bucket, Action::Manage)?;
     match why_closed(ctx.kv(), bucket, manages)? {
         Some(message) => refuse(ErrorCode::PermissionDenied, message),
         None => Ok(()),
@@ -128,22 +128,18 @@ pub(crate) fn must_decide(
 ) -> Result<(v1::BucketRow, Option<v1::VersionRow>), Fault> {
     let missing = || refuse(ErrorCode::NotFound, "there is no such file, version or folder");
     let Some(bucket) = ctx.get::<Buckets>(&BucketId::from_slice(&row.bucket_id)?)? else { return missing() };
-    if row.folder {
-        // Who may publish one file is not meant to publish the names of all others.
-        let may = !ctx.has_link() && buckets::may(ctx, Target::of(&bucket), S3Action::PutBucketAcl)?;
-        return if may { Ok((bucket, None)) } else { missing() };
+    let mut version = None;
+    if !row.folder {
+        // A delete marker can be a version too, and nobody reads it.
+        let key = (FileId::from_slice(&row.file_id)?, Newest(row.version));
+        version = ctx.get::<Versions>(&key)?.filter(|version| !version.marker);
     }
-    let file_id = FileId::from_slice(&row.file_id)?;
-    // A delete marker can be a version too, and nobody reads it.
-    let version = ctx.get::<Versions>(&(file_id, Newest(row.version)))?.filter(|version| !version.marker);
-    let Some(version) = version.filter(|_| ctx.covers_version(file_id, row.version)) else {
-        return missing();
-    };
-    let target = Target { version: Some(&version), ..Target::file(&bucket, &row.key) };
-    if !buckets::may(ctx, target, S3Action::PutObjectAcl)? {
-        return missing();
+    let request = AccessRequest::Publication(&bucket, row, version.as_ref());
+    if (row.folder || version.is_some()) && buckets::allows(ctx, request)? {
+        Ok((bucket, version))
+    } else {
+        missing()
     }
-    Ok((bucket, Some(version)))
 }
 
 /// A version that is to be published, because its bucket publishes all it gets.

@@ -87,7 +87,7 @@ pub(super) fn check(
     let (who, option, owner, may_know) = match account {
         Account::Bucket(id) => {
             let bucket = ctx.must_get::<Buckets>(&id)?;
-            let manages = ctx.access(&bucket, Action::Manage)?.is_yes();
+            let manages = ctx.has_permission(&bucket, Action::Manage)?;
             let owner = PrincipalId::from_slice(&bucket.owner)?;
             (format!("bucket {:?}", bucket.name), format!("--bucket {}", bucket.name), owner, manages)
         }

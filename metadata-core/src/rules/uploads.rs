@@ -50,7 +50,7 @@ fn manages(ctx: &Ctx<'_>, upload: &v1::UploadRow) -> Result<bool, Fault> {
         return Ok(false);
     }
     match ctx.get::<Buckets>(&BucketId::from_slice(&upload.bucket_id)?)? {
-        Some(bucket) => Ok(ctx.access(&bucket, Action::Manage)?.is_yes()),
+        Some(bucket) => Ok(ctx.has_permission(&bucket, Action::Manage)?),
         None => Ok(false),
     }
 }

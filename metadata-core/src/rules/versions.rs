@@ -84,7 +84,7 @@ pub(crate) fn protects(ctx: &Ctx<'_>, bucket: BucketId) -> Result<bool, RowError
         return Ok(false);
     }
     let bucket = ctx.must_get::<Buckets>(&bucket)?;
-    Ok(bucket.keep_ms > 0 && !ctx.access(&bucket, Action::History)?.is_yes())
+    Ok(bucket.keep_ms > 0 && !ctx.has_permission(&bucket, Action::History)?)
 }
 
 /// A file id that no file has. It consists of the position of a command, after a prefix that UUIDv7 will not reach for

@@ -43,7 +43,7 @@ struct Walk {
 
 impl Walk {
     fn new(bucket: BucketId, position: u64, view: StateView) -> Result<Self, DfsError> {
-        let row = query::bucket_by_id(&view, bucket)?
+        let row = query::system::bucket_by_id(&view, bucket)?
             .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a conversion of a bucket that is gone"))?;
         tracing::info!(bucket = row.name, "giving stored files the bucket's number of copies");
         let files = ConversionWalk::new(&row)?;

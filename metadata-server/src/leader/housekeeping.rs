@@ -116,7 +116,7 @@ impl Work for EndedUploads {
         let uploads = registry.uploads_with_room(self.after, BATCH);
         let view = self.operations.parts.consensus.local_view()?;
         for upload in &uploads {
-            let row = query::upload(&view, *upload)?;
+            let row = query::system::upload(&view, *upload)?;
             if row.is_none_or(|row| row.state() != v1::UploadState::Open) {
                 registry.upload_over(*upload);
             }

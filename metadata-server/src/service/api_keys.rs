@@ -42,7 +42,7 @@ pub(super) fn hidden_id(id: &[u8]) -> [u8; 16] {
 pub(super) fn bucket_names(kv: &dyn KvRead, only: &v1::Restriction) -> Result<Vec<String>, DfsError> {
     let mut names = Vec::with_capacity(only.buckets.len());
     for id in &only.buckets {
-        let bucket = query::bucket_by_id(kv, BucketId::from_slice(id)?)?;
+        let bucket = query::system::bucket_by_id(kv, BucketId::from_slice(id)?)?;
         names.push(bucket.map_or_else(|| "(removed)".to_owned(), |bucket| bucket.name));
     }
     Ok(names)
@@ -125,7 +125,7 @@ impl Session {
         for name in names {
             let name = BucketName::new(name.as_str())?;
             let bucket = query::bucket_for(kv, self.viewer()?, name.as_str(), Action::List)?;
-            buckets.push(bucket.bucket_id);
+            buckets.push(bucket.into_inner().bucket_id);
         }
         let restricted = !buckets.is_empty() || actions != 0;
         Ok(restricted.then_some(v1::Restriction { actions, buckets }))

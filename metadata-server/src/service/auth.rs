@@ -11,7 +11,7 @@ use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 use http::HeaderMap;
-use metadata_core::authz::{Answer, Wish, access};
+use metadata_core::authz::{self, AccessRequest};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use metadata_core::rights::Operation;
@@ -103,11 +103,7 @@ pub fn require_here(operations: &Operations, call: &Call, operation: Operation) 
         return Err(DfsError::new(ErrorCode::PermissionDenied, "an API key is needed"));
     };
     let view = operations.parts.consensus.local_view()?;
-    match access(&view, &call.viewer(&view, id, credential)?, Wish::Operation(operation))? {
-        Answer::Yes => Ok(()),
-        Answer::No(error) => Err(error),
-        Answer::Hidden => Err(DfsError::new(ErrorCode::PermissionDenied, "you may not call this")),
-    }
+    authz::require(&view, &call.viewer(&view, id, credential)?, AccessRequest::Operation(operation))
 }
 
 /// Asks the leader to whom a credential belongs that is not known here. Few such questions run at once.

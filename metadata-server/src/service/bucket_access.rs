@@ -86,7 +86,7 @@ impl Session {
         let name = BucketName::new(request.name.as_str())?;
         let view = self.view().await?;
         let (called, viewer) = (called(request.setting(), false, false)?, self.viewer()?);
-        let bucket = query::bucket_for_key(&view, viewer, name.as_str(), "", called)?;
+        let bucket = query::bucket_for_setting(&view, viewer, name.as_str(), called)?;
         let rules = query::bucket_rules(&view, &bucket)?.unwrap_or(Rules(v1::BucketAccessRow::default()));
         let mut answer = v1::BucketAccess {
             owner: bucket.owner.clone(),
@@ -115,7 +115,7 @@ impl Session {
         let name = BucketName::new(request.name.as_str())?;
         let (setting, viewer) = (request.setting(), self.viewer()?);
         let called = called(setting, true, request.policy.is_empty())?;
-        let look = |view: &StateView| query::bucket_for_key(view, viewer, name.as_str(), "", called);
+        let look = |view: &StateView| query::bucket_for_setting(view, viewer, name.as_str(), called);
         let (_, view) = self.look_to_write(look).await?;
         let ownership = ObjectOwnership::try_from(request.ownership)
             .map_err(|_| DfsError::new(ErrorCode::InvalidArgument, "there is no such object ownership"))?;
@@ -170,8 +170,8 @@ impl Session {
             return Err(DfsError::new(ErrorCode::PermissionDenied, message));
         }
         let kind = Kind::SetFileAccess(v1::SetFileAccess {
-            bucket_id: found.bucket.bucket_id,
-            key: found.file.key,
+            bucket_id: found.bucket.bucket_id.clone(),
+            key: found.file.key.clone(),
             file_id: found.file_id.to_vec().into(),
             version: found.version,
             list: request.list,

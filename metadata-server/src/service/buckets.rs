@@ -6,7 +6,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
 use metadata_core::authz::{
-    ALL_USERS, ALL_USERS_NAME, Action, EVERYONE, EVERYONE_NAME, Viewer, Wish, access,
+    ALL_USERS, ALL_USERS_NAME, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer,
 };
 use metadata_core::kv::KvRead;
 use metadata_core::{policy, query};
@@ -28,9 +28,8 @@ fn message(
     row: &v1::BucketRow,
     position: u64,
 ) -> Result<v1::Bucket, DfsError> {
-    let id = BucketId::from_slice(&row.bucket_id)?;
-    let conversion = query::conversion(kv, id)?;
-    let manages = access(kv, viewer, Wish::Bucket(row, Action::Manage))?.is_yes();
+    let conversion = query::conversion(kv, BucketId::from_slice(&row.bucket_id)?)?;
+    let managed = query::as_manager(kv, viewer, row)?;
     Ok(v1::Bucket {
         bucket_id: row.bucket_id.clone(),
         name: row.name.clone(),
@@ -44,7 +43,7 @@ fn message(
             .map(|row| v1::BucketConversion { files: row.files, files_done: row.files_done }),
         owner_name: if viewer.is_stranger() { String::new() } else { name_of(kv, &row.owner)? },
         permissions: Vec::new(),
-        usage: if manages { query::bucket_usage(kv, id)? } else { None },
+        usage: managed.map_or(Ok(None), |id| query::bucket_usage(kv, id))?,
         versioning: match row.versioning() {
             v1::Versioning::Unspecified => v1::Versioning::Off.into(),
             known => known.into(),
@@ -55,7 +54,7 @@ fn message(
         publish: row.publish,
         publishing_refused: String::new(),
         estimate: None,
-        chunks_to_recode: if manages { query::counters(kv)?.recodings } else { 0 },
+        chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
     })
 }
 
@@ -66,9 +65,13 @@ fn check_publishing(kv: &dyn KvRead) -> Result<(), DfsError> {
 }
 
 /// With whom a bucket is shared, ordered by name.
-fn permissions(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<Vec<v1::Permission>, DfsError> {
+fn permissions(
+    kv: &dyn KvRead,
+    id: Authorized<BucketId>,
+    bucket: &v1::BucketRow,
+) -> Result<Vec<v1::Permission>, DfsError> {
     let mut found = Vec::new();
-    for (subject, row) in query::permissions_of(kv, BucketId::from_slice(&bucket.bucket_id)?)? {
+    for (subject, row) in query::permissions_of(kv, id)? {
         let group = query::principal(kv, subject)?.is_some_and(|row| row.group);
         found.push(v1::Permission { name: name_of(kv, subject.as_bytes())?, group, actions: row.actions });
     }
@@ -86,7 +89,7 @@ impl Session {
         request: v1::CreateBucketRequest,
     ) -> Result<v1::Bucket, DfsError> {
         let name = BucketName::new(request.name.as_str())?;
-        self.ticket_changes(&name, "create")?;
+        self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Create))?;
         let wanted = policy::complete(request.policy.as_ref(), &policy::DEFAULT)?;
         let estimate = match wanted.erasure() {
             Some(_) => Some(self.estimate(&self.view().await?, None, wanted)?),
@@ -136,17 +139,14 @@ impl Session {
     ) -> Result<v1::Bucket, DfsError> {
         let viewer = self.viewer()?;
         let row = query::bucket_seen(kv, viewer, name.as_str())?;
-        let manages = access(kv, viewer, Wish::Bucket(&row, Action::Manage))?.is_yes();
         let publishing_refused = match check_publishing(kv) {
             Ok(()) => query::publishing_refusal(kv, viewer, &row)?.unwrap_or_default().to_owned(),
             Err(error) => error.message,
         };
         let bucket = v1::Bucket { publishing_refused, ..message(kv, viewer, &row, position)? };
-        if !manages {
-            return Ok(bucket);
-        }
+        let Some(id) = query::as_manager(kv, viewer, &row)? else { return Ok(bucket) };
         let (public, public_files) = is_public(kv, &row)?;
-        Ok(v1::Bucket { permissions: permissions(kv, &row)?, public, public_files, ..bucket })
+        Ok(v1::Bucket { permissions: permissions(kv, id, &row)?, public, public_files, ..bucket })
     }
 
     pub(super) async fn list_buckets(
@@ -176,22 +176,18 @@ impl Session {
 
     pub(super) async fn set_bucket(&self, request: v1::SetBucketRequest) -> Result<v1::Bucket, DfsError> {
         let name = BucketName::new(request.name.as_str())?;
-        let (bucket, view) = self.bucket_to_write(&name, Action::Manage).await?;
         let others = request.policy.is_some()
             || request.dry_run.is_some()
             || request.keep_ms.is_some()
             || !request.owner.is_empty()
             || request.publish.is_some();
-        if others && self.viewer()?.has_ticket() {
-            let message = "S3 does not have these settings, so no ticket is good for them";
-            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
-        }
-        if request.versioning != v1::Versioning::Unspecified as i32 {
-            self.ticket_changes(&name, "versioning")?;
-        }
-        if request.object_lock.is_some() {
-            self.ticket_changes(&name, "object-lock")?;
-        }
+        let changes = [
+            others.then_some(BucketChange::Native),
+            (request.versioning != v1::Versioning::Unspecified as i32).then_some(BucketChange::Versioning),
+            request.object_lock.map(|_| BucketChange::ObjectLock),
+        ];
+        let changes: Vec<_> = changes.into_iter().flatten().collect();
+        let (bucket, view) = self.bucket_to_change(&name, &changes).await?;
         self.check_versioning(request.versioning)?;
         self.locks_are_there(request.object_lock.as_ref())?;
         if request.publish.is_some() {
@@ -235,7 +231,7 @@ impl Session {
 
     pub(super) async fn share_bucket(&self, request: v1::ShareBucketRequest) -> Result<v1::Bucket, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        let (_, view) = self.bucket_to_write(&name, Action::Manage).await?;
+        let (_, view) = self.bucket_to_change(&name, &[BucketChange::Native]).await?;
         let subject = match request.with.as_str() {
             ALL_USERS_NAME => ALL_USERS.to_vec().into(),
             EVERYONE_NAME => {
@@ -266,18 +262,6 @@ impl Session {
         Err(DfsError::new(ErrorCode::FailedPrecondition, message))
     }
 
-    /// Commands do not know for what a ticket was given, so this has to be asked before they are proposed. `change` is its
-    /// name in tickets (`gateway/scope.rs`).
-    pub(super) fn ticket_changes(&self, bucket: &BucketName, change: &str) -> Result<(), DfsError> {
-        if self.viewer()?.covers_change(bucket.as_str(), change) {
-            return Ok(());
-        }
-        Err(DfsError::new(
-            ErrorCode::PermissionDenied,
-            "the ticket was not given for this change of the bucket",
-        ))
-    }
-
     /// The bucket as it is after a command at this position.
     fn bucket_after(&self, name: &BucketName, position: u64) -> Result<v1::Bucket, DfsError> {
         self.full_message(&self.local()?, name, position)
@@ -288,7 +272,7 @@ impl Session {
         request: v1::DeleteBucketRequest,
     ) -> Result<v1::DeleteBucketResponse, DfsError> {
         let name = BucketName::new(request.name.as_str())?;
-        self.ticket_changes(&name, "delete")?;
+        self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Delete))?;
         // The bucket is not looked up first, because a repeated call must get the stored answer although it is gone.
         let result = self
             .propose(&request.mutation, Kind::DropBucket(v1::DropBucket { name: name.to_string() }))

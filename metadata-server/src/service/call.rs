@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::v1::{RequestFacts, Scope, ServerCertificate};
+use dfs_proto::v1::{RequestFacts, ServerCertificate};
 use server_kit::request_id::{self, RequestIdText};
 
 use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS};
 use dfs_types::{CredentialId, DfsError, ErrorCode, NodeId, PrincipalId};
-use metadata_core::authz::Viewer;
+use metadata_core::authz::{TicketScope, Viewer};
 use metadata_core::kv::KvRead;
 use tokio::time::Instant;
 
@@ -40,7 +40,7 @@ pub struct Call {
     /// The other end of the caller's connection.
     pub from: Option<IpAddr>,
     /// The caller showed a ticket, which is good for no more than this.
-    pub scope: Option<Scope>,
+    pub scope: Option<TicketScope>,
     /// What policies and access lists look at. Only a gateway has headers here, which its caller has signed.
     pub facts: RequestFacts,
     /// The credential is a share link, so the caller is a stranger.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
-use dfs_types::{BucketId, DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode};
 use metadata_core::authz::Action;
 use metadata_core::query::{self, ChunkView, LackingVersion, UncheckedVersion, VersionChunks};
 
@@ -39,9 +39,7 @@ impl Session {
         }
         let mut buckets = BTreeSet::new();
         for name in &request.buckets {
-            buckets.insert(BucketId::from_slice(
-                &query::bucket_for(&view, &viewer, name, Action::History)?.bucket_id,
-            )?);
+            buckets.insert(*query::bucket_for(&view, &viewer, name, Action::History)?.id()?);
         }
         let position = view.position().0;
         let looking = self.scan(move |_| match with_chunks {

@@ -2,8 +2,8 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, BucketName, DfsError};
-use metadata_core::authz::Action;
+use dfs_types::{BucketName, DfsError};
+use metadata_core::authz::BucketChange;
 use metadata_core::query;
 
 use super::Operations;
@@ -13,15 +13,14 @@ impl Session {
     pub(super) async fn get_cors(&self, request: v1::GetCorsRequest) -> Result<v1::CorsRules, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = self.managed_bucket(&view, &name)?;
-        let rules = query::cors(&view, BucketId::from_slice(&bucket.bucket_id)?)?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let rules = query::cors(&view, bucket.id()?)?;
         Ok(v1::CorsRules { rules, position: view.position().0 })
     }
 
     pub(super) async fn set_cors(&self, request: v1::SetCorsRequest) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        self.bucket_to_write(&name, Action::Manage).await?;
-        self.ticket_changes(&name, "cors")?;
+        self.bucket_to_change(&name, &[BucketChange::Cors]).await?;
         let kind = Kind::SetCors(v1::SetCors { name: name.to_string(), rules: request.rules });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })

@@ -10,7 +10,7 @@ use chunk_format::root::{open_root, seal_root};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
-use metadata_core::authz::{Action, S3Action};
+use metadata_core::authz::{Action, Authorized, S3Action, ScopeRequest};
 use metadata_core::query::{self, FileView, ListParams, Listed};
 
 use super::buckets::list_limit;
@@ -62,22 +62,22 @@ impl Session {
         let name = BucketName::new(request.bucket.as_str())?;
         let limit = page_limit(request.limit, request.with_metadata)?;
         let action = if request.include_deleted { Action::History } else { Action::List };
-        let bucket = self.bucket_to_list(view, &name, &request.prefix, action)?;
+        let listing = query::listing(view, self.viewer()?, name.as_str(), &request.prefix, action)?;
+        let bucket = &listing.bucket;
         let params = ListParams {
-            prefix: &request.prefix,
             delimiter: &request.delimiter,
             cursor: &request.cursor,
             limit: limit as u32,
             include_deleted: request.include_deleted,
-            include_markers: false,
             start_after: &request.start_after,
+            ..Default::default()
         };
-        let page = query::list(view, BucketId::from_slice(&bucket.bucket_id)?, &params)?;
+        let page = listing.files(view, params)?;
         let position = view.position().0;
         let mut entries = Vec::with_capacity(page.entries.len());
         // Strangers do not learn who the users of the cluster are.
         let is_stranger = self.viewer()?.is_stranger() || self.viewer()?.has_link();
-        let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, &bucket));
+        let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, bucket));
         for listed in page.entries {
             let kind = match listed {
                 Listed::CommonPrefix(prefix) => v1::list_entry::Kind::CommonPrefix(prefix),
@@ -87,7 +87,7 @@ impl Session {
                     etag: etags.open(&head.sealed_etag)?,
                     version_id: match head.deleted && !head.marker {
                         true => String::new(),
-                        false => query::version_id(&bucket, head.own_id, head.version),
+                        false => query::version_id(bucket, head.own_id, head.version),
                     },
                     file_id: head.file_id,
                     version: head.version,
@@ -105,26 +105,9 @@ impl Session {
             entries.push(v1::ListEntry { kind: Some(kind) });
         }
         if request.with_metadata {
-            self.add_metadata(view, name.as_str(), &mut entries, false)?;
+            self.add_metadata(view, &listing, &mut entries, false)?;
         }
         Ok(v1::ListResponse { entries, next_cursor: page.next_cursor, position })
-    }
-
-    /// A bucket of which the caller wants to see the names that begin with `prefix`. A ticket for one file in it is not
-    /// enough.
-    pub(super) fn bucket_to_list(
-        &self,
-        view: &StateView,
-        name: &BucketName,
-        prefix: &str,
-        called: impl Into<S3Action>,
-    ) -> Result<v1::BucketRow, DfsError> {
-        let (viewer, called) = (self.viewer()?, called.into());
-        let bucket = query::bucket_for_key(view, viewer, name.as_str(), prefix, called)?;
-        if called.action().is_some_and(|action| viewer.covers_names(name.as_str(), prefix, action)) {
-            return Ok(bucket);
-        }
-        Err(DfsError::new(ErrorCode::PermissionDenied, "the ticket was not given for listing this bucket"))
     }
 
     pub(super) async fn list_versions(
@@ -188,19 +171,14 @@ impl Session {
             }
             Err(error) => return Err(error),
         };
-        let viewer = self.viewer()?;
-        let mut needed = vec![Action::Delete];
         if is_null && query::has_versions(&bucket) {
             let called = S3Action::DeleteObjectVersion;
-            query::bucket_for_key(&self.local()?, viewer, &bucket.name, &key, called)?;
-            needed.push(Action::History);
+            query::bucket_for_key(&self.local()?, self.viewer()?, &bucket.name, &key, called)?;
         }
         // A ticket for reading covers older versions too, so that a read goes on if the file is written over meanwhile.
-        if !needed.into_iter().all(|action| viewer.covers(&bucket.name, &key, action)) {
-            return Err(DfsError::new(ErrorCode::PermissionDenied, "the ticket was not given for deleting"));
-        }
+        self.require_scope(ScopeRequest::Key(&bucket.name, &key, Action::Delete))?;
         if request.bypass_retention {
-            self.ticket_lifts_locks(&bucket.name, &key)?;
+            self.require_scope(ScopeRequest::LiftLock(&bucket.name, &key))?;
         }
         // Without versioning the command names no version, because below feature level 5 apply would look for one with this
         // number. It would find none, and S3 clients would believe that the file is gone.
@@ -305,7 +283,7 @@ impl Session {
         &self,
         view: &StateView,
         found: &FileView,
-        row: &v1::VersionRow,
+        row: &Authorized<v1::VersionRow>,
     ) -> Result<(), DfsError> {
         if row.inline || !query::has_lost_chunks(view)? {
             return Ok(());

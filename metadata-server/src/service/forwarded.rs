@@ -63,7 +63,7 @@ impl Operations {
         let call = |who| Call {
             certificate: request.certificate.clone(),
             from: address_of(&request.address),
-            scope: request.scope.clone(),
+            scope: request.scope.clone().map(Into::into),
             facts: request.facts.clone().unwrap_or_default(),
             by_link: request.by_link,
             ..Call::new(who, Some(limit)).with_time(Some(limit))

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, FileId};
-use metadata_core::authz::Action;
+use metadata_core::authz::BucketChange;
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView};
 
@@ -34,11 +34,9 @@ impl Session {
     ) -> Option<v1::Expiration> {
         self.viewer().ok().filter(|viewer| viewer.has_ticket())?;
         let (view, bucket) = (self.local().ok()?, BucketId::from_slice(bucket).ok()?);
-        query::lifecycle(&view, bucket).ok()??;
-        let found =
-            query::versions_page(&view, FileId::from_slice(file).ok()?, Some(version + 1), 1).ok()?.pop();
-        let (_, row) = found.filter(|(number, _)| *number == version)?;
-        query::expiration(&view, self.parts(), &query::bucket_by_id(&view, bucket).ok()??, key, &row).ok()?
+        let row = query::system::version(&view, FileId::from_slice(file).ok()?, version).ok()??;
+        let bucket = query::system::bucket_by_id(&view, bucket).ok()??;
+        query::expiration(&view, self.parts(), &bucket, key, &row).ok()?
     }
 
     pub(super) async fn get_lifecycle(
@@ -47,8 +45,8 @@ impl Session {
     ) -> Result<v1::Lifecycle, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = self.managed_bucket(&view, &name)?;
-        let row = query::lifecycle(&view, BucketId::from_slice(&bucket.bucket_id)?)?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let row = query::lifecycle(&view, bucket.id()?)?;
         let rules = row.map_or_else(Vec::new, |row| row.rules);
         Ok(v1::Lifecycle { rules, position: view.position().0 })
     }
@@ -58,8 +56,7 @@ impl Session {
         request: v1::SetLifecycleRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        self.bucket_to_write(&name, Action::Manage).await?;
-        self.ticket_changes(&name, "lifecycle")?;
+        self.bucket_to_change(&name, &[BucketChange::Lifecycle]).await?;
         let kind = Kind::SetLifecycle(v1::SetLifecycle { name: name.to_string(), rules: request.rules });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })

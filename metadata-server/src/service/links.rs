@@ -101,7 +101,7 @@ fn expiry(row: &v1::LinkRow, clock: &v1::ClockRow) -> u64 {
 
 /// `/bucket/key` of what was shared.
 fn path_of(kv: &dyn KvRead, row: &v1::LinkRow) -> Result<String, DfsError> {
-    let bucket = query::bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
+    let bucket = query::system::bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
     let bucket = bucket.map_or_else(|| "(removed)".to_owned(), |bucket| bucket.name);
     Ok(format!("/{bucket}/{}", row.key))
 }
@@ -152,7 +152,7 @@ impl Session {
             return Ok((bucket, Bytes::new()));
         }
         let file = v1::FileSelector { by: Some(By::Path(path.to_owned())), version: None };
-        let (found, _) = self.find_content(view, &Some(file))?;
+        let found = self.find_content(view, &Some(file))?.0.into_inner();
         Ok((found.bucket, found.file_id.to_vec().into()))
     }
 

@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_proto::v1;
 use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, ErrorCode, Position, RealmId, UploadId};
-use metadata_core::query::{self, ChunkView, CopyView};
+use metadata_core::authz::Authorized;
+use metadata_core::query::{self, ChunkView, CopyView, UploadView};
 use metadata_core::rows::ChunkKey;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -160,7 +160,7 @@ impl Session {
     pub(super) async fn must_have_its_chunks(
         &self,
         id: UploadId,
-        row: &v1::UploadRow,
+        row: &Authorized<UploadView>,
         view: &StateView,
     ) -> Result<(), DfsError> {
         let registry = &self.parts().registry;
@@ -172,8 +172,8 @@ impl Session {
         let began = Instant::now();
         let mut first = registry.confirmed_chunks(id);
         while first < row.chunks {
-            let looked_at = view.clone();
-            let looking = self.scan(move |_| query::upload_chunks(&looked_at, id, realm, first));
+            let (looked_at, upload) = (view.clone(), row.clone());
+            let looking = self.scan(move |_| query::upload_chunks(&looked_at, &upload, realm, first));
             let chunks = looking.await?;
             let table = Arc::new(NodeTable::load(&self.operations, view)?);
             let unconfirmed = self.operations.confirm_copies(&table, view, &chunks, min_ack).await;

@@ -2,8 +2,8 @@
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::authz::Action;
-use metadata_core::query;
+use metadata_core::authz::{Action, Authorized};
+use metadata_core::query::{self, Listing};
 
 use super::buckets::list_limit;
 use super::session::Session;
@@ -21,17 +21,11 @@ impl Session {
     pub(super) fn add_metadata(
         &self,
         view: &StateView,
-        bucket: &str,
+        listing: &Authorized<Listing>,
         entries: &mut [v1::ListEntry],
         of_versions: bool,
     ) -> Result<(), DfsError> {
-        let reader = self.viewer()?.for_listed_metadata(bucket).ok_or_else(|| {
-            DfsError::new(
-                ErrorCode::PermissionDenied,
-                "the ticket was not given for metadata: sign with SigV4",
-            )
-        })?;
-        let session = self.as_viewer(reader);
+        let session = self.as_viewer(self.viewer()?.for_listed_metadata(listing)?);
         for entry in entries {
             let Some(v1::list_entry::Kind::File(listed)) = &mut entry.kind else { continue };
             let version = (of_versions && !listed.current).then_some(listed.version);

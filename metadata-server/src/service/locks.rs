@@ -3,8 +3,8 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{DfsError, ErrorCode};
-use metadata_core::authz::S3Action;
+use dfs_types::DfsError;
+use metadata_core::authz::{S3Action, ScopeRequest};
 
 use super::session::{Session, deleted};
 
@@ -18,12 +18,12 @@ impl Session {
             None => S3Action::PutObjectLegalHold,
         };
         let (found, _) = self.look_to_write(|view| self.find(view, &request.file, called)).await?;
-        self.ticket_begins_locks()?;
+        self.require_scope(ScopeRequest::BeginLock)?;
         if found.row.is_none() {
             return Err(deleted(&found));
         }
         if request.bypass_retention || request.legal_hold == Some(false) {
-            self.ticket_lifts_locks(&found.bucket.name, &found.file.key)?;
+            self.require_scope(ScopeRequest::LiftLock(&found.bucket.name, &found.file.key))?;
         }
         let kind = Kind::SetLock(v1::SetLock {
             file_id: found.file_id.to_vec().into(),
@@ -36,29 +36,13 @@ impl Session {
         Ok(v1::SetLockResponse { version: result.version, position: result.position })
     }
 
-    /// Commands do not know for what a ticket was given, so this has to be asked before they are proposed.
-    pub(super) fn ticket_lifts_locks(&self, bucket: &str, key: &str) -> Result<(), DfsError> {
-        if self.viewer()?.lifts_locks(bucket, key) {
-            return Ok(());
-        }
-        Err(DfsError::new(ErrorCode::PermissionDenied, "the ticket was not given for lifting a lock"))
-    }
-
-    /// The same for a request that locks something. Nobody could delete it for years.
-    fn ticket_begins_locks(&self) -> Result<(), DfsError> {
-        if self.viewer()?.begins_locks() {
-            return Ok(());
-        }
-        Err(DfsError::new(ErrorCode::PermissionDenied, "the ticket was not given for locking anything"))
-    }
-
     /// Refuses what a request says of locks if the caller has not signed that, and below feature level 5: there members ignore
     /// it in commands that they know.
     pub(super) fn locks_are_there<T>(&self, asked: Option<&T>) -> Result<(), DfsError> {
         if asked.is_none() {
             return Ok(());
         }
-        self.ticket_begins_locks()?;
+        self.require_scope(ScopeRequest::BeginLock)?;
         let kind = Some(Kind::SetLock(v1::SetLock::default()));
         metadata_core::apply::permit(&self.local()?, &v1::Command { kind, ..Default::default() })
     }

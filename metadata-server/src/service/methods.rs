@@ -6,7 +6,7 @@
 
 pub(crate) use dfs_proto::metadata_methods;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::authz::{Answer, Viewer, Wish, access};
+use metadata_core::authz::{self, AccessRequest, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::rights::{self, Right};
 
@@ -121,13 +121,8 @@ impl Method {
     /// Refuses callers whose role or credential does not allow the operation. What they may do in a bucket is decided
     /// where the bucket is looked up.
     pub fn require(self, kv: &dyn KvRead, viewer: &Viewer) -> Result<(), DfsError> {
-        let refused = |why: &str| DfsError::new(ErrorCode::PermissionDenied, why);
-        let operation = self.operation().ok_or_else(|| refused("only servers may call this"))?;
-        match access(kv, viewer, Wish::Operation(operation))? {
-            Answer::Yes => Ok(()),
-            Answer::No(error) => Err(error),
-            Answer::Hidden => Err(refused("you may not call this")),
-        }
+        let refused = || DfsError::new(ErrorCode::PermissionDenied, "only servers may call this");
+        authz::require(kv, viewer, AccessRequest::Operation(self.operation().ok_or_else(refused)?))
     }
 }
 

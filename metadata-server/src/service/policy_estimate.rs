@@ -3,8 +3,9 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::MIB;
-use dfs_types::{BucketId, DfsError, ErasureCode, ErrorCode, NodeId};
+use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
 use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::authz::Authorized;
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, NodeView};
 use metadata_core::repair::room_for_decoding;
@@ -34,7 +35,7 @@ impl Session {
     pub(super) fn estimate(
         &self,
         kv: &dyn KvRead,
-        bucket: Option<&v1::BucketRow>,
+        bucket: Option<&Authorized<v1::BucketRow>>,
         after: v1::Policy,
     ) -> Result<v1::PolicyEstimate, DfsError> {
         let mut nodes = query::nodes_in_cluster(kv)?;
@@ -92,8 +93,8 @@ impl Session {
 }
 
 /// Of all versions that the bucket has or keeps.
-fn bytes_of(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<u64, DfsError> {
-    let usage = query::bucket_usage(kv, BucketId::from_slice(&bucket.bucket_id)?)?.unwrap_or_default();
+fn bytes_of(kv: &dyn KvRead, bucket: &Authorized<v1::BucketRow>) -> Result<u64, DfsError> {
+    let usage = query::bucket_usage(kv, bucket.id()?)?.unwrap_or_default();
     Ok([usage.stored, usage.kept].into_iter().flatten().map(|amount| amount.bytes).sum())
 }
 

@@ -7,7 +7,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::limits::{DIGEST_BYTES, MAX_CURSOR_BYTES, MAX_UNPUBLISHED_AT_ONCE};
 use dfs_types::path::split_path;
 use dfs_types::{BucketId, DfsError, ErrorCode};
-use metadata_core::authz::{Action, S3Action, Target, Wish, access};
+use metadata_core::authz::{AccessRequest, Action, Authorized, S3Action, ScopeRequest, Target, authorize};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView, Numbered, PlaceOfRoot};
 
@@ -37,7 +37,7 @@ fn by_path(path: &str, version: u64) -> Option<v1::FileSelector> {
 
 /// `/bucket/key` of what was published.
 fn path_in(kv: &dyn KvRead, row: &v1::PublicationRow) -> Result<String, DfsError> {
-    let bucket = query::bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
+    let bucket = query::system::bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
     Ok(format!("/{}/{}", bucket.map_or_else(|| "(removed)".to_owned(), |bucket| bucket.name), row.key))
 }
 
@@ -106,11 +106,11 @@ impl Session {
         if request.folder {
             let (name, key) = split_path(&request.path)?;
             let called = S3Action::PutBucketAcl;
-            let bucket = query::bucket_for_key(view, self.viewer()?, name.as_str(), "", called)?;
+            let bucket = query::bucket_for_setting(view, self.viewer()?, name.as_str(), called)?.into_inner();
             return Ok(v1::Publish { bucket_id: bucket.bucket_id, key: folder_key(key), ..command });
         }
         let selector = by_path(&request.path, request.version);
-        let found = self.find(view, &selector, S3Action::PutObjectAcl)?;
+        let found = self.find(view, &selector, S3Action::PutObjectAcl)?.into_inner();
         if found.row.is_none() {
             return Err(DfsError::new(ErrorCode::NotFound, format!("{} was deleted", path_of(&found))));
         }
@@ -200,14 +200,14 @@ impl Session {
             false => self.file_to_unpublish(view, &request.path)?,
         };
         if let Some(file) = &file {
-            found.extend(query::publications_of_file(view, file.file_id, most)?);
+            found.extend(query::publications_of_file(view, file, most)?);
             if query::is_to_publish(view, file.version)? {
                 command.waiting.push(file.version);
             }
         }
-        match query::bucket_for_key(view, self.viewer()?, name.as_str(), "", S3Action::PutBucketAcl) {
+        match query::bucket_for_setting(view, self.viewer()?, name.as_str(), S3Action::PutBucketAcl) {
             Ok(bucket) => {
-                let (id, mut left) = (BucketId::from_slice(&bucket.bucket_id)?, most - found.len());
+                let (id, mut left) = (bucket.id()?, most - found.len());
                 if request.below {
                     // They come first. Otherwise a gateway could publish one of them after its publications have ended.
                     let (waiting, last, more) = query::waiting_below(view, id, &folder, request.after, left)?;
@@ -231,7 +231,11 @@ impl Session {
     }
 
     /// None: there is no such file.
-    fn file_to_unpublish(&self, view: &StateView, path: &str) -> Result<Option<FileView>, DfsError> {
+    fn file_to_unpublish(
+        &self,
+        view: &StateView,
+        path: &str,
+    ) -> Result<Option<Authorized<FileView>>, DfsError> {
         match self.find(view, &by_path(path, 0), S3Action::PutObjectAcl) {
             Ok(found) => Ok(Some(found)),
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
@@ -259,9 +263,7 @@ impl Session {
             // would stand in the audit log for each file.
             return Ok(v1::ListPublicationsResponse { position, ..Default::default() });
         }
-        if self.viewer()?.has_ticket() {
-            return Err(DfsError::new(ErrorCode::PermissionDenied, "S3 does not list publications"));
-        }
+        self.require_scope(ScopeRequest::ListPublications)?;
         let bad_page = || DfsError::new(ErrorCode::InvalidArgument, "this page was not made by this service");
         if request.page.len() > MAX_CURSOR_BYTES {
             return Err(bad_page());
@@ -269,14 +271,13 @@ impl Session {
         let after = Some(request.page.as_str()).filter(|page| !page.is_empty());
         let (found, next) = if request.root.is_empty() {
             let (name, prefix) = split_path(&request.prefix)?;
-            let bucket = self.bucket_to_list(view, &name, prefix, Action::List)?;
+            let listing = query::listing(view, self.viewer()?, name.as_str(), prefix, Action::List)?;
             // A page of another list could begin before the names that this caller may see.
             if after.is_some_and(|page| !page.starts_with(prefix)) {
                 return Err(bad_page());
             }
-            let id = BucketId::from_slice(&bucket.bucket_id)?;
-            let (mut page, next) = query::publications_below(view, id, prefix, after, limit)?;
-            if !self.sees_deleted(view, &bucket)? {
+            let (mut page, next) = listing.publications(view, after, limit)?;
+            if !self.sees_deleted(view, &listing.bucket)? {
                 page = with_names(view, page)?;
             }
             (page, next)
@@ -301,14 +302,14 @@ impl Session {
     }
 
     fn may_list(&self, view: &StateView, found: &Numbered) -> Result<bool, DfsError> {
-        let bucket = query::bucket_by_id(view, BucketId::from_slice(&found.1.bucket_id)?)?;
+        let bucket = query::system::bucket_by_id(view, BucketId::from_slice(&found.1.bucket_id)?)?;
         let Some(bucket) = bucket else { return Ok(false) };
-        let wish = Wish::Target(Target::file(&bucket, &found.1.key), S3Action::ListBucket);
-        Ok(access(view, self.viewer()?, wish)?.is_yes()
+        let request = AccessRequest::Target(Target::file(&bucket, &found.1.key), S3Action::ListBucket);
+        Ok(authorize(view, self.viewer()?, request)?.is_allowed()
             && (query::has_name(view, found)? || self.sees_deleted(view, &bucket)?))
     }
 
     fn sees_deleted(&self, view: &StateView, bucket: &v1::BucketRow) -> Result<bool, DfsError> {
-        Ok(access(view, self.viewer()?, Wish::Bucket(bucket, Action::History))?.is_yes())
+        Ok(authorize(view, self.viewer()?, AccessRequest::Permission(bucket, Action::History))?.is_allowed())
     }
 }

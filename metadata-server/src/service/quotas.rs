@@ -2,8 +2,8 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, PrincipalId};
-use metadata_core::authz::Action;
+use dfs_types::{BucketName, DfsError, ErrorCode, PrincipalId};
+use metadata_core::authz::BucketChange;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
@@ -21,14 +21,16 @@ impl Session {
         request: v1::SetQuotaRequest,
     ) -> Result<v1::SetQuotaResponse, DfsError> {
         let mut command = v1::SetQuota { limits: request.limits, clear: request.clear, ..Default::default() };
+        let mut of_bucket = None;
         match (request.bucket.as_str(), request.user.as_str()) {
             ("", "") => {
                 let message = "a quota is for a bucket or for a user: name one of them";
                 return Err(DfsError::new(ErrorCode::InvalidArgument, message));
             }
             (bucket, "") => {
-                let (row, _) = self.bucket_to_write(&BucketName::new(bucket)?, Action::Manage).await?;
-                command.bucket_id = row.bucket_id;
+                let (row, _) =
+                    self.bucket_to_change(&BucketName::new(bucket)?, &[BucketChange::Native]).await?;
+                (command.bucket_id, of_bucket) = (row.bucket_id.clone(), Some(row.id()?));
             }
             ("", user) => {
                 command.principal_id = self.look_to_write(|view| named(view, user)).await?.0.principal_id;
@@ -40,9 +42,9 @@ impl Session {
         }
         let result = self.propose(&request.mutation, Kind::SetQuota(command.clone())).await?;
         let view = self.local()?;
-        let usage = match command.principal_id.is_empty() {
-            true => query::bucket_usage(&view, BucketId::from_slice(&command.bucket_id)?)?,
-            false => query::owner_usage(&view, PrincipalId::from_slice(&command.principal_id)?)?,
+        let usage = match of_bucket {
+            Some(bucket) => query::bucket_usage(&view, bucket)?,
+            None => query::owner_usage(&view, PrincipalId::from_slice(&command.principal_id)?)?,
         };
         Ok(v1::SetQuotaResponse { usage, position: result.position })
     }

@@ -10,7 +10,7 @@ use chunk_format::root::open_root;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, Secret, UploadId};
-use metadata_core::authz::Action;
+use metadata_core::authz::{Action, Authorized};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView, FileView, Window};
 
@@ -240,11 +240,11 @@ type Worst = (Option<(u32, ChunkView)>, Option<u32>);
 /// The chunk with the fewest copies, of those from `first` on. `each` sees all that are looked at.
 fn worst_chunk(
     kv: &dyn KvRead,
-    found: &FileView,
+    found: &Authorized<FileView>,
     first: u32,
     each: &mut dyn FnMut(&ChunkView),
 ) -> Result<Worst, DfsError> {
-    let Some(row) = &found.row else { return Ok((None, None)) };
+    let Some(row) = &found.content() else { return Ok((None, None)) };
     if first != 0 && !query::begins_page(kv, row, first)? {
         let message = format!("no page of version {} begins with chunk {first}", found.version);
         return Err(DfsError::new(ErrorCode::InvalidArgument, message));

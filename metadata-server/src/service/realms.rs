@@ -45,8 +45,7 @@ impl Session {
     /// the chunks are in the realm of the user who began the upload. Somebody who added content there could find out what that user
     /// has stored anywhere.
     pub(super) fn must_have_begun(&self, id: UploadId, row: &v1::UploadRow) -> Result<(), DfsError> {
-        let viewer = self.viewer()?;
-        if viewer.is_admin() || row.owner.as_ref() == viewer.id().as_bytes() {
+        if self.viewer()?.acts_as(&row.owner) {
             return Ok(());
         }
         let message = format!("only the user who began upload {id} can add content to it");
@@ -109,7 +108,7 @@ impl Session {
 fn owner_of_realm(kv: &dyn KvRead, row: &v1::UploadRow) -> Result<PrincipalId, DfsError> {
     let whole = match row.part_of.is_empty() {
         true => None,
-        false => query::upload(kv, UploadId::from_slice(&row.part_of)?)?,
+        false => query::system::upload(kv, UploadId::from_slice(&row.part_of)?)?,
     };
     PrincipalId::from_slice(whole.as_ref().map_or(&row.owner, |whole| &whole.owner))
 }

@@ -231,7 +231,7 @@ impl Operations {
             request_id: call.request_id.to_string(),
             deadline_ms: limit.as_millis() as u64,
             address: call.from.map_or_else(Bytes::new, address_bytes),
-            scope: call.scope.clone(),
+            scope: call.scope.as_ref().map(|scope| scope.to_wire()),
             facts: Some(call.facts.clone()),
             by_link: call.by_link,
         };

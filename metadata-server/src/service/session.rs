@@ -10,9 +10,11 @@ use dfs_types::{
     BucketId, BucketName, DfsError, DfsPath, ErrorCode, FileId, NodeId, PrincipalId, RequestId, Secret,
     UploadId,
 };
-use metadata_core::authz::{Action, S3Action, Viewer, list_is_asked_for};
+use metadata_core::authz::{
+    self, AccessRequest, Action, Authorized, BucketChange, S3Action, ScopeRequest, Viewer, list_is_asked_for,
+};
 use metadata_core::kv::KvRead;
-use metadata_core::query::{self, FileView};
+use metadata_core::query::{self, FileView, UploadView};
 use tokio::time::Instant;
 
 use super::call::{Call, Who};
@@ -206,17 +208,23 @@ impl Session {
         }
     }
 
-    /// The bucket in which the caller wants to change something.
-    pub(super) async fn bucket_to_write(
-        &self,
-        name: &BucketName,
-        action: Action,
-    ) -> Result<(v1::BucketRow, StateView), DfsError> {
-        let viewer = self.viewer()?;
-        self.look_to_write(|view| query::bucket_for(view, viewer, name.as_str(), action)).await
+    /// Refuses a part of a request for which the caller's ticket was not given. Commands do not carry the ticket, so this comes
+    /// before they are proposed.
+    pub(super) fn require_scope(&self, request: ScopeRequest<'_>) -> Result<(), DfsError> {
+        authz::require(&self.local()?, self.viewer()?, AccessRequest::Scope(request))
     }
 
-    /// The same for one file in it.
+    /// The bucket of which the caller wants to change these settings.
+    pub(super) async fn bucket_to_change(
+        &self,
+        name: &BucketName,
+        changes: &[BucketChange],
+    ) -> Result<(Authorized<v1::BucketRow>, StateView), DfsError> {
+        let viewer = self.viewer()?;
+        self.look_to_write(|view| query::bucket_to_change(view, viewer, name.as_str(), changes)).await
+    }
+
+    /// The bucket in which the caller wants to change this file.
     pub(super) async fn file_to_write(
         &self,
         path: &DfsPath,
@@ -224,19 +232,13 @@ impl Session {
     ) -> Result<(v1::BucketRow, StateView), DfsError> {
         let (viewer, called) = (self.viewer()?, called.into());
         let (name, key) = (path.bucket.as_str(), path.key.as_str());
-        let look = |view: &StateView| query::bucket_for_key(view, viewer, name, key, called);
-        let found = self.look_to_write(look).await?;
-        if called.action().is_none_or(|action| viewer.covers(name, key, action)) {
-            return Ok(found);
-        }
-        Err(other_file())
+        self.look_to_write(|view| query::bucket_for_key(view, viewer, name, key, called)).await
     }
 
     /// The same for somebody who goes on with an upload to it.
     pub(super) async fn file_to_go_on(&self, path: &DfsPath) -> Result<(v1::BucketRow, StateView), DfsError> {
         let (viewer, name, key) = (self.viewer()?, path.bucket.as_str(), path.key.as_str());
-        let found = self.look_to_write(|view| query::bucket_to_go_on(view, viewer, name, key)).await?;
-        if viewer.covers(name, key, Action::Write) { Ok(found) } else { Err(other_file()) }
+        self.look_to_write(|view| query::bucket_to_go_on(view, viewer, name, key)).await
     }
 
     /// The file a selector means, with which the caller wants to do this.
@@ -245,7 +247,7 @@ impl Session {
         kv: &dyn KvRead,
         selector: &Option<v1::FileSelector>,
         called: impl Into<S3Action>,
-    ) -> Result<FileView, DfsError> {
+    ) -> Result<Authorized<FileView>, DfsError> {
         match selector {
             Some(selector) => {
                 let found = query::find_file(kv, self.viewer()?, selector, called)?;
@@ -261,9 +263,9 @@ impl Session {
         &self,
         kv: &dyn KvRead,
         selector: &Option<v1::FileSelector>,
-    ) -> Result<(FileView, v1::VersionRow), DfsError> {
+    ) -> Result<(Authorized<FileView>, Authorized<v1::VersionRow>), DfsError> {
         let found = self.find(kv, selector, Action::Read)?;
-        match found.row.clone() {
+        match found.content() {
             Some(row) => Ok((found, row)),
             None => Err(deleted(&found)),
         }
@@ -287,14 +289,15 @@ impl Session {
     }
 
     /// An upload of the caller, open or committed.
-    pub(super) async fn upload_to_write(&self, id: UploadId) -> Result<(v1::UploadRow, StateView), DfsError> {
+    pub(super) async fn upload_to_write(
+        &self,
+        id: UploadId,
+    ) -> Result<(Authorized<UploadView>, StateView), DfsError> {
         let viewer = self.viewer()?;
-        let (row, view) = self.look_to_write(|view| query::upload_for(view, viewer, id)).await?;
-        let bucket = query::bucket_by_id(&view, BucketId::from_slice(&row.bucket_id)?)?;
-        self.note_upload(&row, || {
-            format!("/{}/{}", bucket.map_or_else(String::new, |row| row.name), row.key)
-        });
-        Ok((row, view))
+        let (upload, view) = self.look_to_write(|view| query::upload_for(view, viewer, id)).await?;
+        let bucket = upload.bucket.as_ref().map_or("", |bucket| &bucket.name);
+        self.note_upload(&upload, || format!("/{bucket}/{}", upload.key));
+        Ok((upload, view))
     }
 
     /// The version key of an open upload, and what it is bound to.
@@ -311,10 +314,6 @@ impl Session {
     }
 }
 
-fn other_file() -> DfsError {
-    DfsError::new(ErrorCode::PermissionDenied, "the ticket was given for another file")
-}
-
 /// The error for a file that was deleted. It names the delete marker, for which S3 has an answer of its own.
 pub(super) fn deleted(found: &FileView) -> DfsError {
     let error = DfsError::new(ErrorCode::NotFound, format!("{} was deleted", path_of(found)));
@@ -328,7 +327,7 @@ pub(super) fn path_of(found: &FileView) -> String {
 
 impl Operations {
     fn kek_of(&self, kv: &dyn KvRead, bucket: BucketId) -> Result<Kek, DfsError> {
-        let row = query::bucket_by_id(kv, bucket)?
+        let row = query::system::bucket_by_id(kv, bucket)?
             .ok_or_else(|| DfsError::new(ErrorCode::BucketNotFound, "the bucket is gone"))?;
         self.parts.keyring.kek_of(&row)
     }

@@ -8,10 +8,12 @@ use chunk_format::tags::{open_tags, seal_tags};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_BUCKET_TAGS, MAX_TAGS};
-use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, Tags, tags};
-use metadata_core::authz::{Action, OpenTags, S3Action, Target, Wish, access, manages, name_of_tags};
+use dfs_types::{BucketName, DfsError, ErrorCode, Tags, tags};
+use metadata_core::authz::{
+    AccessRequest, BucketChange, OpenTags, S3Action, ScopeRequest, Target, authorize, name_of_tags,
+};
 use metadata_core::kv::KvRead;
-use metadata_core::query::{self, FileView};
+use metadata_core::query::{self, FileView, UploadView};
 
 use super::Parts;
 use super::session::{Session, deleted, path_of};
@@ -89,19 +91,12 @@ impl Session {
     }
 
     /// The same for the file that an upload becomes.
-    pub(super) fn seal_tags_of_upload(
-        &self,
-        kv: &dyn KvRead,
-        upload: &v1::UploadRow,
-        given: &Tags,
-    ) -> Result<Bytes, DfsError> {
-        if given.is_empty() {
-            return Ok(Bytes::new());
+    pub(super) fn seal_tags_of_upload(&self, upload: &UploadView, given: &Tags) -> Result<Bytes, DfsError> {
+        match &upload.bucket {
+            Some(bucket) => self.seal_tags(bucket, given),
+            None if given.is_empty() => Ok(Bytes::new()),
+            None => Err(DfsError::new(ErrorCode::BucketNotFound, "the upload's bucket is gone")),
         }
-        let bucket = query::bucket_by_id(kv, BucketId::from_slice(&upload.bucket_id)?)?;
-        let bucket =
-            bucket.ok_or_else(|| DfsError::new(ErrorCode::BucketNotFound, "the upload's bucket is gone"))?;
-        self.seal_tags(&bucket, given)
     }
 
     pub(super) async fn set_tags(
@@ -134,8 +129,8 @@ impl Session {
     ) -> Result<Option<Tags>, DfsError> {
         if found.bucket.has_access_row && !row.sealed_tags.is_empty() {
             let version = Target { version: Some(row), ..Target::file(&found.bucket, &found.file.key) };
-            let wish = Wish::Target(version, S3Action::GetObjectTagging);
-            if !access(kv, self.viewer()?, wish)?.is_yes() {
+            let request = AccessRequest::Target(version, S3Action::GetObjectTagging);
+            if !authorize(kv, self.viewer()?, request)?.is_allowed() {
                 return Ok(None);
             }
         }
@@ -160,31 +155,14 @@ impl Session {
         })
     }
 
-    /// A bucket whose settings the caller wants to see. A ticket for reading them is not good for changing them, so it
-    /// does not count here whether the ticket allows that.
-    pub(super) fn managed_bucket(
-        &self,
-        kv: &dyn KvRead,
-        name: &BucketName,
-    ) -> Result<v1::BucketRow, DfsError> {
-        let viewer = self.viewer()?;
-        let bucket = query::bucket_for(kv, viewer, name.as_str(), Action::List)?;
-        // A ticket for the list of buckets says nothing about this one.
-        if manages(kv, viewer, &bucket)? && viewer.covers(name.as_str(), "", Action::List) {
-            return Ok(bucket);
-        }
-        let message = format!("only who may manage the bucket {name} sees its settings");
-        Err(DfsError::new(ErrorCode::PermissionDenied, message))
-    }
-
     pub(super) async fn get_bucket_tags(
         &self,
         request: v1::GetBucketTagsRequest,
     ) -> Result<v1::BucketTags, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = self.managed_bucket(&view, &name)?;
-        let sealed = query::bucket_tags(&view, BucketId::from_slice(&bucket.bucket_id)?)?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let sealed = query::bucket_tags(&view, bucket.id()?)?;
         let tags = open(&self.parts().keyring, &bucket, &sealed)?;
         Ok(v1::BucketTags { tags: tags.into_iter().collect(), position: view.position().0 })
     }
@@ -194,12 +172,13 @@ impl Session {
         request: v1::SetBucketTagsRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        let (bucket, _) = self.bucket_to_write(&name, Action::Manage).await?;
+        let (bucket, _) = self.bucket_to_change(&name, &[]).await?;
         let given: Tags = request.tags.into_iter().collect();
-        if let Err(refusal) = self.ticket_changes(&name, "tagging") {
+        let covers = |change| self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), change));
+        if let Err(refusal) = covers(BucketChange::Tagging) {
             // CreateBucket can bring tags, in a body that the ticket says nothing about. They replace no others.
-            self.ticket_changes(&name, "create")?;
-            let sealed = query::bucket_tags(&self.view().await?, BucketId::from_slice(&bucket.bucket_id)?)?;
+            covers(BucketChange::Create)?;
+            let sealed = query::bucket_tags(&self.view().await?, bucket.id()?)?;
             if !sealed.is_empty() && open(&self.parts().keyring, &bucket, &sealed)? != given {
                 return Err(refusal);
             }

@@ -13,8 +13,9 @@ use dfs_types::limits::{
     MAX_VERSION_BYTES, chunk_bytes_at,
 };
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, UploadId};
-use metadata_core::authz::Action;
+use metadata_core::authz::{Action, Authorized};
 use metadata_core::kv::KvRead;
+use metadata_core::query::UploadView;
 use metadata_core::rows::{self, pages::Pages};
 use metadata_core::{policy, query};
 
@@ -211,7 +212,7 @@ impl Session {
         Ok(v1::InitUploadResponse {
             upload_id: result.created_id,
             file_id: file_written_to(&view, &row)?,
-            realm_id: row.realm_id,
+            realm_id: row.realm_id.clone(),
             policy: row.policy,
             position: result.position,
             chunk_size: chunk_bytes_at(0),
@@ -228,19 +229,21 @@ impl Session {
                 format!("upload {id} is not open any more"),
             ));
         }
-        let bucket = query::bucket_by_id(&view, BucketId::from_slice(&row.bucket_id)?)?
+        let bucket = row
+            .bucket
+            .as_ref()
             .ok_or_else(|| DfsError::new(ErrorCode::UploadNotFound, "the upload's bucket was removed"))?;
         // The last page shows a client that crashed what it has already sent.
         let last = match row.chunks.checked_sub(1) {
             Some(index) => {
-                query::upload_entries(&view, id, index)?.map_or(Vec::new(), |(_, entries)| entries)
+                query::upload_entries(&view, &row, index)?.map_or(Vec::new(), |(_, entries)| entries)
             }
             None => Vec::new(),
         };
         Ok(v1::UploadInfo {
             upload_id: id.to_vec().into(),
             file_id: file_written_to(&view, &row)?,
-            realm_id: row.realm_id,
+            realm_id: row.realm_id.clone(),
             path: format!("/{}/{}", bucket.name, row.key),
             policy: row.policy,
             chunks: row.chunks,
@@ -295,7 +298,7 @@ impl Session {
                 ));
             }
             let (content_type, etag) = (request.content_type, request.etag);
-            let sealed_tags = self.seal_tags_of_upload(&view, &row, &request.tags.into_iter().collect())?;
+            let sealed_tags = self.seal_tags_of_upload(&row, &request.tags.into_iter().collect())?;
             let facts = Facts { content_hash, content_type, user_metadata, etag };
             v1::CommitUpload { sealed_tags, ..self.commit_of(view, id, &row, facts).await? }
         } else {
@@ -338,7 +341,7 @@ impl Session {
         &self,
         view: StateView,
         id: UploadId,
-        row: &v1::UploadRow,
+        row: &Authorized<UploadView>,
         facts: Facts,
     ) -> Result<v1::CommitUpload, DfsError> {
         self.must_have_its_chunks(id, row, &view).await?;
@@ -389,11 +392,11 @@ impl Session {
 }
 
 /// The file that got a new version with the upload's commit, or that would get it if the commit came now.
-fn file_written_to(kv: &dyn KvRead, row: &v1::UploadRow) -> Result<bytes::Bytes, DfsError> {
+fn file_written_to(kv: &dyn KvRead, row: &Authorized<UploadView>) -> Result<bytes::Bytes, DfsError> {
     if let Some(result) = &row.result {
         return Ok(result.file_id.clone());
     }
-    let head = query::head(kv, BucketId::from_slice(&row.bucket_id)?, &row.key)?;
+    let head = query::upload_head(kv, row)?;
     Ok(head.map_or_else(|| row.file_id.clone(), |head| head.file_id))
 }
 

@@ -1,7 +1,7 @@
 //! ListBucketVersions: all versions in a bucket, as S3 shows them.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, BucketName, DfsError};
+use dfs_types::{BucketName, DfsError};
 use metadata_core::authz::Action;
 use metadata_core::query::{self, ListParams, ListedVersion};
 
@@ -27,23 +27,23 @@ impl Session {
     ) -> Result<v1::ListBucketVersionsResponse, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let limit = page_limit(request.limit, request.with_metadata)?;
-        let mut bucket = self.bucket_to_list(view, &name, &request.prefix, Action::List)?;
-        if query::has_versions(&bucket) {
-            bucket = self.bucket_to_list(view, &name, &request.prefix, Action::History)?;
+        let authorized =
+            |action| query::listing(view, self.viewer()?, name.as_str(), &request.prefix, action);
+        let mut listing = authorized(Action::List)?;
+        if query::has_versions(&listing.bucket) {
+            listing = authorized(Action::History)?;
         }
         let params = ListParams {
-            prefix: &request.prefix,
             delimiter: &request.delimiter,
             cursor: &request.cursor,
             limit: limit as u32,
             start_after: &request.after_key,
             ..Default::default()
         };
-        let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
-        let page = query::bucket_versions(view, bucket_id, &params, request.after_version)?;
+        let page = listing.versions(view, params, request.after_version)?;
         let position = view.position().0;
         let mut entries = Vec::with_capacity(page.entries.len());
-        let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, &bucket));
+        let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, &listing.bucket));
         for listed in page.entries {
             let kind = match listed {
                 ListedVersion::CommonPrefix(prefix) => v1::list_entry::Kind::CommonPrefix(prefix),
@@ -63,7 +63,7 @@ impl Session {
                         position,
                         etag: etags.open(&row.sealed_etag)?,
                         // S3 names the only version of a file `null` in a bucket without versioning too.
-                        version_id: match query::version_id(&bucket, row.own_id, version) {
+                        version_id: match query::version_id(&listing.bucket, row.own_id, version) {
                             id if id.is_empty() => "null".to_owned(),
                             id => id,
                         },
@@ -75,7 +75,7 @@ impl Session {
             entries.push(v1::ListEntry { kind: Some(kind) });
         }
         if request.with_metadata {
-            self.add_metadata(view, name.as_str(), &mut entries, true)?;
+            self.add_metadata(view, &listing, &mut entries, true)?;
         }
         Ok(v1::ListBucketVersionsResponse { entries, next_cursor: page.next_cursor, position })
     }

@@ -66,7 +66,7 @@ impl Operations {
             Err(error) if error.code == ErrorCode::Unauthenticated => return unknown,
             Err(error) => return Err(error),
         };
-        let Some(bucket) = query::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)? else {
+        let Some(bucket) = query::system::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)? else {
             return unknown;
         };
         if !query::link_gives(view, &viewer, &bucket, &row)? {

@@ -186,7 +186,7 @@ impl Operations {
         let version = rows::must_get::<Versions>(view, &key).map_err(DfsError::from)?;
         let (version_key, bound) = self.version_key(view, &version)?;
         let content_type = open_root(&version_key, &bound, &version.sealed_root)?.content_type;
-        let bucket = query::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?;
+        let bucket = query::system::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?;
         let bucket = bucket.ok_or_else(not_published)?.name;
         let path = format!("/{bucket}/{}", row.key);
         let place = v1::ScopePlace {

@@ -94,7 +94,7 @@ pub(in crate::service) fn call(
     let call = Call::new(Who::Principal(principal, credential), limit);
     let (by_link, from) = (claims.by_link, address_of(&claims.client_address).or(call.from));
     // Without a scope it would be good for everything. What a link gives is looked up with it.
-    let scope = if by_link { None } else { Some(claims.scope.unwrap_or_default()) };
+    let scope = if by_link { None } else { Some(claims.scope.unwrap_or_default().into()) };
     let facts = v1::RequestFacts { address: claims.client_address, ..claims.facts.unwrap_or_default() };
     Ok(Call { from, scope, facts, by_link, ..call })
 }

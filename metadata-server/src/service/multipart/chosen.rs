@@ -95,13 +95,13 @@ impl<V: KvRead> Chosen<V> {
                 )));
             }
             last = number;
-            let kept = query::part(&view, whole, number)?
+            let kept = query::system::part(&view, whole, number)?
                 .ok_or_else(|| invalid(format!("part {number} was not put")))?;
             if PartLabel::open(&kek, &kept.sealed).is_none_or(|label| label.digest[..] != part.digest[..]) {
                 return Err(invalid(format!("part {number} has another ETag: it was replaced")));
             }
             let id = UploadId::from_slice(&kept.upload_id)?;
-            let row = query::upload(&view, id)?
+            let row = query::system::upload(&view, id)?
                 .ok_or_else(|| DfsError::new(ErrorCode::Internal, format!("part {number} has no upload")))?;
             hasher.update(id.as_bytes());
             chunks += u64::from(row.chunks);

@@ -12,8 +12,9 @@ use chunk_format::page::{encode_clear, seal_page};
 use chunk_format::root::open_root;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, DfsError, ErrorCode, FileId, UploadId};
-use metadata_core::query;
+use dfs_types::{DfsError, ErrorCode, FileId, UploadId};
+use metadata_core::authz::Authorized;
+use metadata_core::query::{self, UploadView};
 use tokio::time::Instant;
 
 use super::chosen::{Chosen, NAMES_HASH_BYTES, hash_of_names};
@@ -30,9 +31,7 @@ const STEP: Duration = Duration::from_secs(1);
 fn done(view: &StateView, result: &v1::CommandResult) -> Result<v1::CompleteMultipartResponse, DfsError> {
     let file = FileId::from_slice(&result.file_id)?;
     // By now the version may be gone, if its bucket keeps nothing.
-    let version = query::versions_page(view, file, Some(result.version + 1), 1)?.pop();
-    let version = version.filter(|(number, _)| *number == result.version).map(|(_, row)| row);
-    let version = version.unwrap_or_default();
+    let version = query::system::version(view, file, result.version)?.unwrap_or_default();
     Ok(v1::CompleteMultipartResponse {
         version: result.version,
         file_id: result.file_id.clone(),
@@ -64,9 +63,13 @@ fn done_before(
 
 /// Refuses a file that would not take the place of the version that the caller means. The commit decides that. But once the
 /// whole has pages, no part can be replaced any more.
-fn check_version(view: &StateView, row: &v1::UploadRow, expected: Option<u64>) -> Result<(), DfsError> {
+fn check_version(
+    view: &StateView,
+    row: &Authorized<UploadView>,
+    expected: Option<u64>,
+) -> Result<(), DfsError> {
     let Some(expected) = expected else { return Ok(()) };
-    let head = query::head(view, BucketId::from_slice(&row.bucket_id)?, &row.key)?;
+    let head = query::upload_head(view, row)?;
     let current = head.filter(|head| !head.deleted).map_or(0, |head| head.version);
     if current == expected {
         return Ok(());
@@ -86,16 +89,15 @@ impl Session {
         if row.result.is_some() {
             return done_before(&view, &row, &names);
         }
-        let (bucket, key) = (row.bucket_id.clone(), row.key.clone());
-        match self.go_on(id, row, view, request).await {
+        match self.go_on(id, &row, view, request).await {
             Ok(done) if done.version > 0 => {
-                let expiration = self.new_expiration(&bucket, &key, &done.file_id, done.version);
+                let expiration = self.new_expiration(&row.bucket_id, &row.key, &done.file_id, done.version);
                 Ok(v1::CompleteMultipartResponse { expiration, ..done })
             }
             Err(error) if error.code == ErrorCode::UploadNotFound => {
                 // Another call may have completed it meanwhile.
                 let view = self.local()?;
-                match query::upload(&view, id)? {
+                match query::upload_now(&view, &row)? {
                     Some(row) if row.result.is_some() => done_before(&view, &row, &names),
                     _ => Err(error),
                 }
@@ -108,13 +110,13 @@ impl Session {
     async fn go_on(
         &self,
         id: UploadId,
-        row: v1::UploadRow,
+        row: &Authorized<UploadView>,
         view: StateView,
         request: v1::CompleteMultipartRequest,
     ) -> Result<v1::CompleteMultipartResponse, DfsError> {
-        takes_parts(id, &row)?;
+        takes_parts(id, row)?;
         let began = Instant::now();
-        let (key, bound) = self.upload_key(&view, id, &row)?;
+        let (key, bound) = self.upload_key(&view, id, row)?;
         let kek = self.kek_of(&view, bound.bucket)?;
         check_etag(request.etag.as_ref())?;
         // Everything that the commit could refuse is looked at first.
@@ -123,7 +125,7 @@ impl Session {
         user_metadata.extend(request.user_metadata);
         let user_metadata = check_metadata(&root.content_type, &user_metadata)?;
         if row.chunks == 0 {
-            check_version(&view, &row, request.if_version)?;
+            check_version(&view, row, request.if_version)?;
         }
         let (wanted, before, parts_replaced) = (request.parts, row.chunks, row.parts_replaced);
         let names = hash_of_names(&wanted);
@@ -186,7 +188,7 @@ impl Session {
         let content_type = root.content_type;
         let facts = Facts { content_hash: None, content_type, user_metadata, etag: request.etag };
         let commit = self.commit_of(view, id, &row, facts).await?;
-        let (if_version, sealed_tags) = (request.if_version, row.sealed_tags);
+        let (if_version, sealed_tags) = (request.if_version, row.sealed_tags.clone());
         let parts_hash = chosen.hash.to_vec().into();
         let kind = Kind::CommitUpload(v1::CommitUpload {
             if_version,
@@ -197,7 +199,7 @@ impl Session {
         });
         let result = self.propose(&request.mutation, kind).await?;
         let view = self.local()?;
-        match query::upload(&view, id)? {
+        match query::upload_now(&view, &row)? {
             // A call with another list may have been faster.
             Some(row) if result.replayed => done_before(&view, &row, &names),
             _ => done(&view, &result),

@@ -74,7 +74,7 @@ impl Session {
         let (row, _) = self.look_to_write(|view| query::upload_for(view, viewer, id)).await?;
         takes_parts(id, &row)?;
         self.must_have_begun(id, &row)?;
-        Ok((id, row))
+        Ok((id, row.into_inner().row))
     }
 
     pub(super) async fn put_part(&self, request: v1::PutPartRequest) -> Result<v1::CommitPosition, DfsError> {
@@ -111,13 +111,15 @@ impl Session {
         let id = UploadId::from_slice(&request.upload_id)?;
         let row = query::upload_for(view, self.viewer()?, id)?;
         takes_parts(id, &row)?;
-        let bucket = query::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?
+        let bucket = row
+            .bucket
+            .as_ref()
             .ok_or_else(|| DfsError::new(ErrorCode::BucketNotFound, "the upload's bucket is gone"))?;
-        let kek = self.kek(&bucket)?;
-        let mut page = query::parts_page(view, id, request.after, limit + 1)?;
+        let kek = self.kek(bucket)?;
+        let mut page = query::parts_page(view, &row, request.after, limit + 1)?;
         let more = page.len() > limit;
         page.truncate(limit);
-        let owner = owner_of_all(view, &bucket)?;
+        let owner = owner_of_all(view, bucket)?;
         let (key, bound) = self.upload_key(view, id, &row)?;
         let upload = v1::MultipartInfo {
             expiration: query::upload_expiration(view, &row)?,
@@ -147,8 +149,8 @@ impl Session {
     ) -> Result<v1::ListMultipartsResponse, DfsError> {
         let limit = list_limit(request.limit)?;
         let name = BucketName::new(request.bucket.as_str())?;
-        let bucket =
-            self.bucket_to_list(view, &name, &request.prefix, S3Action::ListBucketMultipartUploads)?;
+        let called = S3Action::ListBucketMultipartUploads;
+        let listing = query::listing(view, self.viewer()?, name.as_str(), &request.prefix, called)?;
         if request.prefix.len().max(request.after_key.len()) > MAX_KEY_BYTES {
             let message = format!("a key has at most {MAX_KEY_BYTES} bytes");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
@@ -158,16 +160,11 @@ impl Session {
             false => UploadId::from_slice(&request.after_upload)?,
         };
         let after = (!request.after_key.is_empty()).then_some((request.after_key.as_str(), after_upload));
-        let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
-        let mut page = query::multiparts_page(view, bucket_id, &request.prefix, after, limit + 1)?;
-        let more = page.len() > limit;
-        page.truncate(limit);
+        let (page, more) = listing.multiparts(view, after, limit)?;
         let (mut uploads, mut names) = (Vec::with_capacity(page.len()), OwnerNames::new(view));
-        let owner = owner_of_all(view, &bucket)?;
-        for (_, id) in page {
-            if let Some(row) = query::upload(view, id)? {
-                uploads.push(shown(name.as_str(), id, &row, owner.as_ref(), &mut names)?);
-            }
+        let owner = owner_of_all(view, &listing.bucket)?;
+        for (id, row) in page {
+            uploads.push(shown(name.as_str(), id, &row, owner.as_ref(), &mut names)?);
         }
         Ok(v1::ListMultipartsResponse { uploads, more, position: view.position().0 })
     }

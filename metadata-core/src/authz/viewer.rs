@@ -1,0 +1,236 @@
+//! The principal of a request, with the credential and the ticket that it has shown.
+//!
+//! The holder of a share link counts as its maker, and can do no more than the link gives (`given.rs`). An anonymous caller
+//! (a **stranger**), whom only gateways bring, has the id [`EVERYONE`], owns nothing, and may do only what a bucket's owner
+//! allows to everybody.
+
+use dfs_proto::v1;
+use dfs_proto::v1::CredentialKind;
+use dfs_types::{Action, Actions, CredentialId, DfsError, ErrorCode, PrincipalId};
+
+use super::given::Given;
+use super::tags::TagReader;
+use super::{ALL_USERS, EVERYONE, STRANGER_NAME, TicketScope};
+use crate::kv::KvRead;
+use crate::rows;
+use crate::rows::credentials::Credentials;
+use crate::rows::meta::{Clock, ClusterMeta, Field};
+use crate::rows::principals::Principals;
+use crate::rules::features::RELEASE_0_5;
+
+/// A caller whose credential is good at the moment of the state that was looked at.
+#[derive(Clone, Debug)]
+pub struct Viewer {
+    principal: v1::PrincipalRow,
+    id: PrincipalId,
+    credential: CredentialId,
+    kind: CredentialKind,
+    pub(super) restriction: Option<v1::Restriction>,
+    /// None: the caller has no ticket, but the credential itself.
+    pub(super) scope: Option<TicketScope>,
+    facts: v1::RequestFacts,
+    pub(super) tags: TagReader,
+    /// The credential is a share link, or what was published.
+    pub(super) given: Option<Given>,
+}
+
+impl Viewer {
+    /// The caller who showed this credential. The id of a principal stands for its first API key.
+    ///
+    /// # Errors
+    /// `unauthenticated` if it was revoked, has expired or never existed; `permission_denied` if the user is disabled.
+    pub fn load(kv: &dyn KvRead, id: PrincipalId, credential: CredentialId) -> Result<Self, DfsError> {
+        if id == EVERYONE
+            && let Some(stranger) = Self::stranger(kv)?
+        {
+            return stranger.with_publication(kv, credential);
+        }
+        let gone = |what: &str| Err(DfsError::new(ErrorCode::Unauthenticated, what));
+        let Some(principal) = rows::get::<Principals>(kv, &id)?.filter(|row| !row.removed && !row.group)
+        else {
+            return gone("the user of this credential does not exist any more");
+        };
+        let (kind, restriction) = if credential.0 == id.0 {
+            if principal.key_hash.is_empty() {
+                return gone("this API key was revoked");
+            }
+            (CredentialKind::ApiKey, None)
+        } else {
+            let row = rows::get::<Credentials>(kv, &credential)?;
+            let Some(row) = row.filter(|row| row.principal_id.as_ref() == id.as_bytes()) else {
+                return match Given::load(kv, id, credential)?.filter(|_| !principal.disabled) {
+                    given @ Some(_) => Ok(Self { given, ..Self::new(principal, id, credential) }),
+                    None => gone("this credential was revoked"),
+                };
+            };
+            if has_expired(&row, &rows::get::<Clock>(kv, &Field)?.unwrap_or_default()) {
+                return gone("this credential has expired");
+            }
+            (row.kind(), row.restriction)
+        };
+        if principal.disabled {
+            let message = format!("the user {} is disabled: ask an administrator", principal.name);
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+        }
+        Ok(Self { kind, restriction, ..Self::new(principal, id, credential) })
+    }
+
+    fn new(principal: v1::PrincipalRow, id: PrincipalId, credential: CredentialId) -> Self {
+        Self {
+            principal,
+            id,
+            credential,
+            kind: CredentialKind::Unspecified,
+            restriction: None,
+            scope: None,
+            facts: v1::RequestFacts::default(),
+            tags: TagReader::default(),
+            given: None,
+        }
+    }
+
+    /// A stranger who reads what was published, if the credential says so.
+    fn with_publication(self, kv: &dyn KvRead, credential: CredentialId) -> Result<Self, DfsError> {
+        if credential == self.credential {
+            return Ok(self);
+        }
+        let given = Given::load(kv, EVERYONE, credential)?;
+        let given =
+            given.ok_or_else(|| DfsError::new(ErrorCode::Unauthenticated, "this is not published"))?;
+        Ok(Self { credential, given: Some(given), ..self })
+    }
+
+    /// Somebody without a credential. None below feature level 5, where nobody is let in without one.
+    fn stranger(kv: &dyn KvRead) -> Result<Option<Self>, DfsError> {
+        let cluster = rows::get::<ClusterMeta>(kv, &Field)?.unwrap_or_default();
+        if cluster.feature_level < RELEASE_0_5 {
+            return Ok(None);
+        }
+        if cluster.strangers_forbidden {
+            let message = "an administrator has forbidden everything to callers without a credential";
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+        }
+        let principal = v1::PrincipalRow {
+            principal_id: EVERYONE.to_vec().into(),
+            name: STRANGER_NAME.to_owned(),
+            role: v1::Role::User.into(),
+            ..Default::default()
+        };
+        Ok(Some(Self::new(principal, EVERYONE, CredentialId(EVERYONE.0))))
+    }
+
+    /// The same caller with what policies and access lists look at in the request.
+    pub fn with_facts(self, facts: v1::RequestFacts) -> Self {
+        Self { facts, ..self }
+    }
+
+    pub fn facts(&self) -> &v1::RequestFacts {
+        &self.facts
+    }
+
+    /// A header of a request to S3.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.facts.headers.iter().find(|header| header.name == name).map(|header| header.value.as_str())
+    }
+
+    /// The same caller with a ticket, which is good for no more than `scope`.
+    pub fn within(self, scope: impl Into<TicketScope>) -> Self {
+        Self { scope: Some(scope.into()), ..self }
+    }
+
+    /// The same caller, whatever the ticket was given for.
+    pub(super) fn unscoped(&self) -> Self {
+        Self { scope: None, ..self.clone() }
+    }
+
+    /// Whether the caller has only a share link, or what takes the place of one for published files.
+    pub fn has_link(&self) -> bool {
+        self.given.is_some()
+    }
+
+    pub fn row(&self) -> &v1::PrincipalRow {
+        &self.principal
+    }
+
+    pub fn id(&self) -> PrincipalId {
+        self.id
+    }
+
+    pub fn credential(&self) -> CredentialId {
+        self.credential
+    }
+
+    pub fn credential_kind(&self) -> CredentialKind {
+        self.kind
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.principal.role() == v1::Role::Admin
+    }
+
+    /// Whether the caller has shown no credential.
+    pub fn is_stranger(&self) -> bool {
+        self.id == EVERYONE
+    }
+
+    /// Whether an id in an access list or a policy means this caller.
+    pub(super) fn is_meant_by(&self, id: &[u8]) -> bool {
+        let is_user = !self.is_stranger() && (id == ALL_USERS.as_bytes() || id == self.id.as_bytes());
+        is_user || id == EVERYONE.as_bytes()
+    }
+
+    /// Whether the caller is this owner of a bucket or an upload. An administrator counts as every owner.
+    pub fn acts_as(&self, owner: &[u8]) -> bool {
+        self.is_admin() || owner == self.id.as_bytes()
+    }
+
+    /// Whether the caller came through a gateway, with a signed request.
+    pub fn has_ticket(&self) -> bool {
+        self.scope.is_some()
+    }
+
+    /// Whether the credential, or the ticket, may do less than its principal. Strangers have no credential at all.
+    pub fn is_restricted(&self) -> bool {
+        self.restriction.is_some() || self.scope.is_some() || self.given.is_some() || self.is_stranger()
+    }
+
+    /// Those whose permissions this caller has.
+    pub(super) fn subjects(&self) -> impl Iterator<Item = PrincipalId> + '_ {
+        let groups = self.principal.groups.iter().filter_map(|id| PrincipalId::from_slice(id).ok());
+        let user = (!self.is_stranger()).then_some([self.id, ALL_USERS]);
+        user.into_iter().flatten().chain(groups)
+    }
+
+    /// What role, credential and ticket allow at most in this bucket.
+    pub(super) fn most(&self, bucket: &v1::BucketRow) -> Actions {
+        let most = self.without_ticket(bucket);
+        self.scope.as_ref().map_or(most, |scope| most.and(scope.actions_in(&bucket.name)))
+    }
+
+    pub(super) fn without_ticket(&self, bucket: &v1::BucketRow) -> Actions {
+        let by_role = match self.principal.role() {
+            v1::Role::Admin | v1::Role::User => Actions::ALL,
+            v1::Role::Readonly => Actions::READ.with(Action::History),
+            v1::Role::Unspecified => Actions::NONE,
+        };
+        if let Some(given) = &self.given {
+            return by_role.and(given.most(bucket));
+        }
+        match &self.restriction {
+            _ if self.kind == CredentialKind::Password => Actions::NONE,
+            _ if self.is_stranger() => Actions::WRITE,
+            None => by_role,
+            Some(only) if !only.buckets.is_empty() && !only.buckets.contains(&bucket.bucket_id) => {
+                Actions::NONE
+            }
+            Some(only) if only.actions == 0 => by_role,
+            Some(only) => by_role.and(Actions::known(only.actions)),
+        }
+    }
+}
+
+/// Whether one of the two clocks says that the credential has ended.
+pub fn has_expired(row: &v1::CredentialRow, clock: &v1::ClockRow) -> bool {
+    let over = |end: u64, now: u64| end != 0 && now >= end;
+    over(row.expires_ms, clock.cluster_ms) || over(row.expires_unix_ms, clock.unix_ms)
+}
