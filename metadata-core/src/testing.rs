@@ -10,8 +10,8 @@ use dfs_types::{
     BucketId, ChunkId, CredentialId, DfsError, ErrorCode, FileId, PrincipalId, RealmId, UploadId,
 };
 
-use crate::access::{Actions, Viewer};
 use crate::apply::{ENTRY_FORMAT, apply_entry, validate};
+use crate::authz::{Actions, Viewer};
 use crate::invariants::check_invariants;
 use crate::kv::{MemoryKv, WriteSet};
 use crate::query;
@@ -195,7 +195,7 @@ impl World {
     }
 
     pub fn head(&self, bucket: &[u8], key: &str) -> Option<v1::HeadRow> {
-        query::head(&self.kv, BucketId::from_slice(bucket).unwrap(), key).unwrap()
+        query::system::head(&self.kv, BucketId::from_slice(bucket).unwrap(), key).unwrap()
     }
 
     pub fn position(&self) -> u64 {
@@ -248,7 +248,7 @@ impl World {
     /// Walks over the files of buckets that were set, as the leader does.
     pub fn convert_versions(&mut self) {
         while let Some((id, row)) = query::next_conversion(&self.kv).unwrap() {
-            let bucket = query::bucket_by_id(&self.kv, id).unwrap().unwrap();
+            let bucket = query::system::bucket_by_id(&self.kv, id).unwrap().unwrap();
             let mut walk = query::ConversionWalk::new(&bucket).unwrap();
             let mut done = false;
             while !done {

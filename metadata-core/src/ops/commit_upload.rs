@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::access::Target as Wanted;
+use crate::authz::Target as Wanted;
 use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rules::forms::{self, Check};
@@ -159,7 +159,7 @@ mod tests {
         let position = world.position();
         world.ok(CLUSTER, Kind::RaiseEpochFloor(v1::RaiseEpochFloor { position }));
         world.fails(ann, commit(&upload, 2), ErrorCode::UploadNotFound);
-        assert_eq!(crate::query::upload(&world.kv, upload_id(&upload)).unwrap(), None);
+        assert_eq!(crate::query::system::upload(&world.kv, upload_id(&upload)).unwrap(), None);
     }
 
     #[test]

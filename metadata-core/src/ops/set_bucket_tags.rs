@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_SEALED_BUCKET_TAGS_BYTES;
 
 use super::ctx::{Ctx, OpResult};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rules::buckets;
@@ -45,7 +45,8 @@ mod tests {
         let set = |tags: &'static [u8]| {
             Kind::SetBucketTags(v1::SetBucketTags { name: "photos".into(), sealed_tags: tags.into() })
         };
-        let tags = |world: &World| query::bucket_tags(&world.kv, id).unwrap();
+        let tags =
+            |world: &World| query::bucket_tags(&world.kv, crate::authz::Authorized::system(id)).unwrap();
         world.ok(ann, set(b"1"));
         world.fails(bob, set(b"2"), ErrorCode::BucketNotFound);
         assert_eq!(tags(&world).as_ref(), b"1");

@@ -10,7 +10,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, DfsError, ErrorCode, NULL_VERSION, PrincipalId};
 use proptest::prelude::*;
 
-use crate::access::Action;
+use crate::authz::Action;
 use crate::query::{self, ListParams, ListedVersion};
 use crate::rows::Tail;
 use crate::rows::heads::Heads;
@@ -53,7 +53,7 @@ fn listed(world: &World, bucket: &[u8], limit: u32) -> BTreeMap<String, Vec<Show
     let (mut found, mut cursor) = (BTreeMap::<String, Vec<Shown>>::new(), String::new());
     loop {
         let params = ListParams { cursor: &cursor, limit, ..Default::default() };
-        let page = query::bucket_versions(&world.kv, bucket, &params, None).unwrap();
+        let page = query::system::bucket_versions(&world.kv, bucket, &params, None).unwrap();
         assert!(page.entries.len() <= limit as usize);
         for entry in page.entries {
             let ListedVersion::Version { key, version, row, current, .. } = entry else {
@@ -178,7 +178,7 @@ fn versioning_is_not_turned_off_while_there_are_files() {
     world.ok(ann, put_inline(&photos, "a", b"two"));
     assert_eq!(of_a(&world, &photos), [0]);
     let bob = world.user("bob");
-    world.ok(ann, share("photos", bob, crate::access::Actions::WRITE));
+    world.ok(ann, share("photos", bob, crate::authz::Actions::WRITE));
     world.fails(bob, set(Versioning::On), ErrorCode::PermissionDenied);
 }
 
@@ -192,7 +192,7 @@ fn without_versioning_null_is_the_file_itself() {
     let found = query::find_by_path(&world.kv, &viewer, &path, Some(NULL_VERSION), Action::Read).unwrap();
     assert_eq!((found.version, found.current, found.version_id()), (put.version, true, String::new()));
     let bob = world.user("bob");
-    world.ok(ann, share("photos", bob, crate::access::Actions::WRITE));
+    world.ok(ann, share("photos", bob, crate::authz::Actions::WRITE));
     let gone = world.ok(bob, delete_version(&photos, "a", NULL_VERSION));
     assert!(!gone.marker && world.head(&photos, "a").unwrap().deleted);
     assert_eq!(world.counters().versions, 1, "it is kept for a while");
@@ -221,7 +221,11 @@ fn past_versions_count_for_the_quota_and_deletions_are_always_possible() {
     let admin = world.admin;
     world.ok(admin, set_quota(account, Some(10), Some(2)));
     let stored = |world: &World| {
-        let usage = query::bucket_usage(&world.kv, BucketId::from_slice(&photos).unwrap()).unwrap();
+        let usage = query::bucket_usage(
+            &world.kv,
+            crate::authz::Authorized::system(BucketId::from_slice(&photos).unwrap()),
+        )
+        .unwrap();
         let stored = usage.unwrap().stored.unwrap();
         (stored.bytes, stored.files)
     };
@@ -321,7 +325,7 @@ fn folders_are_folded_and_pages_begin_anywhere() {
     world.ok(ann, delete(&photos, "c/1"));
     let bucket = BucketId::from_slice(&photos).unwrap();
     let page = |params: &ListParams<'_>, after| {
-        let page = query::bucket_versions(&world.kv, bucket, params, after).unwrap();
+        let page = query::system::bucket_versions(&world.kv, bucket, params, after).unwrap();
         let word = |entry: &ListedVersion| match entry {
             ListedVersion::Version { key, version, .. } => {
                 format!("{key}{}", of_b.iter().position(|known| known == version).unwrap_or(9))
@@ -348,7 +352,7 @@ fn folders_are_folded_and_pages_begin_anywhere() {
     assert_eq!(page(&under, None).0, "c/19 c/19");
     for cursor in ["x.01", "7.0161ff", "7."] {
         let params = ListParams { cursor, ..Default::default() };
-        let error = query::bucket_versions(&world.kv, bucket, &params, None).unwrap_err();
+        let error = query::system::bucket_versions(&world.kv, bucket, &params, None).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidArgument, "{cursor}");
     }
 }

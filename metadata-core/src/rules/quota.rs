@@ -10,7 +10,7 @@ use dfs_types::{ErrorCode, PrincipalId};
 use super::allowances;
 use super::features::RELEASE_0_9;
 use super::usage::{Account, Part};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
@@ -87,7 +87,7 @@ pub(super) fn check(
     let (who, option, owner, may_know) = match account {
         Account::Bucket(id) => {
             let bucket = ctx.must_get::<Buckets>(&id)?;
-            let manages = ctx.access(&bucket, Action::Manage)?.is_yes();
+            let manages = ctx.has_permission(&bucket, Action::Manage)?;
             let owner = PrincipalId::from_slice(&bucket.owner)?;
             (format!("bucket {:?}", bucket.name), format!("--bucket {}", bucket.name), owner, manages)
         }

@@ -8,7 +8,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, UploadId};
 
 use super::{buckets, lower, usage, versions};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::buckets::Buckets;
 use crate::rows::parts::{Multiparts, Parts, listed_as};
@@ -50,7 +50,7 @@ fn manages(ctx: &Ctx<'_>, upload: &v1::UploadRow) -> Result<bool, Fault> {
         return Ok(false);
     }
     match ctx.get::<Buckets>(&BucketId::from_slice(&upload.bucket_id)?)? {
-        Some(bucket) => Ok(ctx.access(&bucket, Action::Manage)?.is_yes()),
+        Some(bucket) => Ok(ctx.has_permission(&bucket, Action::Manage)?),
         None => Ok(false),
     }
 }

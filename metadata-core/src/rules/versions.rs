@@ -12,7 +12,7 @@ use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
 use super::{locks, lower, published, versioning};
-use crate::access::Action;
+use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
 use crate::rows::buckets::Buckets;
@@ -84,7 +84,7 @@ pub(crate) fn protects(ctx: &Ctx<'_>, bucket: BucketId) -> Result<bool, RowError
         return Ok(false);
     }
     let bucket = ctx.must_get::<Buckets>(&bucket)?;
-    Ok(bucket.keep_ms > 0 && !ctx.access(&bucket, Action::History)?.is_yes())
+    Ok(bucket.keep_ms > 0 && !ctx.has_permission(&bucket, Action::History)?)
 }
 
 /// A file id that no file has. It consists of the position of a command, after a prefix that UUIDv7 will not reach for

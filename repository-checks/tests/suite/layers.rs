@@ -51,7 +51,11 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         3,
         &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "server-kit"],
     ),
-    ("dfs-client", 3, &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "traces"]),
+    (
+        "dfs-client",
+        3,
+        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport", "traces"],
+    ),
     // Only tests use it, those of the SDK too: see `FOR_TESTS`.
     ("fake-cluster", 4, &["dfs-types", "dfs-proto", "chunk-format", "transport", "dfs-client"]),
     // dfs-proto and transport: to call a bridge to IPFS.

@@ -2,8 +2,8 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FACTS_BYTES;
-use metadata_core::access::is_looked_at;
-use metadata_core::access::policies::{DELIMITER, REFERER};
+use metadata_core::authz::is_looked_at;
+use metadata_core::authz::policies::{DELIMITER, REFERER};
 use s3_protocol::S3Request;
 use s3_protocol::operation::COPY_SOURCE;
 
@@ -43,7 +43,7 @@ pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {
 #[cfg(test)]
 mod tests {
     use dfs_types::percent;
-    use metadata_core::access::{LISTED_METADATA, S3Action};
+    use metadata_core::authz::{LISTED_METADATA, S3Action};
     use s3_protocol::{Operation, scope};
 
     use super::*;

@@ -12,7 +12,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::LinkRefusal;
 use dfs_types::limits::TICKET_MS;
 use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::access::Viewer;
+use metadata_core::authz::Viewer;
 use metadata_core::query;
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
@@ -66,7 +66,7 @@ impl Operations {
             Err(error) if error.code == ErrorCode::Unauthenticated => return unknown,
             Err(error) => return Err(error),
         };
-        let Some(bucket) = query::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)? else {
+        let Some(bucket) = query::system::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)? else {
             return unknown;
         };
         if !query::link_gives(view, &viewer, &bucket, &row)? {

@@ -15,7 +15,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::published_question::Asked;
 use dfs_types::limits::{MAX_LEFT_OUT, MAX_PUBLISHED_READ_BYTES, MAX_UNPUBLISHED_AT_ONCE, TICKET_MS};
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, FileId, PrincipalId};
-use metadata_core::access::{Action, Actions, EVERYONE, S3Action, Viewer};
+use metadata_core::authz::{Action, Actions, EVERYONE, S3Action, Viewer};
 use metadata_core::query::{self, PublishedBlock, Waiting};
 use metadata_core::rows;
 use metadata_core::rows::versions::{Newest, Versions};
@@ -186,7 +186,7 @@ impl Operations {
         let version = rows::must_get::<Versions>(view, &key).map_err(DfsError::from)?;
         let (version_key, bound) = self.version_key(view, &version)?;
         let content_type = open_root(&version_key, &bound, &version.sealed_root)?.content_type;
-        let bucket = query::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?;
+        let bucket = query::system::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?;
         let bucket = bucket.ok_or_else(not_published)?.name;
         let path = format!("/{bucket}/{}", row.key);
         let place = v1::ScopePlace {
