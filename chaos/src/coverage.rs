@@ -97,7 +97,7 @@ pub const COVERAGE: &[Coverage] = &[
     Coverage { paths: &["metadata-server/src/audit/"], scenarios: &[ACCESS, &["share-links"]] },
     Coverage { paths: &["metadata-server/src/rest/"], scenarios: &[REST, &["abuse"]] },
     Coverage {
-        paths: &["metadata-server/src/service/", "metadata-core/"],
+        paths: &["metadata-server/src/pipeline/", "metadata-server/src/handlers/", "metadata-core/"],
         scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, REST, S3, IPFS, SDK, COMMANDS, MONITORING],
     },
     Coverage {

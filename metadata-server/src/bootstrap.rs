@@ -13,8 +13,8 @@ use server_kit::{Shutdown, secret_file};
 use std::time::Duration;
 use tokio::time::Instant;
 
-use crate::service::Operations;
-use crate::service::auth::key_hash;
+use crate::pipeline::Operations;
+use crate::pipeline::auth::key_hash;
 
 const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
 /// For how long the first leader asks a silent member which feature level it knows.

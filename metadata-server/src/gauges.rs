@@ -10,8 +10,8 @@ use metadata_core::query;
 use metrics::{counter, gauge};
 use server_kit::metrics::Kind::Gauge;
 
+use crate::pipeline::Operations;
 use crate::raft::{Consensus, StateView};
-use crate::service::Operations;
 use crate::telemetry::{METRICS, nodes_shown};
 
 /// A leader that has lost its followers keeps its role, and can commit nothing. After so long the metrics stop calling it the

@@ -1,5 +1,4 @@
-//! Holds the modules of this crate to their order: each uses only those that stand before it. `leader/` and `service/` once
-//! used each other, and what both needed lay in the upper one.
+//! Holds the modules of this crate to their order: each uses only those that stand before it.
 
 use std::path::Path;
 
@@ -7,13 +6,16 @@ use std::path::Path;
 const ORDER: &[&[&str]] = &[
     &["telemetry", "keyring", "node_registry", "start_again", "workers"],
     &["audit"],
-    &["service"],
+    &["pipeline", "handlers"],
     &["gauges", "bootstrap"],
     &["leader", "rest"],
     &["config"],
     &["server"],
     &["program"],
 ];
+
+/// The exception: the pipeline dispatches to the handlers, and they propose through its `Session`.
+const MUTUAL: [&str; 2] = ["pipeline", "handlers"];
 
 /// The source files of a module, without their comments.
 fn source(path: &Path) -> String {
@@ -57,7 +59,8 @@ fn modules_use_only_those_below_them() {
                     .split(&name)
                     .skip(1)
                     .any(|rest| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_'));
-                assert!(!uses, "{module} uses {above}, which is above it or beside it");
+                let is_allowed = MUTUAL.contains(module) && MUTUAL.contains(above);
+                assert!(!uses || is_allowed, "{module} uses {above}, which is above it or beside it");
             }
             checked += 1;
         }

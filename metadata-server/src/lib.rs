@@ -3,7 +3,7 @@
 //! A module uses only those below it; the table in `layers.rs` holds the order.
 //!
 //! - [`raft`], [`kv`], [`space`]: consensus, storage and the disk's reserve, from the crate `metadata-raft`
-//! - [`service`]: the operations, which gRPC, REST and forwarded calls share
+//! - [`pipeline`]: the way of every call, by gRPC, REST or from another member; [`handlers`]: what each operation does
 //! - [`rest`]: the REST face; [`leader`]: background work of the leader; [`workers`]: which workers can be paused
 //! - [`node_registry`]: what the leader knows about chunk servers, below both
 //! - [`program`], [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
@@ -14,15 +14,16 @@ pub mod audit;
 pub mod bootstrap;
 pub mod config;
 pub mod gauges;
+pub mod handlers;
 pub mod keyring;
 #[cfg(test)]
 mod layers;
 pub mod leader;
 pub mod node_registry;
+pub mod pipeline;
 pub mod program;
 pub mod rest;
 pub mod server;
-pub mod service;
 pub mod start_again;
 pub mod telemetry;
 pub mod workers;

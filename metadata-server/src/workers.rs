@@ -1,5 +1,5 @@
 //! Which background workers a cluster has, which of them an operator may pause, and those that run in this server.
-//! docs/operations/workers.md says what each does. The calls are in `service/workers.rs`.
+//! docs/operations/workers.md says what each does. The calls are in `handlers/cluster/workers.rs`.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

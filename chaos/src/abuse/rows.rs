@@ -26,29 +26,29 @@ pub const ROWS: &[Row] = &[
         "access tokens without an algorithm or a signature",
         true,
         &[
-            "metadata-server/src/service/login/forged.rs::no_other_algorithm_is_taken",
-            "metadata-server/src/service/login/forged.rs::the_good_token_is_taken",
+            "metadata-server/src/handlers/users/login/forged.rs::no_other_algorithm_is_taken",
+            "metadata-server/src/handlers/users/login/forged.rs::the_good_token_is_taken",
         ],
     ),
     row(
         2,
         "access tokens that are signed with the public key as a secret",
         true,
-        &["metadata-server/src/service/login/forged.rs::the_public_key_is_no_secret"],
+        &["metadata-server/src/handlers/users/login/forged.rs::the_public_key_is_no_secret"],
     ),
     row(
         3,
         "access tokens that name or bring a key of their own",
         true,
-        &["metadata-server/src/service/login/forged.rs::a_header_cannot_choose_the_key"],
+        &["metadata-server/src/handlers/users/login/forged.rs::a_header_cannot_choose_the_key"],
     ),
     row(
         4,
         "expired access tokens, those from the future, and clocks that are wrong",
         true,
         &[
-            "metadata-server/src/service/login/forged.rs::the_time_of_the_state_decides",
-            "metadata-server/src/service/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
+            "metadata-server/src/handlers/users/login/forged.rs::the_time_of_the_state_decides",
+            "metadata-server/src/handlers/users/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
             "crates/metadata-raft/src/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
         ],
     ),
@@ -57,7 +57,7 @@ pub const ROWS: &[Row] = &[
         "good tokens of another cluster or for another purpose",
         true,
         &[
-            "metadata-server/src/service/login/forged.rs::claims_must_be_those_of_this_cluster",
+            "metadata-server/src/handlers/users/login/forged.rs::claims_must_be_those_of_this_cluster",
             "metadata-server/tests/servers/login.rs::a_session_from_its_beginning_to_its_end",
         ],
     ),
@@ -127,7 +127,7 @@ pub const ROWS: &[Row] = &[
         true,
         &[
             "metadata-server/tests/servers/login.rs::guessing_gets_slow_and_tells_nothing",
-            "metadata-server/src/service/login/attempts.rs::an_address_that_tries_many_names_waits_too",
+            "metadata-server/src/handlers/users/login/attempts.rs::an_address_that_tries_many_names_waits_too",
         ],
     ),
     row(
@@ -174,7 +174,7 @@ pub const ROWS: &[Row] = &[
         false,
         &[
             "crates/s3-protocol/src/post_policy.rs::a_form_has_what_the_policy_names_and_nothing_else",
-            "metadata-server/src/service/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
+            "metadata-server/src/handlers/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
             "gateway/tests/suite/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
             "gateway/src/signed/form.rs::forms_that_are_cut_short_or_too_long_are_refused",
         ],

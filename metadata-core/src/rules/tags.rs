@@ -1,5 +1,5 @@
 //! Tags of versions and buckets. They are sealed with the key of the bucket, because users can write anything into them. So
-//! nothing in this crate can read them; `metadata-server/src/service/tags.rs` can.
+//! nothing in this crate can read them; `metadata-server/src/handlers/files/tags.rs` can.
 
 use bytes::Bytes;
 use dfs_types::limits::MAX_SEALED_TAGS_BYTES;

@@ -14,8 +14,8 @@ use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings};
 use transport::{Role, Tls};
 
 pub use self::setup::Setup;
+use crate::handlers::cluster::needed_keys;
 use crate::keyring::Keyring;
-use crate::service::needed_keys;
 
 /// There are twice as many threads for async work as cores, but at most this many more than cores.
 const MAX_EXTRA_THREADS: usize = 8;

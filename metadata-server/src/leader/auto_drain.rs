@@ -20,8 +20,9 @@ use server_kit::{Next, Work};
 use tokio::time::Instant;
 
 use super::{Timing, propose};
+use crate::handlers::nodes::grants::{NodeAt, NodeTable};
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::{NodeAt, NodeTable, Operations};
 
 /// The default of [`Timing::auto_drain_ms`], which is called the period here.
 pub const AUTO_DRAIN_MS: u64 = 10 * 60_000;

@@ -9,8 +9,9 @@ use server_kit::{Next, Work};
 use tokio::time::Instant;
 
 use super::Timing;
+use crate::handlers::nodes::grants::{NodeAt, NodeTable};
 use crate::node_registry::census::Census;
-use crate::service::{NodeAt, NodeTable, Operations};
+use crate::pipeline::Operations;
 
 /// The rest after a page or a walk, as a multiple of its duration.
 const REST_FACTOR: u32 = 9;

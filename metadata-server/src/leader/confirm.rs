@@ -12,8 +12,10 @@ use metadata_core::query::CopyView;
 use metadata_core::rows::ChunkKey;
 
 use super::propose;
+use crate::handlers::nodes::chunks::PROBE_LIMIT;
+use crate::handlers::nodes::grants::{NodeAt, NodeTable};
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::{NodeAt, NodeTable, Operations, PROBE_LIMIT};
 
 /// Calls to nodes at once.
 const CALLS_AT_ONCE: usize = 64;

@@ -14,8 +14,8 @@ use server_kit::{Next, Work};
 
 use super::trim::shed_surplus;
 use super::{Timing, propose};
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::Operations;
 
 /// Chunks whose surplus copies are taken off together.
 const SHED_AT_ONCE: usize = 64;

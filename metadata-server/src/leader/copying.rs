@@ -13,8 +13,9 @@ use metadata_core::rows::ChunkKey;
 use metadata_core::traffic::Traffic;
 
 use super::Timing;
+use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
 use crate::node_registry::registry::NodeRegistry;
-use crate::service::{GrantFor, NodeAt, NodeTable, Operations};
+use crate::pipeline::Operations;
 
 /// A copy may take this long, and this much longer for every MiB.
 const COPY_BASE: Duration = Duration::from_secs(10);

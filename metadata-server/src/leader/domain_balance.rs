@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use super::copying::Failures;
 use super::moving::{Mover, UNPACED};
 use super::trim::{shed_surplus, slow_pause, with_surplus};
+use crate::handlers::nodes::grants::NodeTable;
 use crate::node_registry::registry::NodeRegistry;
 use crate::raft::StateView;
-use crate::service::NodeTable;
 
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;

@@ -12,7 +12,7 @@ use metadata_core::query;
 use server_kit::{Next, Work};
 
 use super::{Timing, propose};
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 

@@ -37,7 +37,8 @@ use tokio::task::JoinSet;
 
 use super::Timing;
 use super::inventory_walk::{Stage, Walk, can_answer, page};
-use crate::service::{NodeTable, Operations};
+use crate::handlers::nodes::grants::NodeTable;
+use crate::pipeline::Operations;
 use crate::telemetry;
 
 /// A node that did not answer is asked again after this long at the latest.

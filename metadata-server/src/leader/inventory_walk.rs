@@ -16,9 +16,11 @@ use tokio::time::Instant;
 
 use super::propose;
 use super::stray_shards::set_apart;
+use crate::handlers::nodes::chunks::location_change;
+use crate::handlers::nodes::grants::NodeAt;
 use crate::node_registry::unclaimed::Unclaimed;
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::{NodeAt, Operations, location_change};
 use crate::telemetry;
 
 const PAGE: usize = MAX_INVENTORY_ENTRIES as usize;

@@ -12,8 +12,8 @@ use metadata_core::query::{self, LifecycleStep, LifecycleWalk};
 use server_kit::{Next, Work};
 
 use super::{Timing, propose};
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::Operations;
 
 /// Pause between two looks for new rules.
 const PAUSE: Duration = Duration::from_secs(5);

@@ -12,7 +12,7 @@ use server_kit::Next;
 
 use super::{Timing, propose};
 use crate::node_registry::heartbeats::Verdict;
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 /// Nodes are looked at so many times in the period after which silence makes them suspect.
 const LOOKS_PER_SUSPICION: u64 = 10;

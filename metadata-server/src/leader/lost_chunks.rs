@@ -19,7 +19,8 @@ use server_kit::{Next, Work};
 use super::copying::{copy_limit, nodes_to_ask};
 use super::resting::Resting;
 use super::{Timing, propose};
-use crate::service::{GrantFor, NodeAt, NodeTable, Operations};
+use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
+use crate::pipeline::Operations;
 
 /// Deficits looked at in one round, and chunks asked for in one call.
 const ROUND: usize = MAX_PLAN_CHUNKS;

@@ -46,8 +46,8 @@ use server_kit::{Backoff, Next, Work, Workers};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::pipeline::Operations;
 use crate::raft::Consensus;
-use crate::service::Operations;
 use crate::workers::LEADER;
 
 /// The default of [`Timing::state_scrub_interval_ms`].

@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::copying::{Pace, copy, live_nodes, nodes_to_ask};
 use super::{Timing, propose};
+use crate::handlers::nodes::grants::{NodeAt, NodeTable};
 use crate::node_registry::registry::NodeRegistry;
-use crate::service::{NodeAt, NodeTable, Operations};
+use crate::pipeline::Operations;
 
 /// No copy of a batch starts later than this, so a worker soon notices a pause or more urgent work.
 const START_WINDOW: Duration = Duration::from_secs(1);

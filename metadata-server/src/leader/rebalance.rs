@@ -2,7 +2,7 @@
 //! plans, `moving.rs` copies, and `trim.rs` takes the old copy off.
 //!
 //! Owner: [`Rebalance`] has the cursors of a pass, in memory. Whether a run is on is shared with the calls that show and start
-//! it (`service/balance.rs`). Each step plans again from the state's byte counts, and does one round.
+//! it (`handlers/nodes/balance.rs`). Each step plans again from the state's byte counts, and does one round.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use tokio::time::Instant;
 
 use super::moving::{Mover, UNPACED};
 use super::trim::{shed, slow_pause};
+use crate::handlers::nodes::grants::NodeTable;
 use crate::node_registry::registry::NodeRegistry;
 use crate::raft::StateView;
-use crate::service::NodeTable;
 
 /// Chunk rows that one round reads, of all nodes together.
 const ROWS_PER_ROUND: usize = 2048;

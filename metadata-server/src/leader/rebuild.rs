@@ -8,7 +8,7 @@ use server_kit::Next;
 use tokio::time::Instant;
 
 use super::Timing;
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 /// Other changes of the members wait during one try. The next try goes on where it stopped.
 const TRY_LIMIT: Duration = Duration::from_secs(5);

@@ -8,7 +8,7 @@ use metadata_core::recheck::{RecheckPlanner, RecheckStep, THROTTLE_MS};
 use server_kit::{Next, Work};
 
 use super::{Timing, propose};
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 pub struct Recheck {
     operations: Operations,

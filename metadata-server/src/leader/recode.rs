@@ -24,8 +24,9 @@ use super::resting::Resting;
 use super::split::split;
 use super::trim::slow_pause;
 use super::{Timing, propose};
+use crate::handlers::nodes::grants::NodeTable;
 use crate::node_registry::registry::NodeRegistry;
-use crate::service::{NodeTable, Operations};
+use crate::pipeline::Operations;
 
 /// Chunks of one page. So many stripes of 16+4 fit one command.
 const PAGE: usize = 64;

@@ -26,9 +26,11 @@ use tokio::time::{Instant, timeout_at};
 use super::copying::{Failures, Pace, copy, limits, live_nodes, nodes_to_ask};
 use super::resting::Resting;
 use super::{Timing, propose};
+use crate::handlers::nodes::chunks::{Found, location_change};
+use crate::handlers::nodes::grants::{NodeAt, NodeTable};
 use crate::node_registry::registry::NodeRegistry;
+use crate::pipeline::Operations;
 use crate::raft::StateView;
-use crate::service::{Found, NodeAt, NodeTable, Operations, location_change};
 
 /// Deficits looked at in one plan: at least, for each node, and at most.
 const LEAST_ROUND: usize = MAX_PLAN_CHUNKS;

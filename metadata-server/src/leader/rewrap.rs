@@ -12,7 +12,7 @@ use server_kit::Next;
 
 use super::{Timing, propose};
 use crate::keyring::Keyring;
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 pub async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
     let done = one_step(operations, timing).await;

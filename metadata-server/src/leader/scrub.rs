@@ -10,7 +10,7 @@ use metadata_core::query;
 use server_kit::Next;
 
 use super::{Timing, propose};
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 /// So many slices are read in the time for which an idle worker pauses: by default 8,192 rows or 2 MiB a second.
 const SLICES_PER_PAUSE: u64 = 4;

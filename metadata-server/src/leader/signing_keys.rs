@@ -9,8 +9,8 @@ use metadata_core::query;
 use server_kit::Next;
 
 use super::{Timing, propose};
-use crate::service::Operations;
-use crate::service::login::signing_keys::generate;
+use crate::handlers::users::login::signing_keys::generate;
+use crate::pipeline::Operations;
 
 /// Nothing waits for it but the first login.
 const LEAST_PAUSE: Duration = Duration::from_secs(1);

@@ -7,7 +7,9 @@ use metadata_core::repair::SplitOrder;
 use metadata_core::rows::ChunkKey;
 
 use super::copying::{Pace, copy_limit};
-use crate::service::{GrantFor, NodeTable, Operations, ReceiptScope};
+use crate::handlers::nodes::grants::{GrantFor, NodeTable};
+use crate::handlers::uploads::stripes::ReceiptScope;
+use crate::pipeline::Operations;
 
 pub(super) struct SplitFailure {
     pub error: DfsError,

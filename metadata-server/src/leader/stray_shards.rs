@@ -24,8 +24,10 @@ use super::copying::{copy_limit, stripe_sources};
 use super::resting::Resting;
 use super::split::{shard_ids, witness_request};
 use super::{Timing, propose};
+use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
+use crate::handlers::uploads::stripes::ReceiptScope;
 use crate::node_registry::stray_shards::StrayShard;
-use crate::service::{GrantFor, NodeAt, NodeTable, Operations, ReceiptScope};
+use crate::pipeline::Operations;
 
 /// Chunks that are decoded at once.
 const PAGE: usize = 8;

@@ -19,7 +19,7 @@ use metadata_core::rows::purged::PendingPurges;
 use server_kit::{Next, Work};
 
 use super::{Timing, propose};
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
 const NODES_AT_ONCE: usize = 16;

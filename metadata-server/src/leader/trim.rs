@@ -20,7 +20,9 @@ use server_kit::{Next, Work};
 
 use super::confirm::confirm;
 use super::{Timing, propose};
-use crate::service::{NodeTable, Operations, location_change};
+use crate::handlers::nodes::chunks::location_change;
+use crate::handlers::nodes::grants::NodeTable;
+use crate::pipeline::Operations;
 
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;

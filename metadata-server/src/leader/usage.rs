@@ -9,7 +9,7 @@ use metadata_core::query;
 use server_kit::Next;
 
 use super::{Timing, propose};
-use crate::service::Operations;
+use crate::pipeline::Operations;
 
 pub async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
     if !query::usage_to_count(&operations.parts.consensus.local_view()?)? {

@@ -12,7 +12,7 @@
 //! - [`certificates`]: the certificates that servers have shown
 //! - [`unclaimed`]: what nodes keep while a recovery is open
 //!
-//! `service/` and `leader/` use this module; it uses neither of them.
+//! `handlers/` and `leader/` use this module; it uses neither of them.
 
 pub mod census;
 pub mod certificates;

@@ -14,7 +14,7 @@ use server_kit::Problem;
 
 use super::Rest;
 use super::input::{self, Query, invalid};
-use crate::service::{Call, Operation, Operations, auth};
+use crate::pipeline::{Call, Operation, Operations, auth};
 
 /// A request whose query string the handler reads.
 pub struct Asked {

@@ -13,7 +13,7 @@ use transport::BodyLimits;
 
 use super::Rest;
 use super::input::invalid;
-use crate::service::{Operations, auth};
+use crate::pipeline::{Operations, auth};
 
 /// Bounds the head of a request, and gives every answer what browsers and caches should know.
 pub async fn guard(request: Request, next: Next) -> Response {

@@ -19,7 +19,8 @@ use super::problems::{OfLogin, OfLogout, OfUserChange};
 use super::shapes::{Done, KeySet, Login, Logout, PublicKey, Refresh, SetPassword, Tokens};
 use super::users::Name;
 use super::{Answer, Rest, Secret, secret};
-use crate::service::{Operations, login};
+use crate::handlers::users::login;
+use crate::pipeline::Operations;
 
 /// Somebody who has shown no credential yet. Such a request has no parameters.
 pub struct Stranger {

@@ -40,8 +40,8 @@ use transport::BodyLimits;
 
 use self::asked::Asked;
 use self::problems::OfLook;
-use crate::service::Operations;
-use crate::service::request_memory::RequestMemory;
+use crate::pipeline::Operations;
+use crate::pipeline::request_memory::RequestMemory;
 
 pub use api::document;
 

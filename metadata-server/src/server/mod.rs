@@ -33,6 +33,12 @@ use crate::audit::refusals::Refusal;
 use crate::audit::webhook::{self, Webhook};
 use crate::bootstrap;
 use crate::config::Setup;
+use crate::handlers::cluster::audit::{AuditSync, TickNotes};
+use crate::handlers::cluster::needed_keys;
+use crate::handlers::nodes::balance::Rebalancing;
+use crate::handlers::nodes::grants::NodeKeyCache;
+use crate::handlers::nodes::node_control::{NodeControl, RemoteNodes};
+use crate::handlers::users::login::{Attempts, Passwords};
 use crate::keyring::Keyring;
 use crate::leader;
 use crate::node_registry::certificates::ShownCertificates;
@@ -40,11 +46,8 @@ use crate::node_registry::registry::NodeRegistry;
 use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
+use crate::pipeline::{Operations, Parts, UserPlaces};
 use crate::raft::{Consensus, RaftSettings};
-use crate::service::audit::{AuditSync, TickNotes};
-use crate::service::login::{Attempts, Passwords};
-use crate::service::node_control::{NodeControl, RemoteNodes};
-use crate::service::{NodeKeyCache, Operations, Parts, Rebalancing, UserPlaces, needed_keys};
 use crate::space::{self, Space};
 use crate::start_again::StartAgain;
 use crate::workers::LocalWorkers;
@@ -109,7 +112,7 @@ impl Server {
         tls.must_be(Role::MetadataServer, setup.name.as_str())?;
         let metrics = server_kit::metrics::install(setup.name.as_str(), crate::telemetry::METRICS)
             .map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
-        crate::telemetry::begin(crate::service::Method::ALL.iter().map(|method| method.as_str()));
+        crate::telemetry::begin(crate::pipeline::Method::ALL.iter().map(|method| method.as_str()));
         let cluster = tls.cluster();
         let pool = ChannelPool::new(Dialer::new(tls.clone()));
         let limits = ListenLimits {
@@ -281,7 +284,7 @@ impl Server {
 }
 
 /// Opens this member's audit log, behind the end that the state knows. If that cannot be read, the log goes on behind its own
-/// end, as on a member without data. The leader compares it with the noted end later (`service/audit.rs`).
+/// end, as on a member without data. The leader compares it with the noted end later (`handlers/cluster/audit.rs`).
 async fn start_audit(
     setup: &Setup,
     consensus: &Consensus,

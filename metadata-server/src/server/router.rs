@@ -16,13 +16,13 @@ use transport::{BodyLimits, Role};
 
 use super::CLUSTER;
 use crate::audit::origin;
+use crate::handlers::cluster::recovery::RecoveryService;
+use crate::handlers::gateway::GatewayService;
+use crate::pipeline::grpc::{ClusterService, LoginService, metadata_routes};
+use crate::pipeline::grpc_guard::{bounded, bounded_by_role, for_servers, with_key};
+use crate::pipeline::request_memory::RequestMemory;
+use crate::pipeline::{Operations, recorded};
 use crate::rest::{self, Rest};
-use crate::service::admission::{bounded, bounded_by_role, for_servers, with_key};
-use crate::service::gateway::GatewayService;
-use crate::service::grpc::{ClusterService, LoginService, metadata_routes};
-use crate::service::recovery::RecoveryService;
-use crate::service::request_memory::RequestMemory;
-use crate::service::{Operations, recorded};
 use crate::start_again::StartAgain;
 
 /// The gRPC services, and the health components that each needs. Raft needs none, because members talk to each other

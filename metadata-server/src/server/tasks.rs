@@ -7,8 +7,8 @@ use server_kit::{Health, Next, Shutdown, Work};
 use tokio::task::JoinError;
 
 use super::CLUSTER;
+use crate::pipeline::Operations;
 use crate::raft::Consensus;
-use crate::service::Operations;
 
 /// How often the server checks whether it is ready.
 const READY_INTERVAL: Duration = Duration::from_millis(100);

@@ -2,7 +2,7 @@
 //!
 //! Metadata servers that have lost their disks form a second cluster if nobody of the first one can reach them for a while
 //! (`left_out.rs`). When the first leader reaches them again, it calls them. Then the second cluster takes no new data
-//! (`service/second_cluster.rs`), because that would be lost when an operator ends it.
+//! (`pipeline/second_cluster.rs`), because that would be lost when an operator ends it.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

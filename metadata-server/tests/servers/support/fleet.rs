@@ -10,7 +10,7 @@ use chunk_format::erasure::Stripe;
 use chunk_format::receipt::{NodeKeys, Receipt};
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, Incarnation, NodeId, Position, RealmId, Secret};
-use metadata_server::service::node_control::{NodeControl, NodeTarget};
+use metadata_server::handlers::nodes::node_control::{NodeControl, NodeTarget};
 use tokio::sync::Barrier;
 
 use super::CLUSTER;

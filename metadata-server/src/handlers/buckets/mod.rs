@@ -1,0 +1,10 @@
+//! Buckets and their settings.
+
+pub(crate) mod access;
+pub(crate) mod manage;
+pub(crate) mod quotas;
+
+mod cors;
+mod lifecycle;
+mod policy_document;
+mod policy_estimate;

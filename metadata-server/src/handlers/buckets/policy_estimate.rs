@@ -1,0 +1,116 @@
+//! What a change of a bucket's policy would take and give, and the refusal of an erasure code that the cluster cannot
+//! carry out. Both come before anything moves.
+
+use dfs_proto::v1;
+use dfs_types::limits::MIB;
+use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
+use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::authz::Authorized;
+use metadata_core::kv::KvRead;
+use metadata_core::query::{self, NodeView};
+use metadata_core::repair::room_for_decoding;
+use metadata_core::stripes::{best_spread, fits};
+
+use crate::pipeline::session::Session;
+
+const OLD_READERS: &str = "SDKs, gateways and dfsctl up to release 0.8 (0d2b0de1) cannot read erasure-coded files: \
+                           upgrade them before they use this bucket";
+
+/// How many pieces a large file needs, and how many it has.
+fn pieces(policy: &v1::Policy) -> (usize, usize) {
+    policy.erasure().map_or((1, policy.target as usize), |code| (code.data_shards(), code.shards()))
+}
+
+fn on_disk(policy: &v1::Policy, bytes: u64) -> u64 {
+    let (needed, all) = pieces(policy);
+    (bytes / needed as u64).saturating_mul(all as u64)
+}
+
+impl Session {
+    /// What `after` means for this bucket. None: it is new.
+    ///
+    /// # Errors
+    /// `failed_precondition` below feature level 9 and if the code cannot be placed; `no_space` if the converted files would
+    /// not fit.
+    pub(super) fn estimate(
+        &self,
+        kv: &dyn KvRead,
+        bucket: Option<&Authorized<v1::BucketRow>>,
+        after: v1::Policy,
+    ) -> Result<v1::PolicyEstimate, DfsError> {
+        let mut nodes = query::nodes_in_cluster(kv)?;
+        let stored: u64 = nodes.iter().map(|node| node.incarnation.bytes).sum();
+        nodes.retain(|node| node.row.state() != v1::NodeState::Draining);
+        let domains = || nodes.iter().map(|node| node.row.domain.as_str());
+        let mut warnings = Vec::new();
+        if let Some(code) = after.erasure() {
+            require_level(kv, RELEASE_0_9)?;
+            let in_cluster = query::domains_in_cluster(kv)?;
+            if !fits(code, domains(), in_cluster) {
+                return Err(cannot_place(code, nodes.len(), in_cluster));
+            }
+            warnings.push(OLD_READERS.to_owned());
+            warnings.extend(code.warning(nodes.len()));
+        }
+        let before = bucket.and_then(|bucket| bucket.policy).unwrap_or(after);
+        let bytes = bucket.map_or(Ok(0), |bucket| bytes_of(kv, bucket))?;
+        // Duplicates are stored once, so the bucket may count more than all disks have.
+        let (needed, all) = pieces(&before);
+        let bytes = bytes.min((stored / all.max(1) as u64).saturating_mul(needed as u64));
+        let (bytes_now, bytes_after) = (on_disk(&before, bytes), on_disk(&after, bytes));
+        if before.erasure() != after.erasure() {
+            self.must_have_room(&nodes, bytes_after.saturating_sub(bytes_now))?;
+        }
+        let (needed, all) = pieces(&after);
+        let placed = all.min(nodes.len());
+        Ok(v1::PolicyEstimate {
+            policy: Some(after),
+            bytes_now,
+            bytes_after,
+            nodes_may_fail: placed.saturating_sub(needed) as u32,
+            domains_may_fail: best_spread(needed, placed, domains()).saturating_sub(1),
+            warnings,
+        })
+    }
+
+    fn must_have_room(&self, nodes: &[NodeView], growth: u64) -> Result<(), DfsError> {
+        let mut room = 0;
+        for node in nodes {
+            let life = self.parts().registry.life(&NodeId::new(node.row.node_id.as_str())?);
+            room += life.map_or(0, |life| room_for_decoding(life.free, life.used));
+        }
+        if growth <= room {
+            return Ok(());
+        }
+        let message = format!(
+            "the converted files need about {} MiB more, and {} MiB are free before the nodes are 90 % full: add chunk \
+             servers, delete files, or choose a policy that takes less space",
+            growth.div_ceil(MIB),
+            room / MIB
+        );
+        Err(DfsError::new(ErrorCode::NoSpace, message))
+    }
+}
+
+/// Of all versions that the bucket has or keeps.
+fn bytes_of(kv: &dyn KvRead, bucket: &Authorized<v1::BucketRow>) -> Result<u64, DfsError> {
+    let usage = query::bucket_usage(kv, bucket.id()?)?.unwrap_or_default();
+    Ok([usage.stored, usage.kept].into_iter().flatten().map(|amount| amount.bytes).sum())
+}
+
+fn cannot_place(code: ErasureCode, nodes: usize, domains: usize) -> DfsError {
+    let (shards, parity) = (code.shards(), code.parity_shards());
+    let message = if nodes < shards {
+        format!(
+            "{code} needs {shards} chunk servers, and the cluster has {nodes} that do not drain: add servers, or choose a \
+             code with fewer shards"
+        )
+    } else {
+        format!(
+            "{code} survives a failure domain only with at most {parity} of its {shards} shards in each, and the chunk \
+             servers in the {domains} domains cannot take them like that: add servers in other domains, or choose more \
+             parity or fewer data shards"
+        )
+    };
+    DfsError::new(ErrorCode::FailedPrecondition, message)
+}

@@ -1,0 +1,10 @@
+//! Files and their versions: reading, naming, locks and tags.
+
+pub(crate) mod labels;
+pub(crate) mod namespace;
+pub(crate) mod read;
+pub(crate) mod tags;
+
+mod listed_metadata;
+mod locks;
+mod versions;

@@ -1,0 +1,46 @@
+//! What somebody has signed can come along with the first call that a gateway makes for it (`proto/src/signed.rs`). The
+//! member then does what would otherwise take two calls: it gives a ticket, and serves the call with that. So the call may
+//! do no more than with a ticket that was asked for before.
+
+use std::time::Duration;
+
+use dfs_proto::{signed, v1};
+use dfs_types::{DfsError, ErrorCode};
+use http::{HeaderMap, HeaderValue};
+use server_kit::credentials::bearer;
+
+use super::tickets;
+use crate::audit::origin;
+use crate::pipeline::{Call, Operations};
+
+/// What came along with a call, if anything did. Only a gateway may show it.
+pub(crate) fn shown(headers: &HeaderMap) -> Option<v1::AdmitRequest> {
+    bearer(headers).ok().and_then(signed::from_credential)
+}
+
+impl Operations {
+    /// The call of somebody who has signed this, or the reason why it is refused. The header tells the gateway the same. It is
+    /// missing if this member cannot decide now.
+    pub(crate) async fn admit_along(
+        &self,
+        shown: v1::AdmitRequest,
+        limit: Option<Duration>,
+    ) -> (Result<Call, DfsError>, Option<HeaderValue>) {
+        let answer = match self.admit(shown, limit).await {
+            Ok(answer) => answer,
+            Err(error) => return (Err(error), None),
+        };
+        let call = if answer.ticket.is_empty() {
+            // This refusal was counted already, with the address of the client.
+            origin::refusal_is_recorded();
+            Err(DfsError::new(ErrorCode::PermissionDenied, "this call needs a good signature"))
+        } else {
+            tickets::call(self, &answer.ticket, limit)
+        };
+        let mut header = HeaderValue::from_str(&signed::to_header(&answer)).ok();
+        if let Some(header) = &mut header {
+            header.set_sensitive(true);
+        }
+        (call, header)
+    }
+}

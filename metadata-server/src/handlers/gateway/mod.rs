@@ -1,0 +1,219 @@
+//! The service for gateways. A gateway shows what its caller has signed, and gets a ticket for just that. A request that
+//! nobody has signed gets one too, with which it may do what everybody may do.
+//!
+//! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
+//!   signature is good, and what a request may do.
+//! - `links`: the same for somebody who has opened a share link.
+//! - `published`: published files, which everybody can read.
+//! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
+//! - `facts`: what policies look at in a request.
+//! - `along`: what was signed comes along with the first call for it.
+
+pub(crate) mod along;
+pub mod decide;
+mod facts;
+mod links;
+mod published;
+pub mod tickets;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use dfs_proto::status::to_status;
+use dfs_proto::v1;
+use dfs_proto::v1::AdmitRefusal;
+use dfs_proto::v1::admit_request::Shown;
+use dfs_proto::v1::gateway_server::Gateway;
+use dfs_proto::v1::published_question::Asked;
+use dfs_types::limits::MAX_CHECKED_PIECES;
+use dfs_types::{CredentialId, DfsError, ErrorCode, Position, PrincipalId};
+use metadata_core::kv::KvRead;
+use metadata_core::query;
+use prost::Message as _;
+use s3_protocol::sigv4;
+use tonic::{Request, Response, Status};
+
+use self::decide::{NoTicket, secret_of};
+use super::users::s3_keys::credential_id;
+use crate::audit::refusals::{Refusal, address_of};
+use crate::pipeline::grpc_guard::time_limit;
+use crate::pipeline::methods::Method;
+use crate::pipeline::{Call, Operations, Who};
+
+/// The `Gateway` service: callers show the certificate of a gateway, which `admission.rs` has checked.
+#[derive(Clone)]
+pub struct GatewayService(pub Operations);
+
+#[tonic::async_trait]
+impl Gateway for GatewayService {
+    async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.admit(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn check_pieces(
+        &self,
+        request: Request<v1::CheckPiecesRequest>,
+    ) -> Result<Response<v1::CheckPiecesResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.check_pieces(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn find_cors(
+        &self,
+        request: Request<v1::FindCorsRequest>,
+    ) -> Result<Response<v1::CorsRules>, Status> {
+        let answer = self.0.find_cors(&request.into_inner().bucket);
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn open_link(
+        &self,
+        request: Request<v1::OpenLinkRequest>,
+    ) -> Result<Response<v1::OpenLinkResponse>, Status> {
+        let answer = self.0.open_link(request.into_inner());
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn find_published(
+        &self,
+        request: Request<v1::FindPublishedRequest>,
+    ) -> Result<Response<v1::FoundPublished>, Status> {
+        self.0.ask_published(request, Asked::Find).await
+    }
+
+    async fn read_published(
+        &self,
+        request: Request<v1::ReadPublishedRequest>,
+    ) -> Result<Response<v1::PublishedData>, Status> {
+        self.0.ask_published(request, Asked::Read).await
+    }
+
+    async fn list_published(
+        &self,
+        request: Request<v1::ListPublishedRequest>,
+    ) -> Result<Response<v1::ListPublishedResponse>, Status> {
+        self.0.ask_published(request, Asked::List).await
+    }
+
+    async fn next_to_publish(
+        &self,
+        request: Request<v1::NextToPublishRequest>,
+    ) -> Result<Response<v1::ToPublish>, Status> {
+        self.0.ask_published(request, Asked::Next).await
+    }
+}
+
+impl Operations {
+    /// Checks what somebody has signed. Any member does so with what it has in its state, and asks the leader only for a
+    /// key that it does not know.
+    pub async fn admit(
+        &self,
+        request: v1::AdmitRequest,
+        limit: Option<Duration>,
+    ) -> Result<v1::AdmitResponse, DfsError> {
+        let access_key = match &request.shown {
+            Some(Shown::V4(shown)) => shown.access_key.as_str(),
+            Some(Shown::V2(shown)) => shown.access_key.as_str(),
+            Some(Shown::Form(form)) => form.access_key.as_str(),
+            Some(Shown::Unsigned(_)) | None => "",
+        };
+        let (refusal, why) = match self.ticket(access_key, &request, limit).await {
+            Ok(answer) => return Ok(answer),
+            Err(NoTicket::Failed(error)) => return Err(self.hand_over(error)),
+            Err(NoTicket::Refused(refusal)) => (refusal, String::new()),
+            Err(NoTicket::Explained(refusal, why)) => (refusal, why),
+        };
+        // What cannot be read is no attempt to be somebody, and neither is a request without a signature. Gateways also ask
+        // with nothing, to see whether we are here.
+        if ![AdmitRefusal::Malformed, AdmitRefusal::BadPolicy, AdmitRefusal::Unsigned].contains(&refusal) {
+            let address = address_of(&request.client_address);
+            self.parts.audit.refused(Refusal::new(address, "Admit", access_key));
+        }
+        Ok(v1::AdmitResponse { refusal: refusal.into(), why, ..Default::default() })
+    }
+
+    async fn ticket(
+        &self,
+        access_key: &str,
+        request: &v1::AdmitRequest,
+        limit: Option<Duration>,
+    ) -> Result<v1::AdmitResponse, NoTicket> {
+        let parts = &self.parts;
+        match &request.shown {
+            None => return Err(AdmitRefusal::Malformed.into()),
+            Some(Shown::Unsigned(shown)) => {
+                let view = parts.consensus.local_view()?;
+                return decide::decide_unsigned(&view, &parts.keyring, parts.cluster, shown, request);
+            }
+            Some(Shown::V4(_) | Shown::V2(_) | Shown::Form(_)) => {}
+        }
+        let key = self.s3_key(access_key, limit).await?.ok_or(AdmitRefusal::UnknownKey)?;
+        decide::decide(&parts.consensus.local_view()?, &parts.keyring, parts.cluster, &key, request)
+    }
+
+    /// Whether each piece was signed by the key, in this order.
+    pub async fn check_pieces(
+        &self,
+        request: v1::CheckPiecesRequest,
+        limit: Option<Duration>,
+    ) -> Result<v1::CheckPiecesResponse, DfsError> {
+        if request.pieces.len() > MAX_CHECKED_PIECES {
+            let message = format!("at most {MAX_CHECKED_PIECES} pieces can be checked at once");
+            return Err(DfsError::new(ErrorCode::LimitExceeded, message));
+        }
+        let good = match self.s3_key(&request.access_key, limit).await? {
+            Some(key) => sigv4::are_signed(&request, &secret_of(&self.parts.keyring, &key)?),
+            None => false,
+        };
+        if !good {
+            self.parts.audit.refused(Refusal::new(None, "CheckPieces", &request.access_key));
+        }
+        Ok(v1::CheckPiecesResponse { good })
+    }
+
+    /// The S3 key with this public half. It may have expired.
+    async fn s3_key(
+        &self,
+        access_key: &str,
+        limit: Option<Duration>,
+    ) -> Result<Option<v1::CredentialRow>, DfsError> {
+        let Some(id) = credential_id(access_key) else { return Ok(None) };
+        let row = find_key(&self.parts.consensus.local_view()?, id.as_bytes())?;
+        if !row.is_empty() {
+            return decoded(row).map(Some);
+        }
+        let question = Call::new(Who::Principal(PrincipalId::default(), id), limit);
+        let row = {
+            // It may be newer than this state. Anybody can invent keys, so few such questions run at once.
+            let _place = self.parts.key_questions.try_acquire().map_err(|_| {
+                DfsError::new(
+                    ErrorCode::Overloaded,
+                    "this server is checking too many unknown keys: retry later",
+                )
+            })?;
+            self.ask_leader(&question, Method::FindS3Key, id.to_vec().into()).await?
+        };
+        if row.is_empty() {
+            return Ok(None);
+        }
+        let row = decoded(row)?;
+        // Its user may be as new, and is looked up here.
+        self.parts.consensus.applied(Position(row.position), question.deadline).await?;
+        Ok(Some(row))
+    }
+}
+
+fn decoded(row: Bytes) -> Result<v1::CredentialRow, DfsError> {
+    v1::CredentialRow::decode(row)
+        .map_err(|_| DfsError::new(ErrorCode::Internal, "the row of an S3 key does not decode"))
+}
+
+/// What the leader answers to a member that does not know an S3 key: its row, or nothing.
+pub(crate) fn find_key(kv: &dyn KvRead, id: &[u8]) -> Result<Bytes, DfsError> {
+    let row = query::credential(kv, CredentialId::from_slice(id)?)?;
+    let row = row.filter(|row| row.kind() == v1::CredentialKind::S3Key);
+    Ok(row.map_or_else(Bytes::new, |row| row.encode_to_vec().into()))
+}

@@ -1,0 +1,205 @@
+//! Chunk servers as operators see them: lists, drains, removal.
+
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
+use dfs_types::{DfsError, ErrorCode, NodeId};
+use metadata_core::kv::KvRead;
+use metadata_core::query::{self, ChunkView, CopyView, NodeView};
+
+use crate::pipeline::session::Session;
+
+/// So many rows of a node are read to count the chunks that only this node has.
+const MAX_LOOKED_AT: usize = MAX_LIST_ROWS_EXAMINED as usize;
+
+pub(crate) fn find(kv: &dyn KvRead, id: &NodeId) -> Result<NodeView, DfsError> {
+    query::node(kv, id.as_str())?
+        .ok_or_else(|| DfsError::new(ErrorCode::NodeNotFound, format!("there is no node {id}")))
+}
+
+/// Chunks of this incarnation that are wanted and have no copy elsewhere that counts.
+fn only_here(kv: &dyn KvRead, number: u32) -> Result<u64, DfsError> {
+    let chunks = query::chunks_of_node(kv, number, None, MAX_LOOKED_AT)?;
+    let alone = |chunk: &&ChunkView| {
+        let elsewhere = |copy: &CopyView| copy.holder.number != number && copy.counts();
+        chunk.wanted > 0 && !chunk.copies.iter().any(elsewhere)
+    };
+    Ok(chunks.iter().filter(alone).count() as u64)
+}
+
+impl Session {
+    pub(crate) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
+        let at = self.operations.node_at(found.row.clone())?;
+        let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
+        let current = life.as_ref().filter(|life| at.alive && life.disk_state != v1::DiskState::Unspecified);
+        Ok(v1::NodeInfo {
+            node_id: found.row.node_id.clone(),
+            address: found.row.address.clone(),
+            incarnation: found.row.incarnation.clone(),
+            domain: found.row.domain.clone(),
+            zone: found.row.zone.clone(),
+            state: found.row.state,
+            is_alive: at.alive,
+            last_heartbeat_unix_ms: life.as_ref().map_or(0, |life| life.heard_unix_ms),
+            capacity: life.as_ref().map_or(found.row.capacity, |life| life.capacity),
+            used: life.as_ref().map_or(found.incarnation.bytes, |life| life.used),
+            free: current.map(|life| life.free),
+            reclaimable: current.map_or(0, |life| life.reclaimable),
+            disk_state: current.map_or(v1::DiskState::Unspecified, |life| life.disk_state).into(),
+            chunks: found.incarnation.chunks,
+            absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
+            absence_held: life.as_ref().is_some_and(|life| life.absence.held),
+            chunks_only_here: 0,
+            version: life.map_or_else(String::new, |life| life.version),
+            waits_for: self.waits_for(&at.node),
+        })
+    }
+
+    /// Why the cluster does not take in the server that runs under this name. Empty if it does, or if none runs.
+    fn waits_for(&self, node: &NodeId) -> String {
+        let server = self.parts().waiting.get(node, self.operations.now());
+        server.map(|server| server.why).unwrap_or_default()
+    }
+
+    pub(crate) async fn list_nodes(
+        &self,
+        _: v1::ListNodesRequest,
+    ) -> Result<v1::ListNodesResponse, DfsError> {
+        let view = self.view().await?;
+        let nodes = query::nodes_in_cluster(&view)?;
+        let mut nodes: Vec<_> = nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?;
+        // A server may wait under a name that the cluster does not know.
+        for (name, server) in self.parts().waiting.all(self.operations.now()) {
+            if !nodes.iter().any(|node| node.node_id == name.as_str()) {
+                let (node_id, address, waits_for) = (name.to_string(), server.address, server.why);
+                nodes.push(v1::NodeInfo { node_id, address, waits_for, ..Default::default() });
+            }
+        }
+        Ok(v1::ListNodesResponse { nodes, position: view.position().0 })
+    }
+
+    pub(crate) async fn get_node(&self, request: v1::GetNodeRequest) -> Result<v1::NodeInfo, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let view = self.view().await?;
+        let found = find(&view, &id)?;
+        let mut info = self.node_info(&found)?;
+        let number = found.row.incarnation_number;
+        info.chunks_only_here = self.scan(move |_| only_here(&view, number)).await?;
+        Ok(info)
+    }
+
+    pub(crate) async fn drain_node(&self, request: v1::DrainNodeRequest) -> Result<v1::NodeInfo, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let found = find(&self.view().await?, &id)?;
+        if found.row.state() != v1::NodeState::Draining {
+            self.set_node_state(&request.mutation, &found, v1::NodeState::Draining).await?;
+        }
+        self.node_info(&find(&self.local()?, &id)?)
+    }
+
+    pub(crate) async fn resume_node(&self, request: v1::ResumeNodeRequest) -> Result<v1::NodeInfo, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let found = find(&self.view().await?, &id)?;
+        if found.row.state() == v1::NodeState::Draining {
+            // Its copies would count at once, although nobody knows whether they are there.
+            if !self.operations.node_at(found.row.clone())?.alive {
+                return Err(DfsError::new(
+                    ErrorCode::NodeConflict,
+                    format!(
+                        "node {id} sends no heartbeats: start it, then resume it; or let the drain go on and remove it"
+                    ),
+                ));
+            }
+            self.set_node_state(&request.mutation, &found, v1::NodeState::Up).await?;
+        }
+        self.node_info(&find(&self.local()?, &id)?)
+    }
+
+    async fn set_node_state(
+        &self,
+        mutation: &Option<v1::Mutation>,
+        found: &NodeView,
+        state: v1::NodeState,
+    ) -> Result<(), DfsError> {
+        let kind = Kind::SetNodeState(v1::SetNodeState {
+            node_id: found.row.node_id.clone(),
+            incarnation: found.row.incarnation.clone(),
+            state: state.into(),
+        });
+        self.propose(mutation, kind).await?;
+        tracing::warn!(
+            node = found.row.node_id,
+            state = state.as_str_name(),
+            "an operator changed the node's state"
+        );
+        Ok(())
+    }
+
+    pub(crate) async fn confirm_loss(
+        &self,
+        request: v1::ConfirmLossRequest,
+    ) -> Result<v1::NodeInfo, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let found = find(&self.view().await?, &id)?;
+        let Some(absence) = self.parts().registry.confirm_loss(&id) else {
+            return Err(DfsError::new(
+                ErrorCode::FailedPrecondition,
+                format!("no loss on node {id} waits to be accepted: see `dfsctl node show {id}`"),
+            ));
+        };
+        tracing::warn!(node = %id, absent = absence.absent, listed = absence.listed, "an operator accepted the loss");
+        self.node_info(&found)
+    }
+
+    pub(crate) async fn remove_node(
+        &self,
+        request: v1::RemoveNodeRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let kind = Kind::DropNode(v1::DropNode { node_id: id.to_string() });
+        match self.propose(&request.mutation, kind).await {
+            Ok(result) => {
+                self.parts().registry.forget(&id);
+                Ok(v1::CommitPosition { position: result.position })
+            }
+            Err(error) if error.code == ErrorCode::NodeConflict => {
+                Err(self.scan(move |session| session.why_not_removed(&id, error)).await?)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn allow_node(
+        &self,
+        request: v1::AllowNodeRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let kind = Kind::AllowNode(v1::AllowNode { node_id: id.to_string() });
+        let result = self.propose(&request.mutation, kind).await?;
+        tracing::warn!(node = %id, "an operator lets a server take the name of a removed node");
+        Ok(v1::CommitPosition { position: result.position })
+    }
+
+    /// What keeps a node from being removed, and what to do about it.
+    fn why_not_removed(&self, id: &NodeId, refused: DfsError) -> Result<DfsError, DfsError> {
+        let view = self.local()?;
+        let Some(found) = query::node(&view, id.as_str())? else { return Ok(refused) };
+        if found.incarnation.chunks == 0 {
+            let next = format!("{}; empty it first: dfsctl node drain {id} --wait", refused.message);
+            return Ok(DfsError::new(refused.code, next));
+        }
+        let alive = self.operations.node_at(found.row.clone())?.alive;
+        let (chunks, only_here) = (found.incarnation.chunks, only_here(&view, found.row.incarnation_number)?);
+        let draining = found.row.state() == v1::NodeState::Draining;
+        let holds = match only_here {
+            0 => format!("node {id} still holds {chunks} chunks"),
+            _ => format!("node {id} still holds {chunks} chunks, {only_here} of them with no other copy"),
+        };
+        let next = match (draining, only_here > 0 && !alive) {
+            (_, true) => format!("start {id} so that they can be copied, or delete the files they belong to"),
+            (false, false) => format!("empty it first: dfsctl node drain {id} --wait"),
+            (true, false) => format!("its drain is under way: dfsctl node drain {id} --wait"),
+        };
+        Ok(DfsError::new(ErrorCode::NodeConflict, format!("{holds}; {next}")))
+    }
+}

@@ -1,0 +1,13 @@
+//! Uploads, from the first plan to the commit.
+
+pub mod plan;
+
+pub(crate) mod inline;
+pub(crate) mod stripes;
+pub(crate) mod transaction;
+
+mod full_nodes;
+mod listed_copies;
+mod multipart;
+mod pages;
+mod realms;

@@ -1,0 +1,154 @@
+//! AppendPage: checks the receipts of a page of chunks, seals their secrets, and proposes the command that
+//! references the chunks.
+
+use std::collections::BTreeMap;
+
+use chunk_format::page::{ClearEntry, encode_clear, seal_page};
+use chunk_format::seal::sealed_length;
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::error::{ChunkNeed, Need};
+use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_PAGE_CHUNKS, MAX_RECEIPTS_PER_CHUNK};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, RealmId, Secret, UploadId};
+
+use super::stripes::{ReceiptScope, direct_code};
+use crate::handlers::nodes::grants::{NodeTable, Receipted};
+use crate::pipeline::Operations;
+use crate::pipeline::session::Session;
+use crate::raft::StateView;
+
+/// One chunk of a page, its receipts checked.
+struct CheckedChunk {
+    entry: ClearEntry,
+    secret: Secret<32>,
+    /// Where it is stored: one location for each node. Empty if no node that took it is still there.
+    stored: Vec<v1::StoredAt>,
+    stripe: Option<v1::NewStripe>,
+}
+
+/// Checks the receipts of one page. A receipt may cover many chunks, and is verified once.
+struct ReceiptCheck<'a> {
+    operations: &'a Operations,
+    table: NodeTable,
+    upload: UploadId,
+    realm: RealmId,
+    /// With which the upload may write shards.
+    code: Option<ErasureCode>,
+    verified: BTreeMap<&'a [u8], Option<Receipted>>,
+}
+
+impl<'a> ReceiptCheck<'a> {
+    /// # Errors
+    /// `receipt_refused` if a receipt is forged, or about other chunks.
+    fn chunk(&mut self, chunk: &'a v1::PageChunk) -> Result<CheckedChunk, DfsError> {
+        let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
+        if !(1..=MAX_CHUNK_BYTES).contains(&chunk.size) {
+            let text = format!("size {} is not 1 to {MAX_CHUNK_BYTES}", chunk.size);
+            return Err(DfsError::new(ErrorCode::InvalidArgument, text));
+        }
+        let secret = Secret::from_slice(&chunk.secret)
+            .ok_or_else(|| DfsError::new(ErrorCode::InvalidArgument, "the secret must be 32 bytes"))?;
+        if chunk.receipts.len() > MAX_RECEIPTS_PER_CHUNK {
+            let text = format!("at most {MAX_RECEIPTS_PER_CHUNK} receipts");
+            return Err(DfsError::new(ErrorCode::LimitExceeded, text));
+        }
+        let mut stored = BTreeMap::new();
+        for bytes in &chunk.receipts {
+            let Some(receipt) = self.verify(bytes)? else { continue };
+            if !receipt.chunks.contains(&(chunk_id, sealed_length(chunk.size))) {
+                let text = format!("the receipt of {} is about other chunks", receipt.stored.node_id);
+                return Err(DfsError::new(ErrorCode::ReceiptRefused, text));
+            }
+            stored.insert(receipt.stored.node_id.clone(), receipt.stored.clone());
+        }
+        let entry = ClearEntry { chunk: chunk_id, length: chunk.size as u32 };
+        let of = ReceiptScope { scope: self.upload.0, realm: self.realm };
+        let stripe = match &chunk.stripe {
+            Some(written) => self.operations.written_stripe(&self.table, of, self.code, chunk, written)?,
+            None => None,
+        };
+        Ok(CheckedChunk { entry, secret, stored: stored.into_values().collect(), stripe })
+    }
+
+    /// None if the data directory that gave the receipt is gone.
+    fn verify(&mut self, bytes: &'a [u8]) -> Result<Option<&Receipted>, DfsError> {
+        if !self.verified.contains_key(bytes) {
+            let receipt = self.operations.check_receipt(&self.table, bytes, self.upload.0, self.realm)?;
+            self.verified.insert(bytes, receipt);
+        }
+        Ok(self.verified[bytes].as_ref())
+    }
+}
+
+impl Session {
+    pub(crate) async fn append_page(
+        &self,
+        request: v1::AppendPageRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        let id = UploadId::from_slice(&request.upload_id)?;
+        if request.chunks.is_empty() || request.chunks.len() > MAX_PAGE_CHUNKS {
+            let text = format!("a page has 1 to {MAX_PAGE_CHUNKS} chunks");
+            return Err(DfsError::new(ErrorCode::LimitExceeded, text));
+        }
+        let (row, view) = self.upload_to_write(id).await?;
+        if row.state() != v1::UploadState::Open {
+            let text = format!("upload {id} is not open any more");
+            return Err(DfsError::new(ErrorCode::UploadNotFound, text));
+        }
+        let chunks = self.check_page(id, &row, &view, &request)?;
+        let (key, _) = self.upload_key(&view, id, &row)?;
+        let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());
+        for CheckedChunk { entry, secret, stored, stripe } in chunks {
+            entries.push(entry);
+            secrets.push(secret);
+            locations.push(v1::StoredAtList { stored, stripe });
+        }
+        let clear = encode_clear(&entries);
+        let sealed =
+            seal_page(&key, &id, request.first_index, &clear, &secrets, self.parts().keyring.entropy())?;
+        let kind = Kind::AppendPage(v1::AppendPage {
+            upload_id: id.to_vec().into(),
+            first_index: request.first_index,
+            clear: clear.into(),
+            sealed: sealed.into(),
+            locations,
+            ..Default::default()
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        self.parts().registry.stored(id, entries.iter().map(|entry| entry.chunk));
+        Ok(v1::CommitPosition { position: result.position })
+    }
+
+    /// # Errors
+    /// `chunks_missing` names the chunks that must be sent again, because all nodes that took them were formatted since.
+    fn check_page(
+        &self,
+        id: UploadId,
+        row: &v1::UploadRow,
+        view: &StateView,
+        request: &v1::AppendPageRequest,
+    ) -> Result<Vec<CheckedChunk>, DfsError> {
+        let mut check = ReceiptCheck {
+            operations: &self.operations,
+            table: NodeTable::load(&self.operations, view)?,
+            upload: id,
+            realm: RealmId::from_slice(&row.realm_id)?,
+            code: direct_code(row),
+            verified: BTreeMap::new(),
+        };
+        let (mut chunks, mut gone) = (Vec::with_capacity(request.chunks.len()), Vec::new());
+        for (place, chunk) in request.chunks.iter().enumerate() {
+            let index = request.first_index.saturating_add(place as u32);
+            let checked = check.chunk(chunk).map_err(|error| error.context(format!("chunk {index}")))?;
+            if checked.stored.is_empty() && !chunk.receipts.is_empty() {
+                gone.push(ChunkNeed { index, need: Need::Send });
+            }
+            chunks.push(checked);
+        }
+        if !gone.is_empty() {
+            let text = "the nodes that took these chunks have new, empty data directories";
+            return Err(DfsError::chunks_missing(text, gone));
+        }
+        Ok(chunks)
+    }
+}

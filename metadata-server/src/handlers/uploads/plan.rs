@@ -1,0 +1,309 @@
+//! PlanChunks. For a chunk that is about to be sealed it answers the secret. For a sealed one it answers "stored
+//! already" or the nodes that shall store it, with grants. It proposes nothing. The room that it reserves is noted in
+//! the leader's memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use chunk_format::seal::{content_secret, plain_length};
+use dfs_proto::v1;
+use dfs_types::limits::MAX_PLAN_CHUNKS;
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
+use metadata_core::authz::Viewer;
+use metadata_core::kv::KvRead;
+use metadata_core::placement::{Candidate, place};
+use metadata_core::query;
+use metadata_core::rows::ChunkKey;
+
+use super::stripes::{StripePlanning, direct_code};
+use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
+use crate::node_registry::heartbeats::Verdict;
+use crate::pipeline::session::Session;
+use crate::raft::StateView;
+
+/// Most nodes a caller may exclude.
+const MAX_EXCLUDED: usize = 64;
+
+/// Where one chunk is to be stored.
+struct Chosen {
+    index: u32,
+    id: ChunkId,
+    /// None: as replicas.
+    code: Option<ErasureCode>,
+    nodes: Vec<NodeId>,
+    /// The bytes that each node gets.
+    each: u64,
+}
+
+impl Session {
+    pub(crate) async fn plan_chunks(
+        &self,
+        request: v1::PlanChunksRequest,
+    ) -> Result<v1::PlanChunksResponse, DfsError> {
+        let id = UploadId::from_slice(&request.upload_id)?;
+        if request.hashes.len() > MAX_PLAN_CHUNKS || request.sealed.len() > MAX_PLAN_CHUNKS {
+            return Err(DfsError::new(
+                ErrorCode::LimitExceeded,
+                format!("a plan has at most {MAX_PLAN_CHUNKS} chunks"),
+            ));
+        }
+        let exclude = excluded(&request.exclude_nodes)?;
+        self.still_admitted().await?;
+        let (row, view) = self.upload_to_write(id).await?;
+        if row.state() != v1::UploadState::Open {
+            return Err(DfsError::new(
+                ErrorCode::UploadNotFound,
+                format!("upload {id} is not open any more"),
+            ));
+        }
+        self.must_have_begun(id, &row)?;
+        let secrets = self.content_secrets(&view, id, &row, &request.hashes)?;
+        let mut plans = Vec::with_capacity(request.sealed.len());
+        if !request.sealed.is_empty() {
+            let table = Arc::new(NodeTable::load(&self.operations, &view)?);
+            let realm = RealmId::from_slice(&row.realm_id)?;
+            let policy = row.policy.unwrap_or_default();
+            let stored = self.stored_already(&table, &view, realm, &policy, &request.sealed).await?;
+            let striping = match direct_code(&row) {
+                Some(code) => {
+                    let domains_in_cluster = query::domains_in_cluster(&view)?;
+                    Some(StripePlanning { code, table: &table, exclude: &exclude, domains_in_cluster })
+                }
+                None => None,
+            };
+            let mut chosen: Vec<Chosen> = Vec::new();
+            let mut bytes: BTreeMap<NodeId, u64> = BTreeMap::new();
+            for chunk in &request.sealed {
+                let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
+                if !chunk.must_send && stored.contains(&(chunk_id, chunk.sealed_length)) {
+                    plans.push(v1::ChunkPlan { index: chunk.index, stored: true, ..Default::default() });
+                    continue;
+                }
+                self.parts().registry.plan_again(id, chunk_id);
+                let mut seed = realm.to_vec();
+                seed.extend_from_slice(chunk_id.as_bytes());
+                let stripe =
+                    striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, &seed));
+                let (code, nodes, each) = match stripe.transpose()?.flatten() {
+                    Some((nodes, each)) => (policy.erasure(), nodes, each),
+                    None => {
+                        let nodes =
+                            self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed)?;
+                        (None, nodes, chunk.sealed_length)
+                    }
+                };
+                for node in &nodes {
+                    *bytes.entry(node.clone()).or_default() += each;
+                }
+                chosen.push(Chosen { index: chunk.index, id: chunk_id, code, nodes, each });
+            }
+            // A grant is for one realm, so replicas and shards get different ones.
+            let grants_for = |shards: bool, realm| {
+                let mut bytes = BTreeMap::new();
+                for chunk in chosen.iter().filter(|chunk| chunk.code.is_some() == shards) {
+                    chunk.nodes.iter().for_each(|node| *bytes.entry(node.clone()).or_default() += chunk.each);
+                }
+                self.put_grants(&table, &view, id, realm, &bytes)
+            };
+            let (for_replicas, for_shards) =
+                (grants_for(false, realm)?, grants_for(true, realm.of_shards())?);
+            let (user, now) = (self.principal_id()?, self.operations.now());
+            for Chosen { index, id: chunk_id, code, nodes, each } in chosen {
+                self.parts().registry.reserve((id, user), chunk_id, &nodes, each, now);
+                let grants = if code.is_some() { &for_shards } else { &for_replicas };
+                let nodes = nodes.iter().filter_map(|node| grants.get(node).cloned()).collect();
+                let (data_shards, parity_shards) = code.map_or((0, 0), ErasureCode::numbers);
+                plans.push(v1::ChunkPlan { index, stored: false, nodes, data_shards, parity_shards });
+            }
+            plans.sort_by_key(|plan| plan.index);
+        }
+        Ok(v1::PlanChunksResponse { secrets, plans, position: view.position().0 })
+    }
+
+    /// Those of the chunks, with their lengths, of which enough nodes surely have a copy now.
+    async fn stored_already(
+        &self,
+        table: &Arc<NodeTable>,
+        view: &StateView,
+        realm: RealmId,
+        policy: &v1::Policy,
+        sealed: &[v1::SealedChunk],
+    ) -> Result<BTreeSet<(ChunkId, u64)>, DfsError> {
+        let min_ack = policy.min_ack as usize;
+        let recovered_at = query::recovered_at(view)?;
+        let mut listed = Vec::with_capacity(sealed.len());
+        for chunk in sealed {
+            plain_length(chunk.sealed_length)?;
+            let key = ChunkKey { realm, chunk: ChunkId::from_slice(&chunk.chunk_id)? };
+            // A chunk in trash may be deleted before a page references it.
+            let wanted = query::chunk(view, key)?.filter(|have| !chunk.must_send && have.wanted > 0);
+            let Some(mut have) = wanted else { continue };
+            // After a recovery, copies that only the older state knows may be gone. Apply does not count them either.
+            have.retain_pieces(|copy| copy.epoch >= recovered_at);
+            // A file that wants replicas may be for readers that know no shards.
+            if policy.erasure().is_none() {
+                have.stripe = None;
+            }
+            listed.push(have);
+        }
+        let unconfirmed = self.operations.confirm_copies(table, view, &listed, min_ack).await;
+        let stored = listed.iter().filter(|have| unconfirmed.present(table, have) >= min_ack);
+        Ok(stored.map(|have| (have.key.chunk, have.sealed_length)).collect())
+    }
+
+    /// Checks the caller again if no majority has heard this leader lately. Then another one may lead, and may have revoked
+    /// the caller's key. For other calls a majority finds that out, but a plan needs none.
+    async fn still_admitted(&self) -> Result<(), DfsError> {
+        if self.parts().consensus.leader_is_well() {
+            return Ok(());
+        }
+        let view = self.view().await?;
+        Viewer::load(&view, self.principal_id()?, self.viewer()?.credential()).map(drop)
+    }
+
+    fn content_secrets(
+        &self,
+        kv: &dyn KvRead,
+        id: UploadId,
+        row: &v1::UploadRow,
+        hashes: &[v1::PlainChunk],
+    ) -> Result<Vec<v1::ChunkSecret>, DfsError> {
+        if hashes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let realm_secret = self.upload_realm_secret(kv, id, row)?;
+        hashes
+            .iter()
+            .map(|chunk| {
+                let hash: [u8; 32] =
+                    chunk.plain_hash.as_ref().try_into().map_err(|_| {
+                        DfsError::new(ErrorCode::InvalidArgument, "plain_hash must be 32 bytes")
+                    })?;
+                let secret = content_secret(&realm_secret, &hash);
+                Ok(v1::ChunkSecret {
+                    index: chunk.index,
+                    secret: bytes::Bytes::copy_from_slice(secret.expose()),
+                })
+            })
+            .collect()
+    }
+
+    /// The nodes that shall store one chunk: as many as the policy wants if there are enough, and at least min_ack.
+    ///
+    /// # Errors
+    /// `no_space` if enough nodes are up and some of them are full. Otherwise `not_enough_nodes`, with the number of nodes of
+    /// each kind. `unavailable` if there would be enough nodes, and some of them are still opening their stores, as after a
+    /// power loss, or have not found a new leader yet: then waiting helps.
+    pub(crate) fn choose(
+        &self,
+        table: &NodeTable,
+        policy: &v1::Policy,
+        sealed_length: u64,
+        exclude: &BTreeSet<NodeId>,
+        planned: &BTreeMap<NodeId, u64>,
+        seed: &[u8],
+    ) -> Result<Vec<NodeId>, DfsError> {
+        let user = self.principal_id()?;
+        let (mut live, mut opening, mut roomy) = (0, 0, Vec::new());
+        for at in table.iter().filter(|at| at.takes_chunks()) {
+            live += 1;
+            let Some(life) = self.parts().registry.life(&at.node) else { continue };
+            if life.index_rebuilding {
+                opening += 1;
+                continue;
+            }
+            roomy.extend(self.candidate(at, user, sealed_length, planned));
+        }
+        let nodes = place(&roomy, policy.target as usize, exclude, seed);
+        let min_ack = policy.min_ack.max(1) as usize;
+        if nodes.len() >= min_ack {
+            return Ok(nodes);
+        }
+        if roomy.len() < min_ack && roomy.len() + opening >= min_ack {
+            return Err(DfsError::new(
+                ErrorCode::Unavailable,
+                format!(
+                    "{min_ack} nodes must have the chunk before a commit: {live} are up, {opening} of them still open \
+                     their stores"
+                ),
+            ));
+        }
+        let awaited = table.iter().filter(|at| !exclude.contains(&at.node) && self.is_awaited(at)).count();
+        if roomy.len() < min_ack && roomy.len() + opening + awaited >= min_ack {
+            return Err(DfsError::new(
+                ErrorCode::Unavailable,
+                format!(
+                    "{min_ack} nodes must have the chunk before a commit: {live} are up, and the leader waits to hear \
+                     from {awaited} more: try again"
+                ),
+            ));
+        }
+        self.must_have_space(table, min_ack, sealed_length)?;
+        let excluded = roomy.iter().filter(|candidate| exclude.contains(&candidate.node)).count();
+        Err(DfsError::new(
+            ErrorCode::NotEnoughNodes,
+            format!(
+                "{} nodes must have the chunk before a commit and {} can: {live} are up, {} have room, {excluded} of those are excluded by the caller",
+                policy.min_ack,
+                nodes.len(),
+                roomy.len(),
+            ),
+        ))
+    }
+
+    /// The node as placement sees it, if this user can store so many bytes there beside those `planned`.
+    pub(super) fn candidate(
+        &self,
+        at: &NodeAt,
+        user: PrincipalId,
+        bytes: u64,
+        planned: &BTreeMap<NodeId, u64>,
+    ) -> Option<Candidate> {
+        let registry = &self.parts().registry;
+        let life = registry.life(&at.node).filter(|life| at.takes_chunks() && !life.index_rebuilding)?;
+        let planned = planned.get(&at.node).copied().unwrap_or(0);
+        let free = registry.plannable(&at.node, user, self.operations.now()).saturating_sub(planned);
+        let (node, domain, zone) = (at.node.clone(), at.row.domain.clone(), at.row.zone.clone());
+        (free >= bytes).then_some(Candidate { node, domain, zone, free, capacity: life.capacity })
+    }
+
+    /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,
+    /// or it has just been heard again.
+    fn is_awaited(&self, at: &NodeAt) -> bool {
+        let (registry, times, now) = (&self.parts().registry, self.parts().liveness, self.operations.now());
+        !at.takes_chunks()
+            && matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Suspect)
+            && (at.alive || !registry.was_heard(&at.node, at.incarnation))
+            && registry.verdict(&at.node, at.incarnation, times, now) != Verdict::Down
+    }
+
+    /// One grant per node for the bytes planned there.
+    pub(super) fn put_grants(
+        &self,
+        table: &NodeTable,
+        view: &StateView,
+        upload: UploadId,
+        realm: RealmId,
+        bytes: &BTreeMap<NodeId, u64>,
+    ) -> Result<BTreeMap<NodeId, v1::PlannedNode>, DfsError> {
+        let grant_for = GrantFor::caller(self.principal()?, upload.0, realm, view)?;
+        let mut grants = BTreeMap::new();
+        for (node, bytes) in bytes {
+            let at = table.get(node).expect("placement chose it from the table");
+            let grant = self.operations.put_grant(at, &grant_for, *bytes)?;
+            let address = v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() };
+            grants.insert(node.clone(), v1::PlannedNode { node: Some(address), grant: grant.into() });
+        }
+        Ok(grants)
+    }
+}
+
+fn excluded(names: &[String]) -> Result<BTreeSet<NodeId>, DfsError> {
+    if names.len() > MAX_EXCLUDED {
+        return Err(DfsError::new(
+            ErrorCode::LimitExceeded,
+            format!("at most {MAX_EXCLUDED} nodes can be excluded"),
+        ));
+    }
+    names.iter().map(|name| NodeId::new(name.as_str())).collect()
+}

@@ -1,0 +1,165 @@
+//! Erasure-coded chunks in the calls of clients: the plan for a direct write, the check of its receipts, and where the
+//! shards can be read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use chunk_format::erasure::Stripe;
+use dfs_proto::v1;
+use dfs_types::erasure::MIN_CODED_BYTES;
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, RealmId};
+use metadata_core::query::{ChunkView, StripeView};
+use metadata_core::stripes::{place_stripe, shard_bytes};
+
+use crate::handlers::nodes::grants::{GrantFor, NodeTable};
+use crate::pipeline::Operations;
+use crate::pipeline::session::Session;
+
+/// The code with which this upload may write shards itself. In the shared realm the chunk may become another user's, and
+/// a client is no witness for others: it writes replicas, and two nodes convert them.
+pub(super) fn direct_code(upload: &v1::UploadRow) -> Option<ErasureCode> {
+    upload.policy?.erasure().filter(|_| upload.realm() != v1::RealmKind::Shared)
+}
+
+/// What a plan for direct writes depends on.
+pub(super) struct StripePlanning<'a> {
+    pub code: ErasureCode,
+    pub table: &'a NodeTable,
+    pub exclude: &'a BTreeSet<NodeId>,
+    pub domains_in_cluster: usize,
+}
+
+impl Session {
+    /// One node for each shard, and the bytes that each gets. None: the chunk is to be written as replicas.
+    pub(super) fn choose_stripe(
+        &self,
+        planning: &StripePlanning<'_>,
+        chunk: &v1::SealedChunk,
+        planned: &BTreeMap<NodeId, u64>,
+        seed: &[u8],
+    ) -> Result<Option<(Vec<NodeId>, u64)>, DfsError> {
+        if !chunk.may_stripe || chunk.must_send || chunk.sealed_length < MIN_CODED_BYTES {
+            return Ok(None);
+        }
+        let StripePlanning { code, table, exclude, domains_in_cluster } = *planning;
+        let bytes = shard_bytes(code, chunk.sealed_length);
+        let user = self.principal_id()?;
+        let candidates: Vec<_> =
+            table.iter().filter_map(|at| self.candidate(at, user, bytes, planned)).collect();
+        Ok(place_stripe(code, &candidates, exclude, domains_in_cluster, seed).map(|nodes| (nodes, bytes)))
+    }
+
+    /// Where the shards of a chunk can be read. None: it has none, or the reader gets by with its replicas.
+    ///
+    /// # Errors
+    /// `failed_precondition` if the reader does not know stripes, and there is no replica.
+    pub(crate) fn read_stripe(
+        &self,
+        table: &NodeTable,
+        grant_for: &GrantFor,
+        chunk: &ChunkView,
+        reads_stripes: bool,
+    ) -> Result<Option<v1::ReadStripe>, DfsError> {
+        let Some(stripe) = chunk.own_stripe() else { return Ok(None) };
+        if !reads_stripes {
+            if chunk.copies.iter().any(|copy| copy.holder.is_read()) {
+                return Ok(None);
+            }
+            let message = format!(
+                "the file is erasure-coded ({}), and clients and gateways up to release 0.8 cannot read that: upgrade \
+                 this one",
+                stripe.code
+            );
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+        }
+        let (grant_for, mut shards) = (grant_for.for_shards(), Vec::new());
+        for (index, shard) in (0..).zip(&stripe.shards) {
+            for (copy, at) in shard.copies.iter().filter_map(|copy| Some((copy, table.holder(copy)?))) {
+                let v1::ForwardTo { node, grant } =
+                    self.operations.source(at, &grant_for, shard.key.chunk)?;
+                let unhealthy = copy.doubted || !at.alive;
+                shards.push(v1::ReadShard { index, node: Some(v1::PlannedNode { node, grant }), unhealthy });
+            }
+        }
+        shards.sort_by_key(|shard| (shard.unhealthy, shard.index));
+        Ok(Some(v1::ReadStripe { shape: Some(shape_of(stripe)), shards }))
+    }
+}
+
+fn shape_of(stripe: &StripeView) -> v1::StripeShape {
+    v1::StripeShape::new(stripe.code, stripe.shards.iter().map(|shard| shard.key.chunk))
+}
+
+/// For whom, and for chunks of which realm, receipts were given.
+#[derive(Clone, Copy)]
+pub(crate) struct ReceiptScope {
+    pub scope: [u8; 16],
+    pub realm: RealmId,
+}
+
+impl Operations {
+    /// The stripe as a command names it, from one receipt for each shard. A shard without one, or whose data
+    /// directory is gone, has no location.
+    ///
+    /// # Errors
+    /// `receipt_refused` if a receipt is forged, or about something else.
+    pub(crate) fn new_stripe(
+        &self,
+        table: &NodeTable,
+        of: ReceiptScope,
+        stripe: Stripe,
+        ids: &[ChunkId],
+        receipts: &[Bytes],
+    ) -> Result<v1::NewStripe, DfsError> {
+        let lengths =
+            (0..ids.len()).map(|index| stripe.shard_length(index)).collect::<Result<Vec<_>, _>>()?;
+        let mut stored = Vec::with_capacity(receipts.len());
+        for (((index, id), length), receipt) in (0..).zip(ids).zip(&lengths).zip(receipts) {
+            let at = self.shard_receipt(table, of, receipt, (*id, *length))?;
+            stored.extend(at.map(|at| v1::StoredShard { index, stored: Some(at) }));
+        }
+        let shape = Some(v1::StripeShape::new(stripe.code(), ids.iter().copied()));
+        Ok(v1::NewStripe { shape, shard_lengths: lengths, stored })
+    }
+
+    fn shard_receipt(
+        &self,
+        table: &NodeTable,
+        of: ReceiptScope,
+        receipt: &[u8],
+        about: (ChunkId, u64),
+    ) -> Result<Option<v1::StoredAt>, DfsError> {
+        match self.check_receipt(table, receipt, of.scope, of.realm.of_shards())? {
+            Some(receipt) if !receipt.chunks.contains(&about) => {
+                let text = format!("the receipt of {} is about other shards", receipt.stored.node_id);
+                Err(DfsError::new(ErrorCode::ReceiptRefused, text))
+            }
+            receipt => Ok(receipt.map(|receipt| receipt.stored)),
+        }
+    }
+
+    /// The stripe that a client has written. `code` is what its upload may write. None: the witness's data directory is gone.
+    ///
+    /// # Errors
+    /// `receipt_refused` unless a node has computed the same shard ids.
+    pub(super) fn written_stripe(
+        &self,
+        table: &NodeTable,
+        of: ReceiptScope,
+        code: Option<ErasureCode>,
+        chunk: &v1::PageChunk,
+        written: &v1::PageStripe,
+    ) -> Result<Option<v1::NewStripe>, DfsError> {
+        let (named, ids) = written.shape.clone().unwrap_or_default().parse()?;
+        if code != Some(named) {
+            let message = format!("this upload cannot write chunks as {named}: follow its plans");
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
+        let stripe = Stripe::new(ChunkId::from_slice(&chunk.chunk_id)?, chunk.size, named)?;
+        let witnessed = (stripe.digest(ids.iter().copied()), chunk_format::seal::sealed_length(chunk.size));
+        if self.shard_receipt(table, of, &written.witness, witnessed)?.is_none() {
+            return Ok(None);
+        }
+        self.new_stripe(table, of, stripe, &ids, &written.receipts).map(Some)
+    }
+}

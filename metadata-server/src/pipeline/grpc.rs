@@ -1,0 +1,157 @@
+//! The gRPC services. They hand messages on to the operations unchanged. `grpc_guard.rs` has checked the caller before.
+
+use axum::Router;
+use axum::handler::HandlerWithoutStateExt as _;
+use bytes::Bytes;
+use dfs_proto::codec::EncodedCodec;
+use dfs_proto::status::to_status;
+use dfs_proto::v1;
+use dfs_proto::v1::cluster_server::Cluster;
+use dfs_proto::v1::login_server::Login;
+use dfs_types::{DfsError, ErrorCode, NodeId};
+use futures::future::BoxFuture;
+use tonic::server::{Grpc, UnaryService};
+use tonic::{Request, Response, Status};
+use transport::{Role, require_peer};
+
+use super::Operations;
+use super::call::{Call, Who};
+use super::grpc_guard::time_limit;
+use super::methods::Method;
+use super::operation::{Decode, Operation, decoder};
+use crate::handlers::cluster::certificates;
+use crate::handlers::users::login;
+
+/// Before the name of each method of this service.
+const METADATA: &str = "/dfs.v1.Metadata/";
+
+/// The `Login` service: callers show a password or a refresh token in the message.
+#[derive(Clone)]
+pub struct LoginService(pub Operations);
+
+/// The `Cluster` service: chunk servers show their certificate.
+#[derive(Clone)]
+pub struct ClusterService(pub Operations);
+
+/// The routes of the service `Metadata`: callers show an API key. A request may have `most_bytes`.
+///
+/// The service that tonic generates would contain a copy of the whole way of a call for each of its methods.
+///
+/// This is a service for axum, as that one is, and not a handler: a refusal by a handler gets a `content-length`, and gRPC has
+/// none.
+pub fn metadata_routes(operations: Operations, most_bytes: usize) -> Router {
+    let answer = move |request: http::Request<axum::body::Body>| {
+        let operations = operations.clone();
+        async move {
+            let name = request.uri().path().strip_prefix(METADATA).unwrap_or_default();
+            let Some(decode) = Method::from_name(name).and_then(decoder) else {
+                return Status::unimplemented("").into_http();
+            };
+            let mut grpc = Grpc::new(EncodedCodec).max_decoding_message_size(most_bytes);
+            grpc.unary(MetadataMethod { operations, decode }, request).await
+        }
+    };
+    Router::new().route_service(&format!("{METADATA}{{*method}}"), answer.into_service())
+}
+
+/// One method of the service `Metadata`.
+struct MetadataMethod {
+    operations: Operations,
+    decode: Decode,
+}
+
+impl UnaryService<Bytes> for MetadataMethod {
+    type Response = Bytes;
+    type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let (operations, decode) = (self.operations.clone(), self.decode);
+        Box::pin(async move {
+            let (_, extensions, message) = request.into_parts();
+            let message = decode(message)?;
+            let answer = match Call::of(&extensions) {
+                Ok(call) => operations.call_encoded(&call, &*message).await,
+                Err(error) => Err(error),
+            };
+            answer.map(Response::new).map_err(|error| to_status(&error))
+        })
+    }
+}
+
+impl ClusterService {
+    /// The node's certificate must be of the node the message names.
+    async fn answer<R: Operation>(
+        &self,
+        named: String,
+        request: Request<R>,
+    ) -> Result<Response<R::Response>, Status> {
+        let admitted = require_peer(request.extensions(), Role::ChunkServer).and_then(|peer| {
+            let node = NodeId::new(named)?;
+            if peer.id == node {
+                return Ok(node);
+            }
+            let message = format!(
+                "the certificate belongs to {}, and the message says that it comes from {node}",
+                peer.id
+            );
+            Err(DfsError::new(ErrorCode::PermissionDenied, message))
+        });
+        let answer = match admitted {
+            Ok(node) => {
+                let call = Call {
+                    certificate: certificates::shown(request.extensions()),
+                    ..Call::new(Who::Node(node), time_limit(request.metadata().as_ref()))
+                };
+                self.0.call(&call, request.into_inner()).await
+            }
+            Err(error) => Err(error),
+        };
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn register_node(
+        &self,
+        request: Request<v1::RegisterNodeRequest>,
+    ) -> Result<Response<v1::RegisterNodeResponse>, Status> {
+        let named = request.get_ref().node_id.clone();
+        self.answer(named, request).await
+    }
+
+    async fn heartbeat(
+        &self,
+        request: Request<v1::HeartbeatRequest>,
+    ) -> Result<Response<v1::HeartbeatResponse>, Status> {
+        let named = request.get_ref().node_id.clone();
+        self.answer(named, request).await
+    }
+}
+
+#[tonic::async_trait]
+impl Login for LoginService {
+    async fn login(&self, request: Request<v1::LoginRequest>) -> Result<Response<v1::SessionTokens>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = match login::address(request.extensions()) {
+            Ok(from) => {
+                let (_, extensions, message) = request.into_parts();
+                let answer = self.0.login(message, from, limit).await;
+                answer.inspect(|_| transport::admit(&extensions))
+            }
+            Err(error) => Err(error),
+        };
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn refresh(
+        &self,
+        request: Request<v1::RefreshRequest>,
+    ) -> Result<Response<v1::SessionTokens>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let (_, extensions, message) = request.into_parts();
+        let answer = self.0.refresh(message, limit).await;
+        let answer = answer.inspect(|_| transport::admit(&extensions));
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+}

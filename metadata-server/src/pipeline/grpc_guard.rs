@@ -1,0 +1,171 @@
+//! Who may call the gRPC services. The server knows a caller by the headers of the request and by the certificate. It
+//! checks both before it reads the body, so it never decodes anything that a stranger sends. REST does the same in
+//! `rest/guard.rs`.
+
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use dfs_proto::status::{ERROR_TRAILER, to_status};
+use dfs_proto::{members, signed};
+use dfs_types::{DfsError, ErrorCode};
+use http::{HeaderMap, HeaderValue};
+use tonic::{Code, Status};
+use transport::{BodyLimits, Role, require_peer};
+
+use super::request_memory::RequestMemory;
+use super::{Operations, auth};
+use crate::handlers::cluster::certificates;
+use crate::handlers::gateway::along;
+
+/// Routes for callers with an API key. They find their [`Call`](super::Call) in the request's extensions.
+pub fn with_key(routes: Router, operations: &Operations) -> Router {
+    routes.layer(from_fn_with_state(operations.clone(), check_key))
+}
+
+/// Routes for servers of this role.
+pub fn for_servers(routes: Router, role: Role, operations: &Operations) -> Router {
+    routes.layer(from_fn_with_state((operations.clone(), role), check_certificate))
+}
+
+/// Routes whose requests are short. Each must arrive in time, and all of them together have a bound.
+pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> Router {
+    routes.layer(from_fn_with_state((operations.clone(), bodies.clone()), bound_body))
+}
+
+/// The same behind [`with_key`], within the budget of the caller.
+pub fn bounded_by_role(routes: Router, memory: &RequestMemory, operations: &Operations) -> Router {
+    routes.layer(from_fn_with_state((operations.clone(), memory.clone()), bound_body_by_role))
+}
+
+async fn check_key(State(operations): State<Operations>, mut request: Request, next: Next) -> Response {
+    let by_gateway = require_peer(request.extensions(), Role::Gateway).is_ok();
+    let limit = time_limit(request.headers());
+    let wants_members = request.headers().contains_key(members::HEADER);
+    let signed = if by_gateway { along::shown(request.headers()) } else { None };
+    let (call, admitted) = match signed {
+        Some(signed) => operations.admit_along(signed, limit).await,
+        None => (auth::authenticate(&operations, request.headers(), by_gateway, limit).await, None),
+    };
+    let mut response = match call {
+        Ok(mut call) => {
+            call.facts.plain_http =
+                by_gateway && request.headers().contains_key(dfs_proto::plain_http::HEADER);
+            transport::admit_user(request.extensions(), call.principal());
+            request.extensions_mut().insert(call);
+            let mut response = next.run(request).await;
+            if wants_members {
+                let named = members::to_header(&addresses(&operations));
+                if let Ok(value) = HeaderValue::from_str(&named) {
+                    response.headers_mut().insert(members::HEADER, value);
+                }
+            }
+            response
+        }
+        Err(error) => refusal(&error),
+    };
+    if let Some(admitted) = admitted {
+        response.headers_mut().insert(signed::HEADER, admitted);
+    }
+    response
+}
+
+/// Those of all members. The leader comes first, because gateways call it and nobody else.
+fn addresses(operations: &Operations) -> Vec<String> {
+    let consensus = &operations.parts.consensus;
+    let leader = consensus.leader().map(|leader| leader.address);
+    let mut all = consensus.addresses();
+    all.sort_by_key(|address| Some(address) != leader.as_ref());
+    all
+}
+
+async fn check_certificate(
+    State((operations, role)): State<(Operations, Role)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Err(error) = require_peer(request.extensions(), role) {
+        return refusal(&error);
+    }
+    if let Some(certificate) = certificates::shown(request.extensions()) {
+        operations.note_certificate(&certificate);
+    }
+    next.run(request).await
+}
+
+async fn bound_body(
+    State((operations, bodies)): State<(Operations, BodyLimits)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let answer = operations.run_bounded(&bodies, request, next).await;
+    answer.map_or_else(|error| refusal(&error), refusal_of_message)
+}
+
+async fn bound_body_by_role(
+    State((operations, memory)): State<(Operations, RequestMemory)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let bodies = memory.budget(&operations, request.extensions()).clone();
+    bound_body(State((operations, bodies)), request, next).await
+}
+
+fn refusal(error: &DfsError) -> Response {
+    to_status(error).into_http()
+}
+
+/// tonic by itself refuses a message that is too long, ends early or does not decode. Most of that it calls `internal`, as
+/// if this server had failed. Here the caller gets to know that the message is wrong. Errors of ours have a trailer.
+fn refusal_of_message(response: Response) -> Response {
+    if response.headers().contains_key(ERROR_TRAILER) {
+        return response;
+    }
+    let Some(status) = Status::from_header_map(response.headers()) else { return response };
+    let code = match status.code() {
+        Code::OutOfRange => ErrorCode::LimitExceeded,
+        Code::Internal => ErrorCode::InvalidArgument,
+        _ => return response,
+    };
+    refusal(&DfsError::new(code, status.message()))
+}
+
+/// The caller's own deadline: `grpc-timeout`, up to eight digits and a unit.
+pub(crate) fn time_limit(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get("grpc-timeout")?.to_str().ok()?;
+    let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    if digits.len() > 8 {
+        return None;
+    }
+    let count: u64 = digits.parse().ok()?;
+    match unit {
+        "H" => Some(Duration::from_secs(count * 3600)),
+        "M" => Some(Duration::from_secs(count * 60)),
+        "S" => Some(Duration::from_secs(count)),
+        "m" => Some(Duration::from_millis(count)),
+        "u" => Some(Duration::from_micros(count)),
+        "n" => Some(Duration::from_nanos(count)),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_limits() {
+        let limit = |text: &str| {
+            let mut headers = HeaderMap::new();
+            headers.insert("grpc-timeout", text.parse().unwrap());
+            time_limit(&headers)
+        };
+        assert_eq!(limit("250m"), Some(Duration::from_millis(250)));
+        assert_eq!(limit("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));
+        for bad in ["", "m", "1", "x", "-1S", "1000000000S", "1x"] {
+            assert_eq!(limit(bad), None, "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The way of every call: authenticate, route to the leader, admit, run the handler, record. gRPC, REST and calls that other
+//! members pass on all take it. OVERVIEW.md beside this file follows one request.
+//!
+//! - [`methods`]: the table of operations and the right each needs. `operation`: their requests.
+//! - [`grpc_guard`]: who may call gRPC. [`auth`]: from a credential to a principal. [`call`]: who calls, until when.
+//! - [`route`]: runs a call here if this server leads, and otherwise at the leader. `forwarded`: what comes there.
+//! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
+//!   `retries`: tells a retry from another request under the same id.
+//! - [`recorded`]: records each operation for the audit log.
+//! - `user_places`: how much of this server one user can take. `strangers`: how much anonymous callers can change.
+//!   [`request_memory`]: the memory budgets of users and of administrators.
+
+pub mod auth;
+pub mod call;
+pub mod grpc;
+pub mod grpc_guard;
+pub mod methods;
+pub mod recorded;
+pub mod request_memory;
+pub mod route;
+pub mod session;
+
+mod forwarded;
+mod operation;
+mod retries;
+mod second_cluster;
+mod strangers;
+mod user_places;
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use dfs_proto::v1::NodeState;
+use dfs_types::{Clock, ClusterId, DfsError, Entropy, Incarnation, NodeId, Position, RequestId};
+use metadata_core::query;
+use tokio::sync::Semaphore;
+use transport::ChannelPool;
+
+use crate::audit::Audit;
+use crate::keyring::Keyring;
+use crate::node_registry::certificates::ShownCertificates;
+use crate::node_registry::heartbeats::LivenessTimes;
+use crate::node_registry::registry::{KnownNode, NodeRegistry};
+use crate::node_registry::stray_shards::StrayShards;
+use crate::node_registry::unclaimed::UnclaimedByNode;
+use crate::node_registry::waiting::WaitingServers;
+use crate::raft::Consensus;
+use crate::workers::LocalWorkers;
+
+pub use call::{Call, Who};
+pub use methods::Method;
+pub use operation::Operation;
+pub use user_places::UserPlaces;
+
+/// Everything an operation needs. Cheap to clone; one per server.
+#[derive(Clone)]
+pub struct Operations {
+    pub(crate) parts: Arc<Parts>,
+}
+
+pub struct Parts {
+    pub cluster: ClusterId,
+    /// This member's name.
+    pub name: String,
+    pub consensus: Consensus,
+    pub keyring: Keyring,
+    /// Leader only: what holds up the rotation of the master key. Empty if nothing does.
+    pub rotation_trouble: Mutex<String>,
+    /// How long the files of a metadata server may keep a deleted key.
+    pub erase_delay_ms: u64,
+    pub registry: NodeRegistry,
+    pub unclaimed: UnclaimedByNode,
+    pub strays: StrayShards,
+    pub rebalancing: Rebalancing,
+    pub workers: LocalWorkers,
+    /// Chunk servers that were refused just now.
+    pub waiting: WaitingServers,
+    pub certificates: ShownCertificates,
+    pub liveness: LivenessTimes,
+    pub node_heartbeat_ms: u64,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    /// Channels to other members.
+    pub members: ChannelPool,
+    /// The same for the calls of users. Raft and heartbeats do not wait behind them.
+    pub members_for_users: ChannelPool,
+    pub places: UserPlaces,
+    pub nodes: Arc<dyn node_control::NodeControl>,
+    pub node_keys: NodeKeyCache,
+    /// Places to ask the leader about API keys that this server does not know.
+    pub key_questions: Semaphore,
+    pub passwords: login::Passwords,
+    /// Failed logins at this server.
+    pub attempts: login::Attempts,
+    /// This member's audit log.
+    pub audit: Audit,
+    pub tick_notes: audit::TickNotes,
+    pub link_uses: links::UsesForTick,
+    /// Leader only: which versions gateways are publishing.
+    pub to_publish: handed_out::HandedOut,
+    pub changes_of_strangers: strangers::ChangesOfStrangers,
+    /// Tests: delete tickets wait while this file exists.
+    pub ticket_gate: Option<PathBuf>,
+}
+
+impl Operations {
+    pub fn new(parts: Parts) -> Self {
+        Self { parts: Arc::new(parts) }
+    }
+
+    /// Whether this server leads and its state has everything committed before.
+    pub fn leads(&self) -> bool {
+        self.parts.consensus.leadership().borrow().leading
+    }
+
+    /// Prepares the node registry for this term. The leader's workers and the first call both do so, because either may
+    /// be the first to look into it.
+    pub(crate) fn begin_leading(&self, term: u64) -> Result<(), DfsError> {
+        let registry = &self.parts.registry;
+        if registry.term() >= term {
+            return Ok(());
+        }
+        self.follow_master_key()?;
+        let mut up = Vec::new();
+        for found in query::nodes(&self.parts.consensus.local_view()?)? {
+            if found.row.state() == NodeState::Up {
+                up.push(KnownNode {
+                    node: NodeId::new(found.row.node_id.as_str())?,
+                    incarnation: Incarnation::from_slice(&found.row.incarnation)?,
+                    capacity: found.row.capacity,
+                    used: found.incarnation.bytes,
+                });
+            }
+        }
+        self.parts.unclaimed.forget();
+        self.parts.strays.clear();
+        registry.begin_leading(term, self.now(), up);
+        Ok(())
+    }
+
+    /// For a mutation that begins here, on behalf of a caller without request ids of its own.
+    pub fn new_mutation(&self) -> dfs_proto::v1::Mutation {
+        dfs_proto::v1::Mutation {
+            request_id: RequestId::generate(&*self.parts.clock, &*self.parts.entropy).to_vec().into(),
+            seen_position: self.position().0,
+        }
+    }
+
+    /// The last position applied here. Zero if the state cannot be read. That is safe, because a request that has seen
+    /// nothing is never taken for a recent one.
+    pub fn position(&self) -> Position {
+        self.parts.consensus.local_view().map_or(Position::ZERO, |view| view.position())
+    }
+
+    pub(crate) fn draw16(&self) -> [u8; 16] {
+        let mut bytes = [0u8; 16];
+        self.parts.entropy.fill(&mut bytes);
+        bytes
+    }
+
+    pub(crate) fn now(&self) -> dfs_types::MonotonicMillis {
+        self.parts.clock.monotonic_millis()
+    }
+
+    /// The time of a change, for people to read. It is the median of the members' wall clocks, because the leader's own
+    /// may be wrong by a year. The leader's clock counts only until a majority has said its time.
+    pub(crate) fn unix_millis(&self) -> u64 {
+        self.parts.consensus.median_unix_ms().unwrap_or_else(|| self.parts.clock.unix_millis())
+    }
+}
