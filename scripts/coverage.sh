@@ -10,7 +10,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 # Folders that count, each in a crate. Others can be given as arguments.
 parts=("$@")
-if [ ${#parts[@]} -eq 0 ]; then parts=(metadata-core/src/ chunk-format/src/ chunk-server/src/store/); fi
+if [ ${#parts[@]} -eq 0 ]; then parts=(crates/metadata-core/src/ crates/chunk-format/src/ chunk-server/src/store/); fi
 
 # Debian's llvm-N with all libraries that it needs, beside those of the system.
 debian_llvm() { # VERSION
@@ -80,8 +80,8 @@ take_dependencies() {
   cp -a "$from/.fingerprint" "$from/build" "$work/debug/"
   cp -al "$from/deps" "$work/debug/"
   forget_own_crates "$work"
-  for manifest in "$here"/*/Cargo.toml; do
-    name=$(sed -n 's/^name = "\(.*\)"$/\1/p' "$manifest" | head -n 1)
+  for manifest in $(manifests); do
+    name=$(package_name "$manifest")
     find "$work/debug/deps" \( -name "${name//-/_}-*" -o -name "lib${name//-/_}-*" \) -delete
   done
   # Tests that were compiled before.
@@ -111,7 +111,7 @@ cd "$here"
 report=$(mktemp)
 trap 'rm -f "$report"' EXIT
 crates=()
-for part in "${parts[@]}"; do crates+=(-p "$(basename "${part%%/src*}")"); done
+for part in "${parts[@]}"; do crates+=(-p "$(package_name "${part%%/src*}/Cargo.toml")"); done
 runner=(test)
 if cargo nextest --version >/dev/null 2>&1; then runner=(nextest); fi
 cargo llvm-cov "${runner[@]}" --locked "${crates[@]}" --lib --lcov --output-path "$report" >&2

@@ -69,12 +69,17 @@ room_for() {
   [ "$free" -gt $((need + 8 * 1024 * 1024)) ]
 }
 
+# The manifests of the workspace's crates, one a line.
+manifests() { sed -n '/^members = \[/,/^]/s#^ *"\(.*\)",$#\1/Cargo.toml#p' "$here/Cargo.toml"; }
+
+package_name() { sed -n 's/^name = "\(.*\)"$/\1/p' "$here/$1" | head -n 1; } # MANIFEST
+
 # cargo compiles a crate again if its fingerprint is missing.
 forget_own_crates() {
   local profile manifest name
   for profile in debug release; do
-    for manifest in "$here"/*/Cargo.toml; do
-      name=$(sed -n 's/^name = "\(.*\)"$/\1/p' "$manifest" | head -n 1)
+    for manifest in $(manifests); do
+      name=$(package_name "$manifest")
       rm -rf "$1/$profile/.fingerprint/$name"-* "$1/$profile/incremental/${name//-/_}"-*
     done
   done

@@ -14,7 +14,6 @@ from typing import Any, NamedTuple
 
 from programs import Programs
 
-# Each is also the folder of its crate.
 SERVERS = ["metadata-server", "chunk-server", "gateway", "ipfs-bridge"]
 METHODS = "get|put|post|delete|patch|head"
 
@@ -23,6 +22,13 @@ class Name(NamedTuple):
     kind: str
     subject: str
     name: str
+
+
+def source_folder(sources: Path, package: str) -> Path:
+    """Finds a crate by its name, because releases keep it in different folders."""
+    manifests = [*sources.glob("*/Cargo.toml"), *sources.glob("*/*/Cargo.toml")]
+    found = [path.parent for path in manifests if f'[package]\nname = "{package}"' in path.read_text()]
+    return (found[0] if found else sources / package) / "src"
 
 
 def production_code(folder: Path) -> Iterator[str]:
@@ -55,7 +61,7 @@ def settings(programs: Programs, sources: Path) -> Iterator[Name]:
         shown = programs.output(server, "--print-config").decode()
         for key in re.findall(r"(?m)^(?:# )?(\w+) (?:=|is not set)", shown):
             yield Name("setting", server, key)
-        for code in production_code(sources / server / "src"):
+        for code in production_code(source_folder(sources, server)):
             for key in re.findall(r"hide = true\)\]\s*pub (\w+):", code):
                 yield Name("setting", server, key)
                 yield Name("flag", server, "--" + key.replace("_", "-"))
@@ -115,7 +121,7 @@ def placeholders(path: str) -> str:
 def routes(sources: Path) -> Iterator[Name]:
     """Routes of the servers that have no OpenAPI document, from their routers."""
     for crate in ["chunk-server", "gateway", "ipfs-bridge", "server-kit"]:
-        for code in production_code(sources / crate / "src"):
+        for code in production_code(source_folder(sources, crate)):
             for path, handlers in re.findall(r'\.route\(\s*"([^"]+)",\s*(.*?)(?=\.route\(|$)', code, re.MULTILINE):
                 for method in re.findall(rf"(?:^|\)\.)({METHODS})\(", handlers):
                     yield Name("route", f"{crate} {placeholders(path)}", method.upper())

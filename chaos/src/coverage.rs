@@ -97,11 +97,11 @@ pub const COVERAGE: &[Coverage] = &[
     Coverage { paths: &["metadata-server/src/audit/"], scenarios: &[ACCESS, &["share-links"]] },
     Coverage { paths: &["metadata-server/src/rest/"], scenarios: &[REST, &["abuse"]] },
     Coverage {
-        paths: &["metadata-server/src/pipeline/", "metadata-server/src/handlers/", "metadata-core/"],
+        paths: &["metadata-server/src/pipeline/", "metadata-server/src/handlers/", "crates/metadata-core/"],
         scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, REST, S3, IPFS, SDK, COMMANDS, MONITORING],
     },
     Coverage {
-        paths: &["chunk-server/", "chunk-format/"],
+        paths: &["chunk-server/", "crates/chunk-format/"],
         scenarios: &[TRANSFERS, REPAIR, ACCESS, REST, MONITORING, CONTAINERS, &["start-order"]],
     },
     Coverage {
@@ -113,10 +113,7 @@ pub const COVERAGE: &[Coverage] = &[
         scenarios: &[S3, IPFS, REST, CONTAINERS, &["abuse", "metrics-walk"]],
     },
     Coverage { paths: &["gateway/"], scenarios: &[S3, IPFS, MONITORING, CONTAINERS, &["printed-commands"]] },
-    Coverage {
-        paths: &["ipfs-format/", "ipfs-content/", "ipfs-bridge/"],
-        scenarios: &[IPFS, CONTAINERS, &["metrics-walk", "printed-commands"]],
-    },
+    Coverage { paths: &["ipfs/"], scenarios: &[IPFS, CONTAINERS, &["metrics-walk", "printed-commands"]] },
     Coverage {
         paths: &["dfsctl/"],
         scenarios: &[COMMANDS, TRANSFERS, REPAIR, ACCESS, IPFS, CONTAINERS, &["share-links"]],
@@ -124,7 +121,7 @@ pub const COVERAGE: &[Coverage] = &[
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
     Coverage {
         paths: &[
-            "traces/",
+            "crates/traces/",
             "chaos/alerts/",
             "docs/alerts",
             "docs/grafana-dashboard.json",
@@ -154,7 +151,7 @@ pub const COVERAGE: &[Coverage] = &[
 
 /// Files that no scenario runs or reads, unless a row names the file itself.
 pub fn is_inert(path: &str) -> bool {
-    const FOLDERS: &[&str] = &["docs/", "fake-cluster/", "repository-checks/"];
+    const FOLDERS: &[&str] = &["docs/", "chaos/fake-cluster/", "chaos/repository-checks/"];
     FOLDERS.iter().any(|folder| path.starts_with(folder))
         || path.ends_with(".md")
         || path.contains("/tests/")

@@ -138,9 +138,12 @@ mod tests {
         for inert in ["docs/decisions.md", "gateway/OVERVIEW.md", "gateway/tests/suite/s3.rs"] {
             assert_eq!(beyond_mandatory(inert), BTreeSet::new(), "{inert}");
         }
-        for shared in
-            ["transport/src/tls.rs", "Cargo.lock", "chaos/src/scenarios/mod.rs", "new-crate/src/lib.rs"]
-        {
+        for shared in [
+            "crates/transport/src/tls.rs",
+            "Cargo.lock",
+            "chaos/src/scenarios/mod.rs",
+            "new-crate/src/lib.rs",
+        ] {
             assert_eq!(beyond_mandatory(shared).len() + mandatory().len(), SCENARIOS.len(), "{shared}");
         }
     }

@@ -1,7 +1,7 @@
 //! The table of what people may try who mean harm, and what holds each row. Each entry stands for a class: when you find another
 //! input of a class, add it where the others are. The scenario `s3` runs those that are written in Python.
 //!
-//! `repository-checks/tests/suite/abuse.rs` checks that the tests in this table exist.
+//! `chaos/repository-checks/tests/suite/abuse.rs` checks that the tests in this table exist.
 
 use std::collections::BTreeMap;
 
@@ -101,7 +101,7 @@ pub const ROWS: &[Row] = &[
         true,
         &[
             "metadata-server/tests/servers/rest.rs::bad_input_gets_a_problem_document_and_never_a_500",
-            "transport/src/body_limits.rs::bodies_share_one_room_and_one_user_does_not_fill_it",
+            "crates/transport/src/body_limits.rs::bodies_share_one_room_and_one_user_does_not_fill_it",
         ],
     ),
     row(13, "compressed bodies", true, &[]),
@@ -200,10 +200,10 @@ pub const ROWS: &[Row] = &[
         "servers with a wrong, foreign, expired or revoked certificate, or with none",
         true,
         &[
-            "transport/tests/suite/handshake.rs::a_foreign_authority_is_refused_by_both_sides",
-            "transport/tests/suite/handshake.rs::another_role_or_id_than_meant_is_refused_by_the_dialler",
-            "transport/tests/suite/handshake.rs::an_expired_certificate_is_refused",
-            "transport/tests/suite/handshake.rs::a_revoked_certificate_counts_no_more_on_either_side",
+            "crates/transport/tests/suite/handshake.rs::a_foreign_authority_is_refused_by_both_sides",
+            "crates/transport/tests/suite/handshake.rs::another_role_or_id_than_meant_is_refused_by_the_dialler",
+            "crates/transport/tests/suite/handshake.rs::an_expired_certificate_is_refused",
+            "crates/transport/tests/suite/handshake.rs::a_revoked_certificate_counts_no_more_on_either_side",
             "metadata-server/tests/servers/access.rs::nodes_speak_for_themselves_alone",
         ],
     ),
@@ -215,7 +215,7 @@ pub const ROWS: &[Row] = &[
             "chunk-server/tests/program.rs::it_refuses_what_an_operator_got_wrong",
             "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
             "metadata-server/src/keyring.rs::the_newest_key_must_not_be_zeros",
-            "server-kit/src/secret_file.rs::what_is_not_a_key_file_is_refused",
+            "crates/server-kit/src/secret_file.rs::what_is_not_a_key_file_is_refused",
         ],
     ),
     row(
@@ -233,8 +233,8 @@ pub const ROWS: &[Row] = &[
         "plaintext, old TLS, and handshakes that do not go on",
         true,
         &[
-            "transport/tests/suite/handshake.rs::plaintext_silence_and_old_tls_leave_the_server_alive",
-            "transport/tests/suite/handshake.rs::a_client_without_alpn_speaks_http1",
+            "crates/transport/tests/suite/handshake.rs::plaintext_silence_and_old_tls_leave_the_server_alive",
+            "crates/transport/tests/suite/handshake.rs::a_client_without_alpn_speaks_http1",
         ],
     ),
     row(
@@ -256,8 +256,8 @@ pub const ROWS: &[Row] = &[
             "chunk-server/src/store/segment/rot_tests.rs::files_cut_short_or_grown",
             "chunk-server/src/store/segment/rot_tests.rs::records_inside_a_chunk_are_not_records",
             "chunk-server/src/store/disk.rs::links_pipes_and_taken_names_are_refused",
-            "chunk-format/src/record.rs::lengths_no_chunk_has_are_refused",
-            "server-kit/src/secret_file.rs::only_the_owner_may_read_a_key",
+            "crates/chunk-format/src/record.rs::lengths_no_chunk_has_are_refused",
+            "crates/server-kit/src/secret_file.rs::only_the_owner_may_read_a_key",
         ],
     ),
     row(
@@ -267,7 +267,7 @@ pub const ROWS: &[Row] = &[
         &[
             "metadata-server/src/keyring.rs::a_wrapped_secret_opens_only_under_its_id_and_master",
             "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
-            "server-kit/src/hardening.rs::hardened_means_no_core_and_no_reader",
+            "crates/server-kit/src/hardening.rs::hardened_means_no_core_and_no_reader",
         ],
     ),
     row(
@@ -304,11 +304,11 @@ pub const ROWS: &[Row] = &[
         "published files that are not what their CID says, and readers who take more than others can spare",
         false,
         &[
-            "ipfs-content/tests/suite/content.rs::a_publisher_who_lies_harms_nobody",
-            "ipfs-content/tests/suite/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
-            "metadata-core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
-            "ipfs-content/src/folder.rs::folders_without_entries_end_soon",
-            "ipfs-content/src/foreign.rs::a_file_that_lies_about_its_parts_ends_there",
+            "ipfs/content/tests/suite/content.rs::a_publisher_who_lies_harms_nobody",
+            "ipfs/content/tests/suite/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
+            "crates/metadata-core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
+            "ipfs/content/src/folder.rs::folders_without_entries_end_soon",
+            "ipfs/content/src/foreign.rs::a_file_that_lies_about_its_parts_ends_there",
             "gateway/tests/suite/ipfs.rs::readers_who_never_read_do_not_stop_users",
             "gateway/src/web/ipfs/address.rs::links_to_a_folder_stay_on_the_site",
             "gateway/src/web/ipfs/tar.rs::links_stay_in_the_archive",

@@ -29,7 +29,7 @@ pub const IPFS_GATEWAY: Scenario = Scenario {
 const GONE: Duration = Duration::from_secs(5);
 /// For the last copy of a file, which can come after the file was stored.
 const SOON: Duration = Duration::from_secs(60);
-const KNOWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ipfs-format/tests/cid-vectors.json");
+const KNOWN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ipfs/format/tests/cid-vectors.json");
 
 fn run(context: &Context) -> Result<()> {
     let python = needs::file(&["/usr/bin/python3", "/usr/local/bin/python3"], "python3")?;

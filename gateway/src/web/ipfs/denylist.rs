@@ -1,4 +1,4 @@
-//! The operator's denylist, with the answers of HTTP for what is in it. `ipfs-content/src/denylist.rs` reads the list.
+//! The operator's denylist, with the answers of HTTP for what is in it. `ipfs/content/src/denylist.rs` reads the list.
 
 use std::path::Path;
 

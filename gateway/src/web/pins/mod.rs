@@ -1,7 +1,7 @@
 //! The pinning service API of IPFS, with which other programs ask this cluster to keep content: `GET|POST /pins`, and
 //! `GET|POST|DELETE /pins/ID`. docs/guides/ipfs.md shows how to use it.
 //!
-//! Pins are notes in a bucket of the caller (`ipfs-content/src/pins/records.rs`), and no gateway knows anything that the
+//! Pins are notes in a bucket of the caller (`ipfs/content/src/pins/records.rs`), and no gateway knows anything that the
 //! others do not. [`work`]: fetches what is queued. [`filter`]: which pins a caller wants to see. [`answers`]: the JSON.
 //!
 //! A gateway acts for a caller only with what the caller has shown, and stores no credential. So after a restart it goes on

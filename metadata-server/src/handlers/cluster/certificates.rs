@@ -1,5 +1,5 @@
 //! Certificates of servers: which ones are in use, and which ones are revoked. Each server refuses a revoked
-//! certificate in the handshake (`transport/src/verify.rs`). The leader also looks at the certificates of chunk servers
+//! certificate in the handshake (`crates/transport/src/verify.rs`). The leader also looks at the certificates of chunk servers
 //! whose calls were passed on, because the member that took the call may not know yet that theirs is revoked.
 
 use std::collections::BTreeSet;

@@ -1,5 +1,5 @@
 //! Labels: short facts beside a version or a part, such as its ETag. They are sealed with the key of the bucket
-//! (`chunk-format/src/label.rs`), so only the leader can read them.
+//! (`crates/chunk-format/src/label.rs`), so only the leader can read them.
 
 use bytes::Bytes;
 use chunk_format::keys::Kek;

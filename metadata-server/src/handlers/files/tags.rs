@@ -1,4 +1,4 @@
-//! Tags of files and buckets. They are sealed with the key of the bucket (`chunk-format/src/tags.rs`), so only
+//! Tags of files and buckets. They are sealed with the key of the bucket (`crates/chunk-format/src/tags.rs`), so only
 //! servers can read them, and apply cannot. [`tags_of`] opens those of a version, and policies use it through [`OpenTags`].
 
 use std::sync::{Arc, Mutex, PoisonError};
