@@ -236,10 +236,18 @@ pub(super) async fn copy(
             operations
                 .parts
                 .nodes
+                .control
                 .rebuild(&target.target(), request, 2 * copy_limit(stripe.sealed_length))
                 .await
         }
-        None => operations.parts.nodes.copy(&target.target(), request, copy_limit(order.sealed_length)).await,
+        None => {
+            operations
+                .parts
+                .nodes
+                .control
+                .copy(&target.target(), request, copy_limit(order.sealed_length))
+                .await
+        }
     };
     drop(room);
     let answer = answer?;

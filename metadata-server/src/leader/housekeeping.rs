@@ -40,7 +40,7 @@ impl Work for Ticker {
             self.last = now;
             let unix_ms = self.operations.parts.consensus.median_unix_ms().unwrap_or(0);
             let (audits, key_uses) = self.operations.notes_for_tick()?;
-            let link_uses = self.operations.parts.link_uses.take();
+            let link_uses = self.operations.parts.sharing.link_uses.take();
             let tick = v1::Tick { millis, unix_ms, audits, key_uses, link_uses };
             propose(&self.operations, Kind::Tick(tick)).await?;
         }

@@ -121,7 +121,7 @@ impl Inventory {
         walk.stage = Stage::Striking { left: 0 };
         let Some(mut absence) = registry.inventoried(node, walk.incarnation, listed, absent) else { return };
         if let Some(unclaimed) = walk.unclaimed {
-            self.operations.parts.unclaimed.note(node, unclaimed);
+            self.operations.parts.nodes.unclaimed.note(node, unclaimed);
             // The state is older than the disks, so it lists chunks that were purged since. To strike them off hurts
             // nothing: while a recovery is open no copy is deleted, and one that turns up again is listed again.
             absence = registry.confirm_loss(node).unwrap_or(absence);

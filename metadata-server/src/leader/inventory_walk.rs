@@ -121,7 +121,7 @@ pub(super) async fn page(operations: &Operations, walk: &mut Walk) -> Result<Pag
         limit: PAGE as u32,
     };
     let asked = Instant::now();
-    let answer = operations.parts.nodes.inventory(&at.target(), request, PAGE_LIMIT).await?;
+    let answer = operations.parts.nodes.control.inventory(&at.target(), request, PAGE_LIMIT).await?;
     let node_micros = asked.elapsed().as_micros() as u64;
 
     let (after, number) = (walk.after, at.row.incarnation_number);

@@ -37,7 +37,7 @@ fn changed_state(now: NodeState, verdict: Verdict, heard: bool) -> Option<NodeSt
 /// Looks at every node once.
 pub async fn step(operations: &Operations, _timing: Timing) -> Result<Next, DfsError> {
     let nodes = query::nodes(&operations.parts.consensus.local_view()?)?;
-    let (registry, times) = (&operations.parts.registry, operations.parts.liveness);
+    let (registry, times) = (&operations.parts.registry, operations.parts.nodes.liveness);
     if !operations.parts.consensus.leader_is_well() {
         registry.restart_listening(operations.now());
     }

@@ -119,7 +119,7 @@ async fn ask(operations: &Operations, table: &NodeTable, due: &[ChunkView]) -> B
         async move {
             let incarnation = at.incarnation.to_vec().into();
             let request = v1::ProbeRequest { incarnation, chunks, verify: false };
-            let answer = operations.parts.nodes.probe(&at.target(), request, ASK_LIMIT).await;
+            let answer = operations.parts.nodes.control.probe(&at.target(), request, ASK_LIMIT).await;
             (at.node, answer)
         }
     };
@@ -207,7 +207,7 @@ async fn merge(
         stripe: None,
     };
     let limit = copy_limit(sealed_length) * 2 * (quarantined.len().max(1) as u32);
-    let answer = operations.parts.nodes.merge(&target.target(), request, limit).await?;
+    let answer = operations.parts.nodes.control.merge(&target.target(), request, limit).await?;
     let receipt = operations.check_receipt(table, &answer.receipt, task.0, key.realm)?;
     match receipt {
         Some(receipt)

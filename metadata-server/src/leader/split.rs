@@ -86,7 +86,7 @@ pub(super) async fn split(
     if !order.witness_has_replica {
         witnessed.sources.push(operations.source(encoder, &grant_for, key.chunk)?);
     }
-    let (nodes, limit) = (&operations.parts.nodes, 2 * copy_limit(sealed_length));
+    let (nodes, limit) = (&operations.parts.nodes.control, 2 * copy_limit(sealed_length));
     // The witness comes first: if it fails, no shard has been written in vain.
     let second = nodes
         .split(&witness.target(), v1::SplitRequest { chunk: Some(witnessed), ..request.clone() }, limit)

@@ -49,6 +49,7 @@ pub(super) async fn set_apart(
         let described = match operations
             .parts
             .nodes
+            .control
             .describe_shards(&at.target(), request, DESCRIBE_LIMIT)
             .await
         {
@@ -69,7 +70,7 @@ pub(super) async fn set_apart(
             {
                 let code = (shard.data_shards, shard.parity_shards);
                 let stray = StrayShard { code, index: shard.index, id: key.chunk, node: at.node.clone() };
-                operations.parts.strays.note(parent.key, stray);
+                operations.parts.nodes.strays.note(parent.key, stray);
                 kept.push(key);
             }
         }
@@ -167,8 +168,12 @@ impl StrayShardCheck {
         let (mut order, request) = witness_request(key, sealed_length, code, &grant_for, self.term);
         order.stripe = Some(stripe_sources(operations, table, &grant_for, &sources)?);
         let request = v1::SplitRequest { chunk: Some(order), ..request };
-        let computed =
-            operations.parts.nodes.split(&decoder.target(), request, 2 * copy_limit(sealed_length)).await?;
+        let computed = operations
+            .parts
+            .nodes
+            .control
+            .split(&decoder.target(), request, 2 * copy_limit(sealed_length))
+            .await?;
         let ids = shard_ids(code, &computed)?;
 
         let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
@@ -200,7 +205,7 @@ impl StrayShardCheck {
 
 impl Work for StrayShardCheck {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        let strays = &self.operations.parts.strays;
+        let strays = &self.operations.parts.nodes.strays;
         let mut page = strays.page(self.after, PAGE);
         self.after = page.last().filter(|_| page.len() == PAGE).map(|(key, _)| *key);
         let now = self.operations.now();

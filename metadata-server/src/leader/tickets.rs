@@ -82,10 +82,10 @@ impl Tickets {
             .collect();
         let request =
             v1::DeleteChunksRequest { incarnation: at.incarnation.to_vec().into(), tickets, term: self.term };
-        if let Some(gate) = &self.operations.parts.ticket_gate {
+        if let Some(gate) = &self.operations.parts.nodes.ticket_gate {
             wait_behind(gate, &at.node).await?;
         }
-        let answer = self.operations.parts.nodes.delete(&at.target(), request, DELETE_LIMIT).await?;
+        let answer = self.operations.parts.nodes.control.delete(&at.target(), request, DELETE_LIMIT).await?;
         let done: Vec<v1::PurgedAt> = pending
             .iter()
             .zip(answer.outcomes())

@@ -112,7 +112,7 @@ async fn ask_for_owner(
     call: &Call,
     proof: Bytes,
 ) -> Result<Option<PrincipalId>, DfsError> {
-    let _place = operations.parts.key_questions.try_acquire().map_err(|_| {
+    let _place = operations.parts.pipeline.key_questions.try_acquire().map_err(|_| {
         DfsError::new(ErrorCode::Overloaded, "this server is checking too many unknown API keys: retry later")
     })?;
     let Who::Principal(_, credential) = call.who else { return Ok(None) };

@@ -27,30 +27,29 @@ mod second_cluster;
 mod strangers;
 mod user_places;
 
-use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use dfs_proto::v1::NodeState;
+use dfs_types::limits::MAX_KEY_QUESTIONS;
 use dfs_types::{Clock, ClusterId, DfsError, Entropy, Incarnation, NodeId, Position, RequestId};
 use metadata_core::query;
 use tokio::sync::Semaphore;
 use transport::ChannelPool;
 
 use crate::audit::Audit;
+use crate::handlers::cluster::AdminParts;
+use crate::handlers::nodes::NodeParts;
+use crate::handlers::sharing::SharingParts;
+use crate::handlers::users::UserParts;
 use crate::keyring::Keyring;
-use crate::node_registry::certificates::ShownCertificates;
-use crate::node_registry::heartbeats::LivenessTimes;
 use crate::node_registry::registry::{KnownNode, NodeRegistry};
-use crate::node_registry::stray_shards::StrayShards;
-use crate::node_registry::unclaimed::UnclaimedByNode;
-use crate::node_registry::waiting::WaitingServers;
 use crate::raft::Consensus;
 use crate::workers::LocalWorkers;
 
 pub use call::{Call, Who};
 pub use methods::Method;
 pub use operation::Operation;
-pub use user_places::UserPlaces;
+use user_places::UserPlaces;
 
 /// Everything an operation needs. Cheap to clone; one per server.
 #[derive(Clone)]
@@ -58,49 +57,51 @@ pub struct Operations {
     pub(crate) parts: Arc<Parts>,
 }
 
+/// What every handler may use, and then what each area keeps for itself. The fields of an area's struct are private to its
+/// module, unless another one has a reason to see them.
 pub struct Parts {
     pub cluster: ClusterId,
     /// This member's name.
     pub name: String,
     pub consensus: Consensus,
     pub keyring: Keyring,
-    /// Leader only: what holds up the rotation of the master key. Empty if nothing does.
-    pub rotation_trouble: Mutex<String>,
     /// How long the files of a metadata server may keep a deleted key.
     pub erase_delay_ms: u64,
     pub registry: NodeRegistry,
-    pub unclaimed: UnclaimedByNode,
-    pub strays: StrayShards,
-    pub rebalancing: Rebalancing,
     pub workers: LocalWorkers,
-    /// Chunk servers that were refused just now.
-    pub waiting: WaitingServers,
-    pub certificates: ShownCertificates,
-    pub liveness: LivenessTimes,
-    pub node_heartbeat_ms: u64,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
-    /// Channels to other members.
-    pub members: ChannelPool,
-    /// The same for the calls of users. Raft and heartbeats do not wait behind them.
-    pub members_for_users: ChannelPool,
-    pub places: UserPlaces,
-    pub nodes: Arc<dyn node_control::NodeControl>,
-    pub node_keys: NodeKeyCache,
-    /// Places to ask the leader about API keys that this server does not know.
-    pub key_questions: Semaphore,
-    pub passwords: login::Passwords,
-    /// Failed logins at this server.
-    pub attempts: login::Attempts,
     /// This member's audit log.
     pub audit: Audit,
-    pub tick_notes: audit::TickNotes,
-    pub link_uses: links::UsesForTick,
-    /// Leader only: which versions gateways are publishing.
-    pub to_publish: handed_out::HandedOut,
-    pub changes_of_strangers: strangers::ChangesOfStrangers,
-    /// Tests: delete tickets wait while this file exists.
-    pub ticket_gate: Option<PathBuf>,
+
+    pub pipeline: PipelineParts,
+    pub nodes: NodeParts,
+    pub users: UserParts,
+    pub sharing: SharingParts,
+    pub admin: AdminParts,
+}
+
+pub struct PipelineParts {
+    /// Channels to other members.
+    pub(crate) members: ChannelPool,
+    /// The same for the calls of users. Raft and heartbeats do not wait behind them.
+    pub(crate) members_for_users: ChannelPool,
+    /// Permits to ask the leader about keys that this server does not know.
+    pub(crate) key_questions: Semaphore,
+    permits: UserPlaces,
+    anonymous_changes: strangers::ChangesOfStrangers,
+}
+
+impl PipelineParts {
+    pub fn new(members: ChannelPool) -> Self {
+        Self {
+            members_for_users: ChannelPool::new(members.dialer().clone()),
+            members,
+            key_questions: Semaphore::new(MAX_KEY_QUESTIONS),
+            permits: UserPlaces::default(),
+            anonymous_changes: Default::default(),
+        }
+    }
 }
 
 impl Operations {
@@ -132,8 +133,8 @@ impl Operations {
                 });
             }
         }
-        self.parts.unclaimed.forget();
-        self.parts.strays.clear();
+        self.parts.nodes.unclaimed.forget();
+        self.parts.nodes.strays.clear();
         registry.begin_leading(term, self.now(), up);
         Ok(())
     }

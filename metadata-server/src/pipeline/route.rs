@@ -122,8 +122,11 @@ impl Operations {
                         return self.recorded(call, request.method(), &noted, Err(error)).await;
                     }
                 };
-                let members =
-                    if place.is_some() { &self.parts.members_for_users } else { &self.parts.members };
+                let members = if place.is_some() {
+                    &self.parts.pipeline.members_for_users
+                } else {
+                    &self.parts.pipeline.members
+                };
                 match self.hop(call, request.method().as_str(), payload, &leader, members).await {
                     Hop::Answer(answer) => answer,
                     Hop::Lost(error) => {
@@ -285,7 +288,10 @@ impl Operations {
                 let answer = auth::answer(self, method, &id, &payload, call.deadline).await;
                 answer.map_err(|error| self.hand_over(error))
             } else if let Some(leader) = self.other_leader() {
-                match self.hop(call, method.as_str(), payload.clone(), &leader, &self.parts.members).await {
+                match self
+                    .hop(call, method.as_str(), payload.clone(), &leader, &self.parts.pipeline.members)
+                    .await
+                {
                     Hop::Answer(answer) => answer,
                     Hop::Lost(error) => Err(error),
                     Hop::NotAMember(error) => return Err(error),

@@ -154,7 +154,7 @@ impl Session {
             }
         }
         let viewer = self.viewer()?;
-        self.parts().changes_of_strangers.take(viewer, self.operations.now())?;
+        self.parts().pipeline.anonymous_changes.take(viewer, self.operations.now())?;
         if list_is_asked_for(viewer.facts()) {
             // Otherwise older members would write the file, and forget who may read it.
             bucket_access::check_level(&self.local()?)?;

@@ -46,12 +46,12 @@ impl Operations {
     /// A place for a request of so many bytes on the leader. Chunk servers need none.
     pub(crate) async fn place_for(&self, call: &Call, bytes: usize) -> Result<Option<Permit>, DfsError> {
         let amount = 1 + bytes as u64 / BYTES_PER_USER_REQUEST;
-        take(&self.parts.places.requests, call, amount).await
+        take(&self.parts.pipeline.permits.requests, call, amount).await
     }
 
     /// A place for a call that is passed on to the leader.
     pub(super) async fn place_to_pass_on(&self, call: &Call) -> Result<Option<Permit>, DfsError> {
-        take(&self.parts.places.passed_on, call, 1).await
+        take(&self.parts.pipeline.permits.passed_on, call, 1).await
     }
 }
 
@@ -86,7 +86,7 @@ impl Session {
     async fn scan_any(&self, look: Box<dyn FnOnce(&Session) -> Found + Send>) -> Result<Found, DfsError> {
         let viewer = self.viewer()?;
         let user = if viewer.has_link() { LINK_USERS } else { viewer.id() };
-        let place = self.parts().places.scans.acquire(user, 1, soon(self.deadline)).await?;
+        let place = self.parts().pipeline.permits.scans.acquire(user, 1, soon(self.deadline)).await?;
         let session = self.clone();
         let looking = tokio::task::spawn_blocking(move || {
             // The thread is busy until the end, also if the caller does not wait for it.

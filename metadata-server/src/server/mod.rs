@@ -13,16 +13,16 @@ mod router;
 mod tasks;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_types::limits::{MAX_BODY_BYTES_IN_FLIGHT, MAX_KEY_QUESTIONS, MAX_WAITING_ANSWER_BYTES};
+use dfs_types::limits::{MAX_BODY_BYTES_IN_FLIGHT, MAX_WAITING_ANSWER_BYTES};
 use dfs_types::{Clock, DfsError, Entropy, ErrorCode, OsEntropy, PrincipalId, SystemClock};
 use metadata_core::query;
 use server_kit::metrics::MetricsUpkeep;
 use server_kit::{Health, Shutdown, Workers};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use transport::{ChannelPool, Dialer, ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
@@ -33,20 +33,15 @@ use crate::audit::refusals::Refusal;
 use crate::audit::webhook::{self, Webhook};
 use crate::bootstrap;
 use crate::config::Setup;
-use crate::handlers::cluster::audit::{AuditSync, TickNotes};
+use crate::handlers::cluster::audit::AuditSync;
 use crate::handlers::cluster::needed_keys;
+use crate::handlers::nodes::NodeParts;
 use crate::handlers::nodes::balance::Rebalancing;
-use crate::handlers::nodes::grants::NodeKeyCache;
 use crate::handlers::nodes::node_control::{NodeControl, RemoteNodes};
-use crate::handlers::users::login::{Attempts, Passwords};
 use crate::keyring::Keyring;
 use crate::leader;
-use crate::node_registry::certificates::ShownCertificates;
 use crate::node_registry::registry::NodeRegistry;
-use crate::node_registry::stray_shards::StrayShards;
-use crate::node_registry::unclaimed::UnclaimedByNode;
-use crate::node_registry::waiting::WaitingServers;
-use crate::pipeline::{Operations, Parts, UserPlaces};
+use crate::pipeline::{Operations, Parts, PipelineParts};
 use crate::raft::{Consensus, RaftSettings};
 use crate::space::{self, Space};
 use crate::start_again::StartAgain;
@@ -131,41 +126,30 @@ impl Server {
         let counting = audit.clone();
         listener.on_refusal(move |from| counting.refused(Refusal::of_connection(from)));
         let nodes = doors.nodes.unwrap_or_else(|| Arc::new(RemoteNodes::new(pool.clone())));
+        let rebalancing =
+            Rebalancing::new(setup.timing.rebalance_delay_ms, setup.timing.repair_bytes_per_second);
         let operations = Operations::new(Parts {
             cluster,
             name: setup.name.to_string(),
             consensus: consensus.clone(),
             keyring,
-            rotation_trouble: Mutex::default(),
             erase_delay_ms: setup.erase_delay_ms,
             registry: NodeRegistry::default(),
-            unclaimed: UnclaimedByNode::default(),
-            strays: StrayShards::default(),
-            rebalancing: Rebalancing::new(
-                setup.timing.rebalance_delay_ms,
-                setup.timing.repair_bytes_per_second,
-            ),
             workers: LocalWorkers::new(Workers::new(shutdown.token())),
-            waiting: WaitingServers::default(),
-            certificates: ShownCertificates::default(),
-            liveness: setup.liveness,
-            node_heartbeat_ms: setup.node_heartbeat_ms,
             clock: doors.clock,
             entropy: doors.entropy,
-            members_for_users: ChannelPool::new(pool.dialer().clone()),
-            members: pool,
-            places: UserPlaces::default(),
-            nodes,
-            node_keys: NodeKeyCache::default(),
-            key_questions: Semaphore::new(MAX_KEY_QUESTIONS),
-            passwords: Passwords::default(),
-            attempts: Attempts::default(),
             audit: audit.clone(),
-            tick_notes: TickNotes::default(),
-            link_uses: Default::default(),
-            to_publish: Default::default(),
-            changes_of_strangers: Default::default(),
-            ticket_gate: setup.ticket_gate.clone(),
+            pipeline: PipelineParts::new(pool),
+            nodes: NodeParts::new(
+                nodes,
+                setup.liveness,
+                setup.node_heartbeat_ms,
+                rebalancing,
+                setup.ticket_gate.clone(),
+            ),
+            users: Default::default(),
+            sharing: Default::default(),
+            admin: Default::default(),
         });
         operations.follow_revoked_certificates();
         let health = Health::new(

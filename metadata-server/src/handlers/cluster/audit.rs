@@ -164,7 +164,7 @@ impl Operations {
         let member = self.parts.consensus.member(name).ok_or_else(|| {
             DfsError::new(ErrorCode::NodeNotFound, format!("there is no metadata server {name:?}"))
         })?;
-        self.ask(&self.parts.members_for_users, &member, method, payload, deadline).await
+        self.ask(&self.parts.pipeline.members_for_users, &member, method, payload, deadline).await
     }
 
     async fn ask<A: Message + Default>(
@@ -243,7 +243,7 @@ impl Operations {
             let details = format!("server={:?} before={}", told.member, noted.map_or(1, |end| end.next));
             self.parts.audit.raise(event("audit_changed", details, self.parts.clock.unix_millis()));
         }
-        let mut notes = self.parts.tick_notes.lock();
+        let mut notes = self.parts.admin.tick_notes.lock();
         if notes.ends.len() < MAX_AUDIT_NOTES {
             notes.ends.insert(told.member.clone(), v1::MemberAudit { since: None, ..told });
         }
@@ -252,7 +252,7 @@ impl Operations {
 
     /// What a tick shall note now. It is given again until the state has it.
     pub(crate) fn notes_for_tick(&self) -> Result<(Vec<v1::MemberAudit>, Vec<v1::KeyUse>), DfsError> {
-        let mut notes = self.parts.tick_notes.lock();
+        let mut notes = self.parts.admin.tick_notes.lock();
         let ends = std::mem::take(&mut notes.ends).into_values().collect();
         if !notes.key_uses.is_empty() {
             let view = self.parts.consensus.local_view()?;
@@ -278,7 +278,7 @@ impl Operations {
     ) -> Result<(), DfsError> {
         let network = network_of(address);
         let key = (id, network.clone());
-        let mut notes = self.parts.tick_notes.lock();
+        let mut notes = self.parts.admin.tick_notes.lock();
         let is_waiting = |notes: &Notes| {
             notes
                 .key_uses
@@ -332,7 +332,7 @@ impl Operations {
             return Ok(());
         };
         let payload = told.encode_to_vec().into();
-        let (members, until) = (&self.parts.members, Instant::now() + SECOND);
+        let (members, until) = (&self.parts.pipeline.members, Instant::now() + SECOND);
         self.ask::<v1::MemberAudit>(members, &leader, NOTE_END, payload, until).await.map(drop)
     }
 }

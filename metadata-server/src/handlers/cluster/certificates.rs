@@ -57,18 +57,18 @@ impl Operations {
         let Ok(row) = row else { return };
         let all: BTreeSet<_> =
             fingerprints(&row).filter_map(|text| Fingerprint::from_slice(text).ok()).collect();
-        self.parts.members.dialer().tls().revoke(all);
+        self.parts.pipeline.members.dialer().tls().revoke(all);
     }
 
     /// Notes that a server has shown this certificate.
     pub(crate) fn note_certificate(&self, certificate: &v1::ServerCertificate) {
-        self.parts.certificates.note(certificate, (self.now(), self.parts.clock.unix_millis()));
+        self.parts.admin.certificates.note(certificate, (self.now(), self.parts.clock.unix_millis()));
     }
 
     /// The same for this server's own certificate. It is noted again and again, so that the old one is still known
     /// after a renewal, and can be revoked.
     pub(crate) fn note_own_certificate(&self) {
-        let tls = self.parts.members.dialer().tls();
+        let tls = self.parts.pipeline.members.dialer().tls();
         if let Some((server, certificate)) = tls.identity().zip(tls.certificate()) {
             self.note_certificate(&message(&server, &certificate));
         }
@@ -91,7 +91,7 @@ impl Session {
     /// The certificates that this server and others have shown.
     fn certificates_in_use(&self) -> Vec<v1::CertificateInfo> {
         self.operations.note_own_certificate();
-        let shown = self.parts().certificates.all().into_iter().map(|shown| v1::CertificateInfo {
+        let shown = self.parts().admin.certificates.all().into_iter().map(|shown| v1::CertificateInfo {
             certificate: Some(shown.certificate),
             shown_unix_ms: shown.unix_ms,
             ..Default::default()
@@ -127,7 +127,7 @@ impl Session {
     fn member_with(&self, fingerprint: &[u8]) -> Option<String> {
         self.operations.note_own_certificate();
         let now = self.operations.now();
-        let shown = self.parts().certificates.all().into_iter();
+        let shown = self.parts().admin.certificates.all().into_iter();
         let mut shown =
             shown.filter(|shown| shown.certificate.fingerprint == fingerprint && shown.is_in_use(now));
         let server = shown.next()?.certificate.server;

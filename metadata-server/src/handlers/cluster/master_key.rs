@@ -89,7 +89,7 @@ impl Operations {
     }
 
     fn rotation_trouble(&self) -> std::sync::MutexGuard<'_, String> {
-        self.parts.rotation_trouble.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+        self.parts.admin.rotation_trouble.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }
 

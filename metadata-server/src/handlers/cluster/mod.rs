@@ -10,3 +10,16 @@ pub(crate) mod workers;
 mod master_key;
 mod member_questions;
 mod status;
+
+use std::sync::Mutex;
+
+use crate::node_registry::certificates::ShownCertificates;
+
+/// What these handlers keep in memory.
+#[derive(Default)]
+pub struct AdminParts {
+    /// Leader only: what holds up the rotation of the master key. Empty if nothing does.
+    rotation_trouble: Mutex<String>,
+    certificates: ShownCertificates,
+    tick_notes: audit::TickNotes,
+}

@@ -143,7 +143,7 @@ impl Session {
     }
 
     fn recovery_info(&self, open: &v1::RecoveryRow) -> v1::OpenRecovery {
-        let (nodes_counted, unclaimed) = self.parts().unclaimed.sum();
+        let (nodes_counted, unclaimed) = self.parts().nodes.unclaimed.sum();
         v1::OpenRecovery {
             position: open.position,
             from_position: open.from_position,
@@ -161,7 +161,7 @@ impl Session {
     ) -> Result<v1::CommitPosition, DfsError> {
         let kind = Kind::EndRecovery(v1::EndRecovery { position: request.position });
         let result = self.propose(&request.mutation, kind).await?;
-        self.parts().unclaimed.forget();
+        self.parts().nodes.unclaimed.forget();
         tracing::warn!(
             "an operator ended the recovery: from now on, chunks that no file refers to are deleted"
         );

@@ -75,7 +75,9 @@ impl Session {
                     let (request, deadline) = (v1::ReportWorkersRequest {}, Instant::now() + limit);
                     self.operations.ask_member(name, REPORT_WORKERS, request, deadline).await
                 }
-                Server::Node(at) if at.alive => self.parts().nodes.report_workers(&at.target(), limit).await,
+                Server::Node(at) if at.alive => {
+                    self.parts().nodes.control.report_workers(&at.target(), limit).await
+                }
                 Server::Node(_) => Err(DfsError::new(ErrorCode::Unavailable, "it sends no heartbeats")),
             }
         }

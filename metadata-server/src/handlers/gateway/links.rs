@@ -80,11 +80,11 @@ impl Operations {
             let is_right = equal(&password_hash(&self.pepper(view)?, &id, password), &row.password_hash);
             // Somebody who has to wait does not learn whether the password is right.
             let subjects = Subject::link(address, id);
-            self.parts.attempts.begin(&subjects, self.now())?;
+            self.parts.users.attempts.begin(&subjects, self.now())?;
             if !is_right {
                 return Ok(Err(LinkRefusal::WrongPassword));
             }
-            self.parts.attempts.succeeded(&subjects);
+            self.parts.users.attempts.succeeded(&subjects);
         }
         if query::link_is_used_up(&row) {
             return Ok(Err(LinkRefusal::UsedUp));

@@ -188,7 +188,7 @@ impl Operations {
         let question = Call::new(Who::Principal(PrincipalId::default(), id), limit);
         let row = {
             // It may be newer than this state. Anybody can invent keys, so few such questions run at once.
-            let _place = self.parts.key_questions.try_acquire().map_err(|_| {
+            let _place = self.parts.pipeline.key_questions.try_acquire().map_err(|_| {
                 DfsError::new(
                     ErrorCode::Overloaded,
                     "this server is checking too many unknown keys: retry later",

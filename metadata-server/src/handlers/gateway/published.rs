@@ -238,13 +238,13 @@ impl Operations {
             }
         }
         let Some((version, file)) = found else { return Ok(v1::ToPublish::default()) };
-        self.to_publish(view, version, file).inspect_err(|_| self.parts.to_publish.take_back(version))
+        self.to_publish(view, version, file).inspect_err(|_| self.parts.sharing.to_publish.take_back(version))
     }
 
     /// Looks for a version that no gateway has yet. It looks at a bounded part of the queue, and the next call goes on there.
     /// So those that nobody may publish now do not hold up the others.
     fn look_for_waiting(&self, view: &StateView) -> Result<Look, DfsError> {
-        let handed_out = &self.parts.to_publish;
+        let handed_out = &self.parts.sharing.to_publish;
         let (mut over, mut after) = (Vec::new(), handed_out.last());
         let mut has_begun_again = after == 0;
         for _ in 0..MOST_PAGES {

@@ -52,7 +52,7 @@ impl RebalanceRun {
 impl Operations {
     /// Reads or changes the run of this leadership. If that starts a run, its counts begin at zero.
     pub(crate) fn rebalancing<T>(&self, change: impl FnOnce(&mut RebalanceRun) -> T) -> T {
-        let (shared, term) = (&self.parts.rebalancing, self.parts.registry.term());
+        let (shared, term) = (&self.parts.nodes.rebalancing, self.parts.registry.term());
         let mut run = shared.run.lock().expect("never left half written");
         if run.term < term {
             *run = RebalanceRun::new(term, Schedule::new(shared.delay_ms));
@@ -187,7 +187,7 @@ impl Session {
             bytes_to_move: plan.bytes_to_move(),
             unplaced_bytes: plan.unplaced,
             seconds: plan
-                .seconds(|node| repair_rate(self.parts().rebalancing.bytes_per_second, node.capacity)),
+                .seconds(|node| repair_rate(self.parts().nodes.rebalancing.bytes_per_second, node.capacity)),
             deviation: plan.deviation(),
             above_threshold: plan.deviation() > START_DEVIATION,
             position: view.position().0,

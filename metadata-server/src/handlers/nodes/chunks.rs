@@ -74,7 +74,7 @@ impl Operations {
             chunks: vec![(*key).into()],
             verify: true,
         };
-        let answer = self.parts.nodes.probe(&at.target(), request, PROBE_LIMIT).await?;
+        let answer = self.parts.nodes.control.probe(&at.target(), request, PROBE_LIMIT).await?;
         let state = answer.results.first().map(v1::ProbeResult::state).unwrap_or_default();
         Ok(match state {
             v1::ProbeState::Present => Found::Present,
@@ -101,7 +101,7 @@ impl Operations {
             chunks: keys.iter().copied().map(Into::into).collect(),
             verify: false,
         };
-        let answer = self.parts.nodes.probe(&at.target(), request, PROBE_LIMIT).await?;
+        let answer = self.parts.nodes.control.probe(&at.target(), request, PROBE_LIMIT).await?;
         let said = keys.iter().zip(&answer.results);
         Ok(said.filter(|(_, said)| said.state() == v1::ProbeState::Absent).map(|(key, _)| *key).collect())
     }
@@ -134,7 +134,7 @@ impl Operations {
             epoch: view.position().0,
             chunks: keys.iter().copied().map(Into::into).collect(),
         };
-        let answer = self.parts.nodes.touch(&at.target(), request, limit).await?;
+        let answer = self.parts.nodes.control.touch(&at.target(), request, limit).await?;
         let mut answers = answer.receipts.into_iter();
         let mut touched = Vec::with_capacity(keys.len());
         for key in keys {

@@ -177,13 +177,13 @@ impl Operations {
     pub(crate) fn node_at(&self, row: v1::NodeRow) -> Result<NodeAt, DfsError> {
         let node = NodeId::new(row.node_id.as_str())?;
         let incarnation = Incarnation::from_slice(&row.incarnation)?;
-        let alive = self.parts.registry.is_alive(&node, incarnation, self.parts.liveness, self.now());
+        let alive = self.parts.registry.is_alive(&node, incarnation, self.parts.nodes.liveness, self.now());
         Ok(NodeAt { node, incarnation, row, alive })
     }
 
     /// The keys of a node's current incarnation.
     pub(crate) fn node_keys(&self, at: &NodeAt) -> Result<Arc<NodeKeys>, DfsError> {
-        let cache = &self.parts.node_keys.0;
+        let cache = &self.parts.nodes.keys.0;
         if let Some(cached) = cache.get(&at.incarnation)
             && cached.wrapped_secret == at.row.wrapped_secret
         {

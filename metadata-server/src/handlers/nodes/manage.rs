@@ -57,7 +57,7 @@ impl Session {
 
     /// Why the cluster does not take in the server that runs under this name. Empty if it does, or if none runs.
     fn waits_for(&self, node: &NodeId) -> String {
-        let server = self.parts().waiting.get(node, self.operations.now());
+        let server = self.parts().nodes.waiting.get(node, self.operations.now());
         server.map(|server| server.why).unwrap_or_default()
     }
 
@@ -69,7 +69,7 @@ impl Session {
         let nodes = query::nodes_in_cluster(&view)?;
         let mut nodes: Vec<_> = nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?;
         // A server may wait under a name that the cluster does not know.
-        for (name, server) in self.parts().waiting.all(self.operations.now()) {
+        for (name, server) in self.parts().nodes.waiting.all(self.operations.now()) {
             if !nodes.iter().any(|node| node.node_id == name.as_str()) {
                 let (node_id, address, waits_for) = (name.to_string(), server.address, server.why);
                 nodes.push(v1::NodeInfo { node_id, address, waits_for, ..Default::default() });

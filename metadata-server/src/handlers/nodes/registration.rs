@@ -89,9 +89,9 @@ impl Session {
             None => self.take_in(&node, request).await,
         };
         match &answer {
-            Ok(_) => self.parts().waiting.taken_in(&node),
+            Ok(_) => self.parts().nodes.waiting.taken_in(&node),
             Err(refused) if refused.code == ErrorCode::NodeConflict => {
-                self.parts().waiting.refused(&node, &address, &refused.message, self.operations.now());
+                self.parts().nodes.waiting.refused(&node, &address, &refused.message, self.operations.now());
             }
             Err(_) => {}
         }
@@ -148,7 +148,7 @@ impl Session {
         let id = NodeId::new(request.node_id.as_str())?;
         let found = find(&self.view().await?, &id)?;
         let conflict = |message| Err(DfsError::new(ErrorCode::NodeConflict, message));
-        let Some(waiting) = self.parts().waiting.get(&id, self.operations.now()) else {
+        let Some(waiting) = self.parts().nodes.waiting.get(&id, self.operations.now()) else {
             return conflict(format!(
                 "no server waits to take the place of node {id}: start {id} with its new, empty disk first, and run \
                  this again when `dfsctl node ls` shows that it waits"
@@ -181,11 +181,11 @@ impl Session {
         address: &str,
     ) -> Result<(), DfsError> {
         let now = self.operations.now();
-        let is_alive = self.parts().registry.is_alive(node, incarnation, self.parts().liveness, now);
+        let is_alive = self.parts().registry.is_alive(node, incarnation, self.parts().nodes.liveness, now);
         if listed == address || !is_alive || self.has_left(node, incarnation, listed).await {
             return Ok(());
         }
-        if self.parts().waiting.get(node, now).is_none() {
+        if self.parts().nodes.waiting.get(node, now).is_none() {
             tracing::warn!(%node, address, listed, "a server is refused, because its node was just heard at another address");
         }
         Err(DfsError::new(
@@ -202,19 +202,25 @@ impl Session {
     /// these alone can be a fault of the network.
     async fn has_left(&self, node: &NodeId, incarnation: Incarnation, address: &str) -> bool {
         let (parts, now) = (self.parts(), self.operations.now());
-        let times = LivenessTimes { suspect_ms: 2 * parts.node_heartbeat_ms, ..parts.liveness };
+        let times = LivenessTimes { suspect_ms: 2 * parts.nodes.heartbeat_ms, ..parts.nodes.liveness };
         if parts.registry.is_alive(node, incarnation, times, now) {
             return false;
         }
         // The new server asked already while the node was heard. So there are two, and the node may just be starting again.
         let heard = parts.registry.life(node).and_then(|life| life.heard);
-        if parts.waiting.get(node, now).zip(heard).is_some_and(|(waiting, heard)| heard >= waiting.since) {
+        if parts
+            .nodes
+            .waiting
+            .get(node, now)
+            .zip(heard)
+            .is_some_and(|(waiting, heard)| heard >= waiting.since)
+        {
             return false;
         }
         let target = NodeTarget { node: node.clone(), address: address.to_owned() };
         // The question names no chunk, so a slow disk does not delay the answer.
         let question = v1::ProbeRequest { incarnation: incarnation.to_vec().into(), ..Default::default() };
-        let answer = parts.nodes.probe(&target, question, OLD_ADDRESS_LIMIT).await;
+        let answer = parts.nodes.control.probe(&target, question, OLD_ADDRESS_LIMIT).await;
         // A conflict says that another data directory is served there now.
         answer.is_err_and(|error| matches!(error.code, ErrorCode::Unavailable | ErrorCode::NodeConflict))
     }
@@ -248,7 +254,7 @@ impl Session {
         if !request.founding_id.is_empty() && request.founding_id != founding_id {
             // The id of a founding begins with its time.
             if request.founding_id < founding_id {
-                self.parts().waiting.has_older_chunks(node, self.operations.now());
+                self.parts().nodes.waiting.has_older_chunks(node, self.operations.now());
             }
             return Err(DfsError::new(
                 ErrorCode::NodeConflict,
@@ -363,7 +369,7 @@ impl Session {
             epoch_floor: clock.epoch_floor,
             register_again: !heard,
             position: view.position().0,
-            interval_ms: self.parts().node_heartbeat_ms,
+            interval_ms: self.parts().nodes.heartbeat_ms,
             redundancy: self.parts().registry.redundancy(),
             revoked: revoked_since(&view, request.revoked_position)?,
             members: self.parts().consensus.addresses(),

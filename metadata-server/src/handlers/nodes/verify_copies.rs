@@ -37,7 +37,7 @@ impl Session {
         let probe = v1::ProbeRequest { incarnation, chunks: request.chunks, verify: true };
         let limit = self.deadline.saturating_duration_since(Instant::now()).saturating_sub(TIME_TO_ANSWER);
         // The node's failure is not the call's: that would be retried at other metadata servers.
-        let (results, why) = match self.parts().nodes.probe(&at.target(), probe, limit).await {
+        let (results, why) = match self.parts().nodes.control.probe(&at.target(), probe, limit).await {
             Ok(answer) => (answer.results, format!("node {node} is opening its index")),
             Err(error) => (Vec::new(), error.message),
         };

@@ -196,10 +196,10 @@ impl Session {
         // Strangers can do this as often as they like, so it must not cost a log entry each time.
         // A program may fetch one file in many parts. But a link that was used must not look as if it was not.
         if !request.later_part {
-            self.parts().link_uses.add(id);
+            self.parts().sharing.link_uses.add(id);
         } else if row.uses == 0 {
             let row = || query::link(&self.local().ok()?, id).ok()?;
-            self.parts().link_uses.add_first(id, || row().is_some_and(|row| row.uses == 0));
+            self.parts().sharing.link_uses.add_first(id, || row().is_some_and(|row| row.uses == 0));
         }
         self.parts().audit.link_used(LinkUse { address: self.noted.address(), maker, link: id, path });
         Ok(v1::CommitPosition { position: view.position().0 })

@@ -4,3 +4,11 @@ pub mod handed_out;
 pub mod links;
 
 pub(crate) mod published;
+
+/// What these handlers keep in memory, on the leader only.
+#[derive(Default)]
+pub struct SharingParts {
+    pub(crate) link_uses: links::UsesForTick,
+    /// Which versions gateways are publishing.
+    pub(super) to_publish: handed_out::HandedOut,
+}

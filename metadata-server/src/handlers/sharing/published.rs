@@ -148,7 +148,7 @@ impl Session {
         let row = query::publication(&view, result.publication)?;
         let row = row.ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the publication was ended again"))?;
         if row.stored_bytes == row.data_bytes {
-            self.parts().to_publish.take_back(row.version);
+            self.parts().sharing.to_publish.take_back(row.version);
         }
         info(&view, (result.publication, row), result.position)
     }

@@ -270,7 +270,8 @@ impl Session {
     /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,
     /// or it has just been heard again.
     fn is_awaited(&self, at: &NodeAt) -> bool {
-        let (registry, times, now) = (&self.parts().registry, self.parts().liveness, self.operations.now());
+        let (registry, times, now) =
+            (&self.parts().registry, self.parts().nodes.liveness, self.operations.now());
         !at.takes_chunks()
             && matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Suspect)
             && (at.alive || !registry.was_heard(&at.node, at.incarnation))

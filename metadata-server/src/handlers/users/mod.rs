@@ -5,3 +5,11 @@ pub mod login;
 pub(crate) mod api_keys;
 pub(crate) mod principals;
 pub(crate) mod s3_keys;
+
+/// What these handlers keep in memory.
+#[derive(Default)]
+pub struct UserParts {
+    passwords: login::Passwords,
+    /// Failed logins at this server, and wrong passwords of share links.
+    pub(super) attempts: login::Attempts,
+}

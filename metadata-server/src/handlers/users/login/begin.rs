@@ -34,12 +34,12 @@ impl Operations {
         let password = Zeroizing::new(std::mem::take(&mut request.password));
         origin::logs_in(&request.user);
         let subjects = Subject::login(from, &request.user);
-        self.parts.attempts.begin(&subjects, self.now())?;
+        self.parts.users.attempts.begin(&subjects, self.now())?;
         let answer = self.try_login(request, password, limit).await;
         match &answer {
-            Ok(_) => self.parts.attempts.succeeded(&subjects),
+            Ok(_) => self.parts.users.attempts.succeeded(&subjects),
             Err(error) if error.code == ErrorCode::Unauthenticated => {}
-            Err(_) => self.parts.attempts.undecided(&subjects),
+            Err(_) => self.parts.users.attempts.undecided(&subjects),
         }
         answer
     }
@@ -60,7 +60,7 @@ impl Operations {
         let row = v1::CredentialRow::decode(found)
             .map_err(|_| DfsError::new(ErrorCode::Internal, "the leader's answer does not decode"))?;
         let pepper = self.pepper(&self.parts.consensus.local_view()?)?;
-        if !self.parts.passwords.is_right(password, pepper, row.password).await? {
+        if !self.parts.users.passwords.is_right(password, pepper, row.password).await? {
             return Err(wrong());
         }
         let owner = PrincipalId::from_slice(&row.principal_id)?;

@@ -108,7 +108,8 @@ impl Session {
         let pepper = self.operations.pepper(&view)?;
         let owner = PrincipalId::from_slice(&user.principal_id)?;
         let password_id = self.shown_password(&current, owner, &view).await?;
-        let hash = self.parts().passwords.hash(password.clone(), pepper, self.operations.draw16()).await?;
+        let hash =
+            self.parts().users.passwords.hash(password.clone(), pepper, self.operations.draw16()).await?;
         let kind = Kind::SetPassword(v1::SetPassword {
             credential_id: self.id_of_mutation(&request.mutation, "password")?.to_vec().into(),
             principal_id: user.principal_id,
@@ -166,9 +167,9 @@ impl Session {
     ) -> Result<bool, DfsError> {
         let pepper = self.operations.pepper(view)?;
         let subjects = Subject::known(self.principal_id()?);
-        let attempts = &self.parts().attempts;
+        let attempts = &self.parts().users.attempts;
         attempts.begin(&subjects, self.operations.now())?;
-        let is_right = self.parts().passwords.is_right(password, pepper, hash).await;
+        let is_right = self.parts().users.passwords.is_right(password, pepper, hash).await;
         match is_right {
             Ok(true) => attempts.succeeded(&subjects),
             Ok(false) => {}
