@@ -269,10 +269,7 @@ fn authorize_file(
         decision = ask(AccessRequest::Target(with_version, called))?;
     }
     if decision.is_allowed() && found.as_ref().is_ok_and(|file| !file.current) {
-        decision = match ask(AccessRequest::Target(with_version, S3Action::GetObjectVersion))? {
-            Decision::OutOfScope(_) => decision,
-            older => older,
-        };
+        decision = ask(AccessRequest::Target(with_version, S3Action::GetObjectVersion))?;
     }
     match found {
         Ok(file) => Ok(decision.or_hidden(hidden)?.of(file)),

@@ -429,3 +429,30 @@ fn a_ticket_limits_lists_changes_and_locks() {
         );
     }
 }
+
+/// The ticket of a copy has the history of its source. That gave the older versions of its destination too, if both were in
+/// one bucket.
+#[test]
+fn a_ticket_gives_older_versions_only_of_the_key_that_has_the_history() {
+    let (mut world, ann, _, photos) = world();
+    let [a, b] = ["a", "b"].map(|key| {
+        let old = world.ok(ann, put_inline(&photos, key, b"old")).version;
+        world.ok(ann, put_inline(&photos, key, b"new"));
+        old
+    });
+    let place = |key: &str, second| v1::ScopePlace {
+        bucket: "photos".into(),
+        key: key.into(),
+        actions: Actions::NONE.with(Action::Read).with(second).bits(),
+        ..Default::default()
+    };
+    let places = vec![place("b", Action::Write), place("a", Action::History)];
+    let copy = world.viewer(ann).within(v1::Scope { places });
+    let reads = |path: &str, version| {
+        let found = query::find_by_path(&world.kv, &copy, &path.parse().unwrap(), version, Action::Read);
+        found.map(drop).map_err(|error| error.code)
+    };
+    assert_eq!(reads("/photos/a", Some(a)), Ok(()));
+    assert_eq!(reads("/photos/b", None), Ok(()));
+    assert_eq!(reads("/photos/b", Some(b)), Err(ErrorCode::PermissionDenied));
+}
