@@ -55,7 +55,7 @@ pub struct Noted {
 }
 
 impl Noted {
-    pub(crate) fn new(call: &Call, request: &dyn AnyOperation) -> Arc<Self> {
+    pub(super) fn new(call: &Call, request: &dyn AnyOperation) -> Arc<Self> {
         Arc::new(Self::of_method(call, request.method(), request.about()))
     }
 
@@ -292,7 +292,7 @@ impl Session {
         let _ = self.noted.new_file.set(row.file_id.clone());
     }
 
-    pub(crate) fn touch(&self, kind: &Kind) -> Touch {
+    pub(super) fn touch(&self, kind: &Kind) -> Touch {
         match kind {
             Kind::DeleteFile(_) => Touch::Delete,
             Kind::PutInline(put) => Touch::Write(put.file_id.clone()),
@@ -303,7 +303,7 @@ impl Session {
     }
 
     /// A command was applied, and has its record.
-    pub(crate) fn changed(&self, touch: Touch, result: &v1::CommandResult) {
+    pub(super) fn changed(&self, touch: Touch, result: &v1::CommandResult) {
         self.noted.continues();
         let rule = match touch {
             _ if result.replayed => return,

@@ -58,6 +58,6 @@ pub fn permissions_of(
     kv: &dyn KvRead,
     bucket: Authorized<BucketId>,
 ) -> Result<Vec<(PrincipalId, v1::PermissionRow)>, DfsError> {
-    let page = rows::scan::<Permissions>(kv, &bucket, None, MAX_PERMISSIONS)?;
+    let page = rows::scan::<Permissions>(kv, &*bucket, None, MAX_PERMISSIONS)?;
     Ok(page.into_iter().map(|((_, subject), row)| (subject, row)).collect())
 }

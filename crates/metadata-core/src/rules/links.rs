@@ -16,14 +16,14 @@ use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError};
 
-pub(super) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
+pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
     let (expires_ms, expires_unix_ms) = (row.expires_ms, row.expires_unix_ms);
     has_expired(&v1::CredentialRow { expires_ms, expires_unix_ms, ..Default::default() }, clock)
 }
 
 /// Whether the credential with which the link was made is gone. Somebody who has stolen a key could otherwise leave links
 /// behind, and a key is revoked to end everything that it has opened.
-pub(super) fn is_revoked(kv: &dyn KvRead, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
+pub(crate) fn is_revoked(kv: &dyn KvRead, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
     let Ok(id) = CredentialId::from_slice(&row.credential_id) else { return Ok(true) };
     // The id of a user stands for the user's first API key.
     if id.0 == owner.0 {

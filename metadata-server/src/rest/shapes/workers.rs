@@ -1,10 +1,9 @@
 //! Background workers and their pauses.
 
 use dfs_proto::v1;
+use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-use crate::rest::time::rfc3339;
 
 #[derive(Serialize, ToSchema)]
 pub struct WorkerList {
