@@ -100,6 +100,7 @@ pub struct ChunkServer {
     health: Health,
     shutdown: Shutdown,
     workers: Workers,
+    stop_workers: tokio_util::sync::DropGuard,
     serving: JoinHandle<()>,
     metrics: Option<JoinHandle<()>>,
     keeping: JoinHandle<Result<(), DfsError>>,
@@ -191,9 +192,10 @@ impl ChunkServer {
             domain: setup.domain,
             zone: setup.zone,
         };
+        let stop_workers = membership.workers.stop_on_drop();
         let workers = start_workers(membership, setup.pace);
         tracing::info!(%address, %incarnation, "serving");
-        Ok(Self { address, node, health, shutdown, workers, serving, metrics, keeping })
+        Ok(Self { address, node, health, shutdown, workers, stop_workers, serving, metrics, keeping })
     }
 
     /// The address in use, with the port the system picked.
@@ -214,7 +216,7 @@ impl ChunkServer {
     /// # Errors
     /// If the server ends because the store could not be opened.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { node, shutdown, workers, serving, metrics, keeping, .. } = self;
+        let Self { node, shutdown, workers, stop_workers, serving, metrics, keeping, .. } = self;
         if serving.await.is_err() {
             // Its panic is in the log already.
             shutdown.trigger();
@@ -224,7 +226,7 @@ impl ChunkServer {
         }
         workers.finish(Instant::now() + WORKERS_DEADLINE).await;
         let kept = keeping.await.unwrap_or_else(|_| Err(failed("keeping the store panicked: see the log")));
-        drop(workers);
+        drop((workers, stop_workers));
         // Closing may block on the disk.
         let closed = tokio::task::spawn_blocking(move || drop(node)).await;
         closed.map_err(|_| failed("closing the store panicked: see the log"))?;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use dfs_proto::v1::{WorkerInfo, WorkerReport};
 use server_kit::Workers;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// The others keep the node in the cluster, whatever the leader says.
 const PAUSABLE: [&str; 2] = ["compaction", "scrub"];
@@ -13,6 +14,7 @@ const PAUSABLE: [&str; 2] = ["compaction", "scrub"];
 #[derive(Clone)]
 pub struct NodeWorkers {
     pub all: Workers,
+    stop: CancellationToken,
     paused: Arc<Mutex<Vec<String>>>,
 }
 
@@ -21,14 +23,20 @@ impl Default for NodeWorkers {
         let paused = Arc::new(Mutex::new(Vec::<String>::new()));
         let names = Arc::clone(&paused);
         // They have a token of their own and not the shutdown's, because heartbeats go on while calls finish.
-        let all = Workers::pausable(Default::default(), move |name| {
+        let stop = CancellationToken::new();
+        let all = Workers::pausable(stop.clone(), move |name| {
             Ok(names.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|paused| paused == name))
         });
-        Self { all, paused }
+        Self { all, stop, paused }
     }
 }
 
 impl NodeWorkers {
+    /// The heartbeat worker holds a clone of this handle, so dropping the other ones would not end the workers.
+    pub fn stop_on_drop(&self) -> DropGuard {
+        self.stop.clone().drop_guard()
+    }
+
     /// Pauses these workers, and resumes the others.
     pub fn follow(&self, mut names: Vec<String>) {
         names.retain(|name| PAUSABLE.contains(&name.as_str()));
