@@ -4,7 +4,7 @@ use dfs_proto::v1::ReportWorkersRequest;
 
 use super::cluster::TestCluster;
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_follows_the_pauses_in_heartbeats_but_never_stops_those() {
     let cluster = TestCluster::start().await;
     let node = cluster.node("n1").await;
