@@ -68,15 +68,16 @@ container() { "${compose[@]}" ps -q "$1"; }
 
 # The cluster is ready when each server says that it is.
 wait_ready() {
-  local name id deadline=$((SECONDS + 180)) missing
+  local name id deadline=$((SECONDS + 180)) missing began
   while :; do
-    missing=()
+    # On a busy machine one round takes minutes, and what it saw first is out of date at its end.
+    began=$SECONDS missing=()
     for name in "${servers[@]}"; do
       id=$(container "$name")
       [ -n "$id" ] && [ "$(docker inspect -f '{{.State.Health.Status}}' "$id" 2>/dev/null)" = healthy ] || missing+=("$name")
     done
     [ ${#missing[@]} -gt 0 ] || return 0
-    if [ $SECONDS -gt $deadline ]; then
+    if [ "$began" -gt $deadline ]; then
       for name in "${missing[@]}"; do
         say "-- $name"
         docker inspect -f '{{range .State.Health.Log}}{{.Output}}{{end}}' "$(container "$name")" 2>/dev/null | tail -n 3 >&2 || true
