@@ -1,7 +1,7 @@
 //! Applies log entries: the only way in which the replicated state changes. An entry becomes a set of writes.
 //!
 //! It is pure: the same state and the same entry give the same bytes on every member. The caller, which is the
-//! state store of metadata-server, writes them as one atomic batch.
+//! state store of metadata-raft, writes them as one atomic batch.
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
