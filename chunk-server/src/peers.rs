@@ -16,7 +16,7 @@ use tonic::{Response, Status};
 use transport::{ChannelPool, Dialer, Expect, Role, Silence};
 
 /// A message of data with room for its envelope.
-pub const MAX_DATA_MESSAGE: usize = DATA_MESSAGE_BYTES + 64 * 1024;
+const MAX_DATA_MESSAGE: usize = DATA_MESSAGE_BYTES + 64 * 1024;
 
 /// Connections to each chunk server. One carries MAX_STREAMS_PER_CONNECTION streams. A stream that stalls takes a part of
 /// its connection's window, so there are a few connections side by side.
@@ -63,10 +63,13 @@ impl Peers {
         }
     }
 
-    pub fn chunk_data(&self, node: &PeerNode) -> Result<ChunkDataClient<Channel>, DfsError> {
+    pub fn channel(&self, node: &PeerNode) -> Result<Channel, DfsError> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS_PER_NODE;
-        let channel = self.to_nodes[turn].get(&node.address, &expect_node(node))?;
-        Ok(ChunkDataClient::new(channel).max_decoding_message_size(MAX_DATA_MESSAGE))
+        Ok(self.to_nodes[turn].get(&node.address, &expect_node(node))?)
+    }
+
+    pub fn chunk_data(&self, node: &PeerNode) -> Result<ChunkDataClient<Channel>, DfsError> {
+        Ok(ChunkDataClient::new(self.channel(node)?).max_decoding_message_size(MAX_DATA_MESSAGE))
     }
 
     /// Drops the shared connections to a node that took a call and never answered, so that the next call makes a new one.

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
 use dfs_proto::v1::chunk_control_server::ChunkControlServer;
-use dfs_proto::v1::chunk_data_server::ChunkDataServer;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, TLS_BATCH_BYTES};
 use dfs_types::{Clock, DfsError, ErrorCode, Incarnation, NodeId, OsEntropy, SystemClock};
 use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown, Workers};
@@ -34,18 +33,17 @@ use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::node::scrub_state::ScrubStatus;
 use crate::node::workers::NodeWorkers;
-use crate::peers::{MAX_DATA_MESSAGE, Peers};
+use crate::peers::Peers;
 use crate::store::segment::OpenReport;
 use crate::store::{ChunkStore, StoreError, StoreKind};
 use crate::telemetry;
 use crate::upkeep::{Compactor, Pace, Scrubber};
 
 mod admission;
+mod data_routes;
 mod first_message;
-mod get_route;
 mod http;
 mod keeper;
-mod message_cuts;
 mod reopening;
 mod writable;
 
@@ -277,11 +275,9 @@ fn router(
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     let control = Routes::from(axum::Router::new()).add_service(control).into_axum_router();
-    let get = get_route::route(data.clone());
-    let open = Routes::new(ChunkDataServer::new(data).max_decoding_message_size(MAX_DATA_MESSAGE))
-        .add_service(GrpcHealth::service(health.clone(), SERVICES))
+    let open = Routes::new(GrpcHealth::service(health.clone(), SERVICES))
         .into_axum_router()
-        .merge(get);
+        .merge(data_routes::routes(data));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     Ok(admission::for_anybody(open)
         .merge(admission::for_metadata_servers(control))

@@ -6,8 +6,6 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use dfs_proto::v1;
-use dfs_proto::v1::chunk_data_client::ChunkDataClient;
-use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use tonic::transport::Channel;
 use transport::{ChannelPool, Dialer, Expect, Role, Silence, Tls};
@@ -16,8 +14,6 @@ use crate::Result;
 
 /// For so long after a node failed or was late, it is asked only after the others.
 const SHUN: Duration = Duration::from_secs(10);
-/// A data message with its framing, and room for a server that sends larger ones.
-const MAX_DATA_MESSAGE: usize = 4 * DATA_MESSAGE_BYTES;
 
 pub(crate) struct Dials {
     pool: ChannelPool,
@@ -49,12 +45,6 @@ impl Dials {
 
     pub fn node_channel(&self, node: &v1::NodeAddress) -> Result<Channel> {
         Ok(self.pool.get(&node.address, &chunk_server(node)?)?)
-    }
-
-    pub fn node(&self, node: &v1::NodeAddress) -> Result<ChunkDataClient<Channel>> {
-        Ok(ChunkDataClient::new(self.node_channel(node)?)
-            .max_decoding_message_size(MAX_DATA_MESSAGE)
-            .max_encoding_message_size(MAX_DATA_MESSAGE))
     }
 
     /// Returns when a node says nothing any more. `idle` says for how long nothing has moved between it and us.

@@ -13,10 +13,14 @@ mod disk_state;
 mod erasure;
 mod errors;
 #[cfg(feature = "grpc")]
+mod frames;
+#[cfg(feature = "grpc")]
 pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
 pub mod members;
+#[cfg(feature = "grpc")]
+mod pieces;
 pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
@@ -25,6 +29,8 @@ mod scrub;
 pub mod signed;
 #[cfg(feature = "grpc")]
 pub mod status;
+#[cfg(feature = "grpc")]
+pub mod take;
 
 use prost::Message;
 

@@ -1,15 +1,24 @@
 //! Sends a chunk to a node: first the header, then the bytes when the node says that it has memory for them.
-//! Clients use this, and chunk servers that forward a chunk.
+//! Clients use this, and chunk servers that forward a chunk. The bytes are not copied (`frames.rs`).
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{Either, select};
+use futures::{Stream, StreamExt as _};
+use tonic::body::Body;
+use tonic::codec::Codec as _;
+use tonic::codegen::http::StatusCode;
 use tonic::transport::Channel;
-use tonic::{IntoStreamingRequest, Status};
+use tonic::{IntoStreamingRequest, Status, Streaming};
 
-use crate::v1::chunk_data_client::ChunkDataClient;
-use crate::v1::{PutRequest, PutResponse};
+use crate::codec::SizedCodec;
+use crate::frames::{self, Encoded};
+use crate::v1::{PutRequest, PutResponse, put_request::Part};
+
+pub const PATH: &str = "/dfs.v1.ChunkData/Put";
+/// Ample for the receipts and failures of all nodes of a chunk.
+const MAX_ANSWER_BYTES: usize = 320 * 1024;
 
 /// A server that knows `ask_first` begins to answer at once. One of release 0.1 waits for the bytes. So after
 /// this time they are sent without an answer.
@@ -21,19 +30,21 @@ pub const FIRST_ANSWER: Duration = Duration::from_millis(100);
 /// # Errors
 /// The status of the call.
 pub async fn put(
-    node: &mut ChunkDataClient<Channel>,
+    mut node: Channel,
     request: impl IntoStreamingRequest<Message = PutRequest>,
     too_late: impl Future<Output = ()>,
     send_bytes: impl Fn(),
 ) -> Result<PutResponse, Status> {
-    let answer = match select(pin!(node.put(request)), pin!(too_late)).await {
+    let call = frames::call(&mut node, PATH, request.into_streaming_request().map(body));
+    let answer = match select(pin!(call), pin!(too_late)).await {
         Either::Left((answer, _)) => answer,
         Either::Right(((), answer)) => {
             send_bytes();
             answer.await
         }
     };
-    let mut answers = answer?.into_inner();
+    let decoder = SizedCodec::<PutRequest, PutResponse>::default().decoder();
+    let mut answers = Streaming::new_response(decoder, answer?, StatusCode::OK, None, Some(MAX_ANSWER_BYTES));
     let mut result = None;
     // The answers are read to the end. Otherwise the call would be reset.
     while let Some(answer) = answers.message().await? {
@@ -44,4 +55,12 @@ pub async fn put(
         }
     }
     result.ok_or_else(|| Status::internal("the node ended the put without a result"))
+}
+
+pub(crate) fn body(messages: impl Stream<Item = PutRequest> + Send + 'static) -> Body {
+    let encoded = messages.map(|message| match message.part {
+        Some(Part::Data(data)) => Encoded::data(data),
+        _ => Encoded::whole(&message),
+    });
+    frames::request(encoded.boxed())
 }

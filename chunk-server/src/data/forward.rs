@@ -159,7 +159,7 @@ async fn put(
     mut slices: mpsc::Receiver<Bytes>,
     sealed_length: u64,
 ) -> Result<PutResponse, DfsError> {
-    let mut client = peers.chunk_data(&next.node)?;
+    let channel = peers.channel(&next.node)?;
     let header = next.header;
     let go = CancellationToken::new();
     if !header.ask_first {
@@ -181,7 +181,7 @@ async fn put(
         let mut request = tonic::Request::new(messages);
         request_id::propagate(request.metadata_mut().as_mut());
         let too_late = tokio::time::sleep(FIRST_ANSWER);
-        dfs_proto::put::put(&mut client, request, too_late, || go.cancel())
+        dfs_proto::put::put(channel, request, too_late, || go.cancel())
             .await
             .map_err(|status| from_status(&status))
     })

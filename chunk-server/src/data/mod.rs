@@ -17,15 +17,15 @@ use std::time::Duration;
 
 use admission::{ConcurrencyLimiter, FairLimiter, Permit};
 use dfs_proto::status::to_status;
-use dfs_proto::v1::chunk_data_server::ChunkData;
-use dfs_proto::v1::{GetRequest, GetResponse, PutRequest, PutResponse};
+use dfs_proto::take::PutMessages;
+use dfs_proto::v1::{GetRequest, GetResponse, PutResponse};
 use dfs_types::limits::{
     DATA_MESSAGE_BYTES, HTTP2_STREAM_WINDOW_BYTES, INGEST_BATCH_BYTES, KIB, MAX_COPIES, MAX_SEALED_BYTES, MIB,
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::Instant;
 use tonic::codegen::BoxStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Extensions, Status};
 use transport::{Role, require_peer};
 
 use crate::blocking::BlockingPool;
@@ -192,23 +192,25 @@ pub(crate) fn log_refusal(call: &str, error: &DfsError) {
     }
 }
 
-#[tonic::async_trait]
-impl ChunkData for DataPlane {
-    async fn put(
+/// The two calls of the service `ChunkData`. `extensions` are those of the request.
+impl DataPlane {
+    pub(crate) async fn answer_put(
         &self,
-        request: Request<Streaming<PutRequest>>,
-    ) -> Result<Response<BoxStream<PutResponse>>, Status> {
-        let (_, extensions, stream) = request.into_parts();
-        let answers = self.serve_put(extensions, stream).await;
-        answers.map(Response::new).map_err(|error| to_status(&error))
+        extensions: Extensions,
+        messages: PutMessages,
+    ) -> Result<BoxStream<PutResponse>, Status> {
+        self.serve_put(extensions, messages).await.map_err(|error| to_status(&error))
     }
 
-    async fn get(&self, request: Request<GetRequest>) -> Result<Response<BoxStream<GetResponse>>, Status> {
-        if request.get_ref().damaged {
-            require_peer(request.extensions(), Role::ChunkServer).map_err(|error| to_status(&error))?;
+    pub(crate) async fn answer_get(
+        &self,
+        extensions: Extensions,
+        request: GetRequest,
+    ) -> Result<BoxStream<GetResponse>, Status> {
+        if request.damaged {
+            require_peer(&extensions, Role::ChunkServer).map_err(|error| to_status(&error))?;
         }
-        let (_, extensions, request) = request.into_parts();
         let stream = self.serve_get(&extensions, request).await;
-        stream.map(|stream| Response::new(Box::pin(stream) as _)).map_err(|error| to_status(&error))
+        stream.map(|stream| Box::pin(stream) as _).map_err(|error| to_status(&error))
     }
 }

@@ -10,6 +10,7 @@ use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use chunk_format::grant::Grant;
 use dfs_proto::status::{from_status, to_status};
+use dfs_proto::take::PutMessages;
 use dfs_proto::v1::{PutHeader, PutRequest, PutResponse, put_request::Part};
 use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
@@ -18,7 +19,7 @@ use futures::stream::BoxStream;
 use server_kit::request_id;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tonic::{Extensions, Status, Streaming};
+use tonic::{Extensions, Status};
 use tracing::Instrument;
 
 use super::forward::{Forward, Forwarded};
@@ -36,7 +37,7 @@ impl DataPlane {
     pub(super) async fn serve_put(
         &self,
         extensions: Extensions,
-        stream: Streaming<PutRequest>,
+        stream: PutMessages,
     ) -> Result<BoxStream<'static, Result<PutResponse, Status>>, DfsError> {
         let mut stream = Messages { stream, early: None };
         let order = PutOrder::parse(stream.header().await?, &self.node.id)?;
@@ -244,9 +245,9 @@ pub(super) async fn unless_crowded<T>(
 
 /// What the caller sends.
 pub(super) struct Messages {
-    stream: Streaming<PutRequest>,
-    /// A message that came before it was wanted.
-    early: Option<PutRequest>,
+    stream: PutMessages,
+    /// What came before it was wanted: a message, the end, or an error.
+    early: Option<Result<Option<PutRequest>, Status>>,
 }
 
 impl Messages {
@@ -263,10 +264,10 @@ impl Messages {
     /// it will see that.
     async fn bytes_came(&mut self) {
         if self.early.is_none() {
-            match self.stream.message().await {
-                Ok(Some(message)) => self.early = Some(message),
-                Ok(None) | Err(_) => std::future::pending().await,
-            }
+            self.early = Some(self.stream.message().await);
+        }
+        if !matches!(self.early, Some(Ok(Some(_)))) {
+            std::future::pending().await
         }
     }
 
@@ -274,18 +275,18 @@ impl Messages {
         match self.next().await? {
             None => Ok(None),
             // With empty messages a stream could go on for ever without a byte.
-            Some(Part::Data(slice)) if (1..=DATA_MESSAGE_BYTES).contains(&slice.len()) => Ok(Some(slice)),
-            Some(Part::Data(slice)) => Err(DfsError::new(
+            Some(Part::Data(slice)) if slice.is_empty() => Err(DfsError::new(
                 ErrorCode::InvalidArgument,
-                format!("a message has {} bytes of data, 1 to {DATA_MESSAGE_BYTES} are allowed", slice.len()),
+                format!("a message has 0 bytes of data, 1 to {DATA_MESSAGE_BYTES} are allowed"),
             )),
+            Some(Part::Data(slice)) => Ok(Some(slice)),
             Some(Part::Header(_)) => Err(DfsError::new(ErrorCode::InvalidArgument, "a put has one header")),
         }
     }
 
     async fn next(&mut self) -> Result<Option<Part>, DfsError> {
         let message = match self.early.take() {
-            Some(message) => Ok(Some(message)),
+            Some(message) => message,
             None => {
                 let waited = async { Ok(self.stream.message().await) };
                 within(IDLE, "the next message of the put", waited).await?

@@ -16,9 +16,6 @@ use transport::{Caller, Role, require_peer};
 use super::first_message::FirstMessages;
 use crate::node::refusals::Refusals;
 
-/// The one call that sends more than one message.
-const PUT: &str = "/dfs.v1.ChunkData/Put";
-
 /// Routes for metadata servers alone.
 pub(super) fn for_metadata_servers(routes: Router) -> Router {
     routes.layer(from_fn(async |request: Request, next: Next| {
@@ -35,7 +32,8 @@ pub(super) fn for_anybody(routes: Router) -> Router {
 }
 
 async fn first_message(State(messages): State<FirstMessages>, request: Request, next: Next) -> Response {
-    let more = request.uri().path() == PUT;
+    // The one call that sends more than one message.
+    let more = request.uri().path() == dfs_proto::put::PATH;
     let user = Caller::of(request.extensions()).user();
     match messages.read(request, more, user).await {
         Ok(request) => next.run(request).await,

@@ -19,7 +19,6 @@ use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use futures::StreamExt as _;
 use transport::BodyLimits;
 
-use super::message_cuts::cut;
 use crate::peers::within;
 
 /// The first message of a put or get, which holds its grant.
@@ -73,7 +72,7 @@ impl FirstMessages {
         let limit = Duration::from_millis(BODY_DEADLINE_MS);
         let mut first = within(limit, "the first message", self.first(&mut body)).await?;
         let body = if more {
-            Body::from_stream(cut(futures::stream::iter([Ok(first)]).chain(body)))
+            Body::from_stream(futures::stream::iter([Ok(first)]).chain(body))
         } else {
             if let Some(length) = length(&first)? {
                 first.truncate(length);

@@ -260,7 +260,8 @@ impl TestCluster {
         node: &TestNode,
         messages: impl Stream<Item = PutRequest> + Send + 'static,
     ) -> Result<PutResponse, DfsError> {
-        let answer = dfs_proto::put::put(&mut self.data(node), messages, std::future::pending(), || {}).await;
+        let channel = self.channel(self.client_tls(), node);
+        let answer = dfs_proto::put::put(channel, messages, std::future::pending(), || {}).await;
         answer.map_err(|status| from_status(&status))
     }
 

@@ -62,7 +62,7 @@ pub(crate) async fn send(
         return Err(SendError::Node(DfsError::new(ErrorCode::NotEnoughNodes, "the plan names no node")));
     };
     let address = first.node.clone().unwrap_or_default();
-    let mut node = client.inner.dials.node(&address).map_err(SendError::Node)?;
+    let node = client.inner.dials.node_channel(&address).map_err(SendError::Node)?;
     let request_id = hex(&OsEntropy.array::<16>());
     let header = v1::PutHeader {
         realm_id: parcel.realm.clone(),
@@ -96,7 +96,7 @@ pub(crate) async fn send(
 
     let stall = LEAST_STALL.max(STALL * parcel.nodes.len() as u32);
     let answer = tokio::select! {
-        answer = put(&mut node, request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
+        answer = put(node, request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
         () = late(&meter, total, stall, stall) => None,
         () = client.inner.dials.silent(&address, || meter.idle()) => None,
         error = deadline.overrun(|| meter.moving()) => {
