@@ -22,6 +22,11 @@ impl ByteBudget {
         Arc::clone(&self.permits).try_acquire_many_owned(self.share(bytes)).ok()
     }
 
+    /// Whether more than half is free now.
+    pub fn is_mostly_free(&self) -> bool {
+        self.permits.available_permits() > self.total as usize / 2
+    }
+
     /// Gives back what such a permit has beyond these bytes.
     pub fn keep(&self, permit: &mut OwnedSemaphorePermit, bytes: u64) {
         let spare = permit.num_permits().saturating_sub(self.share(bytes) as usize);

@@ -5,6 +5,9 @@
 //! what it has as a shorter chunk. So nobody waits for memory that another one holds. A slow client gives shared memory back
 //! after [`HOLD`], in the same way.
 //!
+//! Each step copies what came before. So a body of known length gets all that its chunk needs in the first step, while most of
+//! the shared memory is free. Bodies that announce much and send little get no more than half of it in this way.
+//!
 //! The number of chunks is limited. A body that has sent too many short ones waits for the memory of a whole chunk, and
 //! holds none meanwhile.
 //!
@@ -30,7 +33,7 @@ use crate::telemetry;
 
 /// The sizes that the buffer of a chunk has, one after the other.
 const STEPS: [u64; 5] = [GATEWAY_FREE_BYTES, 64 * KIB, 256 * KIB, MIB, CHUNK_BYTES_FIRST];
-const LAST: usize = STEPS.len() - 1;
+const WHOLE: u64 = STEPS[STEPS.len() - 1];
 /// A body whose chunk is not full after this time sends it as it is.
 const HOLD: Duration = Duration::from_secs(10);
 /// The same for a body that may send no more short chunks. It is ended then.
@@ -140,30 +143,30 @@ impl Cutter {
     /// [`Fault::TooSlow`], [`Fault::TooLarge`], `overloaded`, or what keeps the body from being read.
     pub async fn next(&mut self) -> Result<Chunk, Fault> {
         let hold = if self.short_chunks > 0 { HOLD } else { HOLD_WHOLE };
-        let whole = if self.expects_whole() { self.shared.try_take(STEPS[LAST]) } else { None };
-        let (mut step, permit) = match whole {
-            Some(permit) => (LAST, permit),
+        let whole = if self.expects_whole() { self.shared.try_take(WHOLE) } else { None };
+        let (mut capacity, permit) = match whole {
+            Some(permit) => (WHOLE, permit),
             // This waits only while the last short chunk of the same body is on its way.
-            None => (0, self.own.take(STEPS[0]).await),
+            None => (STEPS[0], self.own.take(STEPS[0]).await),
         };
-        let mut until = (step > 0).then(|| Instant::now() + hold);
-        let mut chunk = Chunk { bytes: Writer::buffer(STEPS[step]), permit };
-        while self.fill(&mut chunk.bytes, STEPS[step], until).await? && step < LAST {
-            let Some((larger, permit)) = self.more_memory(step).await? else { break };
-            let mut bytes = Writer::buffer(STEPS[larger]);
+        let mut until = (capacity == WHOLE).then(|| Instant::now() + hold);
+        let mut chunk = Chunk { bytes: Writer::buffer(capacity), permit };
+        while self.fill(&mut chunk.bytes, capacity, until).await? && capacity < WHOLE {
+            let Some((larger, permit)) = self.more_memory(capacity).await? else { break };
+            let mut bytes = Writer::buffer(larger);
             bytes.extend_from_slice(&chunk.bytes);
             chunk = Chunk { bytes, permit };
-            step = larger;
+            capacity = larger;
             until = until.or_else(|| Some(Instant::now() + hold));
         }
         self.hash(&chunk.bytes);
         self.hashed = 0;
         self.size += chunk.bytes.len() as u64;
-        self.is_fast = chunk.bytes.len() as u64 == STEPS[LAST];
+        self.is_fast = chunk.bytes.len() as u64 == WHOLE;
         if self.size > MAX_BODY_BYTES {
             return Err(Fault::TooLarge(MAX_BODY_BYTES));
         }
-        if !self.ended && (chunk.bytes.len() as u64) < STEPS[LAST] {
+        if !self.ended && (chunk.bytes.len() as u64) < WHOLE {
             self.short_chunks = self.short_chunks.checked_sub(1).ok_or_else(too_slow)?;
             telemetry::short_chunk();
         }
@@ -174,16 +177,26 @@ impl Cutter {
     /// growing would copy what came before.
     fn expects_whole(&self) -> bool {
         let length = self.incoming.length();
-        self.is_fast && length.is_none_or(|length| length.saturating_sub(self.size) >= STEPS[LAST])
+        self.is_fast && length.is_none_or(|length| length.saturating_sub(self.size) >= WHOLE)
     }
 
-    /// Memory for a larger buffer, and the step that it allows. None if there is none now.
-    async fn more_memory(&mut self, step: usize) -> Result<Option<(usize, OwnedSemaphorePermit)>, Fault> {
+    /// The size of the buffer that follows a full one of `capacity`.
+    fn larger(&self, capacity: u64) -> u64 {
+        let step = STEPS.into_iter().find(|step| *step > capacity).unwrap_or(WHOLE);
+        let Some(length) = self.incoming.length() else { return step };
+        // With one byte more the buffer never gets full, and the end of the body is seen without another step.
+        let enough = (length.saturating_sub(self.size).max(capacity) + 1).min(WHOLE);
+        if self.shared.is_mostly_free() { enough } else { enough.min(step) }
+    }
+
+    /// The size of a larger buffer, and the memory for it. None if there is none now.
+    async fn more_memory(&mut self, capacity: u64) -> Result<Option<(u64, OwnedSemaphorePermit)>, Fault> {
         if self.short_chunks > 0 {
-            return Ok(self.shared.try_take(STEPS[step + 1]).map(|permit| (step + 1, permit)));
+            let larger = self.larger(capacity);
+            return Ok(self.shared.try_take(larger).map(|permit| (larger, permit)));
         }
-        match timeout(STALL, self.shared.take(STEPS[LAST])).await {
-            Ok(permit) => Ok(Some((LAST, permit))),
+        match timeout(STALL, self.shared.take(WHOLE)).await {
+            Ok(permit) => Ok(Some((WHOLE, permit))),
             Err(_) => {
                 telemetry::refused("memory");
                 let message = "this gateway receives too much at once: retry later";
@@ -252,6 +265,7 @@ fn too_slow() -> Fault {
 mod tests {
     use super::*;
     use axum::body::Body;
+    use futures::{FutureExt as _, StreamExt as _};
     use http::HeaderMap;
     use std::convert::Infallible;
 
@@ -265,6 +279,14 @@ mod tests {
             Some((Ok::<_, Infallible>(Bytes::from(vec![7; length])), left))
         });
         Incoming::plain(&HeaderMap::new(), Body::from_stream(stream)).unwrap()
+    }
+
+    /// A body that announces `length` bytes and sends `sent` of them. If these are fewer, it then waits for ever.
+    fn announced(length: usize, sent: usize) -> Incoming {
+        let headers = HeaderMap::from_iter([(http::header::CONTENT_LENGTH, length.into())]);
+        let begun = futures::stream::iter([Ok::<_, Infallible>(Bytes::from(vec![7; sent]))]);
+        let rest = futures::stream::pending().take(usize::from(sent < length));
+        Incoming::plain(&headers, Body::from_stream(begun.chain(rest))).unwrap()
     }
 
     fn cutter(shared: &Memory, incoming: Incoming, short_chunks: u32) -> Cutter {
@@ -291,6 +313,32 @@ mod tests {
         let mut slow = cutter(&shared, body(9, 40 * K, Duration::from_secs(4)), 9);
         let (begun, chunk) = (Instant::now(), slow.next().await.unwrap());
         assert_eq!((chunk.bytes.len() / K, begun.elapsed().as_secs()), (160, 16));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_body_of_known_length_takes_only_the_memory_that_it_needs() {
+        let shared = Memory::new(16 * MIB);
+        for kib in [32, 64, 100, 1024, 4095] {
+            let mut cutter = cutter(&shared, announced(kib * K, kib * K), 9);
+            let chunk = cutter.next().await.unwrap();
+            assert_eq!((chunk.bytes.len(), chunk.permit.num_permits()), (kib * K, kib + 1));
+            assert!(cutter.has_ended());
+        }
+        let long = announced(9 * K * K, 9 * K * K);
+        assert_eq!(lengths(cutter(&shared, long, 0)).await.unwrap(), [4096, 4096, 1024]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bodies_that_announce_much_and_send_little_leave_memory_for_others() {
+        for (sent, free_kib) in [(K, 16 * 1024), (40 * K, 8 * 1024 - 6 * 64)] {
+            let shared = Memory::new(16 * MIB);
+            let mut cutters: Vec<_> =
+                (0..8).map(|_| cutter(&shared, announced(9 * K * K, sent), 9)).collect();
+            let mut waiting: Vec<_> = cutters.iter_mut().map(|cutter| Box::pin(cutter.next())).collect();
+            assert!(waiting.iter_mut().all(|next| next.now_or_never().is_none()));
+            let free = shared.try_take(free_kib * KIB);
+            assert!(free.is_some() && shared.try_take(1).is_none(), "{sent} bytes were sent");
+        }
     }
 
     #[tokio::test(start_paused = true)]
