@@ -124,6 +124,23 @@ impl Writer {
         self.send(plain, None, permit).await
     }
 
+    /// [`push`](Self::push) for a caller that has computed the BLAKE3 hash of `plain` while it filled the buffer.
+    ///
+    /// `hash` must be that of exactly these bytes. The chunk's key follows from it, so two different chunks with one hash are
+    /// encrypted with the same key and nonces, which discloses both. Only builds with debug assertions check it.
+    ///
+    /// # Errors
+    /// As [`push`](Self::push).
+    pub async fn push_hashed(
+        &mut self,
+        plain: BytesMut,
+        hash: [u8; 32],
+        permit: OwnedSemaphorePermit,
+    ) -> Result<()> {
+        debug_assert!(hash == plain_hash(&plain), "the hash is not that of the chunk");
+        self.send(plain, Some(hash), permit).await
+    }
+
     /// The same for a chunk whose hash may be known already. This and [`finish`](Self::finish) are boxed, so that they are
     /// compiled here, and not again in each program that uses this library.
     fn send(

@@ -11,7 +11,8 @@
 //! The number of chunks is limited. A body that has sent too many short ones waits for the memory of a whole chunk, and
 //! holds none meanwhile.
 //!
-//! Content is hashed piece by piece as it comes in, while it is in the processor's cache.
+//! Content is hashed piece by piece as it comes in, while it is in the processor's cache. That includes the hash of each chunk,
+//! from which its key follows.
 
 use std::time::Duration;
 
@@ -64,7 +65,10 @@ const _: () = assert!(
 
 /// A piece of the body, with the memory that it takes.
 pub struct Chunk {
+    /// Must stay as they are until they are sealed, because the key follows from `hash`.
     pub bytes: BytesMut,
+    /// BLAKE3 of `bytes`.
+    pub hash: [u8; 32],
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -127,6 +131,13 @@ impl Cutter {
         })
     }
 
+    /// For a part, whose content hash only serves as its ETag: does not compute it if the ETag is sure to be the MD5 hash.
+    pub fn skip_content_hash(&mut self, claims: &Claims) {
+        if claims.customer_key.is_none() && self.incoming.length().unwrap_or(u64::MAX) <= self.md5_bytes {
+            self.digests.forget_content();
+        }
+    }
+
     /// Whether the last chunk was the last of all.
     pub fn has_ended(&self) -> bool {
         self.ended
@@ -144,22 +155,23 @@ impl Cutter {
     pub async fn next(&mut self) -> Result<Chunk, Fault> {
         let hold = if self.short_chunks > 0 { HOLD } else { HOLD_WHOLE };
         let whole = if self.expects_whole() { self.shared.try_take(WHOLE) } else { None };
-        let (mut capacity, permit) = match whole {
+        let (mut capacity, mut permit) = match whole {
             Some(permit) => (WHOLE, permit),
             // This waits only while the last short chunk of the same body is on its way.
             None => (STEPS[0], self.own.take(STEPS[0]).await),
         };
         let mut until = (capacity == WHOLE).then(|| Instant::now() + hold);
-        let mut chunk = Chunk { bytes: Writer::buffer(capacity), permit };
-        while self.fill(&mut chunk.bytes, capacity, until).await? && capacity < WHOLE {
-            let Some((larger, permit)) = self.more_memory(capacity).await? else { break };
-            let mut bytes = Writer::buffer(larger);
-            bytes.extend_from_slice(&chunk.bytes);
-            chunk = Chunk { bytes, permit };
-            capacity = larger;
+        let mut bytes = Writer::buffer(capacity);
+        while self.fill(&mut bytes, capacity, until).await? && capacity < WHOLE {
+            let Some(more) = self.more_memory(capacity).await? else { break };
+            let mut larger = Writer::buffer(more.0);
+            larger.extend_from_slice(&bytes);
+            bytes = larger;
+            (capacity, permit) = more;
             until = until.or_else(|| Some(Instant::now() + hold));
         }
-        self.hash(&chunk.bytes);
+        self.hash(&bytes);
+        let chunk = Chunk { bytes, hash: self.digests.end_chunk(), permit };
         self.hashed = 0;
         self.size += chunk.bytes.len() as u64;
         self.is_fast = chunk.bytes.len() as u64 == WHOLE;
@@ -357,10 +369,28 @@ mod tests {
             let (shared, claims) = (Memory::new(memory), Claims::default());
             let mut cutter = Cutter::new(&shared, incoming, &claims, SHORT_CHUNKS, md5_bytes).unwrap();
             while !cutter.has_ended() {
-                cutter.next().await.unwrap();
+                let chunk = cutter.next().await.unwrap();
+                assert_eq!(chunk.hash, *blake3::hash(&chunk.bytes).as_bytes(), "{memory} {piece}");
             }
             let expected = Found { md5: whole.md5.filter(|_| size <= md5_bytes), ..whole.clone() };
             assert_eq!(cutter.finish(&claims).unwrap(), expected, "{memory} {piece}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_part_has_a_content_hash_unless_it_is_sure_of_its_md5() {
+        let (shared, claims) = (Memory::new(MIB), Claims::default());
+        for (incoming, md5_bytes, expected) in [
+            (announced(K, K), KIB, (true, false)),
+            (announced(K, K), KIB - 1, (false, true)),
+            (body(1, K, Duration::ZERO), KIB, (true, true)),
+            (body(1, K, Duration::ZERO), KIB - 1, (false, true)),
+        ] {
+            let mut cutter = Cutter::new(&shared, incoming, &claims, 9, md5_bytes).unwrap();
+            cutter.skip_content_hash(&claims);
+            assert_eq!(cutter.next().await.unwrap().hash, *blake3::hash(&[7; K]).as_bytes());
+            let found = cutter.finish(&claims).unwrap();
+            assert_eq!((found.md5.is_some(), found.content.is_some()), expected, "{md5_bytes}");
         }
     }
 

@@ -18,9 +18,20 @@ pub struct Wanted {
 
 /// All hashes of one body.
 pub struct Digests {
-    content: blake3::Hasher,
+    /// Of the bytes since the last chunk ended.
+    chunk: blake3::Hasher,
+    content: Content,
     md5: Option<Md5>,
     checksum: Option<(Kind, Running)>,
+}
+
+/// How the hash of all content is computed.
+enum Content {
+    /// No chunk has ended yet, so one pass gives both hashes.
+    AsChunk,
+    /// Later chunks need a pass of their own, because BLAKE3 mixes the offset into each block.
+    Apart(Box<blake3::Hasher>),
+    Forgotten,
 }
 
 enum Running {
@@ -32,8 +43,8 @@ enum Running {
 /// What was computed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Found {
-    /// BLAKE3, which the cluster keeps with the version.
-    pub content: [u8; 32],
+    /// BLAKE3, which the cluster keeps with the version. None only after [`Digests::forget_content`].
+    pub content: Option<[u8; 32]>,
     pub md5: Option<[u8; 16]>,
     pub checksum: Option<Checksum>,
 }
@@ -50,7 +61,12 @@ impl Digests {
             Kind::Unspecified => None,
         };
         let checksum = wanted.checksum.and_then(|kind| Some((kind, running(kind)?)));
-        Self { content: blake3::Hasher::new(), md5: wanted.md5.then(Md5::new), checksum }
+        Self {
+            chunk: blake3::Hasher::new(),
+            content: Content::AsChunk,
+            md5: wanted.md5.then(Md5::new),
+            checksum,
+        }
     }
 
     pub fn update(&mut self, bytes: &[u8]) {
@@ -58,7 +74,10 @@ impl Digests {
     }
 
     fn update_piece(&mut self, bytes: &[u8]) {
-        self.content.update(bytes);
+        self.chunk.update(bytes);
+        if let Content::Apart(content) = &mut self.content {
+            content.update(bytes);
+        }
         if let Some(md5) = &mut self.md5 {
             md5.update(bytes);
         }
@@ -67,6 +86,21 @@ impl Digests {
             Some((_, Running::Sha(sha))) => sha.update(bytes),
             None => {}
         }
+    }
+
+    /// The BLAKE3 hash of the bytes since the last call.
+    pub fn end_chunk(&mut self) -> [u8; 32] {
+        let chunk = std::mem::take(&mut self.chunk);
+        let hash = chunk.finalize().into();
+        if matches!(self.content, Content::AsChunk) {
+            self.content = Content::Apart(Box::new(chunk));
+        }
+        hash
+    }
+
+    /// Stops computing the BLAKE3 hash of all content. Chunks still get theirs.
+    pub fn forget_content(&mut self) {
+        self.content = Content::Forgotten;
     }
 
     /// Stops computing the MD5 hash, which takes more time than everything else.
@@ -82,11 +116,12 @@ impl Digests {
             };
             Checksum { kind: kind.into(), value: value.into() }
         });
-        Found {
-            content: *self.content.finalize().as_bytes(),
-            md5: self.md5.map(|md5| md5.finalize().into()),
-            checksum,
-        }
+        let content = match self.content {
+            Content::AsChunk => Some(self.chunk.finalize().into()),
+            Content::Apart(content) => Some(content.finalize().into()),
+            Content::Forgotten => None,
+        };
+        Found { content, md5: self.md5.map(|md5| md5.finalize().into()), checksum }
     }
 }
 
@@ -111,7 +146,7 @@ mod tests {
             let found = digests.finish();
             assert_eq!(hex(&found.checksum.unwrap().value), value, "{kind:?}");
             assert_eq!(hex(&found.md5.unwrap()), "25f9e794323b453885f5181f1b624d0b");
-            assert_eq!(found.content, *blake3::hash(b"123456789").as_bytes());
+            assert_eq!(found.content, Some(*blake3::hash(b"123456789").as_bytes()));
         }
     }
 }

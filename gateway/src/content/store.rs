@@ -64,7 +64,7 @@ pub async fn put(
     pour(&mut body, first, claims, &mut writer).await?;
     let size = body.size();
     let found = finish(body, claims)?;
-    let done = writer.commit_in_full(Some(found.content), &describe(&found, options)).await?;
+    let done = writer.commit_in_full(found.content, &describe(&found, options)).await?;
     Ok(stored(size, found, done))
 }
 
@@ -98,6 +98,7 @@ pub async fn put_part(
     let length = incoming.length().unwrap_or(0);
     let md5_bytes = gateway.behaviour.md5_bytes;
     let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS_OF_PART, md5_bytes)?;
+    body.skip_content_hash(claims);
     let (client, path) = (client.clone(), path.to_owned());
     let mut writer = begun(async move { client.write_part(&path, part.upload, length).await }).await?;
     let first = body.next().await?;
@@ -138,7 +139,7 @@ async fn pour(body: &mut Cutter, first: Chunk, claims: &Claims, writer: &mut Wri
     let mut chunk = first;
     loop {
         if !chunk.bytes.is_empty() {
-            writer.push(chunk.bytes, chunk.permit).await?;
+            writer.push_hashed(chunk.bytes, chunk.hash, chunk.permit).await?;
         }
         if body.has_ended() {
             return Ok(());
@@ -151,7 +152,7 @@ async fn pour(body: &mut Cutter, first: Chunk, claims: &Claims, writer: &mut Wri
 fn finish(body: Cutter, claims: &Claims) -> Result<Found, Fault> {
     let found = body.finish(claims)?;
     Ok(match &claims.customer_key {
-        Some(key) => Found { content: key.blinded(&found.content), md5: None, ..found },
+        Some(key) => Found { content: found.content.map(|hash| key.blinded(&hash)), md5: None, ..found },
         None => found,
     })
 }
@@ -180,6 +181,9 @@ fn stored(size: u64, found: Found, done: CommitUploadResponse) -> Stored {
 fn etag(found: &Found) -> EntityTag {
     match found.md5 {
         Some(md5) => EntityTag { digest: md5.to_vec().into(), parts: 0 },
-        None => EntityTag { digest: found.content[..16].to_vec().into(), parts: 1 },
+        None => {
+            let content = found.content.expect("a body without an MD5 hash has a content hash");
+            EntityTag { digest: content[..16].to_vec().into(), parts: 1 }
+        }
     }
 }
