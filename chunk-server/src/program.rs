@@ -55,12 +55,14 @@ fn open_flat(settings: &Settings) -> OpenStore {
 
 fn open_segments(settings: &Settings) -> OpenStore {
     let (capacity, segment_bytes) = (settings.capacity, settings.segment_bytes);
+    let direct_writes = settings.direct_writes.unwrap_or_default();
     Arc::new(move |path, incarnation| {
         let mut store = StoreSettings::new(incarnation);
         if let Some(bytes) = segment_bytes {
             store = store.with_segment_bytes(bytes);
         }
         store.capacity_bytes = capacity.unwrap_or(0);
+        store.direct_writes = direct_writes;
         let (store, report) = SegmentStore::open_directory(path, Arc::new(OsEntropy), store)?;
         tracing::info!(
             store = StoreKind::Segment.as_str(),
@@ -69,6 +71,7 @@ fn open_segments(settings: &Settings) -> OpenStore {
             rebuilt = report.rebuilt,
             recovered = report.recovered,
             voided = report.voided,
+            direct_writes,
             "store open"
         );
         Ok(Opened { store: Arc::new(store), report })

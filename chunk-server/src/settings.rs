@@ -78,6 +78,11 @@ pub struct Settings {
     /// Length of a segment file in bytes, 4 MiB to 64 GiB [default: 1 GiB]
     #[arg(long)]
     pub segment_bytes: Option<u64>,
+    /// Write chunks of 1 MiB or more past the page cache (O_DIRECT); their first read then comes from the disk. A flat
+    /// store ignores it [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    pub direct_writes: Option<bool>,
     /// IP:PORT for /metrics in plain HTTP, without a credential [default: none]
     #[arg(long)]
     pub metrics_listen: Option<String>,
@@ -129,6 +134,7 @@ impl Default for Settings {
             metadata: Vec::new(),
             capacity: Some(0),
             segment_bytes: Some(GIB),
+            direct_writes: Some(false),
             metrics_listen: None,
             strangers_per_address: Some(STRANGERS_PER_ADDRESS),
             log_level: Some("info".to_owned()),
@@ -332,6 +338,21 @@ mod tests {
             let arguments = line.split_whitespace().map(Into::into);
             let settings = server_kit::config::load_from::<Settings, Settings>(arguments, &environment);
             assert_eq!(settings.unwrap().format_empty, expected, "{in_file:?} {variable:?} {flag:?}");
+        }
+    }
+
+    #[test]
+    fn direct_writes_are_off_unless_a_variable_or_flag_asks() {
+        for (variable, flag, expected) in [
+            ("", "", false),
+            ("true", "", true),
+            ("", "--direct-writes", true),
+            ("1", "--direct-writes=false", false),
+        ] {
+            let environment = |name: &str| (name == "DFS_DIRECT_WRITES").then(|| variable.into());
+            let arguments = ["chunk-server"].into_iter().chain(flag.split_whitespace()).map(Into::into);
+            let settings = server_kit::config::load_from::<Settings, Settings>(arguments, &environment);
+            assert_eq!(settings.unwrap().direct_writes, Some(expected), "{variable:?} {flag:?}");
         }
     }
 

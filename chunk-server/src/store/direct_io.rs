@@ -1,5 +1,5 @@
-//! Reads that bypass the page cache (`O_DIRECT`). A check that reads from the cache says nothing about the disk, and one
-//! that reads through it evicts what users need.
+//! Reads and writes that bypass the page cache (`O_DIRECT`). A check that reads from the cache says nothing about the disk, and
+//! one that reads through it evicts what users need. `segment/direct.rs` says what is written like this.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -8,26 +8,51 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 
 use rustix::fs::OFlags;
 
-/// Offset, length and memory of a direct read must be multiples of the device's logical block size.
-const ALIGNMENT: usize = 4096;
+/// Offset, length and memory of a direct read or write must be multiples of the device's logical block size.
+pub(super) const ALIGNMENT: usize = 4096;
+
+/// Memory that begins at a multiple of [`ALIGNMENT`].
+#[derive(Default)]
+pub(super) struct AlignedBuffer {
+    memory: Vec<u8>,
+    padding: usize,
+}
+
+impl AlignedBuffer {
+    pub fn new(length: usize) -> Self {
+        let mut memory = vec![0u8; length + ALIGNMENT];
+        let padding = memory.as_ptr().addr().wrapping_neg() % ALIGNMENT;
+        memory.truncate(padding + length);
+        Self { memory, padding }
+    }
+
+    pub fn bytes_mut(&mut self) -> &mut [u8] {
+        &mut self.memory[self.padding..]
+    }
+}
+
+/// A second descriptor of the file, for direct I/O.
+///
+/// # Errors
+/// `Unsupported` if there is none, whatever the reason.
+pub(super) fn reopen(file: &File, access: &mut OpenOptions) -> io::Result<File> {
+    // Duplicates of a descriptor share its flags, so the file is opened again. This path works after an unlink too.
+    access
+        .custom_flags(OFlags::DIRECT.bits().cast_signed())
+        .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
+        .map_err(|_| io::ErrorKind::Unsupported.into())
+}
 
 /// Fills `buffer` from any offset.
 ///
 /// # Errors
 /// `Unsupported` if the file cannot be read that way, which says nothing about its bytes. `UnexpectedEof`, and the disk's.
 pub(super) fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-    // Duplicates of a descriptor share its flags, so the file is opened again. This path works after an unlink too.
-    let direct = OpenOptions::new()
-        .read(true)
-        .custom_flags(OFlags::DIRECT.bits().cast_signed())
-        .open(format!("/proc/self/fd/{}", file.as_raw_fd()))
-        .map_err(|_| io::ErrorKind::Unsupported)?;
+    let direct = reopen(file, OpenOptions::new().read(true))?;
     let skipped = (offset % ALIGNMENT as u64) as usize;
     let needed = skipped + buffer.len();
-    let length = needed.next_multiple_of(ALIGNMENT);
-    let mut memory = vec![0u8; length + ALIGNMENT];
-    let padding = memory.as_ptr().addr().wrapping_neg() % ALIGNMENT;
-    let blocks = &mut memory[padding..padding + length];
+    let mut memory = AlignedBuffer::new(needed.next_multiple_of(ALIGNMENT));
+    let blocks = memory.bytes_mut();
     let mut filled = 0;
     while filled < needed {
         match direct.read_at(&mut blocks[filled..], offset - skipped as u64 + filled as u64) {

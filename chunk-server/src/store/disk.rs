@@ -4,14 +4,14 @@
 //! What an implementation has to promise: bytes survive a power loss once `sync` has returned `Ok`, and names once
 //! `sync_dir` has. Anything else may survive or not, in any order.
 
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{AtFlags, FallocateFlags, FileType, Mode, OFlags, StatVfsMountFlags};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, StatVfsMountFlags};
 
 /// A directory of files. Names are plain, without a slash, unless it is a [`DiskTree`].
 pub trait Disk: Send + Sync {
@@ -55,6 +55,13 @@ pub trait DiskFile: Send + Sync {
     }
     /// May take fewer bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
+    /// A second handle, whose writes bypass the page cache and fail with `InvalidInput` unless offset, length and memory are
+    /// aligned. They are durable after `sync`, like any others. Fails with `Unsupported` where the file system cannot do that.
+    fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Whether a read may bring more into the page cache than it asks for. At first it may.
+    fn set_readahead(&self, _allowed: bool) {}
     /// Takes disk space for a range and extends the file over it with zeros.
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;
@@ -255,6 +262,15 @@ impl DiskFile for FsFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         FileExt::write_at(&self.0, bytes, offset)
+    }
+
+    fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(Self(super::direct_io::reopen(&self.0, OpenOptions::new().write(true))?)))
+    }
+
+    fn set_readahead(&self, allowed: bool) {
+        // Only advice. The kernel fails a write or an fsync if it cannot keep the cache in step with a direct write.
+        let _ = rustix::fs::fadvise(&self.0, 0, None, if allowed { Advice::Normal } else { Advice::Random });
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {

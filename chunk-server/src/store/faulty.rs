@@ -5,12 +5,14 @@
 //! the changes between (`recent`). A sync applies the changes to the platter. A failed sync forgets them:
 //! they stay visible and no later sync will ever write them, which is what the kernel does. A crash
 //! keeps none, all, or a seeded choice of the changes, writes torn at 64-byte pieces included.
+//! A direct write is such a change too, because the device has a cache of its own.
 //! Each name that its folder has not synced survives or not by itself, and a folder that is lost takes its files along.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::direct_io::ALIGNMENT;
 use super::disk::{Disk, DiskFile, DiskSpace, DiskTree, TOP};
 
 /// What happens at an operation.
@@ -33,6 +35,16 @@ pub enum Kept {
     Everything,
     /// Power loss, some was written back in any order.
     Some(u64),
+}
+
+/// What the file system does with direct writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Direct {
+    /// It takes those that are aligned.
+    #[default]
+    Works,
+    RefusedAtOpen,
+    RefusedAtWrite,
 }
 
 /// A handle; clones share the disk.
@@ -60,6 +72,9 @@ struct Inner {
     /// What every punch answers.
     punch_error: Option<io::ErrorKind>,
     before_read: Option<Arc<dyn Fn() + Send + Sync>>,
+    direct: Direct,
+    /// What direct writes have taken since the start of the world.
+    direct_bytes: usize,
     crashed: bool,
     /// Handles of before a restart are dead.
     generation: u64,
@@ -164,6 +179,14 @@ impl FaultyDisk {
     /// Calls `hook` before each read, until the next restart. It may use the disk.
     pub fn before_read(&self, hook: impl Fn() + Send + Sync + 'static) {
         self.lock().before_read = Some(Arc::new(hook));
+    }
+
+    pub fn set_direct(&self, direct: Direct) {
+        self.lock().direct = direct;
+    }
+
+    pub fn direct_bytes(&self) -> usize {
+        self.lock().direct_bytes
     }
 
     pub fn set_capacity(&self, capacity: u64) {
@@ -275,7 +298,7 @@ impl FaultyDisk {
     }
 
     fn open_handle(&self, file: u64, generation: u64) -> Arc<dyn DiskFile> {
-        Arc::new(Handle { disk: self.clone(), file, generation })
+        Arc::new(Handle { disk: self.clone(), file, generation, is_direct: false })
     }
 }
 
@@ -425,6 +448,7 @@ struct Handle {
     disk: FaultyDisk,
     file: u64,
     generation: u64,
+    is_direct: bool,
 }
 
 impl Handle {
@@ -471,6 +495,10 @@ impl DiskFile for Handle {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        let is_aligned = (bytes.as_ptr().addr() | bytes.len() | offset as usize).is_multiple_of(ALIGNMENT);
+        if self.is_direct && (!is_aligned || self.disk.lock().direct == Direct::RefusedAtWrite) {
+            return Err(rustix::io::Errno::INVAL.into());
+        }
         let mut taken = bytes.len();
         self.edit(offset + taken as u64, |fault| match fault {
             Some(Fault::Short) if bytes.len() > 1 => {
@@ -480,7 +508,17 @@ impl DiskFile for Handle {
             Some(_) => Err(broken()),
             None => Ok(Edit::Write(offset, bytes.to_vec())),
         })?;
+        if self.is_direct {
+            self.disk.lock().direct_bytes += taken;
+        }
         Ok(taken)
+    }
+
+    fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
+        if self.disk.lock().direct == Direct::RefusedAtOpen {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        Ok(Arc::new(Self { disk: self.disk.clone(), is_direct: true, ..*self }))
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {

@@ -171,7 +171,7 @@ pub trait ChunkStore: Send + Sync {
 }
 
 /// One chunk being received. Dropping it abandons the chunk; nothing of it is ever visible.
-/// Memory: none beyond the slices given to `write`.
+/// Memory: none beyond the slices given to `write`, except for a direct write, whose buffers the store bounds.
 pub trait ChunkWriter: Send {
     /// Appends. `OutOfRange` if there are more bytes than were announced to `begin`.
     fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError>;

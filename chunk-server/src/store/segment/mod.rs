@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `state` | what is in memory, and who may change it |
 //! | `writer`, `room`, `commit` | store a chunk: receive it, find its place, make it durable |
+//! | `direct` | write large chunks past the page cache |
 //! | `change` | touch, delete, quarantine |
 //! | `seal`, `scan` | close a segment; walk through one |
 //! | `compact`, `move_out`, `holes`, `backlog` | give space back |
@@ -52,6 +53,7 @@ mod change;
 mod commit;
 mod compact;
 mod damaged_index;
+mod direct;
 mod holes;
 mod load;
 mod move_out;
@@ -66,6 +68,8 @@ mod seal;
 mod state;
 mod writer;
 
+#[cfg(test)]
+mod direct_tests;
 #[cfg(test)]
 mod full_disk_tests;
 #[cfg(test)]
@@ -98,6 +102,7 @@ use super::read_buffers::ReadBuffers;
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 pub use ballast::ballast_bytes;
 use ballast::make_room_to_open;
+use direct::DirectBuffers;
 pub use report::{Fault, OpenReport};
 use state::State;
 
@@ -117,6 +122,8 @@ pub struct Settings {
     pub compact_dead_percent: u64,
     /// Keep a file that is removed when the disk is full.
     pub ballast: bool,
+    /// New chunks of 1 MiB or more bypass the page cache.
+    pub direct_writes: bool,
 }
 
 impl Settings {
@@ -129,6 +136,7 @@ impl Settings {
             reserve_bytes: GIB + 128 * MIB,
             compact_dead_percent: 30,
             ballast: true,
+            direct_writes: false,
         }
     }
 
@@ -159,6 +167,7 @@ struct Core {
     /// Rises before holes are punched, so that a read can tell that it may have met one.
     punches: AtomicU64,
     read_buffers: ReadBuffers,
+    direct_buffers: DirectBuffers,
 }
 
 /// An index with chunks beside a folder without a single file: the folder is a mount point, and its disk is missing.

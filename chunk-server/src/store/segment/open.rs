@@ -13,6 +13,7 @@ use chunk_format::record::{Poison, RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES};
 use dfs_types::Entropy;
 use dfs_types::limits::MAX_FAULTS_WAITING;
 
+use super::direct::DirectBuffers;
 use super::load::{Marks, load};
 use super::recover::{Found, recover};
 use super::report::{Fault, OpenReport, Suspects};
@@ -50,6 +51,7 @@ impl SegmentStore {
             compacting: Mutex::new(()),
             punches: AtomicU64::new(0),
             read_buffers: ReadBuffers::default(),
+            direct_buffers: DirectBuffers::default(),
         };
         let core = Arc::new(core);
         let opening = Opening {

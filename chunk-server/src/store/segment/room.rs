@@ -170,6 +170,9 @@ impl Core {
             let _ = self.disk.remove(&name);
             if is_no_space(&error) { StoreError::NoSpace } else { io_error(id, &error) }
         })?;
+        if self.settings.direct_writes {
+            file.set_readahead(false);
+        }
         let segment = Segment::new(Some(file), tag, Phase::Active, SEGMENT_HEADER_BYTES as u64);
         state.segments.insert(id, segment);
         state.active = Some(id);

@@ -26,6 +26,9 @@ impl Core {
             let file = segment.file.clone().expect("an unsealed segment's file is open");
             let (header, tail) = (seal_record(segment), segment.tail);
             drop(state);
+            if self.settings.direct_writes {
+                file.set_readahead(true);
+            }
             let written = write_seal(file.as_ref(), &header, tail);
             let indexed = written.is_ok().then(|| self.index.write(&sealed_batch(id), true));
             state = self.lock();

@@ -15,6 +15,7 @@ use dfs_types::limits::MAX_SEALED_BYTES;
 
 use super::Core;
 use super::change::touched;
+use super::direct::DirectWriter;
 use super::room::{Mark, Purpose};
 use super::state::{Effect, Phase, State};
 use crate::store::disk::{DiskFile, write_all_at};
@@ -35,6 +36,10 @@ pub struct Writer {
     extent: Extent,
     key: ChunkKey,
     written: u64,
+    /// None: the bytes go through the page cache.
+    direct: Option<DirectWriter>,
+    /// A write has failed, perhaps with bytes of earlier ones.
+    failed: Option<StoreError>,
 }
 
 /// What has to be done to finish a chunk.
@@ -55,7 +60,12 @@ pub fn begin(
         return Err(StoreError::OutOfRange(format!("no chunk has {sealed_length} bytes")));
     }
     let extent = Extent::reserve(core, key, sealed_length, epoch, false, Purpose::Data)?;
-    Ok(Writer { extent, key: *key, written: 0 })
+    let start = extent.place.offset + RECORD_HEADER_BYTES as u64;
+    let direct = match core.settings.direct_writes {
+        true => core.direct_buffers.writer(&extent.file, start..start + sealed_length),
+        false => None,
+    };
+    Ok(Writer { extent, key: *key, written: 0, direct, failed: None })
 }
 
 impl Extent {
@@ -192,8 +202,19 @@ impl ChunkWriter for Writer {
         if bytes.len() as u64 > sealed_length - self.written {
             return Err(StoreError::OutOfRange(format!("more than the {sealed_length} bytes announced")));
         }
-        self.extent.write(self.written, bytes)?;
+        if let Some(error) = &self.failed {
+            return Err(error.clone());
+        }
+        let written = match &mut self.direct {
+            Some(direct) => direct.write(bytes).map_err(|error| self.extent.failed(&error)),
+            None => self.extent.write(self.written, bytes),
+        };
+        written.inspect_err(|error| self.failed = Some(error.clone()))?;
         self.written += bytes.len() as u64;
+        if self.written == sealed_length {
+            // Another chunk can have the buffer while this one waits for the fsync.
+            self.direct = None;
+        }
         Ok(())
     }
 
