@@ -5,14 +5,18 @@
 //! all processes, because that hardly changes when the machine is busy.
 
 mod cid;
+mod floor;
 mod growth;
 mod machine;
 mod pattern;
 mod rest;
+mod row;
+mod rows;
 mod s3;
 mod s3_client;
 mod servers;
 mod transfers;
+mod turn;
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +54,7 @@ enum BenchCommand {
     RestList(rest::RestList),
     /// Put more and more small files, and see what operations cost at each size
     Growth(growth::Growth),
-    /// Put and get objects through a gateway, and the same without it
+    /// Put and get objects through a gateway and without it, or compare S3 servers
     S3(s3::S3),
     /// Get a file through a gateway by its name, and by its CID
     Cid(cid::ByCid),

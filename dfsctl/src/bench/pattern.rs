@@ -37,14 +37,41 @@ impl Pattern {
 
     /// The same for those who only send it, and so need no copy of their own.
     pub fn pieces(&self, size: u64) -> impl Iterator<Item = Bytes> + Send + use<> {
-        let (block, stamp) = (self.block.clone(), Arc::clone(&self.stamp));
+        self.pieces_of(self.reserve(size), size)
+    }
+
+    /// The first stamp of new content of `size` bytes. With it, that content can be made and recognized.
+    pub fn reserve(&self, size: u64) -> u64 {
+        self.stamp.fetch_add(size.div_ceil(BLOCK as u64), Ordering::Relaxed)
+    }
+
+    pub fn pieces_of(&self, stamp: u64, size: u64) -> impl Iterator<Item = Bytes> + Send + use<> {
+        let block = self.block.clone();
         (0..size).step_by(BLOCK).flat_map(move |offset| {
             let length = (size - offset).min(BLOCK as u64) as usize;
-            let number = stamp.fetch_add(1, Ordering::Relaxed).to_le_bytes();
+            let number = stamp_at(stamp, offset);
             let head = length.min(number.len());
             [Bytes::copy_from_slice(&number[..head]), block.slice(head..length)]
         })
     }
+
+    /// Whether the content of `stamp` has these bytes at `offset`. Comparing costs far less than hashing would.
+    pub fn matches(&self, stamp: u64, mut offset: u64, mut bytes: &[u8]) -> bool {
+        while !bytes.is_empty() {
+            let (within, number) = ((offset % BLOCK as u64) as usize, stamp_at(stamp, offset));
+            let expected = if within < number.len() { &number[within..] } else { &self.block[within..] };
+            let length = expected.len().min(bytes.len());
+            if bytes[..length] != expected[..length] {
+                return false;
+            }
+            (offset, bytes) = (offset + length as u64, &bytes[length..]);
+        }
+        true
+    }
+}
+
+fn stamp_at(first: u64, offset: u64) -> [u8; 8] {
+    first.wrapping_add(offset / BLOCK as u64).to_le_bytes()
 }
 
 pub(super) struct PatternReader {
@@ -101,5 +128,19 @@ mod tests {
         }
         let bytes = joined(2 * BLOCK);
         assert!(bytes[..BLOCK] != bytes[BLOCK..]);
+    }
+
+    #[test]
+    fn content_is_recognized_in_any_pieces_and_a_wrong_byte_is_not() {
+        let (pattern, size) = (Pattern::new(), BLOCK as u64 + 100);
+        let (stamp, other) = (pattern.reserve(size), pattern.reserve(size));
+        let mut bytes = pattern.pieces_of(stamp, size).collect::<Vec<_>>().concat();
+        for cut in [0, 3, 8, BLOCK - 1, BLOCK + 5] {
+            assert!(pattern.matches(stamp, 0, &bytes[..cut]));
+            assert!(pattern.matches(stamp, cut as u64, &bytes[cut..]));
+        }
+        assert!(!pattern.matches(other, 0, &bytes));
+        bytes[BLOCK + 50] ^= 1;
+        assert!(!pattern.matches(stamp, 0, &bytes));
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! The speed of a machine changes from one minute to the next, and the first large put often pays for memory that nobody has
 //! used yet. So those who are compared take turns, and the turn in the middle counts.
+//!
+//! With `--row`, [`rows`] measures instead.
 
 use std::collections::BTreeMap;
 use std::iter::zip;
@@ -19,6 +21,7 @@ use tokio::task::JoinSet;
 use super::machine::{self, CpuMeter};
 use super::pattern::Pattern;
 use super::percentile;
+use super::rows::{self, Comparison, Contender, RowArgs};
 use super::s3_client::Server;
 use super::transfers::{ensure_bucket, read_all, write_all};
 use crate::{CliError, Context, format, table};
@@ -34,9 +37,9 @@ pub(super) struct S3 {
     /// Process ids of that server, once for each --env. Their CPU time is added up
     #[arg(long, value_name = "PID,PID", requires = "env", value_parser = parse_pids)]
     pids: Vec<Pids>,
-    /// How often everything is measured. Each turn stores all objects again
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    turns: u32,
+    /// How often everything is measured. Each turn stores all objects again [default: 1, and 3 with --row]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    turns: Option<u32>,
     /// Number of small objects
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
@@ -52,6 +55,8 @@ pub(super) struct S3 {
     /// Bucket for the objects. It is made if it is missing
     #[arg(long, default_value = "bench")]
     bucket: String,
+    #[command(flatten)]
+    rows: RowArgs,
 }
 
 /// The processes of one server.
@@ -65,7 +70,11 @@ fn parse_pids(text: &str) -> Result<Pids, ParseIntError> {
 #[derive(Debug, Serialize)]
 struct Figures {
     test: &'static str,
+    /// Empty with `--row`.
     runs: Vec<Run>,
+    /// Empty without it.
+    #[serde(flatten)]
+    comparison: Comparison,
 }
 
 /// Puts or gets of objects that all have the same length.
@@ -109,13 +118,23 @@ struct Objects {
 }
 
 pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
+    if !args.pids.is_empty() && args.pids.len() != args.env.len() {
+        return Err(CliError::usage("give --pids once for each --env, or leave it out"));
+    }
+    if args.rows.any() {
+        let contenders = contenders(args, context)?;
+        let comparison =
+            rows::compare(&args.rows, args.turns.unwrap_or(3), contenders, context.output).await?;
+        let figures = Figures { test: "s3", runs: Vec::new(), comparison };
+        return context.output.result(&figures, || figures.comparison.text());
+    }
     let mut interfaces = interfaces(args, context).await?;
     for interface in &interfaces {
         interface.by.make_bucket(&args.bucket).await?;
     }
     let mut runs = Vec::new();
     for (count, size) in [(args.count, args.size), (1, args.large)] {
-        for _ in 0..args.turns {
+        for _ in 0..args.turns.unwrap_or(1) {
             for interface in &interfaces {
                 let objects = Objects::new(args, count, size);
                 for operation in ["put", "get"] {
@@ -127,7 +146,7 @@ pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
             interfaces.rotate_left(1);
         }
     }
-    let figures = Figures { test: "s3", runs };
+    let figures = Figures { test: "s3", runs, comparison: Comparison::default() };
     context.output.result(&figures, || text(&figures))
 }
 
@@ -142,9 +161,6 @@ async fn interfaces(args: &S3, context: &Context) -> Result<Vec<Interface>, CliE
             Interface { name: "sdk".to_owned(), by: By::Sdk(context.client().await?), pids },
         ]);
     }
-    if !args.pids.is_empty() && args.pids.len() != args.env.len() {
-        return Err(CliError::usage("give --pids once for each --env, or leave it out"));
-    }
     let servers = args.env.iter().enumerate().map(|(place, file)| {
         Ok(Interface {
             name: if args.env.len() == 1 { "s3".to_owned() } else { file.display().to_string() },
@@ -153,6 +169,19 @@ async fn interfaces(args: &S3, context: &Context) -> Result<Vec<Interface>, CliE
         })
     });
     servers.collect()
+}
+
+/// The servers that `--env` names, each called like its file, or else the cluster's gateway.
+fn contenders(args: &S3, context: &Context) -> Result<Vec<Contender>, CliError> {
+    if args.env.is_empty() {
+        let config = context.config_file()?;
+        let pids = machine::pids(&config.with_file_name("cluster.json"));
+        return Ok(vec![Contender::load(&config.with_file_name("s3.env"), pids, &args.bucket)?]);
+    }
+    let contenders = args.env.iter().enumerate().map(|(index, file)| {
+        Contender::load(file, args.pids.get(index).cloned().unwrap_or_default().0, &args.bucket)
+    });
+    contenders.collect()
 }
 
 impl Objects {
@@ -338,7 +367,7 @@ mod tests {
         assert_eq!(more(&runs, "put"), None);
         runs.extend([run("sdk", "put", Some(2.5)), run("sdk", "get", None)]);
         assert_eq!((more(&runs, "put"), more(&runs, "get")), (Some([1.0; 3]), None));
-        let text = text(&Figures { test: "s3", runs });
+        let text = text(&Figures { test: "s3", runs, comparison: Comparison::default() });
         assert!(
             text.contains("6.00 s a GiB") && text.contains("is put") && !text.contains("is read"),
             "{text}"

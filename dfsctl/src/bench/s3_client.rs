@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::fmt::Display;
+use std::io;
 use std::iter::empty;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,8 +20,12 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
@@ -28,17 +33,27 @@ use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 use crate::{CliError, format};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
+type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
 /// So much of an error is shown.
 const MOST_TEXT: usize = 1000;
+/// Without a buffer, rustls asks the kernel for a few KiB at a time.
+const READ_AHEAD_BYTES: usize = 256 << 10;
+const HTTP1: &[u8] = b"http/1.1";
 const HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// An S3 server, and a key for it.
 pub(super) struct Server {
     address: String,
-    /// For gateways with a certificate of their cluster. Others are called without TLS.
+    /// None for plain HTTP.
+    tls: Option<TlsConnector>,
+    /// For a gateway at an address that its certificate does not name.
     dialer: Option<Dialer>,
+    /// The line `BENCH_BUCKET`: a bucket for this server alone.
+    pub bucket: Option<String>,
+    /// The line `BENCH_OVERHEAD`: how many bytes the server stores for a byte of content.
+    pub overhead: Option<f64>,
     region: String,
     access_key: String,
     secret_key: Zeroizing<String>,
@@ -56,18 +71,31 @@ impl Server {
         };
         let endpoint = needed(ENDPOINT)?;
         let (scheme, address) = endpoint.split_once("://").unwrap_or_default();
-        let dialer = match scheme {
-            "http" => None,
+        let (tls, dialer) = match scheme {
+            "http" => (None, None),
             "https" => {
                 let ca = needed(CA)?;
-                let ca = std::fs::read(&ca).map_err(|error| CliError::io(format!("reading {ca}"), error))?;
-                Some(Dialer::new(Tls::client(&ca, None).map_err(DfsError::from)?))
+                let pem = std::fs::read(&ca).map_err(|error| CliError::io(format!("reading {ca}"), error))?;
+                let tls =
+                    connector(&pem).ok_or_else(|| CliError::usage(format!("{ca} has no CA certificate")))?;
+                (Some(tls), Tls::client(&pem, None).ok().map(Dialer::new))
             }
             _ => return Err(CliError::usage(format!("{endpoint:?} is no URL of a server"))),
         };
+        let overhead = value(&text, "BENCH_OVERHEAD").map(|text| {
+            text.parse().ok().filter(|overhead| (1.0..100.0).contains(overhead)).ok_or_else(|| {
+                CliError::usage(format!(
+                    "{}: BENCH_OVERHEAD must be a number such as 3 or 1.5",
+                    file.display()
+                ))
+            })
+        });
         Ok(Self {
             address: address.trim_end_matches('/').to_owned(),
+            tls,
             dialer,
+            bucket: value(&text, "BENCH_BUCKET"),
+            overhead: overhead.transpose()?,
             region: needed(REGION)?,
             access_key: needed(ACCESS_KEY)?,
             secret_key: Zeroizing::new(needed(SECRET_KEY)?),
@@ -75,30 +103,38 @@ impl Server {
     }
 
     pub async fn connect(self: &Arc<Self>) -> Result<Connection, CliError> {
-        let sender = match &self.dialer {
-            Some(dialer) => {
-                let gateway = Expect::any(Role::Gateway);
-                begin(dialer.open(&self.address, &gateway, &[b"http/1.1"]).await.map_err(DfsError::from)?)
-                    .await
-            }
-            None => {
-                let connected = TcpStream::connect(&self.address).await;
-                let connected = connected.and_then(|stream| stream.set_nodelay(true).map(|()| stream));
-                let stream = connected
-                    .map_err(|error| CliError::io(format!("connecting to {}", self.address), error))?;
-                begin(stream).await
-            }
-        };
-        let sender = sender.map_err(|error| CliError::failed(format!("{}: {error}", self.address)))?;
+        let mut sender = self.open().await;
+        if let (Err(_), Some(dialer)) = (&sender, &self.dialer) {
+            let stream = dialer.open(&self.address, &Expect::any(Role::Gateway), &[HTTP1]).await;
+            sender = begin(stream.map_err(DfsError::from)?).await;
+        }
+        let sender =
+            sender.map_err(|error| CliError::io(format!("connecting to {}", self.address), error))?;
         Ok(Connection { server: Arc::clone(self), sender })
     }
 
-    /// The value of the header `authorization`. No character of `path` would have to be encoded.
-    fn sign(&self, method: &Method, path: &str, time: &str) -> String {
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// The same code for every server, so that the client costs each of them the same.
+    async fn open(&self) -> io::Result<SendRequest<Content>> {
+        let stream = TcpStream::connect(&self.address).await?;
+        stream.set_nodelay(true)?;
+        let Some(tls) = &self.tls else { return begin(stream).await };
+        let host = self.address.rsplit_once(':').map_or(self.address.as_str(), |(host, _)| host);
+        let name =
+            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+        begin(tls.connect(name, BufReader::with_capacity(READ_AHEAD_BYTES, stream)).await?).await
+    }
+
+    /// The value of the header `authorization`. `target` is a path and a query, both already in their canonical form.
+    fn sign(&self, method: &Method, target: &str, time: &str) -> String {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let Self { address, region, access_key, .. } = self;
         let scope = format!("{}/{region}/s3/aws4_request", &time[..8]);
         let request = format!(
-            "{method}\n{path}\n\nhost:{address}\nx-amz-content-sha256:{UNSIGNED}\nx-amz-date:{time}\n\n\
+            "{method}\n{path}\n{query}\nhost:{address}\nx-amz-content-sha256:{UNSIGNED}\nx-amz-date:{time}\n\n\
              {HEADERS}\n{UNSIGNED}"
         );
         let request = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
@@ -115,10 +151,23 @@ impl Server {
     }
 }
 
+fn connector(ca_pem: &[u8]) -> Option<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem).flatten());
+    if roots.is_empty() {
+        return None;
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().ok()?;
+    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![HTTP1.to_vec()];
+    Some(TlsConnector::from(Arc::new(config)))
+}
+
 async fn begin(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> hyper::Result<SendRequest<Content>> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await?;
+) -> io::Result<SendRequest<Content>> {
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
     tokio::spawn(connection);
     Ok(sender)
 }
@@ -132,7 +181,7 @@ pub(super) struct Connection {
 impl Connection {
     /// Makes a bucket. It is no error if the server has it, or if the key may not do that.
     pub async fn make_bucket(&mut self, name: &str) -> Result<(), CliError> {
-        self.send(Method::PUT, &format!("/{name}"), 0, empty()).await.map(drop)
+        self.send(Method::PUT, &format!("/{name}"), 0, empty(), &mut |_| ()).await.map(drop)
     }
 
     pub async fn put(
@@ -141,12 +190,41 @@ impl Connection {
         length: u64,
         content: impl Iterator<Item = Bytes> + Send + 'static,
     ) -> Result<(), CliError> {
-        self.send(Method::PUT, path, length, content).await?.succeeded(path).map(drop)
+        self.send(Method::PUT, path, length, content, &mut |_| ()).await?.succeeded(path).map(drop)
     }
 
     /// Reads an object to its end, and returns its length.
     pub async fn get(&mut self, path: &str) -> Result<u64, CliError> {
-        self.send(Method::GET, path, 0, empty()).await?.succeeded(path)
+        self.get_into(path, &mut |_| ()).await
+    }
+
+    /// The same, and shows each piece to `sink`.
+    pub async fn get_into(&mut self, path: &str, sink: Sink<'_>) -> Result<u64, CliError> {
+        self.send(Method::GET, path, 0, empty(), sink).await?.succeeded(path)
+    }
+
+    /// The length of an object, as `HeadObject` reports it.
+    pub async fn head(&mut self, path: &str) -> Result<Option<u64>, CliError> {
+        let answer = self.send(Method::HEAD, path, 0, empty(), &mut |_| ()).await?;
+        answer.succeeded(path).map(|_| answer.content_length)
+    }
+
+    /// Counts the keys below a prefix with `ListObjectsV2`, page by page. It stops once it has seen more than `most`.
+    pub async fn count_keys(&mut self, bucket: &str, prefix: &str, most: usize) -> Result<usize, CliError> {
+        let (mut keys, mut continuation) = (0, String::new());
+        loop {
+            let target = format!("/{bucket}?{continuation}list-type=2&prefix={}", uri_encode(prefix));
+            let mut page = Vec::new();
+            self.get_into(&target, &mut |piece| page.extend_from_slice(piece)).await?;
+            let (found, token) = parse_page(&String::from_utf8_lossy(&page));
+            keys += found;
+            match token {
+                Some(token) if found > 0 && keys <= most => {
+                    continuation = format!("continuation-token={}&", uri_encode(&token));
+                }
+                _ => return Ok(keys),
+            }
+        }
     }
 
     async fn send(
@@ -155,6 +233,7 @@ impl Connection {
         path: &str,
         length: u64,
         content: impl Iterator<Item = Bytes> + Send + 'static,
+        sink: Sink<'_>,
     ) -> Result<Answer, CliError> {
         let address = self.server.address.clone();
         let failed = |error: &dyn Display| CliError::failed(format!("{address} did not answer: {error}"));
@@ -172,23 +251,44 @@ impl Connection {
             .map_err(|error| failed(&error))?;
         self.sender.ready().await.map_err(|error| failed(&error))?;
         let answer = self.sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let content_length =
+            answer.headers().get(CONTENT_LENGTH).and_then(|text| text.to_str().ok()?.parse().ok());
         let (status, mut body) = (answer.status(), answer.into_body());
         let (mut length, mut text) = (0, Vec::new());
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| failed(&error))?;
             let Some(data) = frame.data_ref() else { continue };
             length += data.len() as u64;
-            if !status.is_success() {
+            if status.is_success() {
+                sink(data);
+            } else {
                 text.extend_from_slice(&data[..data.len().min(MOST_TEXT - text.len())]);
             }
         }
-        Ok(Answer { status, length, text })
+        Ok(Answer { status, length, content_length, text })
     }
+}
+
+/// The number of keys in a page of a listing, and the token of the next page.
+fn parse_page(xml: &str) -> (usize, Option<String>) {
+    let token = xml.split_once("<NextContinuationToken>").and_then(|(_, rest)| rest.split_once('<'));
+    let token = token.map(|(token, _)| token.replace("&amp;", "&")).filter(|token| !token.is_empty());
+    (xml.matches("<Key>").count(), token)
+}
+
+/// As SigV4 wants the values of a query.
+fn uri_encode(text: &str) -> String {
+    let encoded = text.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+        true => char::from(byte).to_string(),
+        false => format!("%{byte:02X}"),
+    });
+    encoded.collect()
 }
 
 struct Answer {
     status: StatusCode,
     length: u64,
+    content_length: Option<u64>,
     /// The beginning of an error.
     text: Vec<u8>,
 }
@@ -206,6 +306,16 @@ impl Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_page_has_keys_and_perhaps_a_token() {
+        let keys = "<KeyCount>2</KeyCount><Contents><Key>a</Key></Contents><Contents><Key>b</Key></Contents>";
+        assert_eq!(parse_page(keys), (2, None));
+        let with =
+            |token| parse_page(&format!("<NextContinuationToken>{token}</NextContinuationToken>{keys}"));
+        assert_eq!(with(""), (2, None));
+        assert_eq!(uri_encode(&with("a/b+c=").1.unwrap()), "a%2Fb%2Bc%3D");
+    }
 
     /// The expected value was computed by another program.
     #[test]

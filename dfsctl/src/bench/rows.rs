@@ -1,0 +1,290 @@
+//! `dfsctl bench s3 --row`: compares S3 servers row by row.
+//!
+//! At each row every server first has a short turn that does not count. Then they take turns of equal length, in rotating
+//! order, because the speed of a machine drifts. Rates and CPU times are medians of the turns. Percentiles are of all their
+//! requests together, since one turn at a large row has only a few.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_types::{Entropy, OsEntropy};
+use serde::Serialize;
+
+use super::floor::{Floor, Route};
+use super::pattern::Pattern;
+use super::percentile;
+use super::row::{Operation, Row, Rows};
+use super::s3_client::Server;
+use super::turn::{Load, Stored, Turn};
+use crate::{CliError, Output, format, table};
+
+/// A warm-up has this fraction of the time and the bytes of a turn.
+const WARM_UP_DIVISOR: u32 = 5;
+/// A warm-up puts no larger object, to save time and disk space.
+const WARM_UP_OBJECT_BYTES: u64 = 16 << 20;
+/// Streams that put a working set.
+const FILL_STREAMS: usize = 8;
+/// Three copies, as a new bucket of a cluster with three nodes has.
+const DEFAULT_OVERHEAD: f64 = 3.0;
+
+#[derive(clap::Args, Debug)]
+pub(super) struct RowArgs {
+    /// Measure these rows instead: put-SIZE-STREAMS, get-SIZE-STREAMS, head-STREAMS, list-KEYS, or `all` for the 16 usual
+    /// ones. A line BENCH_BUCKET in the file of a server replaces --bucket for it
+    #[arg(long, value_name = "ROW,ROW", conflicts_with_all = ["count", "size", "parallel", "large"])]
+    row: Vec<Rows>,
+    /// How long a server's turn at a row lasts. Requests that have begun are finished
+    #[arg(long, value_name = "SECONDS", default_value = "1", requires = "row", value_parser = parse_seconds)]
+    turn_seconds: Duration,
+    /// A turn of puts also ends after so many bytes, which bounds the disk space
+    #[arg(long, value_name = "SIZE", default_value = "256M", requires = "row", value_parser = format::parse_size)]
+    turn_bytes: u64,
+    /// For rows from 1 MiB, also measure what hashing, encryption, network and disk must cost on this machine. Writes a
+    /// temporary file in this folder. Assumes three copies, unless the file of a server has a line such as
+    /// BENCH_OVERHEAD=1.5
+    #[arg(long, value_name = "DIR", requires = "row")]
+    floor: Option<PathBuf>,
+}
+
+fn parse_seconds(text: &str) -> Result<Duration, String> {
+    let seconds = text.parse().ok().filter(|seconds| (0.001..=3600.0).contains(seconds));
+    seconds.map(Duration::from_secs_f64).ok_or_else(|| "write seconds from 0.001 to 3600".to_owned())
+}
+
+impl RowArgs {
+    pub fn any(&self) -> bool {
+        !self.row.is_empty()
+    }
+}
+
+/// One of the servers that are compared.
+pub(super) struct Contender {
+    name: String,
+    server: Arc<Server>,
+    pids: Vec<u32>,
+    bucket: String,
+    /// Its own, so that no content is deduplicated between two buckets of one cluster.
+    pattern: Arc<Pattern>,
+    /// New in each run, so that nothing is overwritten.
+    prefix: String,
+    /// By [`Row::folder`].
+    stored: BTreeMap<String, Vec<Stored>>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Comparison {
+    rows: Vec<Measured>,
+    floor: Option<Floor>,
+}
+
+/// One server at one row.
+#[derive(Debug, Serialize)]
+struct Measured {
+    row: String,
+    server: String,
+    operation: &'static str,
+    bytes_per_object: u64,
+    streams: usize,
+    /// In all turns together.
+    objects: usize,
+    ops_per_s: f64,
+    turns_ops_per_s: Vec<f64>,
+    p50_ms: f64,
+    p99_ms: f64,
+    /// For one object, of the server and this process together. None if the server's processes are not known.
+    cpu_ms: Option<f64>,
+    client_cpu_ms: f64,
+    floor_cpu_ms: Option<f64>,
+    floor_ops_per_s: Option<f64>,
+}
+
+pub(super) async fn compare(
+    args: &RowArgs,
+    turns: u32,
+    mut contenders: Vec<Contender>,
+    output: Output,
+) -> Result<Comparison, CliError> {
+    let mut comparison = Comparison::default();
+    if let Some(dir) = args.floor.clone() {
+        output.note("measuring the floor");
+        let what = format!("measuring the floor in {}", dir.display());
+        let floor = crate::blocking(move || Floor::measure(&dir)).await?;
+        comparison.floor = Some(floor.map_err(|error| CliError::io(what, error))?);
+    }
+    for contender in &contenders {
+        contender.server.connect().await?.make_bucket(&contender.bucket).await?;
+    }
+    for (rotation, row) in args.row.iter().flat_map(|rows| &rows.0).enumerate() {
+        output.note(format!("measuring {}", row.name));
+        for contender in &mut contenders {
+            contender.prepare(row, args).await?;
+        }
+        let mut taken: Vec<Vec<Turn>> = contenders.iter().map(|_| Vec::new()).collect();
+        for turn in 0..turns as usize {
+            for position in 0..contenders.len() {
+                let index = (rotation + turn + position) % contenders.len();
+                taken[index].push(contenders[index].turn(row, args.turn_seconds, args.turn_bytes).await?);
+            }
+        }
+        for (contender, turns) in contenders.iter().zip(&taken) {
+            let mut measured = Measured::of(row, &contender.name, turns);
+            if let Some(bound) = comparison.floor.as_ref().and_then(|floor| floor.of(row, contender.route()))
+            {
+                (measured.floor_cpu_ms, measured.floor_ops_per_s) =
+                    (Some(bound.cpu_ms), Some(bound.ops_per_s));
+            }
+            comparison.rows.push(measured);
+        }
+    }
+    Ok(comparison)
+}
+
+impl Contender {
+    pub fn load(file: &Path, pids: Vec<u32>, bucket: &str) -> Result<Self, CliError> {
+        let server = Server::load(file)?;
+        Ok(Self {
+            name: file.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
+            bucket: server.bucket.clone().unwrap_or_else(|| bucket.to_owned()),
+            server: Arc::new(server),
+            pids,
+            pattern: Arc::new(Pattern::new()),
+            prefix: format!("rows/{:08x}", u32::from_be_bytes(OsEntropy.array())),
+            stored: BTreeMap::new(),
+        })
+    }
+
+    fn route(&self) -> Route {
+        Route {
+            client_tls: self.server.has_tls(),
+            overhead: self.server.overhead.unwrap_or(DEFAULT_OVERHEAD),
+        }
+    }
+
+    /// Puts what earlier rows have not left of the working set, and warms up.
+    async fn prepare(&mut self, row: &Row, args: &RowArgs) -> Result<(), CliError> {
+        let missing = row.working_set().saturating_sub(self.stored.get(&row.folder()).map_or(0, Vec::len));
+        if missing > 0 {
+            let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
+            self.run(&fill, row.folder(), Duration::MAX, missing).await?;
+        }
+        let size =
+            if row.operation == Operation::Put { row.size.min(WARM_UP_OBJECT_BYTES) } else { row.size };
+        let (time, bytes) =
+            (args.turn_seconds / WARM_UP_DIVISOR, args.turn_bytes / u64::from(WARM_UP_DIVISOR));
+        self.turn(&Row { size, ..row.clone() }, time, bytes).await.map(drop)
+    }
+
+    async fn turn(&mut self, row: &Row, time: Duration, bytes: u64) -> Result<Turn, CliError> {
+        let max_requests = match row.operation {
+            Operation::Put => ((bytes / row.size) as usize).max(row.streams),
+            _ => usize::MAX,
+        };
+        self.run(row, row.folder(), time, max_requests).await
+    }
+
+    async fn run(
+        &mut self,
+        row: &Row,
+        folder: String,
+        time: Duration,
+        max_requests: usize,
+    ) -> Result<Turn, CliError> {
+        let prefix = format!("{}/{folder}/", self.prefix);
+        let stored = self.stored.entry(folder).or_default();
+        let load = Load {
+            server: Arc::clone(&self.server),
+            pattern: Arc::clone(&self.pattern),
+            bucket: self.bucket.clone(),
+            prefix,
+            row: row.clone(),
+            working_set: stored.iter().take(row.working_set()).cloned().collect(),
+            time,
+            max_requests,
+        };
+        let mut turn = load.run(&self.pids).await.map_err(|mut error| {
+            error.message = format!("{} at {}: {}", self.name, row.name, error.message);
+            error
+        })?;
+        stored.append(&mut turn.stored);
+        Ok(turn)
+    }
+}
+
+impl Measured {
+    fn of(row: &Row, server: &str, turns: &[Turn]) -> Self {
+        let objects = |turn: &Turn| turn.latencies.len() as f64;
+        let rates: Vec<f64> = turns.iter().map(|turn| objects(turn) / turn.elapsed.as_secs_f64()).collect();
+        let cpu_ms: Option<Vec<f64>> =
+            turns.iter().map(|turn| Some(turn.cpu.total? * 1e3 / objects(turn))).collect();
+        let mut latencies: Vec<Duration> = turns.iter().flat_map(|turn| &turn.latencies).copied().collect();
+        latencies.sort_unstable();
+        Self {
+            row: row.name.clone(),
+            server: server.to_owned(),
+            operation: row.operation.name(),
+            bytes_per_object: row.size,
+            streams: row.streams,
+            objects: latencies.len(),
+            ops_per_s: median(rates.clone()),
+            turns_ops_per_s: rates,
+            p50_ms: percentile(&latencies, 50),
+            p99_ms: percentile(&latencies, 99),
+            cpu_ms: cpu_ms.map(median),
+            client_cpu_ms: median(turns.iter().map(|turn| turn.cpu.client * 1e3 / objects(turn)).collect()),
+            floor_cpu_ms: None,
+            floor_ops_per_s: None,
+        }
+    }
+}
+
+/// Of at least one value.
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_unstable_by(f64::total_cmp);
+    values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+}
+
+impl Comparison {
+    pub fn text(&self) -> String {
+        let number = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |value| format!("{value:.2}"));
+        let rows = self.rows.iter().map(|measured| {
+            [
+                measured.row.clone(),
+                measured.server.clone(),
+                number(Some(measured.ops_per_s)),
+                number(Some(measured.p50_ms)),
+                number(Some(measured.p99_ms)),
+                number(measured.cpu_ms),
+                number(measured.cpu_ms.zip(measured.floor_cpu_ms).map(|(cpu, floor)| cpu / floor)),
+            ]
+        });
+        let header = ["ROW", "SERVER", "OBJECTS/S", "P50 MS", "P99 MS", "CPU MS EACH", "CPU / FLOOR"];
+        table::table(header, &["P50 MS"], rows)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::machine::CpuSeconds;
+    use super::*;
+
+    fn turn(objects: usize, latency_ms: u64, total: Option<f64>) -> Turn {
+        Turn {
+            latencies: vec![Duration::from_millis(latency_ms); objects],
+            elapsed: Duration::from_secs(2),
+            cpu: CpuSeconds { client: 0.5, total },
+            stored: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn a_slow_turn_shows_in_p99_but_not_in_the_rate() {
+        let row = "put-4k-1".parse().unwrap();
+        let turns = [turn(10, 200, Some(2.0)), turn(250, 8, Some(1.0)), turn(200, 10, Some(1.0))];
+        let measured = Measured::of(&row, "a", &turns);
+        assert_eq!((measured.ops_per_s, measured.cpu_ms, measured.p99_ms), (100.0, Some(5.0), 200.0));
+        let measured = Measured::of(&row, "a", &[turn(100, 1, Some(1.0)), turn(200, 1, None)]);
+        assert_eq!((measured.ops_per_s, measured.cpu_ms), (75.0, None));
+    }
+}
