@@ -2,7 +2,7 @@
 
 .DEFAULT_GOAL := help
 .PHONY: help docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
-	test-integration test-abuse test-upgrade coverage lint fmt bench clean clean-all test-chaos soak
+	test-integration test-abuse test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 26
@@ -69,6 +69,9 @@ docs: build ## write the documents that are made from the code
 
 bench: build ## figures of this machine
 	@scripts/bench.sh
+
+bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=)
+	@scripts/bench-peers.sh
 
 .PHONY: docker-up docker-down docker-test k8s-check k8s-test
 docker-up: ## images and a cluster of containers, a file in and out; needs only Docker (IPFS=1: with a bridge to IPFS)

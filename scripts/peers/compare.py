@@ -1,0 +1,146 @@
+"""Measures Distribute and its peers with `dfsctl bench s3 --row`. scripts/bench-peers.sh starts it."""
+
+import fnmatch
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import document
+import tables
+from results import BEFORE, MINIO, MODES, OURS, ROWS, SEAWEEDFS, Results
+from servers import ADDRESS, BenchError, Certificate, Distribute, MinIO, SeaweedFS, System, Target, output, settings
+
+# Rounds by the size in a row's name. Each round gets new, empty servers, which bounds the disk space: no system gives
+# the space of deleted objects back at once. All other rows are in the first round.
+LATER_ROUNDS = ("16m", "256m")
+
+
+@dataclass(frozen=True)
+class Options:
+    programs: Path
+    peers: Path
+    work: Path
+    results: Path
+    before: Path | None
+    modes: list[str]
+    rows: list[str]
+    turns: str
+    turn_seconds: str
+
+    @staticmethod
+    def read() -> "Options":
+        def given(name: str, default: str) -> str:
+            return os.environ.get(name) or default
+
+        def select(name: str, known: list[str]) -> list[str]:
+            patterns = given(name, "*").lower().replace(",", " ").split()
+            for pattern in patterns:
+                if not fnmatch.filter(known, pattern):
+                    raise BenchError(f"{name}: {pattern} matches none of {', '.join(known)}")
+            return [word for word in known if any(fnmatch.fnmatch(word, pattern) for pattern in patterns)]
+
+        programs, peers, work, results = (Path(argument).resolve() for argument in sys.argv[1:])
+        before = Path(os.environ["BEFORE"]).resolve() if given("BEFORE", "") else None
+        modes, rows = select("MODES", list(MODES)), select("ROWS", list(ROWS))
+        for folder in filter(None, (programs, before)):
+            if not (folder / "dfsctl").exists():
+                raise BenchError(f"{folder} has no dfsctl: make build puts the programs into ./bin")
+        return Options(
+            programs, peers, work, results, before, modes, rows, given("TURNS", "3"), given("TURN_SECONDS", "1")
+        )
+
+
+def size_of(row: str) -> str:
+    return row.split("-")[1]
+
+
+def is_large(row: str) -> bool:
+    return size_of(row).endswith("m")
+
+
+def bench(options: Options, targets: list[Target], rows: list[str]) -> Any:
+    """The JSON of one `dfsctl bench s3`. The rows are all large or all small."""
+    large = is_large(rows[0])
+    command = [str(options.programs / "dfsctl"), "bench", "s3", "--output", "json", "--row", ",".join(rows)]
+    command += ["--turns", options.turns, "--turn-seconds", options.turn_seconds]
+    if large:
+        command += ["--floor", str(options.work)]
+    for target in targets:
+        if large or not target.large_only:
+            command += ["--env", str(target.env_file), "--pids", ",".join(map(str, target.pids))]
+    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        raise BenchError(f"dfsctl bench s3 failed in the rows {', '.join(rows)}")
+    return json.loads(done.stdout)
+
+
+def run_round(options: Options, rows: list[str], results: Results) -> None:
+    folder = options.work / "round"
+    folder.mkdir()
+    certificate = Certificate.issue(folder) if results.mode == "tls" else None
+    systems: list[System] = [
+        Distribute(OURS, options.programs, folder, certificate, current=True),
+        MinIO(MINIO, options.peers, folder, certificate),
+        SeaweedFS(SEAWEEDFS, options.peers, folder, certificate),
+    ]
+    if options.before:
+        systems.append(Distribute(BEFORE, options.before, folder, certificate, current=False))
+    try:
+        with ThreadPoolExecutor() as pool:
+            targets = [target for started in pool.map(lambda system: system.start(), systems) for target in started]
+        results.versions = {system.name: system.version() for system in systems}
+        for large in (False, True):
+            if some := [row for row in rows if is_large(row) == large]:
+                results.add(bench(options, targets, some))
+    except BenchError:
+        # The logs are deleted with the data.
+        print("\n".join(system.log_tails() for system in systems), file=sys.stderr)
+        raise
+    finally:
+        for system in systems:
+            system.stop()
+    print(f"the servers' data took {output(['du', '-sh', folder]).split()[0]}", file=sys.stderr)
+    shutil.rmtree(folder)
+
+
+def run_mode(options: Options, mode: str) -> None:
+    start = time.monotonic()
+    results = Results(mode, options.turns, options.turn_seconds)
+    rounds = [[row for row in options.rows if size_of(row) not in LATER_ROUNDS]]
+    rounds += [[row for row in options.rows if size_of(row) == size] for size in LATER_ROUNDS]
+    options.results.mkdir(parents=True, exist_ok=True)
+    saved = options.results / f"{mode}.json"
+    for rows in filter(None, rounds):
+        print(f"\n== {MODES[mode]}: starting servers for {', '.join(rows)}", file=sys.stderr)
+        run_round(options, rows, results)
+        results.save(saved)
+    print(f"\n{tables.report(results)}\n", flush=True)
+    print(f"That took {time.monotonic() - start:.0f} s. All figures are in {saved}", file=sys.stderr)
+    if options.rows != list(ROWS) or settings():
+        print("The document stays as it is: it shows only runs of all rows with default settings.", file=sys.stderr)
+    else:
+        document.update(results)
+
+
+def main() -> None:
+    if os.getpid() != 1:
+        raise BenchError("run scripts/bench-peers.sh, which makes the namespaces for this")
+    options = Options.read()
+    output(["ip", "link", "set", "lo", "up"])
+    output(["ip", "address", "add", f"{ADDRESS}/32", "dev", "lo"])
+    for mode in options.modes:
+        run_mode(options, mode)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (BenchError, subprocess.TimeoutExpired) as error:
+        sys.exit(f"error: {error}")

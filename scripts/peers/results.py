@@ -1,0 +1,86 @@
+"""The figures of one mode, and the ratios that follow from them."""
+
+import json
+import os
+import platform
+import re
+import statistics
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+OURS, CODED, BEFORE, MINIO, SEAWEEDFS = "Distribute", "Distribute 2+1", "before", "MinIO", "SeaweedFS"
+PEERS = (MINIO, SEAWEEDFS)
+MODES = {"plain": "S3 over plain HTTP", "tls": "TLS on every connection"}
+# The rows of `dfsctl bench s3 --row all`, and what the tables call them.
+ROWS = {
+    "put-4k-16": "put 4 KiB",
+    "put-64k-16": "put 64 KiB",
+    "put-1m-16": "put 1 MiB",
+    "put-16m-4": "put 16 MiB",
+    "put-256m-1": "put 256 MiB",
+    "put-4k-1": "put 4 KiB",
+    "put-64k-1": "put 64 KiB",
+    "get-4k-16": "get 4 KiB",
+    "get-64k-16": "get 64 KiB",
+    "get-1m-16": "get 1 MiB",
+    "get-16m-4": "get 16 MiB",
+    "get-256m-1": "get 256 MiB",
+    "get-4k-1": "get 4 KiB",
+    "get-64k-1": "get 64 KiB",
+    "head-16": "head",
+    "list-1500": "list of 1,500",
+}
+
+
+def describe_machine() -> str:
+    model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
+    processor = model[1] if model else platform.machine()
+    return f"{len(os.sched_getaffinity(0))} cores ({processor}) and {memory:.0f} GiB of memory"
+
+
+@dataclass
+class Results:
+    mode: str
+    turns: str
+    turn_seconds: str
+    machine: str = field(default_factory=describe_machine)
+    versions: dict[str, str] = field(default_factory=dict)
+    # By row and server: MEASURED of docs/reference/dfsctl.md.
+    measured: dict[str, dict[str, Any]] = field(default_factory=dict)
+    # One FLOOR for each round with large rows.
+    floors: list[dict[str, float]] = field(default_factory=list)
+
+    def add(self, figures: Any) -> None:
+        """Takes the JSON of `dfsctl bench s3 --row`."""
+        for measured in figures["rows"]:
+            self.measured.setdefault(measured["row"], {})[measured["server"]] = measured
+        if figures["floor"]:
+            self.floors.append(figures["floor"])
+
+    def save(self, file: Path) -> None:
+        file.write_text(json.dumps(asdict(self), indent=1))
+
+    def rows(self) -> list[str]:
+        return [row for row in ROWS if row in self.measured]
+
+    def servers(self) -> list[str]:
+        """Those that have a figure in any row."""
+        return [name for name in (BEFORE, OURS, CODED, *PEERS) if any(name in row for row in self.measured.values())]
+
+    def figure(self, row: str, server: str, name: str) -> float | None:
+        value: float | None = self.measured[row].get(server, {}).get(name)
+        return value
+
+    def streams(self, row: str) -> int:
+        return int(self.measured[row][OURS]["streams"])
+
+    def ratio(self, row: str, server: str) -> float:
+        """To the rate of the faster peer. In rows without a 2+1 bucket, three copies stand in for it."""
+        measured = self.measured[row]
+        rate = measured.get(server, measured[OURS])["ops_per_s"]
+        return float(rate / max(measured[peer]["ops_per_s"] for peer in PEERS))
+
+    def mean_ratio(self, server: str) -> float:
+        return statistics.geometric_mean(self.ratio(row, server) for row in self.rows())
