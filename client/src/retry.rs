@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
+use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
@@ -43,6 +44,14 @@ fn bound(attempts: u32) -> Duration {
 /// What one attempt may take when `remaining` of the call's time is left. Another one may be needed afterwards.
 pub(crate) fn attempt_time(remaining: Duration) -> Duration {
     LATE.max(remaining / 2).min(remaining)
+}
+
+/// Returns when it is time for an attempt. One that is due does not wait for a timer: tokio rounds each up to the next
+/// millisecond, which is longer than a whole call takes.
+pub(crate) async fn due(at: Instant) {
+    if at > Instant::now() {
+        sleep_until(at).await;
+    }
 }
 
 /// What a failed attempt means for the call.
@@ -100,6 +109,7 @@ fn describe(status: &Status) -> String {
 mod tests {
     use super::*;
     use dfs_proto::status::to_status;
+    use futures::FutureExt as _;
 
     #[test]
     fn pauses_grow_to_a_bound() {
@@ -111,6 +121,15 @@ mod tests {
             let pause = backoff.pause();
             assert!(pause <= bound(n) && pause >= bound(n) / 2 - Duration::from_micros(1), "{n}: {pause:?}");
         }
+    }
+
+    /// The first attempt of every call waited for the next tick of the timer.
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_that_is_due_waits_for_no_timer() {
+        tokio::time::advance(Duration::from_micros(100)).await;
+        let now = Instant::now();
+        assert_eq!(due(now).now_or_never(), Some(()));
+        assert_eq!(due(now + FIRST_PAUSE).now_or_never(), None);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy, RequestId, SystemClock}
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Response, Status};
 
@@ -21,7 +21,7 @@ use crate::credential::{Credential, ask};
 use crate::dial::Dials;
 use crate::longest::Longest;
 use crate::outgoing::{AnyAnswer, Encoded, outgoing};
-use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, is_answer, judge};
+use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, is_answer, judge};
 use crate::servers::Servers;
 use crate::signed::Signed;
 
@@ -256,7 +256,7 @@ impl Rpc {
                     let all_failed = (attempt as usize).is_multiple_of(self.servers.count()) || attempt > 8;
                     next = Instant::now() + if all_failed { pause } else { Duration::ZERO };
                 }
-                () = sleep_until(next), if may_ask => {
+                () = due(next), if may_ask => {
                     if let Some(late) = newest {
                         // It may have been run.
                         ambiguous = true;
