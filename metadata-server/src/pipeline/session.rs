@@ -326,6 +326,15 @@ pub(crate) fn path_of(found: &FileView) -> String {
     format!("/{}/{}", found.bucket.name, found.file.key)
 }
 
+/// What the key of a version is bound to.
+pub(crate) fn binding_of(row: &v1::VersionRow) -> Result<VersionBinding, DfsError> {
+    Ok(VersionBinding {
+        bucket: BucketId::from_slice(&row.seal_bucket)?,
+        file: FileId::from_slice(&row.seal_file)?,
+        upload: UploadId::from_slice(&row.seal_upload)?,
+    })
+}
+
 impl Operations {
     fn kek_of(&self, kv: &dyn KvRead, bucket: BucketId) -> Result<Kek, DfsError> {
         let row = query::system::bucket_by_id(kv, bucket)?
@@ -339,11 +348,7 @@ impl Operations {
         kv: &dyn KvRead,
         row: &v1::VersionRow,
     ) -> Result<(Secret<32>, VersionBinding), DfsError> {
-        let bound = VersionBinding {
-            bucket: BucketId::from_slice(&row.seal_bucket)?,
-            file: FileId::from_slice(&row.seal_file)?,
-            upload: UploadId::from_slice(&row.seal_upload)?,
-        };
+        let bound = binding_of(row)?;
         let kek = self.kek_of(kv, bound.bucket)?;
         let key = self.parts.keyring.version_key(&kek, &bound, &row.wrapped_version_key)?;
         Ok((key, bound))

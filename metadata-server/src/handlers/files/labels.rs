@@ -46,15 +46,20 @@ impl<'a> Etags<'a> {
         Self { session, bucket, kek: None }
     }
 
+    /// The key of the bucket.
+    pub fn kek(&mut self) -> Result<&Kek, DfsError> {
+        Ok(match &mut self.kek {
+            Some(kek) => kek,
+            none => none.insert(self.session.kek(self.bucket)?),
+        })
+    }
+
     /// None: who wrote the version gave none.
     pub fn open(&mut self, sealed: &[u8]) -> Result<Option<v1::EntityTag>, DfsError> {
         if sealed.is_empty() {
             return Ok(None);
         }
-        if self.kek.is_none() {
-            self.kek = Some(self.session.kek(self.bucket)?);
-        }
-        let etag = self.kek.as_ref().and_then(|kek| Etag::open(kek, sealed));
+        let etag = Etag::open(self.kek()?, sealed);
         Ok(etag.map(|etag| v1::EntityTag { digest: etag.digest.to_vec().into(), parts: etag.parts }))
     }
 }

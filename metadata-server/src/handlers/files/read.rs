@@ -22,10 +22,17 @@ use crate::handlers::users::principals::name_of;
 use crate::node_registry::read_load::ChunkToRead;
 use crate::node_registry::verified_times::VerifiedTimes;
 use crate::pipeline::call::LINK_USERS;
-use crate::pipeline::session::{Session, path_of};
+use crate::pipeline::session::{Session, binding_of, path_of};
 
 /// Pages looked at for the worst chunk in one call of Stat. Callers ask again for the pages after them.
 const MAX_STAT_PAGES: usize = 64;
+
+/// What the key of the bucket opens of a version.
+struct OpenedVersion {
+    key: Secret<32>,
+    bound: VersionBinding,
+    etag: Option<v1::EntityTag>,
+}
 
 /// The facts of a version that are kept in the clear.
 pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
@@ -59,8 +66,25 @@ impl Session {
         found: &FileView,
         position: u64,
     ) -> Result<v1::FileInfo, DfsError> {
-        let key = found.row.as_ref().map(|row| self.version_key(kv, row)).transpose()?;
-        self.info_with_key(kv, found, position, key.as_ref())
+        let opened = found.row.as_ref().map(|row| self.open_version(kv, &found.bucket, row)).transpose()?;
+        self.info_with_key(kv, found, position, opened.as_ref())
+    }
+
+    /// Unwraps the key of the bucket once, for both the key of the version and its ETag.
+    fn open_version(
+        &self,
+        kv: &dyn KvRead,
+        bucket: &v1::BucketRow,
+        row: &v1::VersionRow,
+    ) -> Result<OpenedVersion, DfsError> {
+        let mut etags = Etags::of(self, bucket);
+        let (key, bound) = if row.seal_bucket == bucket.bucket_id {
+            let bound = binding_of(row)?;
+            (self.parts().keyring.version_key(etags.kek()?, &bound, &row.wrapped_version_key)?, bound)
+        } else {
+            self.version_key(kv, row)?
+        };
+        Ok(OpenedVersion { key, bound, etag: etags.open(&row.sealed_etag)? })
     }
 
     /// The same for somebody who has the key of the version already. None: the file is deleted.
@@ -69,13 +93,13 @@ impl Session {
         kv: &dyn KvRead,
         found: &FileView,
         position: u64,
-        key: Option<&(Secret<32>, VersionBinding)>,
+        opened: Option<&OpenedVersion>,
     ) -> Result<v1::FileInfo, DfsError> {
         let mut info = clear_info(found, position);
         if !self.viewer()?.is_stranger() && !self.viewer()?.has_link() {
             info.owner_name = name_of(kv, &info.owner)?;
         }
-        if let (Some(row), Some((key, bound))) = (&found.row, key) {
+        if let (Some(row), Some(OpenedVersion { key, bound, etag })) = (&found.row, opened) {
             let root = open_root(key, bound, &row.sealed_root)?;
             if root.size != row.size || root.chunks != row.chunks {
                 return Err(DfsError::new(
@@ -88,7 +112,7 @@ impl Session {
             info.user_metadata = root.user_metadata.into_iter().collect();
             info.content_hash =
                 root.content_hash.map(|hash| bytes::Bytes::copy_from_slice(&hash)).unwrap_or_default();
-            info.etag = Etags::of(self, &found.bucket).open(&row.sealed_etag)?;
+            info.etag = etag.clone();
             info.tags = self.visible_tags(kv, found, row)?.unwrap_or_default().into_iter().collect();
         }
         Ok(info)
@@ -127,7 +151,7 @@ impl Session {
         let view = self.view().await?;
         let (found, row) = self.find_content(&view, &request.file)?;
         let position = view.position().0;
-        let opened = self.version_key(&view, &row)?;
+        let opened = self.open_version(&view, &found.bucket, &row)?;
         let info = self.info_with_key(&view, &found, position, Some(&opened))?;
         if info.user_metadata.contains_key(customer_key::METADATA_NAME) && !request.knows_customer_keys {
             return Err(customer_key::missing());
@@ -146,7 +170,7 @@ impl Session {
         let manifest = UploadId::from_slice(&row.manifest_id)?;
         // Pages and inline content are bound to the upload that wrote them, and so is their key. A copied file has the
         // same key, wrapped for itself.
-        let (key, _) = opened;
+        let key = opened.key;
         if row.inline {
             let inline = query::inline(&view, &row)?;
             let secret = open_inline(&key, &manifest, row.size, &inline)?;

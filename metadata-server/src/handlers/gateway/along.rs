@@ -26,16 +26,16 @@ impl Operations {
         shown: v1::AdmitRequest,
         limit: Option<Duration>,
     ) -> (Result<Call, DfsError>, Option<HeaderValue>) {
-        let answer = match self.admit(shown, limit).await {
-            Ok(answer) => answer,
+        let (answer, claims) = match self.admit_with_claims(shown, limit).await {
+            Ok(admitted) => admitted,
             Err(error) => return (Err(error), None),
         };
-        let call = if answer.ticket.is_empty() {
+        let call = if let Some(claims) = claims {
+            tickets::call_with(claims, limit)
+        } else {
             // This refusal was counted already, with the address of the client.
             origin::refusal_is_recorded();
             Err(DfsError::new(ErrorCode::PermissionDenied, "this call needs a good signature"))
-        } else {
-            tickets::call(self, &answer.ticket, limit)
         };
         let mut header = HeaderValue::from_str(&signed::to_header(&answer)).ok();
         if let Some(header) = &mut header {

@@ -18,6 +18,13 @@ use super::tickets;
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
 
+/// A ticket that was just signed.
+pub struct Issued {
+    pub answer: v1::AdmitResponse,
+    /// What the ticket says, except when it ends. So this server need not verify its own signature.
+    pub claims: v1::TicketClaims,
+}
+
 /// Why somebody gets no ticket.
 pub enum NoTicket {
     Refused(AdmitRefusal),
@@ -51,7 +58,7 @@ pub fn decide(
     cluster: ClusterId,
     key: &v1::CredentialRow,
     request: &v1::AdmitRequest,
-) -> Result<v1::AdmitResponse, NoTicket> {
+) -> Result<Issued, NoTicket> {
     if let Some(Shown::Form(form)) = &request.shown {
         return decide_form(kv, keyring, cluster, key, request, form);
     }
@@ -83,7 +90,7 @@ fn decide_form(
     key: &v1::CredentialRow,
     request: &v1::AdmitRequest,
     form: &v1::SignedForm,
-) -> Result<v1::AdmitResponse, NoTicket> {
+) -> Result<Issued, NoTicket> {
     let policy = PostPolicy::read(form).map_err(|why| NoTicket::Explained(AdmitRefusal::BadPolicy, why))?;
     policy.validity.check(now_ms(kv)?)?;
     if !post_policy::is_signed(form, &secret_of(keyring, key)?) {
@@ -91,8 +98,9 @@ fn decide_form(
     }
     let lengths = policy.check(form).map_err(|why| NoTicket::Explained(AdmitRefusal::AgainstPolicy, why))?;
     let wanted = post_policy::request(form).ok_or(AdmitRefusal::Malformed)?;
-    let answer = ticket(kv, keyring, cluster, &user_of(kv, key)?, &wanted, request)?;
-    Ok(v1::AdmitResponse { least_bytes: lengths.least, most_bytes: lengths.most, ..answer })
+    let mut issued = ticket(kv, keyring, cluster, &user_of(kv, key)?, &wanted, request)?;
+    (issued.answer.least_bytes, issued.answer.most_bytes) = (lengths.least, lengths.most);
+    Ok(issued)
 }
 
 fn now_ms(kv: &dyn KvRead) -> Result<u64, DfsError> {
@@ -124,7 +132,7 @@ pub fn decide_unsigned(
     cluster: ClusterId,
     shown: &v1::Unsigned,
     request: &v1::AdmitRequest,
-) -> Result<v1::AdmitResponse, NoTicket> {
+) -> Result<Issued, NoTicket> {
     let read = sigv4::canonical(&shown.request, &request.host_bucket);
     let read = read.ok_or(AdmitRefusal::Malformed)?;
     if !scope::allows_anonymous(&read) {
@@ -146,7 +154,7 @@ fn ticket(
     viewer: &Viewer,
     read: &S3Request,
     request: &v1::AdmitRequest,
-) -> Result<v1::AdmitResponse, NoTicket> {
+) -> Result<Issued, NoTicket> {
     let claims = v1::TicketClaims {
         principal_id: viewer.id().to_vec().into(),
         credential_id: viewer.credential().to_vec().into(),
@@ -155,12 +163,13 @@ fn ticket(
         facts: Some(facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?),
         ..Default::default()
     };
-    Ok(v1::AdmitResponse {
-        ticket: tickets::sign(kv, keyring, cluster, claims, scope::life_ms(read))?,
+    let answer = v1::AdmitResponse {
+        ticket: tickets::sign(kv, keyring, cluster, claims.clone(), scope::life_ms(read))?,
         principal_id: viewer.id().to_vec().into(),
         user: viewer.row().name.clone(),
         ..Default::default()
-    })
+    };
+    Ok(Issued { answer, claims })
 }
 
 #[cfg(test)]
@@ -236,10 +245,18 @@ mod tests {
                 client_address: vec![10, 0, 0, 1].into(),
                 ..Default::default()
             };
-            decide(&self.kv, &self.keyring, CLUSTER, &self.key, &request).map_err(|no| match no {
+            let issued = decide(&self.kv, &self.keyring, CLUSTER, &self.key, &request);
+            issued.map(|issued| self.checked(issued)).map_err(|no| match no {
                 NoTicket::Refused(why) | NoTicket::Explained(why, _) => why,
                 NoTicket::Failed(error) => panic!("{error}"),
             })
+        }
+
+        /// A call that brings its signature along must get no more than one that shows the ticket.
+        fn checked(&self, Issued { answer, claims }: Issued) -> v1::AdmitResponse {
+            let verified = tickets::verify(&self.kv, &self.keyring, CLUSTER, &answer.ticket).unwrap();
+            assert_eq!(claims, v1::TicketClaims { expires_ms: 0, expires_unix_ms: 0, ..verified });
+            answer
         }
 
         /// A request that was signed at the time of [`NOW`].
@@ -292,7 +309,7 @@ mod tests {
         let decide = |world: &World| {
             let asked = v1::AdmitRequest::default();
             let answer = decide_unsigned(&world.kv, &world.keyring, CLUSTER, &shown, &asked);
-            answer.map_err(|no| match no {
+            answer.map(|issued| world.checked(issued)).map_err(|no| match no {
                 NoTicket::Refused(why) | NoTicket::Explained(why, _) => why,
                 NoTicket::Failed(error) => panic!("{error}"),
             })

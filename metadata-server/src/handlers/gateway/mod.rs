@@ -33,7 +33,7 @@ use prost::Message as _;
 use s3_protocol::sigv4;
 use tonic::{Request, Response, Status};
 
-use self::decide::{NoTicket, secret_of};
+use self::decide::{Issued, NoTicket, secret_of};
 use super::users::s3_keys::credential_id;
 use crate::audit::refusals::{Refusal, address_of};
 use crate::pipeline::grpc_guard::time_limit;
@@ -114,6 +114,15 @@ impl Operations {
         request: v1::AdmitRequest,
         limit: Option<Duration>,
     ) -> Result<v1::AdmitResponse, DfsError> {
+        Ok(self.admit_with_claims(request, limit).await?.0)
+    }
+
+    /// The same, with the claims of the ticket if there is one.
+    async fn admit_with_claims(
+        &self,
+        request: v1::AdmitRequest,
+        limit: Option<Duration>,
+    ) -> Result<(v1::AdmitResponse, Option<v1::TicketClaims>), DfsError> {
         let access_key = match &request.shown {
             Some(Shown::V4(shown)) => shown.access_key.as_str(),
             Some(Shown::V2(shown)) => shown.access_key.as_str(),
@@ -121,7 +130,7 @@ impl Operations {
             Some(Shown::Unsigned(_)) | None => "",
         };
         let (refusal, why) = match self.ticket(access_key, &request, limit).await {
-            Ok(answer) => return Ok(answer),
+            Ok(Issued { answer, claims }) => return Ok((answer, Some(claims))),
             Err(NoTicket::Failed(error)) => return Err(self.hand_over(error)),
             Err(NoTicket::Refused(refusal)) => (refusal, String::new()),
             Err(NoTicket::Explained(refusal, why)) => (refusal, why),
@@ -132,7 +141,7 @@ impl Operations {
             let address = address_of(&request.client_address);
             self.parts.audit.refused(Refusal::new(address, "Admit", access_key));
         }
-        Ok(v1::AdmitResponse { refusal: refusal.into(), why, ..Default::default() })
+        Ok((v1::AdmitResponse { refusal: refusal.into(), why, ..Default::default() }, None))
     }
 
     async fn ticket(
@@ -140,7 +149,7 @@ impl Operations {
         access_key: &str,
         request: &v1::AdmitRequest,
         limit: Option<Duration>,
-    ) -> Result<v1::AdmitResponse, NoTicket> {
+    ) -> Result<Issued, NoTicket> {
         let parts = &self.parts;
         match &request.shown {
             None => return Err(AdmitRefusal::Malformed.into()),

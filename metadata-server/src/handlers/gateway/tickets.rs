@@ -81,10 +81,14 @@ pub fn verify(
     Ok(claims)
 }
 
-/// The call of a gateway that shows a ticket. For the audit log it comes from the gateway's client.
+/// The call of a gateway that shows a ticket.
 pub(crate) fn call(operations: &Operations, text: &str, limit: Option<Duration>) -> Result<Call, DfsError> {
     let parts = &operations.parts;
-    let claims = verify(&parts.consensus.local_view()?, &parts.keyring, parts.cluster, text)?;
+    call_with(verify(&parts.consensus.local_view()?, &parts.keyring, parts.cluster, text)?, limit)
+}
+
+/// The call with a good ticket that says this. For the audit log it comes from the gateway's client.
+pub(super) fn call_with(claims: v1::TicketClaims, limit: Option<Duration>) -> Result<Call, DfsError> {
     let principal = PrincipalId::from_slice(&claims.principal_id)?;
     let credential = CredentialId::from_slice(&claims.credential_id)?;
     let call = Call::new(Who::Principal(principal, credential), limit);
