@@ -31,6 +31,7 @@ mod members;
 mod network;
 mod own_state;
 mod proposer;
+mod read_index;
 mod reader;
 mod recovery;
 mod retention;

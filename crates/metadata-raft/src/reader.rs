@@ -1,6 +1,6 @@
 //! Linearizable reads. All reads that wait share the next round, and there is one round at a time. A round asks a
-//! majority whether this server still leads, and then waits until the state has applied everything that was committed
-//! by then. All reads of the round get the same view.
+//! quorum whether this server still leads (`read_index.rs`), and then waits until the state has applied
+//! everything that was committed by then. All reads of the round get the same view. No read joins a round that has begun.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,9 @@ use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::network::peers::Peers;
 use super::proposer::not_leader;
+use super::read_index::ReadIndex;
 use super::storage::state_store::StateStore;
 use super::types::{LogId, Raft};
 use crate::kv::StateView;
@@ -37,9 +39,13 @@ fn no_majority() -> DfsError {
 
 impl Reader {
     /// The handle, and the task to run.
-    pub fn new(raft: Raft, state: Arc<StateStore>) -> (Self, impl Future<Output = ()> + Send + 'static) {
+    pub fn new(
+        raft: Raft,
+        peers: Peers,
+        state: Arc<StateStore>,
+    ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_COMMANDS);
-        (Self { queue }, rounds(raft, state, waiting))
+        (Self { queue }, rounds(raft, peers, state, waiting))
     }
 
     pub async fn read(&self, deadline: Instant) -> Result<StateView, DfsError> {
@@ -56,7 +62,8 @@ impl Reader {
     }
 }
 
-async fn rounds(raft: Raft, state: Arc<StateStore>, mut queue: mpsc::Receiver<Waiting>) {
+async fn rounds(raft: Raft, peers: Peers, state: Arc<StateStore>, mut queue: mpsc::Receiver<Waiting>) {
+    let mut read_index = ReadIndex::new(raft.clone(), peers);
     let mut waiting: Vec<Waiting> = Vec::new();
     loop {
         if waiting.is_empty() {
@@ -71,8 +78,12 @@ async fn rounds(raft: Raft, state: Arc<StateStore>, mut queue: mpsc::Receiver<Wa
         {
             waiting.push(next);
         }
-        match raft.get_read_log_id().await {
-            Ok((index, _)) => {
+        let index = match read_index.confirm().await {
+            Some(index) => Ok(Some(index)),
+            None => raft.get_read_log_id().await.map(|(index, _)| index),
+        };
+        match index {
+            Ok(index) => {
                 let answer = view_at(&state, index, &waiting).await;
                 for reader in waiting.drain(..) {
                     // A receiver that is gone has given up.

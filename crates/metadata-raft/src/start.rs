@@ -189,7 +189,7 @@ impl Consensus {
         let feature_level = greeter.feature_level;
         let Opened { log, state, options, closed, .. } = opened;
         let (proposer, writing) = Proposer::new(raft.clone(), leaving.clone());
-        let (reader, reading) = Reader::new(raft.clone(), Arc::clone(&state));
+        let (reader, reading) = Reader::new(raft.clone(), peers.clone(), Arc::clone(&state));
         let membership = Arc::new(Membership::new(raft.clone(), greeter.clone(), settings.advertise.clone()));
         let (leads, leadership) = watch::channel(Leadership::default());
         let (rooms, irreplaceable) = (DiskRooms::default(), Irreplaceable::default());

@@ -6,6 +6,7 @@
 //! it alone. The member begins to ask one election timeout after it last heard the leader. openraft waits longer than
 //! that, so a new leader is found as fast as without this. Safety does not depend on it.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -90,7 +91,11 @@ pub async fn answering(
 
 /// Whether these are a majority of the voters, of each configuration if there are two.
 pub fn is_majority(metrics: &RaftMetrics, these: &[u64]) -> bool {
-    let configs = metrics.membership_config.membership().get_joint_config();
+    is_quorum(metrics.membership_config.membership().get_joint_config(), these)
+}
+
+/// Whether these are a majority in each set of voters. There are two sets while the members change.
+pub fn is_quorum(configs: &[BTreeSet<u64>], these: &[u64]) -> bool {
     !configs.is_empty()
         && configs.iter().all(|voters| {
             let count = voters.iter().filter(|id| these.contains(id)).count();

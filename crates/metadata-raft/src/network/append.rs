@@ -151,7 +151,11 @@ impl Transfer {
 }
 
 impl Follower {
-    async fn heartbeat(&self, request: AppendRequest, deadline: Duration) -> Result<AppendResponse, Failed> {
+    pub async fn heartbeat(
+        &self,
+        request: AppendRequest,
+        deadline: Duration,
+    ) -> Result<AppendResponse, Failed> {
         let client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
         self.call(client, request, deadline).await
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, NodeId, SystemClock};
-use futures::future::join_all;
+use futures::future::{join_all, select_all};
 use server_kit::test_folder::TestFolder;
 use tokio::time::{Instant, timeout};
 use transport::{Dialer, Identity, Role, Tls};
 
 use super::group::{CLUSTER, Group, LONGEST_ELECTION, PATIENCE, soon};
-use super::toy::{bulky, refused, tick};
+use super::toy::{bulky, refused, tick, total};
 use crate::Formation;
 use crate::storage::open::mark_lost;
 
@@ -85,6 +85,31 @@ async fn three_members_survive_their_leader_and_it_comes_back() {
     let caught_up = told.wait_for(|_| group.at(&new).replication_lag().values().all(|lag| *lag == 0));
     timeout(PATIENCE, caught_up).await.expect("all have confirmed everything").unwrap();
     assert_eq!(group.read_total().await, 1210);
+    group.end().await;
+}
+
+/// Reads ask only one follower of two, and that one may be cut off.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_needs_either_follower_and_a_replaced_leader_serves_none() {
+    let group = Group::three_with_total(5).await;
+    let old = group.leader().await;
+    let others: Vec<_> = group.running.keys().filter(|name| **name != old).collect();
+    for cut_off in &others {
+        group.losses.heal();
+        group.losses.lose(&old, cut_off, 0);
+        assert_eq!(total(&group.at(&old).read(soon()).await.unwrap()), 5);
+    }
+    group.losses.lose(&old, others[0], 0);
+    let elected = others.iter().map(|name| {
+        let mut leadership = group.at(name).leadership();
+        Box::pin(async move { leadership.wait_for(|lead| lead.leading).await.map(|_| *name).unwrap() })
+    });
+    let new = timeout(PATIENCE, select_all(elected)).await.unwrap().0;
+    group.at(new).propose(tick(1), soon()).await.unwrap();
+    let short = Instant::now() + Duration::from_millis(500);
+    assert_eq!(group.at(&old).read(short).await.map(|_| ()).unwrap_err().code, ErrorCode::Unavailable);
+    group.losses.heal();
+    assert_eq!(group.at(&old).read(soon()).await.map(|_| ()).unwrap_err().code, ErrorCode::Unavailable);
     group.end().await;
 }
 

@@ -1,0 +1,208 @@
+//! ReadIndex with a minimal quorum: confirms that this server still leads, and asks no more followers than that needs.
+//!
+//! openraft sends a heartbeat to every voter for each round of reads, and each follower spends about as much on it as the
+//! leader. Any quorum proves the same, so a round sends that heartbeat only to the followers that answered first last time.
+//! The others are asked when one of these fails or is late. Only responses to the round's own requests count, so no clock
+//! decides whether a read is linearizable.
+//!
+//! Whatever is unusual is left to openraft's own round: a leader that has committed nothing in its term, a higher vote, no
+//! quorum.
+//!
+//! Owner: the task of `reader.rs`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use openraft::ServerState;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::members::elections::is_quorum;
+use crate::network::append::Follower;
+use crate::network::peers::Peers;
+use crate::types::{AppendRequest, AppendResponse, LogId, Raft, Vote};
+
+/// After this time without a quorum, a round asks the other voters too.
+const HEDGE_DELAY: Duration = Duration::from_millis(5);
+/// So often a round asks all voters at once, to find out which are the fastest now.
+const RANK_AGAIN: Duration = Duration::from_secs(1);
+
+pub struct ReadIndex {
+    raft: Raft,
+    peers: Peers,
+    me: u64,
+    ranking: Ranking,
+}
+
+impl ReadIndex {
+    pub fn new(raft: Raft, peers: Peers) -> Self {
+        let me = raft.metrics().borrow().id;
+        Self { raft, peers, me, ranking: Ranking::default() }
+    }
+
+    /// What was committed at some moment during this call, after which a quorum still followed this server. None: that could
+    /// not be confirmed here.
+    pub async fn confirm(&mut self) -> Option<LogId> {
+        let me = self.me;
+        // All from one moment in openraft's core. Its metrics may be older.
+        let state = self.raft.with_raft_state(move |state| {
+            let vote = *state.vote_ref();
+            let leads = state.server_state == ServerState::Leader
+                && vote == Vote::new_committed(vote.leader_id.term, me);
+            // Only an entry of its own term shows that this leader knows all that earlier ones have committed.
+            let committed = state.committed.filter(|id| leads && id.leader_id == vote.leader_id)?;
+            Some((vote, committed, Arc::clone(state.membership_state.effective())))
+        });
+        let (vote, committed, members) = state.await.ok()??;
+        let limit = Duration::from_millis(self.raft.config().heartbeat_interval);
+        let peers = &self.peers;
+        let ask = |target: u64| {
+            let follower = members.get_node(&target).map(|node| Follower {
+                peers: peers.clone(),
+                peer: peers.peer(target),
+                target,
+                node: node.clone(),
+            });
+            async move { heartbeat(follower?, vote, committed, limit).await }
+        };
+        self.ranking.gather(me, members.membership().get_joint_config(), ask).await.then_some(committed)
+    }
+}
+
+/// Whether the follower accepts this vote. None: it does not say.
+async fn heartbeat(follower: Follower, vote: Vote, committed: LogId, limit: Duration) -> Option<bool> {
+    if follower.peer.is_quarantined() {
+        return None;
+    }
+    let prev_log_id = follower.peer.acknowledged(vote);
+    let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: Some(committed) };
+    let response = timeout(limit, follower.heartbeat(request, limit)).await.ok()?.ok()?;
+    Some(!matches!(response, AppendResponse::HigherVote(_)))
+}
+
+/// Which followers are asked first.
+#[derive(Default)]
+struct Ranking {
+    /// Those that made the last quorum.
+    fastest: Vec<u64>,
+    /// When a round last asked all at once.
+    ranked: Option<Instant>,
+}
+
+impl Ranking {
+    /// Whether a quorum of each of the `configs` accepts the leader `me`. `ask` answers as [`heartbeat`] does.
+    async fn gather<F>(&mut self, me: u64, configs: &[BTreeSet<u64>], ask: impl Fn(u64) -> F) -> bool
+    where
+        F: Future<Output = Option<bool>> + Send + 'static,
+    {
+        let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != me).collect();
+        let (first, mut rest): (Vec<u64>, Vec<u64>) =
+            voters.into_iter().partition(|id| self.fastest.contains(id));
+        let call = |id: u64| {
+            let response = ask(id);
+            async move { (id, response.await) }
+        };
+        let mut granted = vec![me];
+        let mut asks_all = !is_quorum(configs, &[&granted[..], &first[..]].concat());
+        if self.ranked.is_none_or(|at| at.elapsed() >= RANK_AGAIN) {
+            (asks_all, self.ranked) = (true, Some(Instant::now()));
+        }
+        let mut calls: FuturesUnordered<_> = first.into_iter().map(call).collect();
+        let mut late = std::pin::pin!(sleep(HEDGE_DELAY));
+        let is_confirmed = loop {
+            if is_quorum(configs, &granted) {
+                break true;
+            }
+            if asks_all {
+                calls.extend(rest.drain(..).map(call));
+            }
+            tokio::select! {
+                biased;
+                response = calls.next() => match response {
+                    Some((id, Some(true))) => granted.push(id),
+                    Some((_, None)) => asks_all = true,
+                    Some((_, Some(false))) | None => break false,
+                },
+                () = &mut late, if !asks_all => asks_all = true,
+            }
+        };
+        if !calls.is_empty() {
+            // They end by themselves. h2 closes a connection on which many calls are cancelled.
+            tokio::spawn(calls.count());
+        }
+        self.fastest = granted.split_off(1);
+        is_confirmed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+
+    const FOLLOWS: Option<bool> = Some(true);
+
+    /// A round of the leader 1. Followers, from 2 on, respond after so many milliseconds. Gives the outcome and who was asked.
+    async fn round(
+        ranking: &mut Ranking,
+        configs: &[Vec<u64>],
+        followers: &[(u64, Option<bool>)],
+    ) -> (bool, Vec<u64>) {
+        let asked = Mutex::new(Vec::new());
+        let ask = |id: u64| {
+            asked.lock().unwrap().push(id);
+            let (millis, response) = followers[id as usize - 2];
+            async move {
+                sleep(Duration::from_millis(millis)).await;
+                response
+            }
+        };
+        let configs: Vec<_> = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
+        (ranking.gather(1, &configs, ask).await, asked.into_inner().unwrap())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_fastest_quorum_is_asked() {
+        let (mut ranking, five) = (Ranking::default(), [vec![1, 2, 3, 4, 5]]);
+        let followers = [(4, FOLLOWS), (1, FOLLOWS), (3, FOLLOWS), (2, FOLLOWS)];
+        assert_eq!(round(&mut ranking, &five, &followers).await, (true, vec![2, 3, 4, 5]));
+        assert_eq!(round(&mut ranking, &five, &followers).await, (true, vec![3, 5]));
+        sleep(RANK_AGAIN).await;
+        let followers = [(1, FOLLOWS), (4, FOLLOWS), (3, FOLLOWS), (2, FOLLOWS)];
+        assert_eq!(round(&mut ranking, &five, &followers).await, (true, vec![3, 5, 2, 4]));
+        assert_eq!(round(&mut ranking, &five, &followers).await, (true, vec![2, 5]));
+        assert_eq!(round(&mut ranking, &[vec![1]], &[]).await, (true, vec![]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_fails_or_is_late_is_replaced() {
+        for bad in [(1, None), (90, FOLLOWS)] {
+            let (mut ranking, three) = (Ranking::default(), [vec![1, 2, 3]]);
+            round(&mut ranking, &three, &[(1, FOLLOWS), (2, FOLLOWS)]).await;
+            assert_eq!(round(&mut ranking, &three, &[bad, (2, FOLLOWS)]).await, (true, vec![2, 3]));
+            assert_eq!(round(&mut ranking, &three, &[bad, (2, FOLLOWS)]).await, (true, vec![3]));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_confirmed_without_a_quorum_of_this_round() {
+        let (mut ranking, three) = (Ranking::default(), [vec![1, 2, 3]]);
+        for followers in [[(1, None), (2, None)], [(1, Some(false)), (2, FOLLOWS)]] {
+            assert!(round(&mut ranking, &three, &[(1, FOLLOWS), (2, FOLLOWS)]).await.0);
+            assert!(!round(&mut ranking, &three, &followers).await.0, "{followers:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_change_of_members_needs_a_quorum_of_the_old_and_of_the_new() {
+        let (mut ranking, joint) = (Ranking::default(), [vec![1, 2, 3], vec![3, 4, 5]]);
+        let followers = [(1, FOLLOWS), (2, None), (3, FOLLOWS), (4, None)];
+        assert!(round(&mut ranking, &joint[..1], &followers).await.0);
+        assert_eq!(round(&mut ranking, &joint, &followers).await, (false, vec![2, 3, 4, 5]));
+        let followers = [(1, FOLLOWS), (2, None), (3, FOLLOWS), (4, FOLLOWS)];
+        assert!(round(&mut ranking, &joint, &followers).await.0);
+    }
+}
