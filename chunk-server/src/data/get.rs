@@ -7,7 +7,7 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::{GetHeader, GetRequest, GetResponse, get_response::Part};
 use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use futures::Stream;
+use futures::{Stream, StreamExt as _, stream};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
@@ -30,7 +30,7 @@ const QUEUE_MESSAGES: usize = 4;
 
 type Item = Result<GetResponse, tonic::Status>;
 
-/// A get that was checked and planned. Nothing has been read yet.
+/// A get that was checked and planned. Only a short one has been read.
 struct Planned {
     header: GetHeader,
     bytes: ChunkBytes,
@@ -49,7 +49,7 @@ impl DataPlane {
         let started = Instant::now();
         let request_id = request_id_or(&request.request_id, server_kit::request_id::current());
         let span = tracing::info_span!("get", %request_id, chunk = tracing::field::Empty);
-        let planned = match self.plan_get(extensions, request).instrument(span.clone()).await {
+        let mut planned = match self.plan_get(extensions, request).instrument(span.clone()).await {
             Ok(planned) => planned,
             Err(error) => {
                 telemetry::call_finished(Call::Get, started, 0, Some(error.code));
@@ -57,19 +57,27 @@ impl DataPlane {
                 return Err(error);
             }
         };
+        let (caller, untaken) = (Caller::of(extensions), planned.untaken.clone());
+        if let Some(pieces) = planned.bytes.take_if_read() {
+            // Nothing can fail any more, and the whole response leaves with its head.
+            let data = pieces.into_iter().map(|piece| Part::Data(untaken.count(piece)));
+            let parts = std::iter::once(Part::Header(planned.header)).chain(data);
+            let items: Vec<Item> = parts.map(|part| Ok(GetResponse { part: Some(part) })).collect();
+            telemetry::call_finished(Call::Get, started, planned.length, None);
+            span.in_scope(|| tracing::debug!(bytes = planned.length, "get"));
+            tokio::spawn(watch_reader(untaken, caller).instrument(span));
+            return Ok(stream::iter(items).left_stream());
+        }
         let (sender, items) = mpsc::channel(QUEUE_MESSAGES);
         let (end, ended) = oneshot::channel();
-        let (this, caller, untaken) = (self.clone(), Caller::of(extensions), planned.untaken.clone());
+        let this = self.clone();
         // In a task of its own, so that a reader that stops reading keeps its place only for IDLE.
         let task = async move {
             this.run_get(planned, started, sender, end).await;
-            if !untaken.all_taken().await {
-                tracing::info!("the reader does not take the rest");
-                caller.disconnect();
-            }
+            watch_reader(untaken, caller).await;
         };
         tokio::spawn(task.instrument(span));
-        Ok(whole(items, ended))
+        Ok(whole(items, ended).right_stream())
     }
 
     /// Queues all messages. If that fails, the reader gets the error behind those that were queued. This takes all by value,
@@ -109,7 +117,7 @@ impl DataPlane {
             return self.plan_quarantined(&request, key, store, untaken).await;
         }
         let (first, count) = (request.first_group, request.group_count);
-        let reading = store.clone();
+        let (reading, pool) = (store, self.pool.clone());
         let planned = self.pool.run(move || {
             let Some(meta) = reading.get(&key)? else {
                 return Err(DfsError::new(ErrorCode::ChunkNotFound, format!("this node has no chunk {key}")));
@@ -130,11 +138,16 @@ impl DataPlane {
                 tail_first_group: tail_first_group(meta.sealed_length)?,
                 groups: Bytes::new(),
             };
-            Ok((header, sent.map(|groups| byte_range(meta.sealed_length, &groups))))
+            let ranges = sent.map(|groups| byte_range(meta.sealed_length, &groups));
+            let length: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+            let mut bytes = ChunkBytes::of_ranges(reading, pool, key, ranges);
+            if length <= DATA_MESSAGE_BYTES as u64 {
+                // A second turn on the pool would cost more than reading so little.
+                bytes.read_all()?;
+            }
+            Ok((header, bytes, length))
         });
-        let (header, ranges) = planned.await.inspect_err(|error| self.note_fault(key, error))?;
-        let length = ranges.iter().map(|range| range.end - range.start).sum();
-        let bytes = ChunkBytes::of_ranges(store, self.pool.clone(), key, ranges);
+        let (header, bytes, length) = planned.await.inspect_err(|error| self.note_fault(key, error))?;
         Ok(Planned { header, bytes, length, untaken, _user: user })
     }
 
@@ -181,6 +194,14 @@ impl DataPlane {
             telemetry::fault_found(damaged);
             self.node.faults.report(key, damaged);
         }
+    }
+}
+
+/// Disconnects a reader that leaves the last bytes of a get in our buffers.
+async fn watch_reader(untaken: Untaken, caller: Caller) {
+    if !untaken.all_taken().await {
+        tracing::info!("the reader does not take the rest");
+        caller.disconnect();
     }
 }
 

@@ -12,14 +12,15 @@ use dfs_types::limits::INGEST_BATCH_BYTES;
 use crate::blocking::BlockingPool;
 use crate::store::{ChunkKey, ChunkStore, StoreError};
 
-/// Bytes of one chunk, in order. Holds one piece of at most a batch.
+/// Bytes of one chunk, in order. Holds one piece of at most a batch, unless [`Self::read_all`] was called.
 pub struct ChunkBytes {
     store: Arc<dyn ChunkStore>,
     pool: BlockingPool,
     key: ChunkKey,
     /// Ranges yet to be read, not empty, ascending.
     ranges: VecDeque<Range<u64>>,
-    piece: Bytes,
+    /// What was read and not given out yet.
+    pieces: VecDeque<Bytes>,
     /// The copy is known to be bad. It is read group by group, and groups that the disk does not give are zeros.
     quarantined: bool,
 }
@@ -36,7 +37,7 @@ impl ChunkBytes {
         ranges: impl IntoIterator<Item = Range<u64>>,
     ) -> Self {
         let ranges = ranges.into_iter().filter(|range| !range.is_empty()).collect();
-        Self { store, pool, key, ranges, piece: Bytes::new(), quarantined: false }
+        Self { store, pool, key, ranges, pieces: VecDeque::new(), quarantined: false }
     }
 
     /// Groups of a copy that is bad. Those that cannot be read are zeros, because the reader checks each of them.
@@ -57,12 +58,32 @@ impl ChunkBytes {
         self.key
     }
 
+    /// Reads all ranges of a good copy now. This blocks, so it is for a caller that is on the pool already.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub fn read_all(&mut self) -> Result<(), StoreError> {
+        for range in self.ranges.drain(..) {
+            self.pieces.push_back(self.store.read(
+                &self.key,
+                range.start,
+                (range.end - range.start) as usize,
+            )?);
+        }
+        Ok(())
+    }
+
+    /// The rest, if all of it has been read.
+    pub fn take_if_read(&mut self) -> Option<VecDeque<Bytes>> {
+        self.ranges.is_empty().then(|| std::mem::take(&mut self.pieces))
+    }
+
     /// The next bytes, at most `most`; none at the end. A piece never spans two ranges.
     ///
     /// # Errors
     /// Those of the store. The chunk cannot be read further after an error.
     pub async fn next(&mut self, most: usize) -> Result<Option<Bytes>, DfsError> {
-        if self.piece.is_empty() {
+        if self.pieces.is_empty() {
             let Some(range) = self.ranges.front_mut() else { return Ok(None) };
             let most = if self.quarantined { GROUP_BYTES } else { INGEST_BATCH_BYTES as u64 };
             let length = (range.end - range.start).min(most);
@@ -74,13 +95,15 @@ impl ChunkBytes {
                 }
                 result => result,
             };
-            self.piece = self.pool.run(read).await?;
+            self.pieces.push_back(self.pool.run(read).await?);
             range.start += length;
             if range.is_empty() {
                 self.ranges.pop_front();
             }
         }
-        let take = self.piece.len().min(most);
-        Ok(Some(self.piece.split_to(take)))
+        Ok(match self.pieces.front_mut() {
+            Some(piece) if piece.len() > most => Some(piece.split_to(most)),
+            _ => self.pieces.pop_front(),
+        })
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chunk_format::range::{RangePlan, open_range};
 use chunk_format::seal::{open_in_place, sealed_length};
-use chunk_format::tree::proof_from_bytes;
+use chunk_format::tree::{GROUP_BYTES, proof_from_bytes};
 use dfs_proto::v1;
 use dfs_types::{ChunkKey, DfsError, ErrorCode, Secret};
 use futures::stream::FuturesUnordered;
@@ -33,6 +33,9 @@ const MAX_ASKED: usize = 2;
 /// How often the locations of a chunk are asked for again when no node gave it, within the client's patience. Nodes
 /// that have too much to do are asked until it ends.
 const MAX_REFRESHES: u32 = 2;
+/// So many sealed bytes are checked and opened without a thread of their own, because waking one would cost about as much. Any
+/// range of one group's length fits, with the tags.
+const OPEN_IN_TASK_BYTES: u64 = 3 * GROUP_BYTES;
 
 /// What the chunks of one read share.
 pub(crate) struct Reading {
@@ -243,11 +246,13 @@ async fn receive_and_open(
     let (sealed, proof) = receive(&reading.client, &asked, planned, received).await?;
     let (secret, size, id, range) =
         (wanted.secret.clone(), wanted.size, wanted.key.chunk, wanted.range.clone());
-    let opened = blocking(move || match range {
+    let is_short = sealed.len() as u64 <= OPEN_IN_TASK_BYTES;
+    let open = move || match range {
         None => open_in_place(&secret, size, &id, sealed),
         Some(plan) => open_range(&secret, &plan, &id, sealed, &proof_from_bytes(&proof)?),
-    });
-    match opened.await {
+    };
+    let opened = if is_short { Ok(open()) } else { blocking(open).await };
+    match opened {
         Ok(Ok(bytes)) => {
             reading.client.inner.dials.node_works(&node);
             Ok(bytes)

@@ -7,6 +7,7 @@ pub(crate) mod pace;
 mod receive;
 mod shards;
 mod sharing;
+mod short;
 mod window;
 
 use std::collections::VecDeque;
@@ -29,6 +30,7 @@ use tracing::Instrument;
 pub use self::cache::ChunkCache;
 use self::fetch::{Reading, fetch};
 use self::sharing::fetch_sharing;
+use self::short::fetch_short;
 use self::window::Windows;
 use crate::options::FileRef;
 use crate::put::Memory;
@@ -65,8 +67,12 @@ pub struct ReadStream {
 }
 
 enum Body {
-    Inline(Option<Bytes>),
-    Chunks { parts: mpsc::Receiver<Result<Fetched>>, _fetcher: AbortOnDropHandle<()> },
+    /// Inline content, or the outcome of a short read.
+    Whole(Option<Result<Bytes>>),
+    Chunks {
+        parts: mpsc::Receiver<Result<Fetched>>,
+        _fetcher: AbortOnDropHandle<()>,
+    },
 }
 
 /// A part's bytes and their share of the read's memory, given back when they are handed over. Where many reads share
@@ -81,7 +87,9 @@ impl Stream for ReadStream {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         match &mut self.body {
-            Body::Inline(bytes) => Poll::Ready(bytes.take().filter(|bytes| !bytes.is_empty()).map(Ok)),
+            Body::Whole(all) => {
+                Poll::Ready(all.take().filter(|all| !all.as_ref().is_ok_and(Bytes::is_empty)))
+            }
             Body::Chunks { parts, .. } => {
                 parts.poll_recv(context).map(|part| part.map(|part| part.map(|fetched| fetched.bytes)))
             }
@@ -90,7 +98,8 @@ impl Stream for ReadStream {
 }
 
 impl Client {
-    /// Opens a file for reading; `ReadRange::default()` is all of it.
+    /// Opens a file for reading; `ReadRange::default()` is all of it. Up to 256 KiB of one chunk are fetched before this
+    /// returns.
     ///
     /// ```no_run
     /// use dfs_client::{Client, ReadRange};
@@ -147,11 +156,10 @@ impl Client {
                 let content = open_inline(&info, &first)?;
                 let bytes = content.slice(start as usize..end as usize);
                 let length = bytes.len() as u64;
-                return Ok(ReadStream { info, length, body: Body::Inline(Some(bytes)) });
+                return Ok(ReadStream { info, length, body: Body::Whole(Some(Ok(bytes))) });
             }
             first.info = Some(info.clone());
-            let windows = Windows::new(self.clone(), first, start, end);
-            let (send, parts) = mpsc::channel(1);
+            let mut windows = Windows::new(self.clone(), first, start, end);
             let reading = Arc::new(Reading {
                 client: self.clone(),
                 realm: windows.realm.clone(),
@@ -159,6 +167,10 @@ impl Client {
                 size: info.size,
                 customer_key,
             });
+            if let Some(all) = fetch_short(&reading, &mut windows).await {
+                return Ok(ReadStream { info, length: end - start, body: Body::Whole(Some(all)) });
+            }
+            let (send, parts) = mpsc::channel(1);
             let fetcher = match &self.shared_memory {
                 Some(memory) => {
                     tokio::spawn(fetch_sharing(reading, windows, memory.clone(), send).in_current_span())

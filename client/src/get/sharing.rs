@@ -12,14 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use chunk_format::tree::GROUP_BYTES;
-use dfs_types::DfsError;
 use dfs_types::limits::{KIB, MIB};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::fetch::{Reading, fetch};
-use super::window::Windows;
+use super::window::{Part, Windows};
 use super::{Fetched, hand_over};
 use crate::Result;
 use crate::put::Memory;
@@ -48,6 +47,20 @@ impl Drop for Counted {
     fn drop(&mut self) {
         self.taken.fetch_add(self.bytes.len() as u64, Ordering::Relaxed);
     }
+}
+
+/// The bytes of a part, from the cache or from a node. They keep the permit, and are added to `taken` when they are dropped.
+pub(super) async fn fetch_counted(
+    reading: &Arc<Reading>,
+    part: Part,
+    taken: Arc<AtomicU64>,
+    permit: OwnedSemaphorePermit,
+) -> Result<Bytes> {
+    let bytes = match &reading.client.cache {
+        Some(cache) => cache.fetch(reading, part).await?,
+        None => fetch(reading, part).await?,
+    };
+    Ok(Bytes::from_owner(Counted { bytes, taken, _permit: permit }))
 }
 
 /// Fetches everything that `windows` names, and hands it over in order.
@@ -87,12 +100,7 @@ pub(super) async fn fetch_sharing(
         memory.keep(&mut permit, part.length + GROUP_BYTES);
         let (reading, taken) = (Arc::clone(&reading), Arc::clone(&taken));
         let fetching = async move {
-            let bytes = match &reading.client.cache {
-                Some(cache) => cache.fetch(&reading, part).await?,
-                None => fetch(&reading, part).await?,
-            };
-            let bytes = Bytes::from_owner(Counted { bytes, taken, _permit: permit });
-            Ok::<_, DfsError>(Fetched { bytes, _permit: None })
+            fetch_counted(&reading, part, taken, permit).await.map(|bytes| Fetched { bytes, _permit: None })
         };
         ahead.push_back(AbortOnDropHandle::new(tokio::spawn(fetching.in_current_span())));
     }

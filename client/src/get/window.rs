@@ -87,6 +87,11 @@ impl Windows {
         self.end - self.next
     }
 
+    /// Whether the chunk that is planned next has all of these bytes.
+    pub fn ends_in_next_chunk(&self) -> bool {
+        self.planned.front().is_some_and(|chunk| self.end <= chunk.offset.saturating_add(chunk.size))
+    }
+
     /// The next part, or `None` at the end. It has at most `most` bytes, and at least the rest of a group.
     pub async fn next(&mut self, most: u64) -> Result<Option<Part>> {
         if self.next >= self.end {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dfs_client::{ChunkCache, Client, Config, ErrorCode, Memory, PutOptions, ReadRange, Writer};
 use dfs_types::error::Need;
 use fake_cluster::{CLUSTER, Cluster};
-use futures::TryStreamExt;
+use futures::{FutureExt as _, TryStreamExt};
 use transport::Role;
 
 const MIB: usize = 1 << 20;
@@ -139,6 +139,23 @@ async fn ten_readers_get_through_with_memory_for_two() {
     }
     assert!(client.read("/bucket/f").await.unwrap() == content);
     assert!(memory.try_take(2 * MIB as u64).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_read_is_there_when_it_is_open_and_counts_like_others() {
+    let cluster = Cluster::start(3).await;
+    let content = data(64 << 10, 8);
+    cluster.client.put("/bucket/short", content.clone(), PutOptions::default()).await.unwrap();
+    let memory = Memory::new(MIB as u64);
+    let client = cluster.client.with_shared_memory(&memory);
+    let mut stream = client.open_read("/bucket/short", ReadRange::default()).await.unwrap();
+    let bytes = stream.try_next().now_or_never().expect("no other task fetches it").unwrap().unwrap();
+    assert!(bytes == content && stream.try_next().await.unwrap().is_none());
+    assert!(memory.try_take(MIB as u64).is_none());
+    drop(bytes);
+    // Without memory it goes on group by group.
+    let _all = memory.try_take(MIB as u64).unwrap();
+    assert_eq!(read_through(&client, "/bucket/short").await, blake3::hash(&content));
 }
 
 /// Look-ups that a cache could answer. Only one test has a cache.

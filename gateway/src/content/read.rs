@@ -8,7 +8,7 @@ use axum::response::Response;
 use dfs_client::customer_key::METADATA_NAME;
 use dfs_client::v1::FileInfo;
 use dfs_client::{Client, CustomerKey, DfsError, ErrorCode, FileRef, ReadRange, ReadStream};
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _, stream};
 use http::header::{
     ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_SECURITY_POLICY, ETAG, LAST_MODIFIED,
     X_CONTENT_TYPE_OPTIONS,
@@ -84,7 +84,7 @@ pub async fn answer(
         let wanted = decide(&head.headers, &info)?;
         let body = match wanted {
             Wanted::Bytes { offset, length, .. } if (offset, length) == (asked.offset, stream.length) => {
-                sent(stream)
+                sent(stream)?
             }
             Wanted::Bytes { .. } => continue,
             Wanted::Nothing | Wanted::OutOfRange => Body::empty(),
@@ -138,14 +138,15 @@ fn decide(headers: &HeaderMap, info: &FileInfo) -> Result<Wanted, Fault> {
 }
 
 /// Content on its way out. If it cannot be read to its end, the connection is cut, so that nobody takes a part of a file for
-/// all of it.
-fn sent(stream: ReadStream) -> Body {
-    Body::from_stream(stream.inspect(|part| match part {
+/// all of it. A short read has ended already, so its failure is the response.
+fn sent(mut content: ReadStream) -> Result<Body, DfsError> {
+    let first = content.next().now_or_never().flatten().transpose()?;
+    Ok(Body::from_stream(stream::iter(first.map(Ok)).chain(content).inspect(|part| match part {
         Ok(bytes) => telemetry::went_out(bytes.len() as u64),
         Err(error) => {
             tracing::warn!(code = %error.code, error = %error.message, "an answer ends in the middle")
         }
-    }))
+    })))
 }
 
 fn respond(asked: &HeaderMap, info: &FileInfo, wanted: Wanted, body: Body) -> Response {
