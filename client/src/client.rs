@@ -13,6 +13,7 @@ use crate::get::ChunkCache;
 use crate::get::pace::Pace;
 use crate::longest::Longest;
 use crate::put::Memory;
+use crate::read_batch::ReadBatcher;
 use crate::rpc::Rpc;
 use crate::servers::Servers;
 use crate::{Config, Result};
@@ -48,15 +49,17 @@ impl Client {
     pub async fn connect(config: Config) -> Result<Self> {
         let tls = Tls::client(&config.ca_pem, Some(config.cluster_id))?;
         let credential = Credential::of(&config)?;
-        Self::with(config, tls, credential)
+        Self::with(config, tls, credential, false)
     }
 
-    pub(crate) fn with(config: Config, tls: Tls, credential: Credential) -> Result<Self> {
+    /// Only gateways may batch their reads.
+    pub(crate) fn with(config: Config, tls: Tls, credential: Credential, batches: bool) -> Result<Self> {
         let longest = Longest::default();
         let awake = Awake::watch();
         let servers = Arc::new(Servers::new(&config)?);
-        let rpc = Rpc::new(servers, credential, longest.clone(), awake.clone());
         let dials = Arc::new(Dials::new(tls));
+        let mut rpc = Rpc::new(Arc::clone(&servers), credential, longest.clone(), awake.clone());
+        rpc.batcher = batches.then(|| ReadBatcher::new(servers, Arc::clone(&dials)));
         let memory_bytes = config.memory_bytes;
         let pace = Arc::new(Pace::new(config.parallel_chunks));
         let config = Arc::new(config);

@@ -20,7 +20,7 @@ impl Client {
     /// # Errors
     /// `invalid_argument` when the configuration cannot be used.
     pub fn for_gateway(config: Config, tls: Tls) -> Result<Self> {
-        Self::with(Config { asks_leader: true, ..config }, tls, Credential::None)
+        Self::with(Config { asks_leader: true, ..config }, tls, Credential::None, true)
     }
 
     /// The same client with this credential: a ticket, an API key, or the access token of a session. It shares connections
@@ -60,8 +60,9 @@ impl Client {
 
     fn showing(&self, credential: Credential, plain_http: bool) -> Self {
         let Inner { config, rpc, dials, longest, awake, pace } = &*self.inner;
+        let batcher = rpc.batcher.clone();
         let mut rpc = Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone());
-        rpc.plain_http = plain_http;
+        (rpc.plain_http, rpc.batcher) = (plain_http, batcher);
         let inner = Inner {
             config: Arc::clone(config),
             rpc,

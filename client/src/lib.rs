@@ -50,6 +50,7 @@ mod options;
 mod outgoing;
 mod progress;
 mod put;
+mod read_batch;
 mod retry;
 mod rpc;
 mod servers;

@@ -18,7 +18,7 @@ const MAX_ANSWER_BYTES: usize = 32 << 20;
 
 /// The request of any method.
 pub(crate) struct Encoded {
-    path: &'static str,
+    pub path: &'static str,
     pub message: Bytes,
 }
 

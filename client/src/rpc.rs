@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dfs_proto::status::to_status;
 use dfs_proto::{Question, members, plain_http, v1};
 use dfs_types::ids::hex;
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy, RequestId, SystemClock};
@@ -21,6 +22,7 @@ use crate::credential::{Credential, ask};
 use crate::dial::Dials;
 use crate::longest::Longest;
 use crate::outgoing::{AnyAnswer, Encoded, outgoing};
+use crate::read_batch::{ReadBatcher, Route};
 use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, is_answer, judge};
 use crate::servers::Servers;
 use crate::signed::Signed;
@@ -39,6 +41,8 @@ pub(crate) struct Rpc {
     pub servers: Arc<Servers>,
     /// Calls are made for a gateway's caller who has come without TLS.
     pub plain_http: bool,
+    /// Only of a gateway.
+    pub batcher: Option<Arc<ReadBatcher>>,
     credential: Credential,
     longest: Longest,
     awake: Awake,
@@ -46,7 +50,7 @@ pub(crate) struct Rpc {
 
 impl Rpc {
     pub fn new(servers: Arc<Servers>, credential: Credential, longest: Longest, awake: Awake) -> Self {
-        Self { servers, plain_http: false, credential, longest, awake }
+        Self { servers, plain_http: false, batcher: None, credential, longest, awake }
     }
 
     /// What calls show now. A session is renewed if it must be.
@@ -101,8 +105,50 @@ impl Rpc {
         Box::pin(async move {
             let _timing = self.longest.time();
             let id = hex(&OsEntropy.array::<16>());
-            self.attempts(dials, &self.awake.deadline(patience), &id, request, answer).await.0
+            let deadline = self.awake.deadline(patience);
+            let _in_flight = match timeout(patience, self.route(&id, request)).await {
+                Ok(Route::Alone(in_flight)) => in_flight,
+                Ok(Route::Answered(outcome)) => match self.result_of(*outcome, answer) {
+                    Some(result) => return result,
+                    None => None,
+                },
+                Err(_) => None,
+            };
+            self.attempts(dials, &deadline, &id, request, answer).await.0
         })
+    }
+
+    /// Offers a read to the batcher, if there is one.
+    async fn route(&self, request_id: &str, request: &Encoded) -> Route {
+        let Some(batcher) = &self.batcher else { return Route::Alone(None) };
+        let shown = self.authorization_as_it_is();
+        let shown = shown.as_ref().ok().and_then(|shown| shown.to_str().ok());
+        let Some(shown) = shown.filter(|shown| ReadBatcher::takes(request, shown)) else {
+            return Route::Alone(None);
+        };
+        let read = || v1::BatchedRead {
+            method: request.name().to_owned(),
+            request: request.message.clone(),
+            authorization: shown.to_owned(),
+            request_id: request_id.to_owned(),
+            plain_http: self.plain_http,
+        };
+        batcher.route(read).await
+    }
+
+    /// What became of a read in a batch. None: it has to be sent again, alone.
+    fn result_of(&self, outcome: v1::BatchedOutcome, answer: &mut dyn AnyAnswer) -> Option<Result<()>> {
+        if let (Some(signed), Some(admitted)) = (self.signed(), outcome.admitted) {
+            signed.keep(admitted);
+        }
+        match outcome.error.map(|error| judge(&to_status(&error.into()))) {
+            None if !outcome.send_alone => {
+                self.servers.has_shown(answer.set(outcome.response).ok()?);
+                Some(Ok(()))
+            }
+            Some(Verdict::Final(error)) => Some(Err(error)),
+            _ => None,
+        }
     }
 
     fn mutate_encoded<'a>(

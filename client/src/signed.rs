@@ -71,7 +71,8 @@ impl Signed {
         }
     }
 
-    fn keep(&self, answer: AdmitResponse) {
+    /// What a metadata server has said about it.
+    pub fn keep(&self, answer: AdmitResponse) {
         let ticket = if answer.ticket.is_empty() { None } else { header(&answer.ticket).ok() };
         // The first answer counts. Another one says the same.
         let _ = self.admitted.set(Admitted { answer, ticket });

@@ -108,7 +108,12 @@ pub fn refusal_in<B>(response: &Response<B>) -> Option<ErrorCode> {
         Code::Internal if !is_ours => ErrorCode::InvalidArgument,
         _ => from_status(&status).code,
     };
-    (code.http_status() < 500 || code == ErrorCode::Unimplemented).then_some(code)
+    is_refusal(code).then_some(code)
+}
+
+/// Whether this error refuses a request. Otherwise the server has failed.
+pub fn is_refusal(code: ErrorCode) -> bool {
+    code.http_status() < 500 || code == ErrorCode::Unimplemented
 }
 
 #[cfg(test)]

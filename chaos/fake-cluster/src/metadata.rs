@@ -55,6 +55,10 @@ pub struct State {
     cors: Vec<CorsRule>,
     /// As a server of an older release: what was signed is no credential.
     pub takes_nothing_along: bool,
+    /// The same: it does not know ReadBatch.
+    pub takes_no_batches: bool,
+    /// How many reads each batch had, also if it was refused.
+    pub read_batches: Vec<usize>,
     /// Nobody may list buckets, as in a real cluster nobody may without a credential.
     pub refuses_lists: bool,
     /// How often a gateway has made a call only for a ticket.

@@ -374,6 +374,12 @@ pub const MAX_MULTIPARTS_OF_USER: u64 = 10_000;
 pub const MAX_SIGNED_BYTES: usize = 2 * MAX_HEADER_LIST_BYTES as usize;
 /// If what was signed is not longer than this, it goes along with the first call of its request, in a header.
 pub const MAX_SIGNED_ALONG_BYTES: usize = 4 * KIB as usize;
+/// Calls of Stat and OpenRead that a gateway sends in one batch.
+pub const MAX_BATCHED_READS: usize = 64;
+/// The longest that a read waits for the call before it, so that it can be part of a batch.
+pub const READ_BATCH_WAIT_MS: u64 = 5;
+/// The responses of one such batch. A full batch of inline files fits.
+pub const MAX_BATCH_RESPONSE_BYTES: usize = 2 * MIB as usize;
 /// All that a form of a web page has beside the file. It is read before the signature can be checked.
 pub const MAX_FORM_BYTES: usize = 32 * 1024;
 /// How far the time of a signed request may be from that of the cluster.

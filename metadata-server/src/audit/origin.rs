@@ -7,8 +7,8 @@ use std::sync::{Arc, OnceLock};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use dfs_proto::status::refusal_in;
-use dfs_types::ErrorCode;
+use dfs_proto::status::{is_refusal, refusal_in};
+use dfs_types::{DfsError, ErrorCode};
 use transport::{Role, require_peer};
 
 use super::Audit;
@@ -65,6 +65,20 @@ pub async fn middleware(State(audit): State<Audit>, request: Request, next: Next
         audit.refused(refusal);
     }
     response
+}
+
+/// Runs one call of a batch as a request of its own from the same address, and counts its refusal as [`middleware`] would.
+pub async fn of_batched<T>(
+    audit: &Audit,
+    call: impl Future<Output = Result<T, DfsError>>,
+) -> Result<T, DfsError> {
+    let origin = Arc::new(Origin { address: address(), ..Default::default() });
+    let answer = ORIGIN.scope(Arc::clone(&origin), call).await;
+    let refused = answer.as_ref().err().map(|error| error.code).filter(|code| is_refusal(*code));
+    if let Some(refusal) = refused.and_then(|error| refusal(&origin, error)) {
+        audit.refused(refusal);
+    }
+    answer
 }
 
 /// How a request that was refused with this error is counted. None: it has a record.

@@ -9,18 +9,18 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use dfs_proto::status::{ERROR_TRAILER, to_status};
-use dfs_proto::{members, signed};
+use dfs_proto::{members, signed, v1};
 use dfs_types::{DfsError, ErrorCode};
 use http::{HeaderMap, HeaderValue};
 use tonic::{Code, Status};
 use transport::{BodyLimits, Role, require_peer};
 
 use super::request_memory::RequestMemory;
-use super::{Operations, auth};
+use super::{Call, Operations, auth};
 use crate::handlers::cluster::certificates;
 use crate::handlers::gateway::along;
 
-/// Routes for callers with an API key. They find their [`Call`](super::Call) in the request's extensions.
+/// Routes for callers with an API key. They find their [`Call`] in the request's extensions.
 pub fn with_key(routes: Router, operations: &Operations) -> Router {
     routes.layer(from_fn_with_state(operations.clone(), check_key))
 }
@@ -44,11 +44,7 @@ async fn check_key(State(operations): State<Operations>, mut request: Request, n
     let by_gateway = require_peer(request.extensions(), Role::Gateway).is_ok();
     let limit = time_limit(request.headers());
     let wants_members = request.headers().contains_key(members::HEADER);
-    let signed = if by_gateway { along::shown(request.headers()) } else { None };
-    let (call, admitted) = match signed {
-        Some(signed) => operations.admit_along(signed, limit).await,
-        None => (auth::authenticate(&operations, request.headers(), by_gateway, limit).await, None),
-    };
+    let (call, admitted) = identify(&operations, request.headers(), by_gateway, limit).await;
     let mut response = match call {
         Ok(mut call) => {
             call.facts.plain_http =
@@ -66,10 +62,25 @@ async fn check_key(State(operations): State<Operations>, mut request: Request, n
         }
         Err(error) => refusal(&error),
     };
-    if let Some(admitted) = admitted {
+    if let Some(Ok(mut admitted)) = admitted.map(|answer| HeaderValue::try_from(signed::to_header(&answer))) {
+        admitted.set_sensitive(true);
         response.headers_mut().insert(signed::HEADER, admitted);
     }
     response
+}
+
+/// The call with the credential in these headers. If that is what a gateway's caller has signed, also what to tell the gateway.
+pub(super) async fn identify(
+    operations: &Operations,
+    headers: &HeaderMap,
+    by_gateway: bool,
+    limit: Option<Duration>,
+) -> (Result<Call, DfsError>, Option<v1::AdmitResponse>) {
+    let signed = if by_gateway { along::shown(headers) } else { None };
+    match signed {
+        Some(signed) => operations.admit_along(signed, limit).await,
+        None => (auth::authenticate(operations, headers, by_gateway, limit).await, None),
+    }
 }
 
 /// Those of all members. The leader comes first, because gateways call it and nobody else.

@@ -4,6 +4,7 @@
 //! - [`methods`]: the table of operations and the right each needs. `operation`: their requests.
 //! - [`grpc_guard`]: who may call gRPC. [`auth`]: from a credential to a principal. [`call`]: who calls, until when.
 //! - [`route`]: runs a call here if this server leads, and otherwise at the leader. `forwarded`: what comes there.
+//! - `read_batch`: several reads of a gateway in one call.
 //! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
 //!   `retries`: tells a retry from another request under the same id.
 //! - [`recorded`]: records each operation for the audit log.
@@ -22,6 +23,7 @@ pub mod session;
 
 mod forwarded;
 mod operation;
+mod read_batch;
 mod retries;
 mod second_cluster;
 mod strangers;

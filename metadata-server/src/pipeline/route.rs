@@ -88,12 +88,25 @@ impl Operations {
             let mut lost = false;
             let answer = self.call_inner(call, request, &mut lost).await;
             let answer = answer.map_err(|error| if lost { after_lost_answer(method, error) } else { error });
-            if answer.is_err() {
-                origin::refusal_is_recorded();
-            }
-            crate::telemetry::operation(method.as_str(), answer.as_ref().err(), started);
-            answer
+            finished(method, started, answer)
         })
+    }
+
+    /// Runs a user's read on this server, with one try. None: it would have to wait for a permit or for a leader, and nothing
+    /// was recorded.
+    pub(super) async fn read_at_once(
+        &self,
+        call: &Call,
+        request: &dyn AnyOperation,
+    ) -> Option<Result<Bytes, DfsError>> {
+        let (method, started) = (request.method(), Instant::now());
+        let _place = self.free_place_for(call, request.bytes())?;
+        let noted = Noted::new(call, request);
+        let answer = self.run(call, request, &noted).await;
+        if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Unavailable) {
+            return None;
+        }
+        Some(finished(method, started, self.recorded(call, method, &noted, answer).await))
     }
 
     /// Says in `lost` whether an earlier try was passed on and got no answer.
@@ -313,6 +326,15 @@ enum Hop {
     Lost(DfsError),
     /// The leader takes no calls from this server. The caller can ask another one at once.
     NotAMember(DfsError),
+}
+
+/// Counts a call that has its record, if it needs one.
+fn finished(method: Method, started: Instant, answer: Result<Bytes, DfsError>) -> Result<Bytes, DfsError> {
+    if answer.is_err() {
+        origin::refusal_is_recorded();
+    }
+    crate::telemetry::operation(method.as_str(), answer.as_ref().err(), started);
+    answer
 }
 
 /// The error of a call that may have run or not. Reads can simply be repeated.

@@ -45,14 +45,22 @@ impl Default for UserPlaces {
 impl Operations {
     /// A place for a request of so many bytes on the leader. Chunk servers need none.
     pub(crate) async fn place_for(&self, call: &Call, bytes: usize) -> Result<Option<Permit>, DfsError> {
-        let amount = 1 + bytes as u64 / BYTES_PER_USER_REQUEST;
-        take(&self.parts.pipeline.permits.requests, call, amount).await
+        take(&self.parts.pipeline.permits.requests, call, amount_of(bytes)).await
+    }
+
+    /// The same for a user's request that does not wait.
+    pub(super) fn free_place_for(&self, call: &Call, bytes: usize) -> Option<Permit> {
+        self.parts.pipeline.permits.requests.try_acquire(call.takes_places_of(), amount_of(bytes)).ok()
     }
 
     /// A place for a call that is passed on to the leader.
     pub(super) async fn place_to_pass_on(&self, call: &Call) -> Result<Option<Permit>, DfsError> {
         take(&self.parts.pipeline.permits.passed_on, call, 1).await
     }
+}
+
+fn amount_of(bytes: usize) -> u64 {
+    1 + bytes as u64 / BYTES_PER_USER_REQUEST
 }
 
 async fn take(places: &FairLimiter, call: &Call, amount: u64) -> Result<Option<Permit>, DfsError> {

@@ -14,10 +14,11 @@ use dfs_proto::v1::file_selector::By;
 use dfs_proto::v1::gateway_client::GatewayClient;
 use dfs_proto::v1::metadata_client::MetadataClient;
 use dfs_types::ids::hex;
-use dfs_types::limits::{MAX_LOGIN_BYTES, REQUEST_BYTES, STRANGER_ROOM_PARTS};
+use dfs_types::limits::{MAX_BATCHED_READS, MAX_LOGIN_BYTES, REQUEST_BYTES, STRANGER_ROOM_PARTS};
 use dfs_types::{Clock as _, ErrorCode, PrincipalId, SystemClock};
 use futures::stream::{self, FuturesUnordered, StreamExt as _};
 use metadata_server::server::Doors;
+use prost::Message as _;
 use s3_protocol::dates::iso as rfc3339;
 use s3_protocol::sigv4::signature;
 use tower::{Service as _, ServiceExt as _};
@@ -205,6 +206,98 @@ async fn a_ticket_opens_one_file_until_its_key_is_revoked() {
 fn admitted(headers: &tonic::metadata::MetadataMap) -> v1::AdmitResponse {
     let text = headers.get(along::HEADER).expect("it says something").to_str().unwrap();
     along::from_header(text).unwrap()
+}
+
+async fn read_batch(
+    server: &TestServer,
+    tls: Tls,
+    reads: Vec<v1::BatchedRead>,
+) -> Result<Vec<v1::BatchedOutcome>, ErrorCode> {
+    let answer = GatewayClient::new(server.channel(tls)).read_batch(v1::ReadBatchRequest { reads }).await;
+    answer.map(|answer| answer.into_inner().outcomes).map_err(|status| code::<()>(Err(status)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_read_of_a_batch_has_its_own_credential_error_and_record() {
+    let server = TestServer::start().await;
+    let mut admin = server.admin();
+    let bucket =
+        v1::CreateBucketRequest { mutation: mutation(), name: "photos".into(), ..Default::default() };
+    admin.create_bucket(bucket).await.unwrap();
+    for path in ["/photos/a", "/photos/b"] {
+        let put = v1::PutInlineRequest { mutation: mutation(), path: path.into(), ..Default::default() };
+        admin.put_inline(put).await.unwrap();
+    }
+    let key = new_key(&mut admin).await;
+    let ticket = server.admit(signed(&key, "GET", "/photos/b")).await.ticket;
+    let for_a = along::to_credential(&signed(&key, "GET", "/photos/a")).unwrap();
+    let wrong = v1::S3KeyInfo { secret_key: "00".repeat(32), ..key.clone() };
+    let wrong = along::to_credential(&signed(&wrong, "GET", "/photos/a")).unwrap();
+    let file = |path: &str| Some(v1::FileSelector { by: Some(By::Path(path.into())), version: None });
+    let stat = |path, with_copies| v1::StatRequest { file: file(path), with_copies, ..Default::default() };
+    let open = v1::OpenReadRequest { file: file("/photos/b"), ..Default::default() };
+    let delete = v1::DeleteRequest { mutation: mutation(), file: file("/photos/a"), ..Default::default() };
+    let reads = [
+        ("Stat", stat("/photos/a", false).encode_to_vec(), for_a.as_str()),
+        ("OpenRead", open.encode_to_vec(), &ticket),
+        ("Stat", stat("/photos/b", false).encode_to_vec(), &for_a),
+        ("Stat", stat("/photos/a", false).encode_to_vec(), &wrong),
+        ("Stat", stat("/photos/a", false).encode_to_vec(), ""),
+        ("Stat", stat("/photos/a", true).encode_to_vec(), &for_a),
+        ("Delete", delete.encode_to_vec(), &for_a),
+        ("Stat", vec![0xff], &for_a),
+    ];
+    let reads = reads.into_iter().enumerate().map(|(number, (method, request, shown))| v1::BatchedRead {
+        method: method.into(),
+        request: request.into(),
+        authorization: format!("Bearer {shown}"),
+        request_id: format!("read-{number}"),
+        plain_http: false,
+    });
+    let reads: Vec<_> = reads.collect();
+    let gateway = || server.tls(Role::Gateway, "g1");
+    let error = |outcome: &v1::BatchedOutcome| ErrorCode::from_number(outcome.error.as_ref()?.code);
+
+    let outcomes = read_batch(&server, gateway(), reads.clone()).await.unwrap();
+    let refusals = [ErrorCode::NotFound, ErrorCode::PermissionDenied, ErrorCode::Unauthenticated].map(Some);
+    assert_eq!(
+        outcomes.iter().map(error).collect::<Vec<_>>(),
+        [&[None; 2][..], &refusals, &[None; 3]].concat()
+    );
+    let alone: Vec<_> = outcomes.iter().map(|outcome| outcome.send_alone).collect();
+    assert_eq!(alone, [false, false, false, false, false, true, true, true]);
+    assert!(outcomes[2..].iter().all(|outcome| outcome.response.is_empty()));
+    assert_eq!(v1::FileInfo::decode(outcomes[0].response.clone()).unwrap().path, "/photos/a");
+    let opened = v1::OpenReadResponse::decode(outcomes[1].response.clone()).unwrap();
+    assert_eq!(opened.info.unwrap().path, "/photos/b");
+    assert_eq!(outcomes[0].admitted.as_ref().unwrap().user, "admin");
+    assert_eq!(outcomes[3].admitted.as_ref().unwrap().refusal(), AdmitRefusal::WrongSignature);
+
+    let recorded = [
+        ("Stat", "/photos/a", 0),
+        ("OpenRead", "/photos/b", 0),
+        ("Stat", "/photos/b", ErrorCode::NotFound as u32),
+    ];
+    for (read, expected) in reads.iter().zip(recorded) {
+        let filter = Some(v1::AuditFilter { request_id: read.request_id.clone(), ..Default::default() });
+        let request = v1::ReadAuditRequest { member: "m1".into(), filter, ..Default::default() };
+        let entries = admin.read_audit(request).await.unwrap().into_inner().entries;
+        assert_eq!(entries.len(), 1, "{}", read.request_id);
+        let record = entries[0].record.clone().unwrap();
+        let asked = record.asked.unwrap();
+        assert_eq!((asked.operation.as_str(), asked.path.as_str(), record.error), expected);
+    }
+
+    let without_certificate = read_batch(&server, server.anonymous(), reads.clone()).await;
+    assert_eq!(without_certificate.err(), Some(ErrorCode::Unauthenticated));
+    let too_many = vec![reads[0].clone(); MAX_BATCHED_READS + 1];
+    assert_eq!(read_batch(&server, gateway(), too_many).await.err(), Some(ErrorCode::LimitExceeded));
+
+    let credential_id = key.credential_id;
+    admin.revoke_api_key(v1::RevokeApiKeyRequest { mutation: mutation(), credential_id }).await.unwrap();
+    let outcomes = read_batch(&server, gateway(), reads[..2].to_vec()).await.unwrap();
+    assert_eq!(outcomes.iter().map(error).collect::<Vec<_>>(), refusals[1..]);
+    server.stop().await;
 }
 
 /// So a gateway need not ask for a ticket first.

@@ -1,9 +1,13 @@
 //! What gateways ask for their callers: tickets, links and what is published.
 
+use dfs_proto::status::from_status;
 use dfs_proto::v1::admit_request::Shown;
 use dfs_proto::v1::gateway_server::{Gateway, GatewayServer};
 use dfs_proto::v1::*;
+use dfs_proto::{codec, signed};
 use dfs_types::ErrorCode;
+use futures::future::join_all;
+use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{MAX_FORM_FILE_BYTES, Shared, error};
@@ -36,6 +40,22 @@ impl Gateway for Service {
         // Gateways also ask with nothing, to see whether anybody is there.
         self.0.lock().metadata.tickets += usize::from(request.shown.is_some());
         Ok(Response::new(admitted(&request)))
+    }
+
+    async fn read_batch(
+        &self,
+        request: Request<ReadBatchRequest>,
+    ) -> Result<Response<ReadBatchResponse>, Status> {
+        let reads = request.into_inner().reads;
+        {
+            let metadata = &mut self.0.lock().metadata;
+            metadata.read_batches.push(reads.len());
+            if metadata.takes_no_batches || metadata.takes_nothing_along {
+                return Err(Status::unimplemented(""));
+            }
+        }
+        let outcomes = join_all(reads.into_iter().map(|read| self.0.batched_read(read))).await;
+        Ok(Response::new(ReadBatchResponse { outcomes }))
     }
 
     async fn find_cors(&self, request: Request<FindCorsRequest>) -> Result<Response<CorsRules>, Status> {
@@ -95,6 +115,22 @@ impl Gateway for Service {
 }
 
 impl Shared {
+    async fn batched_read(&self, read: BatchedRead) -> BatchedOutcome {
+        let shown = read.authorization.strip_prefix("Bearer ").and_then(signed::from_credential);
+        let admitted = shown.as_ref().map(admitted);
+        let response = if admitted.as_ref().is_some_and(|answer| answer.ticket.is_empty()) {
+            Err(error(ErrorCode::PermissionDenied))
+        } else if read.method == "Stat" {
+            let answer = self.stat(Request::new(codec::decode(read.request).unwrap())).await;
+            answer.map(|answer| answer.get_ref().encode_to_vec())
+        } else {
+            let answer = self.open_read(Request::new(codec::decode(read.request).unwrap())).await;
+            answer.map(|answer| answer.get_ref().encode_to_vec())
+        };
+        let error = response.as_ref().err().map(|status| (&from_status(status)).into());
+        BatchedOutcome { response: response.unwrap_or_default().into(), error, send_alone: false, admitted }
+    }
+
     pub async fn use_link(
         &self,
         request: Request<UseLinkRequest>,

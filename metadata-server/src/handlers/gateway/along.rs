@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dfs_proto::{signed, v1};
 use dfs_types::{DfsError, ErrorCode};
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use server_kit::credentials::bearer;
 
 use super::tickets;
@@ -19,13 +19,13 @@ pub(crate) fn shown(headers: &HeaderMap) -> Option<v1::AdmitRequest> {
 }
 
 impl Operations {
-    /// The call of somebody who has signed this, or the reason why it is refused. The header tells the gateway the same. It is
-    /// missing if this member cannot decide now.
+    /// The call of somebody who has signed this, or the reason why it is refused. The response tells the gateway the same. It
+    /// is missing if this member cannot decide now.
     pub(crate) async fn admit_along(
         &self,
         shown: v1::AdmitRequest,
         limit: Option<Duration>,
-    ) -> (Result<Call, DfsError>, Option<HeaderValue>) {
+    ) -> (Result<Call, DfsError>, Option<v1::AdmitResponse>) {
         let (answer, claims) = match self.admit_with_claims(shown, limit).await {
             Ok(admitted) => admitted,
             Err(error) => return (Err(error), None),
@@ -37,10 +37,6 @@ impl Operations {
             origin::refusal_is_recorded();
             Err(DfsError::new(ErrorCode::PermissionDenied, "this call needs a good signature"))
         };
-        let mut header = HeaderValue::from_str(&signed::to_header(&answer)).ok();
-        if let Some(header) = &mut header {
-            header.set_sensitive(true);
-        }
-        (call, header)
+        (call, Some(answer))
     }
 }

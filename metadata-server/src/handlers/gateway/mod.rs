@@ -104,6 +104,15 @@ impl Gateway for GatewayService {
     ) -> Result<Response<v1::ToPublish>, Status> {
         self.0.ask_published(request, Asked::Next).await
     }
+
+    async fn read_batch(
+        &self,
+        request: Request<v1::ReadBatchRequest>,
+    ) -> Result<Response<v1::ReadBatchResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.read_batch(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
 }
 
 impl Operations {
