@@ -4,9 +4,9 @@
 //! state store of metadata-raft, writes them as one atomic batch.
 
 use dfs_proto::v1;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, Position};
 
-use crate::kv::{KvError, KvRead, WriteSet};
+use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::ops::ctx::Fault;
 pub use crate::rules::features::{LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, require_level};
 
@@ -56,15 +56,31 @@ pub fn validate(command: &v1::Command) -> Result<(), DfsError> {
 /// The state looked at may be a little old. Then the caller may ask again.
 pub fn permit(kv: &dyn KvRead, command: &v1::Command) -> Result<(), DfsError> {
     let Some(kind) = &command.kind else { return Ok(()) };
-    match crate::rules::features::permit(kv, kind) {
-        Ok(()) => Ok(()),
-        Err(Fault::Refused(error)) => Err(error),
-        Err(Fault::Fatal(error)) => Err(error.into()),
+    crate::rules::features::permit(kv, kind).map_err(refusal)
+}
+
+/// The state as it would be if this command came right after `applied`, or why it would be refused. Nothing is written.
+pub fn dry_run<'a>(
+    kv: &'a dyn KvRead,
+    applied: Position,
+    command: v1::Command,
+) -> Result<Overlay<'a>, DfsError> {
+    let command = v1::Command { request_id: Default::default(), ..command };
+    let next = Position::new(applied.log_index() + 1, 0);
+    let mut state = Overlay::new(kv);
+    state.absorb(crate::ops::dry_run(kv, next.0, &command).map_err(refusal)?);
+    Ok(state)
+}
+
+fn refusal(fault: Fault) -> DfsError {
+    match fault {
+        Fault::Refused(error) => error,
+        Fault::Fatal(error) => error.into(),
         // This member stops as soon as it applies anything.
-        Err(Fault::TooNew { level }) => Err(DfsError::new(
+        Fault::TooNew { level } => DfsError::new(
             ErrorCode::FailedPrecondition,
             format!("this build does not know feature level {level}: upgrade this server"),
-        )),
+        ),
     }
 }
 

@@ -15,6 +15,7 @@ use crate::query::system::{bucket_by_id, bucket_by_name, head, upload};
 use crate::query::{FileFacts, FileView, file_view};
 use crate::rows;
 use crate::rows::files::Files;
+use crate::rules::uploads;
 
 /// The bucket of this name, with which the viewer wants to do this as a whole. Errors of all look-ups of a bucket:
 /// `bucket_not_found`, `permission_denied`.
@@ -308,8 +309,33 @@ pub fn upload_for(
     viewer: &Viewer,
     id: UploadId,
 ) -> Result<Authorized<UploadView>, DfsError> {
-    let missing = || DfsError::new(ErrorCode::UploadNotFound, format!("there is no upload {id}"));
-    let row = upload(kv, id)?.filter(|row| row.state() != v1::UploadState::Ended).ok_or_else(missing)?;
+    let row = upload(kv, id)?.filter(|row| row.state() != v1::UploadState::Ended);
+    authorize_upload(kv, viewer, id, row.ok_or_else(|| no_upload(id))?)
+}
+
+/// The same for an upload of the viewer that `begin` has not brought into the state yet.
+pub fn deferred_upload(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    begin: &v1::BeginUpload,
+    unix_ms: u64,
+) -> Result<Authorized<UploadView>, DfsError> {
+    let row = uploads::opened(begin, viewer.id(), unix_ms);
+    let row = v1::UploadRow { part_of: begin.part_of.clone(), ..row };
+    authorize_upload(kv, viewer, UploadId::from_slice(&begin.upload_id)?, row)
+}
+
+fn no_upload(id: UploadId) -> DfsError {
+    DfsError::new(ErrorCode::UploadNotFound, format!("there is no upload {id}"))
+}
+
+fn authorize_upload(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    id: UploadId,
+    row: v1::UploadRow,
+) -> Result<Authorized<UploadView>, DfsError> {
+    let missing = || no_upload(id);
     let bucket = bucket_by_id(kv, BucketId::from_slice(&row.bucket_id)?)?;
     if !viewer.acts_as(&row.owner) {
         match &bucket {

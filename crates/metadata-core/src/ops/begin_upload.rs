@@ -70,24 +70,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginUpload) -> OpResult {
     }
     let active_ms = if multipart { uploads::NEVER_IDLE } else { ctx.clock.cluster_ms };
     let own_policy = c.own_policy && level >= RELEASE_0_2;
-    let mut row = v1::UploadRow {
-        state: v1::UploadState::Open.into(),
-        bucket_id: c.bucket_id.clone(),
-        key: c.key.clone(),
-        file_id: c.file_id.clone(),
-        realm_id: c.realm_id.clone(),
-        realm: c.realm,
-        wrapped_realm_secret: c.wrapped_realm_secret.clone(),
-        wrapped_version_key: c.wrapped_version_key.clone(),
-        policy: c.policy,
-        size: c.size,
-        owner: ctx.caller.to_vec().into(),
-        created_unix_ms: ctx.unix_ms,
-        active_ms,
-        copies: c.policy.unwrap_or_default().target,
-        own_policy,
-        ..Default::default()
-    };
+    let mut row = v1::UploadRow { active_ms, own_policy, ..uploads::opened(c, ctx.caller, ctx.unix_ms) };
     if is_part {
         row.part_of = c.part_of.clone();
     }

@@ -67,6 +67,14 @@ pub(crate) fn apply_entry(kv: &dyn KvRead, log_index: u64, entry: &v1::Entry) ->
     Ok(Applied { writes, results, inconsistent })
 }
 
+/// What a command without a request id would write at this position.
+pub(crate) fn dry_run(kv: &dyn KvRead, position: u64, command: &v1::Command) -> Result<WriteSet, Fault> {
+    match attempt(&Overlay::new(kv), position, command, &mut Vec::new())? {
+        (_, v1::CommandResult { error: Some(error), .. }) => Err(DfsError::from(&error).into()),
+        (writes, _) => Ok(writes),
+    }
+}
+
 /// Reads a row that every entry writes again. So an inconsistent one can be treated as if it did not exist.
 fn own<R: Row>(
     tx: &mut Overlay<'_>,

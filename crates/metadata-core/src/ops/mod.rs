@@ -7,6 +7,7 @@ mod add_published;
 mod add_stripes;
 mod allow_node;
 mod append_page;
+mod begin_deferred;
 mod begin_recovery;
 mod begin_session;
 mod begin_upload;
@@ -126,7 +127,7 @@ use prost::Message;
 use crate::rules::forms::{self, Check, invalid};
 use ctx::{Ctx, OpResult};
 
-pub(crate) use entry::apply_entry;
+pub(crate) use entry::{apply_entry, dry_run};
 
 macro_rules! operations {
     ($(level $level:literal { $($variant:ident => $module:ident,)* })*) => {
@@ -242,6 +243,7 @@ operations! {
   }
   level 9 {
     AddStripes => add_stripes,
+    BeginDeferred => begin_deferred,
     DropForms => drop_forms,
     HashRows => hash_rows,
     SettleChunks => settle_chunks,

@@ -5,7 +5,7 @@
 //! somebody completes or aborts the whole, however long that takes.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, ErrorCode, UploadId};
+use dfs_types::{BucketId, ErrorCode, PrincipalId, UploadId};
 
 use super::{buckets, lower, usage, versions};
 use crate::authz::Action;
@@ -18,6 +18,26 @@ use crate::rules::features::RELEASE_0_3;
 
 /// The time of the last page of an upload that does not expire.
 pub(crate) const NEVER_IDLE: u64 = u64::MAX;
+
+/// The row of an upload that begins, without what depends on the feature level.
+pub(crate) fn opened(c: &v1::BeginUpload, owner: PrincipalId, unix_ms: u64) -> v1::UploadRow {
+    v1::UploadRow {
+        state: v1::UploadState::Open.into(),
+        bucket_id: c.bucket_id.clone(),
+        key: c.key.clone(),
+        file_id: c.file_id.clone(),
+        realm_id: c.realm_id.clone(),
+        realm: c.realm,
+        wrapped_realm_secret: c.wrapped_realm_secret.clone(),
+        wrapped_version_key: c.wrapped_version_key.clone(),
+        policy: c.policy,
+        size: c.size,
+        owner: owner.to_vec().into(),
+        created_unix_ms: unix_ms,
+        copies: c.policy.unwrap_or_default().target,
+        ..Default::default()
+    }
+}
 
 /// The caller's upload, if it is open or committed, and if the caller may still write in its bucket. For all others it
 /// does not exist, and neither does one that has become a part: it takes no more pages and no commit. Release 0.2 does

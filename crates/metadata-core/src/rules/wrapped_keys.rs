@@ -103,6 +103,7 @@ fn given(kind: &Kind) -> Option<&Bytes> {
         Kind::PutPrincipal(c) => Some(&c.wrapped_realm_secret),
         Kind::PutBucket(c) => Some(&c.wrapped_kek),
         Kind::BeginUpload(c) => Some(&c.wrapped_realm_secret),
+        Kind::BeginDeferred(c) => c.begin.as_ref().map(|begin| &begin.wrapped_realm_secret),
         Kind::RegisterNode(c) => Some(&c.wrapped_secret),
         Kind::PutSigningKey(c) => Some(&c.wrapped_secret),
         Kind::PutS3Key(c) => Some(&c.wrapped_secret),

@@ -71,6 +71,7 @@ pub fn grows(kind: &Kind) -> bool {
         Kind::PutBucket(_)
             | Kind::PutPrincipal(_)
             | Kind::BeginUpload(_)
+            | Kind::BeginDeferred(_)
             | Kind::AppendPage(_)
             | Kind::PutInline(_)
             | Kind::CopyFile(_)
