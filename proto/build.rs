@@ -48,6 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .skip_debug([
             "dfs.v1.ChunkSecret",
             "dfs.v1.PageChunk",
+            "dfs.v1.DeferredContent",
             "dfs.v1.ReadChunk",
             "dfs.v1.OpenReadResponse",
             "dfs.v1.PlainChunk",

@@ -24,6 +24,7 @@ mod pieces;
 pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
+mod redacted;
 mod scrub;
 #[cfg(feature = "grpc")]
 pub mod signed;

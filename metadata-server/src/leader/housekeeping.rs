@@ -117,7 +117,8 @@ impl Work for EndedUploads {
         let view = self.operations.parts.consensus.local_view()?;
         for upload in &uploads {
             let row = query::system::upload(&view, *upload)?;
-            if row.is_none_or(|row| row.state() != v1::UploadState::Open) {
+            // A deferred upload has no row yet.
+            if row.is_some_and(|row| row.state() != v1::UploadState::Open) {
                 registry.upload_over(*upload);
             }
         }

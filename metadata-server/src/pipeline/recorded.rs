@@ -15,12 +15,14 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use dfs_proto::status::{refusal_in, to_status};
+use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_proto::{About, v1};
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::audit::{Rule, Subject};
 use metadata_core::authz::EVERYONE;
+use metadata_core::query::UploadView;
 use metadata_core::rights::{Operation, Right};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -146,6 +148,8 @@ impl Noted {
 /// What an operation that was done leaves to record.
 fn is_access(method: Method) -> bool {
     match method.right() {
+        // Of a deferred upload. Otherwise their commands have the record.
+        _ if matches!(method, Method::InitUpload | Method::AbortUpload) => true,
         // Looking at files, at users and their keys, and orders that need no command.
         Some(Right::Read | Right::Administer | Right::Account) => true,
         // The figures of the cluster, and steps of an upload that change nothing.
@@ -287,9 +291,10 @@ impl Session {
     }
 
     /// The upload with which this call goes on.
-    pub(super) fn note_upload(&self, row: &v1::UploadRow, path: impl FnOnce() -> String) {
-        self.noted.is_about(path);
-        let _ = self.noted.new_file.set(row.file_id.clone());
+    pub(crate) fn note_upload(&self, upload: &UploadView) {
+        let bucket = upload.bucket.as_ref().map_or("", |bucket| &bucket.name);
+        self.noted.is_about(|| format!("/{bucket}/{}", upload.key));
+        let _ = self.noted.new_file.set(upload.file_id.clone());
     }
 
     pub(super) fn touch(&self, kind: &Kind) -> Touch {
@@ -297,7 +302,10 @@ impl Session {
             Kind::DeleteFile(_) => Touch::Delete,
             Kind::PutInline(put) => Touch::Write(put.file_id.clone()),
             Kind::CopyFile(copy) => Touch::Write(copy.file_id.clone()),
-            Kind::CommitUpload(_) => self.noted.new_file.get().cloned().map_or(Touch::Nothing, Touch::Write),
+            Kind::CommitUpload(_)
+            | Kind::BeginDeferred(v1::BeginDeferred { end: Some(End::Commit(_)), .. }) => {
+                self.noted.new_file.get().cloned().map_or(Touch::Nothing, Touch::Write)
+            }
             _ => Touch::Nothing,
         }
     }

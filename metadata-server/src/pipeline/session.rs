@@ -136,6 +136,20 @@ impl Session {
         mutation: &Option<v1::Mutation>,
         kind: Kind,
     ) -> Result<v1::CommandResult, DfsError> {
+        let touch = self.touch(&kind);
+        let command = self.command(mutation, kind)?;
+        self.parts().pipeline.anonymous_changes.take(self.viewer()?, self.operations.now())?;
+        let result = self.parts().consensus.propose(command, self.deadline).await?;
+        self.changed(touch, &result);
+        Ok(result)
+    }
+
+    /// The caller's command, unless this leader refuses it by itself.
+    pub(crate) fn command(
+        &self,
+        mutation: &Option<v1::Mutation>,
+        kind: Kind,
+    ) -> Result<v1::Command, DfsError> {
         let (request_id, seen) = match mutation {
             Some(mutation) => (RequestId::from_slice(&mutation.request_id)?, mutation.seen_position),
             None => {
@@ -154,14 +168,12 @@ impl Session {
             }
         }
         let viewer = self.viewer()?;
-        self.parts().pipeline.anonymous_changes.take(viewer, self.operations.now())?;
         if list_is_asked_for(viewer.facts()) {
             // Otherwise older members would write the file, and forget who may read it.
             bucket_access::check_level(&self.local()?)?;
         }
         let first_key = viewer.credential().0 == viewer.id().0;
-        let touch = self.touch(&kind);
-        let command = v1::Command {
+        Ok(v1::Command {
             principal_id: viewer.row().principal_id.clone(),
             credential_id: if first_key { Default::default() } else { viewer.credential().to_vec().into() },
             request_id: request_id.to_vec().into(),
@@ -172,10 +184,7 @@ impl Session {
             asked: Some(self.asked(request_id.as_bytes())),
             facts: Some(v1::RequestFacts { compared_tags: self.compared.names(), ..viewer.facts().clone() }),
             kind: Some(kind),
-        };
-        let result = self.parts().consensus.propose(command, self.deadline).await?;
-        self.changed(touch, &result);
-        Ok(result)
+        })
     }
 
     /// Refuses new data in a second cluster, and while the disk of a member is down to its reserve.
@@ -296,8 +305,7 @@ impl Session {
     ) -> Result<(Authorized<UploadView>, StateView), DfsError> {
         let viewer = self.viewer()?;
         let (upload, view) = self.look_to_write(|view| query::upload_for(view, viewer, id)).await?;
-        let bucket = upload.bucket.as_ref().map_or("", |bucket| &bucket.name);
-        self.note_upload(&upload, || format!("/{bucket}/{}", upload.key));
+        self.note_upload(&upload);
         Ok((upload, view))
     }
 

@@ -101,7 +101,11 @@ pub async fn init_upload(
         Err(error) => {
             // The caller does not know the id of this upload and cannot end it. It would stay open for a day.
             if begins {
-                let request = v1::AbortUploadRequest { mutation: asked.new_mutation(), upload_id };
+                let request = v1::AbortUploadRequest {
+                    mutation: asked.new_mutation(),
+                    upload_id,
+                    ..Default::default()
+                };
                 if let Err(left) = asked.call(request).await {
                     tracing::info!(error = %left, "an upload without a plan is left to expire");
                 }
@@ -143,9 +147,8 @@ async fn plan(
     };
     let request = v1::PlanChunksRequest {
         upload_id: upload_id.clone(),
-        hashes: Vec::new(),
         sealed: list.iter().map(sealed).collect(),
-        exclude_nodes: Vec::new(),
+        ..Default::default()
     };
     let planned = asked.call(request).await?;
     Ok(list.iter().zip(planned.plans).map(|(place, planned)| planned_chunk(*place, planned)).collect())
@@ -254,6 +257,7 @@ pub async fn commit_upload(
                 first_index,
                 chunks: list,
                 mutation: asked.new_mutation(),
+                ..Default::default()
             };
             asked.call(request).await?;
         }
@@ -289,7 +293,11 @@ pub async fn get_upload(Plain(asked): Plain, InPath(id): InPath<UploadId>) -> An
     params(("id" = String, Path, description = "upload id")),
     responses((status = 200, description = "Aborted.", body = UploadAborted), OfUploadAbort))]
 pub async fn abort_upload(Plain(asked): Plain, InPath(id): InPath<UploadId>) -> Answer<UploadAborted> {
-    let request = v1::AbortUploadRequest { mutation: asked.new_mutation(), upload_id: id.to_vec().into() };
+    let request = v1::AbortUploadRequest {
+        mutation: asked.new_mutation(),
+        upload_id: id.to_vec().into(),
+        ..Default::default()
+    };
     let done = asked.call(request).await?;
     Ok(Json(UploadAborted { upload_id: id.to_string(), position: done.position }))
 }

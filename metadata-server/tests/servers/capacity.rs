@@ -22,7 +22,7 @@ async fn refused_put(server: &TestServer) -> DfsError {
     let mut admin = server.admin();
     let upload = begin(&mut admin, "/data/more").await;
     let chunk = seal_chunk(&mut admin, &upload, b"more").await;
-    from_status(&plan(&mut admin, &upload, &chunk).await.err().expect("refused"))
+    from_status(&plan(&mut admin, &upload, &chunk).await.expect_err("refused"))
 }
 
 /// The put got `not_enough_nodes`, and all nodes were listed as `up` and nearly empty.

@@ -90,6 +90,7 @@ impl Upload {
             first_index: 0,
             chunks: (0..count).map(chunk).collect(),
             mutation: mutation(),
+            ..Default::default()
         };
         client.append_page(request).await.unwrap();
         keep(client, &part, number, count, &vec![0; count]).await
@@ -117,7 +118,8 @@ impl Upload {
     }
 
     async fn abort(&self, client: &mut Client) -> Result<(), tonic::Status> {
-        let request = v1::AbortUploadRequest { mutation: mutation(), upload_id: self.id.clone() };
+        let request =
+            v1::AbortUploadRequest { mutation: mutation(), upload_id: self.id.clone(), ..Default::default() };
         client.abort_upload(request).await.map(drop)
     }
 
@@ -162,6 +164,7 @@ async fn keep(
         size: content.len() as u64,
         etag: Some(etag.clone()),
         checksum: Some(v1::Checksum { kind: v1::checksum::Kind::Crc32.into(), value: vec![7; 4].into() }),
+        ..Default::default()
     };
     client.put_part(request).await.unwrap();
     v1::ChosenPart { number, digest: etag.digest }

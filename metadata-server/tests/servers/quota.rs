@@ -98,7 +98,8 @@ async fn an_upload_takes_its_place_with_the_commit() {
     let usage = usage.unwrap();
     assert_eq!(usage.stored, Some(v1::Amount { bytes: 6, files: 1 }));
     assert_eq!(usage.uploads, Some(v1::Amount { bytes: 0, files: 1 }));
-    let abort = v1::AbortUploadRequest { mutation: mutation(), upload_id: open.upload_id };
+    let abort =
+        v1::AbortUploadRequest { mutation: mutation(), upload_id: open.upload_id, ..Default::default() };
     admin.abort_upload(abort).await.unwrap();
     let delete = v1::DeleteRequest {
         mutation: mutation(),

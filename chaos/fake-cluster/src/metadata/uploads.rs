@@ -51,6 +51,7 @@ impl Shared {
             policy: Some(policy),
             position: world.metadata.position,
             chunk_size: 4 << 20,
+            ..Default::default()
         }))
     }
 

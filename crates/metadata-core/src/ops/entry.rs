@@ -70,7 +70,7 @@ pub(crate) fn apply_entry(kv: &dyn KvRead, log_index: u64, entry: &v1::Entry) ->
 /// What a command without a request id would write at this position.
 pub(crate) fn dry_run(kv: &dyn KvRead, position: u64, command: &v1::Command) -> Result<WriteSet, Fault> {
     match attempt(&Overlay::new(kv), position, command, &mut Vec::new())? {
-        (_, v1::CommandResult { error: Some(error), .. }) => Err(DfsError::from(&error).into()),
+        (_, v1::CommandResult { error: Some(error), .. }) => Err(DfsError::from(error).into()),
         (writes, _) => Ok(writes),
     }
 }

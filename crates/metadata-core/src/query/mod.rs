@@ -35,8 +35,8 @@ mod work;
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
     Listing, UploadView, as_manager, bucket_for, bucket_for_key, bucket_for_setting, bucket_seen,
-    bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id, find_by_path, find_file, listing, managed_bucket,
-    upload_for,
+    bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id, find_by_path, find_file, listing,
+    managed_bucket, upload_for,
 };
 pub use crate::rules::lifecycle::lifecycle_day_ms;
 pub use crate::rules::links::is_used_up as link_is_used_up;

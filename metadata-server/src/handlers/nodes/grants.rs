@@ -155,6 +155,11 @@ impl GrantFor {
         })
     }
 
+    /// The same with another lifetime than the usual one.
+    pub fn lasting(self, lifetime_ms: u64) -> Self {
+        Self { expires_ms: self.expires_ms - GRANT_LIFETIME_MS + lifetime_ms, ..self }
+    }
+
     /// The same for the shards of the realm's chunks.
     pub fn for_shards(&self) -> Self {
         Self { realm: self.realm.of_shards(), ..*self }

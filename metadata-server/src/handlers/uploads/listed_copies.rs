@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_proto::v1;
 use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{DfsError, ErrorCode, Position, RealmId, UploadId};
@@ -152,6 +153,29 @@ impl Operations {
 }
 
 impl Session {
+    pub(super) fn may_have_lost_copies(&self, view: &StateView) -> Result<bool, DfsError> {
+        Ok(!self.parts().registry.is_sure_of_all() || query::has_lost_chunks(view)?)
+    }
+
+    /// Checks the chunks of a deferred upload before its commit. `chunks` is what its page would make of them.
+    ///
+    /// # Errors
+    /// `chunks_missing` if chunk servers have lost some of them.
+    pub(super) async fn must_have_copies(
+        &self,
+        row: &v1::UploadRow,
+        view: &StateView,
+        chunks: &[ChunkView],
+    ) -> Result<(), DfsError> {
+        let min_ack = row.policy.unwrap_or_default().min_ack as usize;
+        let table = Arc::new(NodeTable::load(&self.operations, view)?);
+        let unconfirmed = self.operations.confirm_copies(&table, view, chunks, min_ack).await;
+        let lost =
+            (0..).zip(chunks).filter(|(_, chunk)| unconfirmed.is_lost(chunk, min_ack, view.position()));
+        let lost: Vec<_> = lost.map(|(index, _)| ChunkNeed { index, need: Need::Send }).collect();
+        if lost.is_empty() { Ok(()) } else { Err(lost_chunks(lost)) }
+    }
+
     /// Checks the chunks of an open upload before its commit. They may have been stored days ago.
     ///
     /// # Errors
@@ -164,7 +188,7 @@ impl Session {
         view: &StateView,
     ) -> Result<(), DfsError> {
         let registry = &self.parts().registry;
-        if registry.is_sure_of_all() && !query::has_lost_chunks(view)? {
+        if !self.may_have_lost_copies(view)? {
             return Ok(());
         }
         let realm = RealmId::from_slice(&row.realm_id)?;
@@ -184,11 +208,7 @@ impl Session {
                 .collect();
             let lost = self.still_lost(lost, unconfirmed, min_ack, view.position()).await?;
             if !lost.is_empty() {
-                let text = format!(
-                    "chunk servers have lost {} chunks that this upload had stored: put the file again",
-                    lost.len()
-                );
-                return Err(DfsError::chunks_missing(text, lost));
+                return Err(lost_chunks(lost));
             }
             let next = first + chunks.len().max(1) as u32;
             registry.confirmed(id, first, next);
@@ -226,6 +246,14 @@ impl Session {
         })
         .await
     }
+}
+
+fn lost_chunks(lost: Vec<ChunkNeed>) -> DfsError {
+    let text = format!(
+        "chunk servers have lost {} chunks that this upload had stored: put the file again",
+        lost.len()
+    );
+    DfsError::chunks_missing(text, lost)
 }
 
 #[cfg(test)]

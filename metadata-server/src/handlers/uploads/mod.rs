@@ -6,6 +6,7 @@ pub(crate) mod inline;
 pub(crate) mod stripes;
 pub(crate) mod transaction;
 
+mod deferred;
 mod full_nodes;
 mod listed_copies;
 mod multipart;

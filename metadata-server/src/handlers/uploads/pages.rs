@@ -11,6 +11,7 @@ use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_PAGE_CHUNKS, MAX_RECEIPTS_PER_CHUNK};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, RealmId, Secret, UploadId};
 
+use super::deferred::UploadTarget;
 use super::stripes::{ReceiptScope, direct_code};
 use crate::handlers::nodes::grants::{NodeTable, Receipted};
 use crate::pipeline::Operations;
@@ -86,17 +87,45 @@ impl Session {
         request: v1::AppendPageRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let id = UploadId::from_slice(&request.upload_id)?;
-        if request.chunks.is_empty() || request.chunks.len() > MAX_PAGE_CHUNKS {
-            let text = format!("a page has 1 to {MAX_PAGE_CHUNKS} chunks");
-            return Err(DfsError::new(ErrorCode::LimitExceeded, text));
-        }
-        let (row, view) = self.upload_to_write(id).await?;
-        if row.state() != v1::UploadState::Open {
+        check_length(&request.chunks)?;
+        let target = self.upload_target(id, &request.deferral).await?;
+        if target.row.state() != v1::UploadState::Open {
             let text = format!("upload {id} is not open any more");
             return Err(DfsError::new(ErrorCode::UploadNotFound, text));
         }
-        let chunks = self.check_page(id, &row, &view, &request)?;
-        let (key, _) = self.upload_key(&view, id, &row)?;
+        let page = self.page_of(&target, request.first_index, &request.chunks)?;
+        let kind = match target.deferred {
+            Some(deferred) => Kind::BeginDeferred(v1::BeginDeferred { page: Some(page), ..deferred }),
+            None => Kind::AppendPage(page),
+        };
+        let result = self.propose(&request.mutation, kind).await?;
+        let chunks = request.chunks.iter().filter_map(|chunk| ChunkId::from_slice(&chunk.chunk_id).ok());
+        self.parts().registry.stored(id, chunks);
+        Ok(v1::CommitPosition { position: result.position })
+    }
+
+    /// The page with all chunks of a deferred upload. None if it has no content.
+    pub(super) fn only_page(
+        &self,
+        target: &UploadTarget,
+        chunks: &[v1::PageChunk],
+    ) -> Result<Option<v1::AppendPage>, DfsError> {
+        if chunks.is_empty() {
+            return Ok(None);
+        }
+        check_length(chunks)?;
+        self.page_of(target, 0, chunks).map(Some)
+    }
+
+    fn page_of(
+        &self,
+        UploadTarget { row, view, .. }: &UploadTarget,
+        first_index: u32,
+        chunks: &[v1::PageChunk],
+    ) -> Result<v1::AppendPage, DfsError> {
+        let id = row.id;
+        let chunks = self.check_page(id, row, view, first_index, chunks)?;
+        let (key, _) = self.upload_key(view, id, row)?;
         let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());
         for CheckedChunk { entry, secret, stored, stripe } in chunks {
             entries.push(entry);
@@ -104,19 +133,15 @@ impl Session {
             locations.push(v1::StoredAtList { stored, stripe });
         }
         let clear = encode_clear(&entries);
-        let sealed =
-            seal_page(&key, &id, request.first_index, &clear, &secrets, self.parts().keyring.entropy())?;
-        let kind = Kind::AppendPage(v1::AppendPage {
+        let sealed = seal_page(&key, &id, first_index, &clear, &secrets, self.parts().keyring.entropy())?;
+        Ok(v1::AppendPage {
             upload_id: id.to_vec().into(),
-            first_index: request.first_index,
+            first_index,
             clear: clear.into(),
             sealed: sealed.into(),
             locations,
             ..Default::default()
-        });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.parts().registry.stored(id, entries.iter().map(|entry| entry.chunk));
-        Ok(v1::CommitPosition { position: result.position })
+        })
     }
 
     /// # Errors
@@ -126,7 +151,8 @@ impl Session {
         id: UploadId,
         row: &v1::UploadRow,
         view: &StateView,
-        request: &v1::AppendPageRequest,
+        first_index: u32,
+        page: &[v1::PageChunk],
     ) -> Result<Vec<CheckedChunk>, DfsError> {
         let mut check = ReceiptCheck {
             operations: &self.operations,
@@ -136,9 +162,9 @@ impl Session {
             code: direct_code(row),
             verified: BTreeMap::new(),
         };
-        let (mut chunks, mut gone) = (Vec::with_capacity(request.chunks.len()), Vec::new());
-        for (place, chunk) in request.chunks.iter().enumerate() {
-            let index = request.first_index.saturating_add(place as u32);
+        let (mut chunks, mut gone) = (Vec::with_capacity(page.len()), Vec::new());
+        for (place, chunk) in page.iter().enumerate() {
+            let index = first_index.saturating_add(place as u32);
             let checked = check.chunk(chunk).map_err(|error| error.context(format!("chunk {index}")))?;
             if checked.stored.is_empty() && !chunk.receipts.is_empty() {
                 gone.push(ChunkNeed { index, need: Need::Send });
@@ -151,4 +177,12 @@ impl Session {
         }
         Ok(chunks)
     }
+}
+
+fn check_length(page: &[v1::PageChunk]) -> Result<(), DfsError> {
+    if page.is_empty() || page.len() > MAX_PAGE_CHUNKS {
+        let text = format!("a page has 1 to {MAX_PAGE_CHUNKS} chunks");
+        return Err(DfsError::new(ErrorCode::LimitExceeded, text));
+    }
+    Ok(())
 }

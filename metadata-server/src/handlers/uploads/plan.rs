@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
-use dfs_types::limits::MAX_PLAN_CHUNKS;
+use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
@@ -15,6 +15,7 @@ use metadata_core::placement::{Candidate, place};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
 
+use super::deferred::UploadTarget;
 use super::stripes::{StripePlanning, direct_code};
 use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
 use crate::node_registry::heartbeats::Verdict;
@@ -23,6 +24,9 @@ use crate::raft::StateView;
 
 /// Most nodes a caller may exclude.
 const MAX_EXCLUDED: usize = 64;
+/// For chunks that are placed before they are sealed, which are small and many. A node keeps each grant until it expires, and
+/// only so many of one user, so the lifetime bounds the rate of such puts.
+const SHORT_GRANT_LIFETIME_MS: u64 = 3 * MAX_TICK_MS;
 
 /// Where one chunk is to be stored.
 struct Chosen {
@@ -41,39 +45,48 @@ impl Session {
         request: v1::PlanChunksRequest,
     ) -> Result<v1::PlanChunksResponse, DfsError> {
         let id = UploadId::from_slice(&request.upload_id)?;
-        if request.hashes.len() > MAX_PLAN_CHUNKS || request.sealed.len() > MAX_PLAN_CHUNKS {
+        self.still_admitted().await?;
+        self.plan_for(&self.upload_target(id, &request.deferral).await?, &request).await
+    }
+
+    pub(super) async fn plan_for(
+        &self,
+        UploadTarget { row, view, .. }: &UploadTarget,
+        request: &v1::PlanChunksRequest,
+    ) -> Result<v1::PlanChunksResponse, DfsError> {
+        let id = row.id;
+        if request.hashes.len().max(request.sealed.len() + request.unsealed.len()) > MAX_PLAN_CHUNKS {
             return Err(DfsError::new(
                 ErrorCode::LimitExceeded,
                 format!("a plan has at most {MAX_PLAN_CHUNKS} chunks"),
             ));
         }
         let exclude = excluded(&request.exclude_nodes)?;
-        self.still_admitted().await?;
-        let (row, view) = self.upload_to_write(id).await?;
         if row.state() != v1::UploadState::Open {
             return Err(DfsError::new(
                 ErrorCode::UploadNotFound,
                 format!("upload {id} is not open any more"),
             ));
         }
-        self.must_have_begun(id, &row)?;
-        let secrets = self.content_secrets(&view, id, &row, &request.hashes)?;
+        self.must_have_begun(id, row)?;
+        let secrets = self.content_secrets(view, id, row, &request.hashes)?;
         let mut plans = Vec::with_capacity(request.sealed.len());
-        if !request.sealed.is_empty() {
-            let table = Arc::new(NodeTable::load(&self.operations, &view)?);
+        let unsealed = with_stand_in_ids(&request.unsealed, &secrets)?;
+        if !request.sealed.is_empty() || !unsealed.is_empty() {
+            let table = Arc::new(NodeTable::load(&self.operations, view)?);
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
-            let stored = self.stored_already(&table, &view, realm, &policy, &request.sealed).await?;
-            let striping = match direct_code(&row) {
+            let stored = self.stored_already(&table, view, realm, &policy, &request.sealed).await?;
+            let striping = match direct_code(row) {
                 Some(code) => {
-                    let domains_in_cluster = query::domains_in_cluster(&view)?;
+                    let domains_in_cluster = query::domains_in_cluster(view)?;
                     Some(StripePlanning { code, table: &table, exclude: &exclude, domains_in_cluster })
                 }
                 None => None,
             };
             let mut chosen: Vec<Chosen> = Vec::new();
             let mut bytes: BTreeMap<NodeId, u64> = BTreeMap::new();
-            for chunk in &request.sealed {
+            for chunk in request.sealed.iter().chain(&unsealed) {
                 let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
                 if !chunk.must_send && stored.contains(&(chunk_id, chunk.sealed_length)) {
                     plans.push(v1::ChunkPlan { index: chunk.index, stored: true, ..Default::default() });
@@ -97,13 +110,19 @@ impl Session {
                 }
                 chosen.push(Chosen { index: chunk.index, id: chunk_id, code, nodes, each });
             }
+            let lifetime_ms =
+                if request.sealed.is_empty() { SHORT_GRANT_LIFETIME_MS } else { GRANT_LIFETIME_MS };
             // A grant is for one realm, so replicas and shards get different ones.
             let grants_for = |shards: bool, realm| {
                 let mut bytes = BTreeMap::new();
                 for chunk in chosen.iter().filter(|chunk| chunk.code.is_some() == shards) {
                     chunk.nodes.iter().for_each(|node| *bytes.entry(node.clone()).or_default() += chunk.each);
                 }
-                self.put_grants(&table, &view, id, realm, &bytes)
+                self.put_grants(
+                    &table,
+                    &GrantFor::caller(self.principal()?, id.0, realm, view)?.lasting(lifetime_ms),
+                    &bytes,
+                )
             };
             let (for_replicas, for_shards) =
                 (grants_for(false, realm)?, grants_for(true, realm.of_shards())?);
@@ -153,7 +172,7 @@ impl Session {
 
     /// Checks the caller again if no majority has heard this leader lately. Then another one may lead, and may have revoked
     /// the caller's key. For other calls a majority finds that out, but a plan needs none.
-    async fn still_admitted(&self) -> Result<(), DfsError> {
+    pub(super) async fn still_admitted(&self) -> Result<(), DfsError> {
         if self.parts().consensus.leader_is_well() {
             return Ok(());
         }
@@ -282,21 +301,36 @@ impl Session {
     pub(super) fn put_grants(
         &self,
         table: &NodeTable,
-        view: &StateView,
-        upload: UploadId,
-        realm: RealmId,
+        grant_for: &GrantFor,
         bytes: &BTreeMap<NodeId, u64>,
     ) -> Result<BTreeMap<NodeId, v1::PlannedNode>, DfsError> {
-        let grant_for = GrantFor::caller(self.principal()?, upload.0, realm, view)?;
         let mut grants = BTreeMap::new();
         for (node, bytes) in bytes {
             let at = table.get(node).expect("placement chose it from the table");
-            let grant = self.operations.put_grant(at, &grant_for, *bytes)?;
+            let grant = self.operations.put_grant(at, grant_for, *bytes)?;
             let address = v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() };
             grants.insert(node.clone(), v1::PlannedNode { node: Some(address), grant: grant.into() });
         }
         Ok(grants)
     }
+}
+
+/// Gives chunks that are not sealed yet an id for placement and reservations. It follows from the secret, so equal content
+/// is sent to the nodes that have it.
+fn with_stand_in_ids(
+    unsealed: &[v1::SealedChunk],
+    secrets: &[v1::ChunkSecret],
+) -> Result<Vec<v1::SealedChunk>, DfsError> {
+    let with_id = |chunk: &v1::SealedChunk| {
+        plain_length(chunk.sealed_length)?;
+        let found = secrets.iter().find(|secret| secret.index == chunk.index).ok_or_else(|| {
+            DfsError::new(ErrorCode::InvalidArgument, "an unsealed chunk needs a hash with its index")
+        })?;
+        let chunk_id =
+            blake3::derive_key("dfs placement of an unsealed chunk v1", &found.secret).to_vec().into();
+        Ok(v1::SealedChunk { chunk_id, ..chunk.clone() })
+    };
+    unsealed.iter().map(with_id).collect()
 }
 
 fn excluded(names: &[String]) -> Result<BTreeSet<NodeId>, DfsError> {

@@ -7,6 +7,7 @@ use chunk_format::keys::VersionBinding;
 use chunk_format::page::PagesHasher;
 use chunk_format::root::{Root, seal_root};
 use dfs_proto::v1;
+use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{
     MAX_CONTENT_TYPE_BYTES, MAX_MULTIPARTS_OF_USER, MAX_PAGES_PER_VERSION, MAX_USER_METADATA_BYTES,
@@ -19,6 +20,7 @@ use metadata_core::query::UploadView;
 use metadata_core::rows::{self, pages::Pages};
 use metadata_core::{policy, query};
 
+use super::deferred::{UploadTarget, content_of};
 use super::multipart::check_level;
 use crate::handlers::files::labels::seal_etag;
 use crate::pipeline::session::Session;
@@ -36,6 +38,14 @@ pub(super) struct Facts {
     pub content_type: String,
     pub user_metadata: BTreeMap<String, String>,
     pub etag: Option<v1::EntityTag>,
+}
+
+/// The pages of a version, as its root describes them.
+struct Manifest {
+    chunks: u32,
+    size: u64,
+    pages: u32,
+    hash: [u8; 32],
 }
 
 /// Bounds of the metadata that is sealed beside the content.
@@ -184,7 +194,7 @@ impl Session {
             true => self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
             false => bytes::Bytes::new(),
         };
-        let kind = Kind::BeginUpload(v1::BeginUpload {
+        let begin = v1::BeginUpload {
             upload_id: upload.to_vec().into(),
             bucket_id: bucket.bucket_id.clone(),
             key: path.key.to_string(),
@@ -202,20 +212,36 @@ impl Session {
             sealed_root: sealed_root.into(),
             lock: request.lock,
             sealed_tags,
-        });
-        let result = self.propose(&request.mutation, kind).await?;
-        // If this is a repeated request, the state has what the first try wrote. Another build may have handled it, and
-        // may have made another id from the same request.
-        let upload = UploadId::from_slice(&result.created_id)?;
-        let view = self.local()?;
-        let row = query::upload_for(&view, self.viewer()?, upload)?;
+        };
+        let deferral = match request.may_defer {
+            true => self.defer(&view, &request.mutation, &begin).await?,
+            false => None,
+        };
+        let (upload, position) = match &deferral {
+            Some(_) => (upload, view.position().0),
+            None => {
+                let result = self.propose(&request.mutation, Kind::BeginUpload(begin)).await?;
+                // If this is a repeated request, the state has what the first try wrote. Another build may have handled it,
+                // and may have made another id from the same request.
+                (UploadId::from_slice(&result.created_id)?, result.position)
+            }
+        };
+        let deferral = deferral.unwrap_or_default();
+        let target = self.upload_target(upload, &deferral).await?;
+        // A caller who gets no plan asks for it, and learns the reason then.
+        let first_plan = match &request.first_plan {
+            Some(plan) => self.plan_for(&target, plan).await.ok(),
+            None => None,
+        };
         Ok(v1::InitUploadResponse {
-            upload_id: result.created_id,
-            file_id: file_written_to(&view, &row)?,
-            realm_id: row.realm_id.clone(),
-            policy: row.policy,
-            position: result.position,
+            upload_id: upload.to_vec().into(),
+            file_id: file_written_to(&target.view, &target.row)?,
+            realm_id: target.row.realm_id.clone(),
+            policy: target.row.policy,
+            position,
             chunk_size: chunk_bytes_at(0),
+            deferral,
+            first_plan,
         })
     }
 
@@ -279,41 +305,63 @@ impl Session {
             }
         };
         self.locks_are_there(request.lock.as_ref())?;
-        let (row, view) = self.upload_to_write(id).await?;
+        let (deferral, chunks) = content_of(&request.deferred);
+        let mut target = self.upload_target(id, deferral).await?;
+        let deferred = target.deferred.take();
+        let UploadTarget { row, view, .. } = &target;
         if row.multipart {
             return Err(DfsError::new(
                 ErrorCode::FailedPrecondition,
                 format!("upload {id} is completed with a list of its parts"),
             ));
         }
-        let (open, began) = (row.state() == v1::UploadState::Open, row.created_unix_ms);
+        let open = row.state() == v1::UploadState::Open;
+        let page = if deferred.is_some() { self.only_page(&target, chunks)? } else { None };
         let commit = if open {
-            if (row.chunks, row.bytes) != (request.chunks, request.size) {
+            let has = match &page {
+                Some(_) => (chunks.len() as u32, chunks.iter().map(|chunk| chunk.size).sum()),
+                None => (row.chunks, row.bytes),
+            };
+            if has != (request.chunks, request.size) {
                 return Err(DfsError::new(
                     ErrorCode::ManifestMismatch,
                     format!(
                         "the pages hold {} chunks of {} bytes, the commit says {} of {}",
-                        row.chunks, row.bytes, request.chunks, request.size
+                        has.0, has.1, request.chunks, request.size
                     ),
                 ));
             }
             let (content_type, etag) = (request.content_type, request.etag);
-            let sealed_tags = self.seal_tags_of_upload(&row, &request.tags.into_iter().collect())?;
+            let sealed_tags = self.seal_tags_of_upload(row, &request.tags.into_iter().collect())?;
             let facts = Facts { content_hash, content_type, user_metadata, etag };
-            v1::CommitUpload { sealed_tags, ..self.commit_of(view, id, &row, facts).await? }
+            let commit = if deferred.is_some() {
+                let mut hasher = PagesHasher::new();
+                page.iter().for_each(|page| hasher.page(&page.clear, &page.sealed));
+                let (pages, hash) = (u32::from(page.is_some()), hasher.finish());
+                self.seal_commit(view, row, Manifest { chunks: has.0, size: has.1, pages, hash }, facts)?
+            } else {
+                self.commit_of(view.clone(), id, row, facts).await?
+            };
+            v1::CommitUpload { sealed_tags, ..commit }
         } else {
             // The upload has ended. Apply answers as it did the first time, or says that the upload has ended.
             v1::CommitUpload { sealed_root: vec![0; 64].into(), ..Default::default() }
         };
-        let kind = Kind::CommitUpload(v1::CommitUpload {
+        let commit = v1::CommitUpload {
             upload_id: id.to_vec().into(),
             if_version: request.if_version,
             lock: request.lock,
             ..commit
-        });
-        let result = self.propose(&request.mutation, kind).await?;
+        };
+        let result = match deferred {
+            Some(deferred) => {
+                let command = v1::BeginDeferred { page, end: Some(End::Commit(commit)), ..deferred };
+                self.commit_deferred(&request.mutation, &target, command).await?
+            }
+            None => self.propose(&request.mutation, Kind::CommitUpload(commit)).await?,
+        };
         if open {
-            crate::telemetry::upload_committed(began, self.operations.unix_millis());
+            crate::telemetry::upload_committed(row.created_unix_ms, self.operations.unix_millis());
         }
         self.parts().registry.upload_over(id);
         Ok(self.commit_response(&row.bucket_id, &row.key, result))
@@ -345,16 +393,27 @@ impl Session {
         facts: Facts,
     ) -> Result<v1::CommitUpload, DfsError> {
         self.must_have_its_chunks(id, row, &view).await?;
-        let (key, bound) = self.upload_key(&view, id, row)?;
-        let kek = self.kek_of(&view, bound.bucket)?;
-        let pages = row.pages;
-        let pages_hash = self.scan(move |_| hash_pages(&view, id, pages)).await?;
+        let (pages, scanned) = (row.pages, view.clone());
+        let hash = self.scan(move |_| hash_pages(&scanned, id, pages)).await?;
+        self.seal_commit(&view, row, Manifest { chunks: row.chunks, size: row.bytes, pages, hash }, facts)
+    }
+
+    fn seal_commit(
+        &self,
+        view: &StateView,
+        row: &UploadView,
+        manifest: Manifest,
+        facts: Facts,
+    ) -> Result<v1::CommitUpload, DfsError> {
+        let id = row.id;
+        let (key, bound) = self.upload_key(view, id, row)?;
+        let kek = self.kek_of(view, bound.bucket)?;
         let root = Root {
-            size: row.bytes,
-            chunks: row.chunks,
-            pages,
+            size: manifest.size,
+            chunks: manifest.chunks,
+            pages: manifest.pages,
             pages_upload: id,
-            pages_hash,
+            pages_hash: manifest.hash,
             content_hash: facts.content_hash,
             content_type: facts.content_type,
             user_metadata: facts.user_metadata,
@@ -362,8 +421,8 @@ impl Session {
         let entropy = self.parts().keyring.entropy();
         Ok(v1::CommitUpload {
             upload_id: id.to_vec().into(),
-            chunks: row.chunks,
-            size: row.bytes,
+            chunks: manifest.chunks,
+            size: manifest.size,
             sealed_root: seal_root(&key, &bound, &root, entropy)?.into(),
             if_version: None,
             sealed_etag: seal_etag(&kek, facts.etag.as_ref(), entropy)?,
@@ -379,7 +438,15 @@ impl Session {
         request: v1::AbortUploadRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let id = UploadId::from_slice(&request.upload_id)?;
-        self.upload_to_write(id).await?;
+        if !request.deferral.is_empty() {
+            // Another leader may have appended its first page.
+            self.view().await?;
+        }
+        let target = self.upload_target(id, &request.deferral).await?;
+        if target.deferred.is_some() {
+            self.parts().registry.upload_over(id);
+            return Ok(v1::CommitPosition { position: target.view.position().0 });
+        }
         let kind = Kind::EndUpload(v1::EndUpload {
             upload_ids: vec![id.to_vec().into()],
             expired: false,

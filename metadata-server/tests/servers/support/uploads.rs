@@ -32,6 +32,7 @@ pub async fn seal_chunk(client: &mut Client, upload: &v1::InitUploadResponse, pl
         hashes,
         sealed: Vec::new(),
         exclude_nodes: Vec::new(),
+        ..Default::default()
     };
     let secrets = client.plan_chunks(request).await.unwrap().into_inner().secrets;
     let secret = Secret::from_slice(&secrets[0].secret).unwrap();
@@ -56,6 +57,7 @@ pub async fn plan(
         hashes: Vec::new(),
         sealed,
         exclude_nodes: Vec::new(),
+        ..Default::default()
     };
     client.plan_chunks(request).await.map(tonic::Response::into_inner)
 }
@@ -81,6 +83,7 @@ pub fn page(
             ..Default::default()
         }],
         mutation: mutation(),
+        ..Default::default()
     }
 }
 
@@ -156,6 +159,7 @@ pub async fn file_of_many_chunks(server: &TestServer, path: &str, count: usize, 
             first_index: page[0] as u32,
             chunks: page.iter().copied().map(chunk).collect(),
             mutation: mutation(),
+            ..Default::default()
         };
         admin.append_page(request).await.unwrap();
     }

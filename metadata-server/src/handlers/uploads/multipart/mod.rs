@@ -10,6 +10,7 @@ mod complete;
 use bytes::Bytes;
 use chunk_format::root::open_root;
 use dfs_proto::v1;
+use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, UploadId};
@@ -17,6 +18,7 @@ use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
+use super::deferred::content_of;
 use crate::handlers::buckets::access::owner_of_all;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::files::labels::{part_label, shown_part};
@@ -79,16 +81,24 @@ impl Session {
 
     pub(crate) async fn put_part(&self, request: v1::PutPartRequest) -> Result<v1::CommitPosition, DfsError> {
         let id = UploadId::from_slice(&request.upload_id)?;
-        let (row, view) = self.upload_to_write(id).await?;
+        let (deferral, chunks) = content_of(&request.deferred);
+        let mut target = self.upload_target(id, deferral).await?;
         let label = part_label(&request)?;
-        let kek = self.kek_of(&view, BucketId::from_slice(&row.bucket_id)?)?;
-        let kind = Kind::PutPart(v1::PutPart {
+        let kek = self.kek_of(&target.view, BucketId::from_slice(&target.row.bucket_id)?)?;
+        let part = v1::PutPart {
             upload_id: id.to_vec().into(),
             number: request.number,
             chunks: request.chunks,
             size: request.size,
             sealed: label.seal(&kek, self.parts().keyring.entropy()).into(),
-        });
+        };
+        let kind = match target.deferred.take() {
+            Some(deferred) => {
+                let (page, end) = (self.only_page(&target, chunks)?, Some(End::Part(part)));
+                Kind::BeginDeferred(v1::BeginDeferred { page, end, ..deferred })
+            }
+            None => Kind::PutPart(part),
+        };
         let result = self.propose(&request.mutation, kind).await?;
         self.parts().registry.upload_over(id);
         Ok(v1::CommitPosition { position: result.position })

@@ -1,0 +1,171 @@
+//! Deferred uploads: `InitUpload` proposes nothing, and the caller holds what the leader has decided, under a MAC. The
+//! call that first changes the state begins the upload too, with the command `BeginDeferred`.
+//!
+//! A deferral gives no right. Each call is authorized as if the upload were in the state, and apply decides again. The MAC
+//! shows that an `InitUpload` of this user was checked and recorded, before any grant was given.
+
+use bytes::Bytes;
+use chunk_format::keys::VersionBinding;
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::{BucketId, DfsError, ErrorCode, FileId, RealmId, Secret, UploadId};
+use metadata_core::apply::dry_run;
+use metadata_core::authz::Authorized;
+use metadata_core::query::{self, UploadView};
+use metadata_core::rows::ChunkKey;
+use metadata_core::rows::pages::entries;
+use prost::Message as _;
+use zeroize::Zeroizing;
+
+use crate::pipeline::session::Session;
+use crate::raft::StateView;
+
+const MAC_CONTEXT: &str = "dfs deferral v1";
+const REALM_CONTEXT: &str = "dfs deferred realm v1";
+
+/// The upload that a call goes on with.
+pub(super) struct UploadTarget {
+    pub row: Authorized<UploadView>,
+    pub view: StateView,
+    /// The command that begins it, if it is not in the state yet.
+    pub deferred: Option<v1::BeginDeferred>,
+}
+
+impl Session {
+    /// A deferral in the place of this command. None if the command has to be proposed: below feature level 9, and if this
+    /// leader's state refuses it, because only apply may say that for good.
+    pub(super) async fn defer(
+        &self,
+        view: &StateView,
+        mutation: &Option<v1::Mutation>,
+        begin: &v1::BeginUpload,
+    ) -> Result<Option<Bytes>, DfsError> {
+        let position = view.position();
+        let trial =
+            v1::BeginDeferred { begin: Some(begin.clone()), deferred_at: position.0, ..Default::default() };
+        if dry_run(view, position, self.command(mutation, Kind::BeginDeferred(trial))?).is_err() {
+            return Ok(None);
+        }
+        self.still_admitted().await?;
+        let mut nonce = vec![0; 16];
+        self.parts().entropy.fill(&mut nonce);
+        let begin = v1::BeginUpload {
+            // The master key may be replaced meanwhile, so keys are made when the upload is proposed.
+            wrapped_realm_secret: Bytes::new(),
+            wrapped_version_key: Bytes::new(),
+            // From here on the quota is asked for the bytes that have come.
+            expected_size: 0,
+            ..begin.clone()
+        };
+        let unix_ms = self.operations.unix_millis();
+        let deferral =
+            v1::Deferral { begin: Some(begin), position: position.0, unix_ms, nonce: nonce.into() };
+        let mut bytes = deferral.encode_to_vec();
+        let mac = self.keyed_hash(view, MAC_CONTEXT, &bytes)?;
+        bytes.extend_from_slice(mac.as_bytes());
+        Ok(Some(bytes.into()))
+    }
+
+    /// The caller's upload: from the state, or from `deferral` if it is not there.
+    pub(super) async fn upload_target(
+        &self,
+        id: UploadId,
+        deferral: &[u8],
+    ) -> Result<UploadTarget, DfsError> {
+        let view = self.local()?;
+        if deferral.is_empty() || query::system::upload(&view, id)?.is_some() {
+            let (row, view) = self.upload_to_write(id).await?;
+            return Ok(UploadTarget { row, view, deferred: None });
+        }
+        let deferral = self.open_deferral(&view, id, deferral)?;
+        let begin = self.with_keys(&view, id, &deferral).await?;
+        let row = query::deferred_upload(&view, self.viewer()?, &begin, deferral.unix_ms)?;
+        self.note_upload(&row);
+        let deferred =
+            v1::BeginDeferred { begin: Some(begin), deferred_at: deferral.position, ..Default::default() };
+        Ok(UploadTarget { row, view, deferred: Some(deferred) })
+    }
+
+    /// Proposes the command that makes a version of a deferred upload.
+    ///
+    /// # Errors
+    /// `chunks_missing` if chunk servers have lost some of its chunks. Nothing is changed then.
+    pub(super) async fn commit_deferred(
+        &self,
+        mutation: &Option<v1::Mutation>,
+        target: &UploadTarget,
+        command: v1::BeginDeferred,
+    ) -> Result<v1::CommandResult, DfsError> {
+        let UploadTarget { row, view, .. } = target;
+        if let Some(page) = &command.page
+            && self.may_have_lost_copies(view)?
+        {
+            let realm = RealmId::from_slice(&row.realm_id)?;
+            let trial = self.command(mutation, Kind::BeginDeferred(command.clone()))?;
+            // If the command is refused, apply says why.
+            let chunks = dry_run(view, view.position(), trial).map_or(Ok(Vec::new()), |state| {
+                let keys = entries(&page.clear)
+                    .into_iter()
+                    .flatten()
+                    .map(|entry| ChunkKey { realm, chunk: entry.chunk });
+                keys.filter_map(|key| query::chunk(&state, key).transpose()).collect()
+            })?;
+            self.must_have_copies(row, view, &chunks).await?;
+        }
+        self.propose(mutation, Kind::BeginDeferred(command)).await
+    }
+
+    fn open_deferral(&self, view: &StateView, id: UploadId, bytes: &[u8]) -> Result<v1::Deferral, DfsError> {
+        let missing =
+            |why: &str| DfsError::new(ErrorCode::UploadNotFound, format!("there is no upload {id}{why}"));
+        let (body, mac) = bytes.split_last_chunk::<32>().ok_or_else(|| missing(""))?;
+        // This comparison takes constant time.
+        if self.keyed_hash(view, MAC_CONTEXT, body)? != *mac {
+            return Err(missing(""));
+        }
+        let deferral = v1::Deferral::decode(body).map_err(|_| missing(""))?;
+        if deferral.begin.as_ref().is_none_or(|begin| begin.upload_id != id.as_bytes()[..]) {
+            return Err(missing(""));
+        }
+        if deferral.position < query::clock(view)?.epoch_floor {
+            return Err(missing(": it has expired"));
+        }
+        Ok(deferral)
+    }
+
+    /// The beginning of the upload, with a new version key. A realm secret of its own is the same in each call.
+    async fn with_keys(
+        &self,
+        view: &StateView,
+        id: UploadId,
+        deferral: &v1::Deferral,
+    ) -> Result<v1::BeginUpload, DfsError> {
+        let mut begin = deferral.begin.clone().unwrap_or_default();
+        let keyring = &self.parts().keyring;
+        if begin.realm() == v1::RealmKind::None {
+            begin.wrapped_realm_secret = if begin.part_of.is_empty() {
+                let secret = Secret::new(self.keyed_hash(view, REALM_CONTEXT, &deferral.nonce)?.into());
+                keyring.wrap_upload_secret(&id, &secret).into()
+            } else {
+                let (whole_id, whole) = self.whole_of(&begin.part_of).await?;
+                self.realm_for_part(whole_id, &whole, id)?.wrapped_secret.into()
+            };
+        }
+        let bucket = BucketId::from_slice(&begin.bucket_id)?;
+        let bound = VersionBinding { bucket, file: FileId::from_slice(&begin.file_id)?, upload: id };
+        begin.wrapped_version_key =
+            keyring.wrap_version_key(&self.kek_of(view, bucket)?, &bound, &keyring.draw()).into();
+        Ok(begin)
+    }
+
+    /// A hash of the caller's id and `bytes`, under a key that all members have.
+    fn keyed_hash(&self, view: &StateView, context: &str, bytes: &[u8]) -> Result<blake3::Hash, DfsError> {
+        let key = Zeroizing::new(blake3::derive_key(context, self.operations.pepper(view)?.expose()));
+        Ok(blake3::Hasher::new_keyed(&key).update(self.principal_id()?.as_bytes()).update(bytes).finalize())
+    }
+}
+
+/// The deferral and the chunks that come with the end of an upload.
+pub(super) fn content_of(content: &Option<v1::DeferredContent>) -> (&[u8], &[v1::PageChunk]) {
+    content.as_ref().map_or((&[], &[]), |content| (&content.deferral, &content.chunks))
+}
