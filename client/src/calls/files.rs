@@ -255,8 +255,11 @@ impl Client {
 
     /// Drops an upload with all its chunks. Uploads that nobody ends expire by themselves.
     pub async fn abort_upload(&self, upload: dfs_types::UploadId) -> Result<v1::CommitPosition> {
-        let build =
-            |mutation| v1::AbortUploadRequest { mutation: Some(mutation), upload_id: upload.to_vec().into() };
+        let build = |mutation| v1::AbortUploadRequest {
+            mutation: Some(mutation),
+            upload_id: upload.to_vec().into(),
+            ..Default::default()
+        };
         self.change(build).await
     }
 }

@@ -76,7 +76,11 @@ impl Client {
     /// Drops an upload and all its parts.
     pub async fn abort_multipart(&self, upload: UploadId) -> Result<v1::CommitPosition> {
         let id: Bytes = upload.to_vec().into();
-        let build = |mutation| v1::AbortUploadRequest { mutation: Some(mutation), upload_id: id.clone() };
+        let build = |mutation| v1::AbortUploadRequest {
+            mutation: Some(mutation),
+            upload_id: id.clone(),
+            ..Default::default()
+        };
         self.change(build).await
     }
 }

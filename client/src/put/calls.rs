@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_proto::v1;
-use dfs_types::limits::MAX_VERSION_BYTES;
+use dfs_types::limits::{MAX_VERSION_BYTES, MIB};
 use dfs_types::{DfsError, DfsPath, ErrorCode, UploadId};
 use tokio::time::{Instant, sleep};
 
 use super::chunk::SHORTAGE;
-use super::{PutResult, put_result};
+use super::planner::{FirstPlan, Plaintext};
 use crate::options::{Policy, PutOptions};
 use crate::retry::Backoff;
 use crate::{Client, Result};
@@ -18,11 +18,38 @@ use crate::{Client, Result};
 /// How long a put that failed keeps its caller waiting while it drops its upload. If that does not work, the upload expires.
 const ABORT_TIME: Duration = Duration::from_secs(2);
 
+/// Uploads up to this size need not be in the state before they end. Larger ones are, so that they can be listed and continued.
+pub(crate) const MAX_DEFERRED_BYTES: u64 = 64 * MIB;
+
 /// A new upload.
 pub(crate) struct Begun {
     pub upload: UploadId,
     pub realm: Bytes,
     pub policy: Policy,
+    /// Empty if the upload is in the state.
+    pub deferral: Bytes,
+    pub first: Option<FirstPlan>,
+}
+
+/// How an upload is to begin.
+#[derive(Default)]
+pub(crate) struct BeginOptions {
+    /// A promise.
+    pub size: Option<u64>,
+    /// No promise: it only tells whether there is room in the quota. 0 if not known.
+    pub expected: u64,
+    pub policy: Option<Policy>,
+    pub part_of: Option<UploadId>,
+    pub may_defer: bool,
+    /// The first chunk, if it is there already.
+    pub first: Option<Plaintext>,
+}
+
+impl BeginOptions {
+    /// For an upload of about so many bytes, which nobody will continue.
+    pub fn expecting(expected: u64) -> Self {
+        Self { expected, may_defer: (1..=MAX_DEFERRED_BYTES).contains(&expected), ..Self::default() }
+    }
 }
 
 /// The content of an upload, over all its pages.
@@ -33,49 +60,33 @@ pub(crate) struct Content {
     pub hash: Option<[u8; 32]>,
 }
 
-/// `size` is a promise, and `expected` (0 if not known) is not: it only tells whether there is room in the quota.
-pub(crate) async fn begin(
-    client: &Client,
-    path: &DfsPath,
-    size: Option<u64>,
-    expected: u64,
-    policy: Option<Policy>,
-) -> Result<Begun> {
-    let request = v1::InitUploadRequest {
-        path: path.to_string(),
-        size,
-        policy: policy.map(Into::into),
-        expected_size: expected.min(MAX_VERSION_BYTES),
-        ..Default::default()
-    };
-    begin_as(client, request).await
-}
-
-/// The upload of a part of a multipart upload.
-pub(crate) async fn begin_part(
-    client: &Client,
-    path: &DfsPath,
-    of: UploadId,
-    expected: u64,
-) -> Result<Begun> {
-    let request = v1::InitUploadRequest {
-        path: path.to_string(),
-        expected_size: expected.min(MAX_VERSION_BYTES),
-        part_of: of.to_vec().into(),
-        ..Default::default()
-    };
-    begin_as(client, request).await
-}
-
-async fn begin_as(client: &Client, request: v1::InitUploadRequest) -> Result<Begun> {
-    let build = |mutation| v1::InitUploadRequest { mutation: Some(mutation), ..request.clone() };
+pub(crate) async fn begin(client: &Client, path: &DfsPath, options: BeginOptions) -> Result<Begun> {
     let inner = &client.inner;
+    let first_plan = options.first.map(|first| {
+        let mut request =
+            v1::PlanChunksRequest { exclude_nodes: inner.dials.shunned(), ..Default::default() };
+        first.add_to(&mut request, 0);
+        request
+    });
+    let request = v1::InitUploadRequest {
+        path: path.to_string(),
+        size: options.size,
+        policy: options.policy.map(Into::into),
+        expected_size: options.expected.min(MAX_VERSION_BYTES),
+        part_of: options.part_of.map(|whole| whole.to_vec().into()).unwrap_or_default(),
+        may_defer: options.may_defer,
+        first_plan,
+        ..Default::default()
+    };
+    let build = |mutation| v1::InitUploadRequest { mutation: Some(mutation), ..request.clone() };
     let _timing = inner.longest.time();
     let answer = through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await?;
     Ok(Begun {
         upload: UploadId::from_slice(&answer.upload_id)?,
         realm: answer.realm_id,
         policy: Policy::resolved(answer.policy),
+        deferral: answer.deferral,
+        first: options.first.zip(answer.first_plan).map(|(chunk, response)| FirstPlan { chunk, response }),
     })
 }
 
@@ -83,17 +94,9 @@ async fn begin_as(client: &Client, request: v1::InitUploadRequest) -> Result<Beg
 pub(crate) async fn commit(
     client: &Client,
     upload: UploadId,
-    content: Content,
-    options: &PutOptions,
-) -> Result<PutResult> {
-    put_result(&commit_in_full(client, upload, &content, options).await?, content.size)
-}
-
-pub(crate) async fn commit_in_full(
-    client: &Client,
-    upload: UploadId,
     content: &Content,
     options: &PutOptions,
+    deferred: Option<v1::DeferredContent>,
 ) -> Result<v1::CommitUploadResponse> {
     let build = |mutation| v1::CommitUploadRequest {
         mutation: Some(mutation),
@@ -107,6 +110,7 @@ pub(crate) async fn commit_in_full(
         etag: options.etag.clone(),
         tags: options.tags.clone().into_iter().collect(),
         lock: options.lock,
+        deferred: deferred.clone(),
     };
     let inner = &client.inner;
     let _timing = inner.longest.time();
@@ -114,16 +118,21 @@ pub(crate) async fn commit_in_full(
 }
 
 /// Tries for a moment to drop an upload. If that fails, it expires.
-pub(crate) async fn abort(client: &Client, upload: UploadId) {
-    let dropped = tokio::time::timeout(ABORT_TIME, client.abort_upload(upload)).await;
-    if !matches!(dropped, Ok(Ok(_))) {
+pub(crate) async fn abort(client: &Client, upload: UploadId, deferral: Bytes) {
+    let dropping = abort_in_background(client.clone(), upload, deferral);
+    if tokio::time::timeout(ABORT_TIME, dropping).await.is_err() {
         tracing::debug!(%upload, "the upload was not dropped and will expire");
     }
 }
 
 /// Drops an upload whose owner is gone. Nobody waits for that, so it tries for as long as any call may.
-pub(crate) async fn abort_in_background(client: Client, upload: UploadId) {
-    if let Err(error) = client.abort_upload(upload).await {
+pub(crate) async fn abort_in_background(client: Client, upload: UploadId, deferral: Bytes) {
+    let build = |mutation| v1::AbortUploadRequest {
+        mutation: Some(mutation),
+        upload_id: upload.to_vec().into(),
+        deferral: deferral.clone(),
+    };
+    if let Err(error) = client.inner.rpc.mutate(&client.inner.dials, client.patience(), build).await {
         tracing::debug!(%upload, %error, "the upload was not dropped");
     }
 }

@@ -13,9 +13,9 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 use super::calls::Begun;
-use super::planner::Planner;
+use super::planner::{Plaintext, Planner, Prepared};
 use super::send::{Parcel, SendError, send};
-use super::source::{Piece, blocking};
+use super::source::{Piece, compute};
 use super::stripe::{STRIPES_BELOW, write_stripe};
 use crate::options::Policy;
 use crate::progress::Progress;
@@ -39,6 +39,10 @@ pub(crate) struct Upload {
     pub id: UploadId,
     pub realm: Bytes,
     pub policy: Policy,
+    /// Empty if the upload began in the state.
+    pub deferral: Bytes,
+    /// The first chunk gets its nodes with its secret ([`Plaintext::place`]).
+    pub places_early: bool,
     pub planner: Planner,
     pub progress: Progress,
     /// Chunks with a lower index are already in pages.
@@ -54,7 +58,9 @@ impl Upload {
             id: begun.upload,
             realm: begun.realm,
             policy: begun.policy,
-            planner: Planner::start(client.clone(), begun.upload),
+            planner: Planner::start(client.clone(), begun.upload, begun.deferral.clone(), begun.first),
+            deferral: begun.deferral,
+            places_early: false,
             progress,
             appended: 0,
             customer_key: OnceLock::new(),
@@ -102,9 +108,11 @@ pub(crate) async fn run(upload: &Upload, piece: Piece, before: Before) -> Result
     let Piece { index, offset, plain, plain_hash, permit } = piece;
     let size = plain.len() as u64;
     let customer = upload.customer_key.get();
-    let secret = upload.planner.secret(&customer.map_or(plain_hash, |key| key.blinded(&plain_hash))).await?;
+    let hash = customer.map_or(plain_hash, |key| key.blinded(&plain_hash));
+    let place = (upload.places_early && index == 0).then_some(size);
+    let Prepared { secret, plan } = upload.planner.prepare(Plaintext { hash, place }).await?;
     let key = customer.map_or_else(|| secret.clone(), |key| key.chunk_secret(&secret));
-    let sealed: SealedChunk = blocking(move || seal_in_place(&key, plain)).await??;
+    let sealed: SealedChunk = compute(size, move || seal_in_place(&key, plain)).await??;
     let id = sealed.id;
     if let Before::Sent(known) = before
         && known != id
@@ -126,6 +134,7 @@ pub(crate) async fn run(upload: &Upload, piece: Piece, before: Before) -> Result
         must_send: false,
         known,
         to_stripe: (index < STRIPES_BELOW).then_some(&sealed),
+        plan,
     };
     let proof = deliver(upload, wish).await.map_err(|error| error.context(format!("chunk {index}")))?;
     if proof.receipts.is_empty() && proof.stripe.is_none() {
@@ -145,12 +154,14 @@ pub(crate) struct Wish<'a> {
     pub known: bool,
     /// The chunk, if it may be written as shards.
     pub to_stripe: Option<&'a SealedChunk>,
+    /// For the first try.
+    pub plan: Option<v1::ChunkPlan>,
 }
 
 /// Sends a chunk until `target` nodes have given receipts. If nodes fail, it tries others once, and is then content
 /// with `min_ack` receipts. Where the plan says so, it writes a stripe; if that fails, it writes replicas, which the cluster
 /// converts later.
-pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Durability> {
+pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durability> {
     let _timing = upload.client.inner.longest.time();
     let (target, min_ack) = (upload.policy.target as usize, upload.policy.min_ack as usize);
     let start = Instant::now();
@@ -164,13 +175,15 @@ pub(crate) async fn deliver(upload: &Upload, wish: Wish<'_>) -> Result<Durabilit
     let mut stripe_tries = if wish.to_stripe.is_some() { MAX_STRIPE_TRIES } else { 0 };
     loop {
         let enough = holders.len() >= min_ack;
-        let plan = upload.planner.place(
-            wish.id,
-            wish.bytes.len() as u64,
-            wish.must_send,
-            stripe_tries > 0 && receipts.is_empty(),
-        );
-        let error = match deadline.bound(plan).await {
+        let plan = match wish.plan.take() {
+            Some(plan) => Ok(plan),
+            None => {
+                let may_stripe = stripe_tries > 0 && receipts.is_empty();
+                let length = wish.bytes.len() as u64;
+                deadline.bound(upload.planner.place(wish.id, length, wish.must_send, may_stripe)).await
+            }
+        };
+        let error = match plan {
             Ok(plan) if plan.stored && receipts.is_empty() => {
                 return Ok(Durability { receipts, stripe: None });
             }

@@ -15,9 +15,12 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Semaphore};
 
 use super::Memory;
+use super::calls::BeginOptions;
+use super::chunk::Upload;
 use super::part::{PartTarget, keep};
 use super::source::Again;
 use super::writer::StoredChunk;
+use super::writer::Writer;
 use super::{PutResult, calls};
 use crate::{Client, Progress, PutOptions, Result};
 
@@ -157,8 +160,9 @@ impl Multipart {
         }
         *joined = None;
         let size = parts.iter().map(Part::size).sum();
-        let begun = calls::begin_part(client, &target.path, target.upload, size).await?;
-        let mut writer = client.writer(begun, Again::Never, Progress::default());
+        let options = BeginOptions { part_of: Some(target.upload), ..BeginOptions::expecting(size) };
+        let begun = calls::begin(client, &target.path, options).await?;
+        let mut writer = Writer::new(Upload::new(client, begun, Progress::default()), Again::Never);
         let mut hasher = blake3::Hasher::new();
         for part in parts {
             hasher.update(&part.name.digest);
@@ -195,7 +199,7 @@ impl Drop for OpenMultipart {
         if !*self.ended.get_mut()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(calls::abort_in_background(self.client.clone(), self.target.upload));
+            runtime.spawn(calls::abort_in_background(self.client.clone(), self.target.upload, Bytes::new()));
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chunk_format::seal::{plain_hash, seal_in_place};
 use dfs_proto::v1;
 use dfs_types::error::Need;
@@ -12,7 +13,7 @@ use dfs_types::{DfsError, ErrorCode};
 
 use super::chunk::{DoneChunk, Upload, Wish, deliver};
 use super::source::{Again, blocking};
-use crate::{Client, Result};
+use crate::Result;
 
 /// How often chunks of a page are sent again before the put fails.
 const MAX_ROUNDS: u32 = 5;
@@ -73,10 +74,27 @@ impl Pages {
         Ok(())
     }
 
-    /// Appends the last page. To be called when all chunks were added.
-    pub async fn finish(&mut self) -> Result<()> {
-        self.append_ready().await?;
-        if self.ready.is_empty() { Ok(()) } else { Err(internal("chunks are missing between others")) }
+    /// Ends the upload with this call, when all chunks were added. A deferred upload of one page goes along with it.
+    /// Otherwise the last page is appended first.
+    pub async fn finish<T, F>(&mut self, end: impl Fn(Option<v1::DeferredContent>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let count = self.contiguous();
+        if count < self.ready.len() {
+            return Err(internal("chunks are missing between others"));
+        }
+        let deferral = self.deferral();
+        if deferral.is_empty() || count > self.page_length() {
+            self.append_ready().await?;
+            return end(None).await;
+        }
+        self.show(count, |chunks| end(Some(v1::DeferredContent { deferral: deferral.clone(), chunks }))).await
+    }
+
+    /// Empty once the upload is in the state.
+    fn deferral(&self) -> Bytes {
+        if self.next == 0 { self.upload.deferral.clone() } else { Bytes::new() }
     }
 
     /// A stripe names up to 20 shards, so a page that has one must be short to fit a command.
@@ -101,23 +119,40 @@ impl Pages {
     }
 
     async fn append(&mut self, count: usize) -> Result<()> {
-        let first = self.next;
+        let (upload, first_index, deferral) = (Arc::clone(&self.upload), self.next, self.deferral());
+        let client = &upload.client;
+        let append = |chunks: Vec<v1::PageChunk>| {
+            let (upload_id, deferral) = (upload.id.to_vec().into(), deferral.clone());
+            let request = v1::AppendPageRequest { upload_id, first_index, chunks, mutation: None, deferral };
+            let build = move |mutation| v1::AppendPageRequest { mutation: Some(mutation), ..request.clone() };
+            client.inner.rpc.mutate(&client.inner.dials, client.patience(), build)
+        };
+        self.show(count, append).await.map(drop)
+    }
+
+    /// Shows the next chunks to the leader with this call, and sends those again for which it asks.
+    async fn show<T, F>(&mut self, count: usize, call: impl Fn(Vec<v1::PageChunk>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
         let mut page = Vec::with_capacity(count);
-        for index in first..first + count as u32 {
+        for index in self.next..self.next + count as u32 {
             page.push(self.ready.remove(&index).ok_or_else(|| internal("a chunk of the page is missing"))?);
         }
-        for round in 0.. {
-            match append_page(&self.upload.client, &self.upload, first, &page).await {
-                Ok(()) => break,
+        let mut round = 0;
+        let answer = loop {
+            let chunks = page.iter().map(page_chunk).collect();
+            match call(chunks).await {
                 Err(error) if error.code == ErrorCode::ChunksMissing && round < MAX_ROUNDS => {
                     self.send_again(&error, &mut page).await?;
                 }
-                Err(error) => return Err(error),
+                answer => break answer?,
             }
-        }
+            round += 1;
+        };
         self.held_bytes -= page.iter().map(held_bytes).sum::<u64>();
         self.next += count as u32;
-        Ok(())
+        Ok(answer)
     }
 
     async fn send_again(&self, error: &DfsError, page: &mut [DoneChunk]) -> Result<()> {
@@ -138,6 +173,7 @@ impl Pages {
                 must_send: true,
                 known: need.need == Need::Touch,
                 to_stripe: None,
+                plan: None,
             };
             chunk.proof = deliver(&self.upload, wish).await?;
         }
@@ -146,7 +182,7 @@ impl Pages {
 
     /// Reads and seals a chunk again, if its content is the same. Other bytes must never be sealed with the same
     /// secret.
-    async fn seal_again(&self, chunk: &DoneChunk) -> Result<bytes::Bytes> {
+    async fn seal_again(&self, chunk: &DoneChunk) -> Result<Bytes> {
         let Some(plain) = self.again.read(chunk.offset, chunk.size).await? else {
             return Err(DfsError::new(
                 ErrorCode::Unavailable,
@@ -174,24 +210,14 @@ fn held_bytes(chunk: &DoneChunk) -> u64 {
     chunk.held.as_ref().map_or(0, |held| held.sealed.len() as u64)
 }
 
-async fn append_page(client: &Client, upload: &Upload, first: u32, page: &[DoneChunk]) -> Result<()> {
-    let chunks: Vec<v1::PageChunk> = page
-        .iter()
-        .map(|chunk| v1::PageChunk {
-            chunk_id: chunk.id.to_vec().into(),
-            size: chunk.size,
-            secret: chunk.secret.expose().to_vec().into(),
-            receipts: chunk.proof.receipts.clone(),
-            stripe: chunk.proof.stripe.clone(),
-        })
-        .collect();
-    let build = |mutation| v1::AppendPageRequest {
-        upload_id: upload.id.to_vec().into(),
-        first_index: first,
-        chunks: chunks.clone(),
-        mutation: Some(mutation),
-    };
-    client.inner.rpc.mutate(&client.inner.dials, client.patience(), build).await.map(|_| ())
+fn page_chunk(chunk: &DoneChunk) -> v1::PageChunk {
+    v1::PageChunk {
+        chunk_id: chunk.id.to_vec().into(),
+        size: chunk.size,
+        secret: chunk.secret.expose().to_vec().into(),
+        receipts: chunk.proof.receipts.clone(),
+        stripe: chunk.proof.stripe.clone(),
+    }
 }
 
 fn internal(message: &str) -> DfsError {

@@ -6,7 +6,8 @@ use dfs_proto::v1;
 use dfs_types::{DfsPath, UploadId};
 
 use super::Memory;
-use super::calls;
+use super::calls::{self, BeginOptions};
+use super::chunk::Upload;
 use super::source::{Again, Chunks};
 use super::writer::{StoredChunk, Writer};
 use crate::{Client, Progress, Result, Source};
@@ -72,9 +73,11 @@ impl Client {
             (None, Some(bytes)) => Again::Bytes(bytes),
             (None, None) => Again::Never,
         };
+        let options = BeginOptions::expecting(chunks.expected.unwrap_or(0));
         let begun =
-            calls::begin_part(self, &target.path, target.upload, chunks.expected.unwrap_or(0)).await?;
-        let mut writer = self.writer(begun, again, target.progress.clone());
+            calls::begin(self, &target.path, BeginOptions { part_of: Some(target.upload), ..options })
+                .await?;
+        let mut writer = Writer::new(Upload::new(self, begun, target.progress.clone()), again);
         let stored = writer.send_all(&mut chunks, &target.memory).await?;
         Ok((keep(writer, number, &chunks.content_hash()).await?, stored))
     }

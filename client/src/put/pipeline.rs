@@ -4,22 +4,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::chunk_bytes_at;
-use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, UploadId};
+use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::Memory;
-use super::PutResult;
-use super::calls::{self, Content};
+use super::calls::{self, BeginOptions, Begun, Content};
 use super::chunk::{self, Before, Upload};
 use super::pages::Pages;
-use super::planner::Planner;
+use super::planner::Plaintext;
 use super::resume::{self, About, Note, Noted};
 use super::source::{Again, Chunks, FileStamp, Piece};
+use super::{PutResult, put_result};
 use crate::options::{FileRef, Policy, PutOptions};
 use crate::progress::Progress;
 use crate::{Client, Result};
@@ -60,9 +61,7 @@ pub(crate) struct Transfer<'a> {
 
 /// The upload, new or continued.
 struct Session {
-    upload: UploadId,
-    realm: bytes::Bytes,
-    policy: Policy,
+    begun: Begun,
     appended: u32,
     /// Chunks that an earlier run sealed.
     before: BTreeMap<u32, ChunkId>,
@@ -110,15 +109,28 @@ impl Transfer<'_> {
             },
             _ => (None, None),
         };
-        let session = self.session(noted, may_resume, chunks.expected, stamp.is_some()).await?;
+        let expected = chunks.expected;
+        let begin = BeginOptions {
+            // The size is not promised, because the file may grow while it is read.
+            size: expected.filter(|_| stamp.is_none()),
+            expected: expected.unwrap_or(0),
+            policy: self.options.policy,
+            part_of: None,
+            // A file of one chunk leaves nothing that another put could continue.
+            may_defer: (first.plain.len() as u64) < chunk_bytes_at(0)
+                || expected == Some(first.plain.len() as u64),
+            first: Some(Plaintext { hash: first.plain_hash, place: None }),
+        };
+        let session = self.session(noted, may_resume, begin).await?;
         if let Some(about) = &about {
             // The whole note is written again, because a crash may have left half a line at its end.
             resume::write(&mut note, |note| {
-                note.begin(about, session.upload)?;
+                note.begin(about, session.begun.upload)?;
                 session.before.iter().try_for_each(|(index, id)| note.sent(*index, *id))
             });
         }
-        let (upload, resumed) = (session.upload, session.resumed);
+        let (upload, resumed) = (session.begun.upload, session.resumed);
+        let deferral = session.begun.deferral.clone();
         match self.transfer(session, chunks, first, stamp.clone(), &mut note).await {
             Ok(result) => {
                 if let Some(note) = note {
@@ -129,7 +141,7 @@ impl Transfer<'_> {
             Err(error)
                 if resumed && matches!(error.code, ErrorCode::Integrity | ErrorCode::ChunksMissing) =>
             {
-                calls::abort(self.client, upload).await;
+                calls::abort(self.client, upload, deferral).await;
                 if let Some(note) = note {
                     note.remove();
                 }
@@ -146,8 +158,8 @@ impl Transfer<'_> {
                     }
                     _ => false,
                 };
-                if note.is_none() || useless {
-                    calls::abort(self.client, upload).await;
+                if note.is_none() || useless || !deferral.is_empty() {
+                    calls::abort(self.client, upload, deferral).await;
                     if let Some(note) = note {
                         note.remove();
                     }
@@ -157,42 +169,24 @@ impl Transfer<'_> {
         }
     }
 
-    /// Continues the noted upload if it exists and is of this source. Otherwise begins a new one. `expected` is the
-    /// probable size. The source is not an argument, because a reference to it, held over a call, would keep the whole
-    /// put from moving between threads.
-    async fn session(
-        &self,
-        noted: Option<Noted>,
-        may_resume: bool,
-        expected: Option<u64>,
-        is_file: bool,
-    ) -> Result<Session> {
+    /// Continues the noted upload if it exists and is of this source. Otherwise begins a new one.
+    async fn session(&self, noted: Option<Noted>, may_resume: bool, begin: BeginOptions) -> Result<Session> {
         if let Some(noted) = noted {
             if noted.matches && may_resume {
-                match self.resume(&noted, expected.unwrap_or(u64::MAX)).await {
+                match self.resume(&noted, begin.expected).await {
                     Ok(Some(session)) => return Ok(session),
-                    Ok(None) => calls::abort(self.client, noted.upload).await,
+                    Ok(None) => calls::abort(self.client, noted.upload, Bytes::new()).await,
                     // Without its bucket, the upload is gone too. There may be a new bucket with this name.
                     Err(error)
                         if matches!(error.code, ErrorCode::UploadNotFound | ErrorCode::BucketNotFound) => {}
                     Err(error) => return Err(error),
                 }
             } else {
-                calls::abort(self.client, noted.upload).await;
+                calls::abort(self.client, noted.upload, Bytes::new()).await;
             }
         }
-        // The size is not promised, because the file may grow while it is read.
-        let size = if is_file { None } else { expected };
-        let expected = expected.unwrap_or(0);
-        let begun = calls::begin(self.client, self.path, size, expected, self.options.policy).await?;
-        Ok(Session {
-            upload: begun.upload,
-            realm: begun.realm,
-            policy: begun.policy,
-            appended: 0,
-            before: BTreeMap::new(),
-            resumed: false,
-        })
+        let begun = calls::begin(self.client, self.path, begin).await?;
+        Ok(Session { begun, appended: 0, before: BTreeMap::new(), resumed: false })
     }
 
     /// `None` if the upload exists, but its chunks cannot be compared with those of this put.
@@ -213,14 +207,9 @@ impl Transfer<'_> {
         {
             return Ok(None);
         }
-        Ok(Some(Session {
-            upload: noted.upload,
-            realm: info.realm_id,
-            policy: Policy::resolved(info.policy),
-            appended: info.chunks,
-            before,
-            resumed: true,
-        }))
+        let (upload, policy) = (noted.upload, Policy::resolved(info.policy));
+        let begun = Begun { upload, realm: info.realm_id, policy, deferral: Bytes::new(), first: None };
+        Ok(Some(Session { begun, appended: info.chunks, before, resumed: true }))
     }
 
     async fn transfer(
@@ -232,16 +221,8 @@ impl Transfer<'_> {
         note: &mut Option<Note>,
     ) -> Result<PutResult> {
         let parallel = self.client.inner.config.parallel_chunks.max(1);
-        let upload = Arc::new(Upload {
-            customer_key: Default::default(),
-            client: self.client.clone(),
-            id: session.upload,
-            realm: session.realm,
-            policy: session.policy,
-            planner: Planner::start(self.client.clone(), session.upload),
-            progress: self.progress.clone(),
-            appended: session.appended,
-        });
+        let upload = Upload::new(self.client, session.begun, self.progress.clone());
+        let upload = Arc::new(Upload { appended: session.appended, ..upload });
         let memory = self.memory.clone();
         let (send_piece, mut pieces) = mpsc::channel(1);
         let reader = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -287,9 +268,9 @@ impl Transfer<'_> {
                 "the source is shorter than the interrupted upload",
             ));
         }
-        pages.finish().await?;
         let content = Content { chunks: count, size: chunks.offset(), hash: Some(chunks.content_hash()) };
-        calls::commit(self.client, session.upload, content, self.options).await
+        let commit = |deferred| calls::commit(self.client, upload.id, &content, self.options, deferred);
+        put_result(&pages.finish(commit).await?, content.size)
     }
 }
 

@@ -1,6 +1,10 @@
 //! Asks the metadata service for secrets of chunks and for places. One call is made at a time. Questions that come
 //! meanwhile wait and go together into the next call. So a slow answer makes fewer and larger calls.
 
+use std::sync::{Mutex, PoisonError};
+
+use bytes::Bytes;
+use chunk_format::seal::sealed_length;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, Secret, UploadId};
@@ -10,27 +14,69 @@ use tracing::Instrument;
 use crate::{Client, Result};
 
 enum Ask {
-    Secret { chunk: v1::PlainChunk, answer: oneshot::Sender<Result<Secret<32>>> },
+    Secret { chunk: Plaintext, answer: oneshot::Sender<Result<Prepared>> },
     Place { chunk: v1::SealedChunk, answer: oneshot::Sender<Result<v1::ChunkPlan>> },
 }
 
-/// A cheap handle to the planner of an upload. The planner ends when the last handle is dropped.
-#[derive(Clone)]
+/// A chunk that is not sealed yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Plaintext {
+    pub hash: [u8; 32],
+    /// Its length, if it is to be placed at once. That saves a call, and it is sent also if the cluster has it.
+    pub place: Option<u64>,
+}
+
+impl Plaintext {
+    pub fn add_to(&self, request: &mut v1::PlanChunksRequest, index: u32) {
+        request.hashes.push(v1::PlainChunk { index, plain_hash: self.hash.to_vec().into() });
+        request.unsealed.extend(self.place.map(|length| v1::SealedChunk {
+            index,
+            sealed_length: sealed_length(length),
+            may_stripe: true,
+            ..Default::default()
+        }));
+    }
+}
+
+/// The secret of a chunk, and its nodes if they came along.
+pub(crate) struct Prepared {
+    pub secret: Secret<32>,
+    pub plan: Option<v1::ChunkPlan>,
+}
+
+/// The plan that came with the beginning of an upload.
+pub(crate) struct FirstPlan {
+    pub chunk: Plaintext,
+    pub response: v1::PlanChunksResponse,
+}
+
+/// The planner of an upload. Its task ends when this is dropped.
 pub(crate) struct Planner {
     asks: mpsc::Sender<Ask>,
+    first: Mutex<Option<FirstPlan>>,
 }
 
 impl Planner {
-    pub fn start(client: Client, upload: UploadId) -> Self {
+    pub fn start(client: Client, upload: UploadId, deferral: Bytes, first: Option<FirstPlan>) -> Self {
         let (asks, waiting) = mpsc::channel(2 * MAX_PLAN_CHUNKS);
-        tokio::spawn(serve(client, upload, waiting).in_current_span());
-        Self { asks }
+        let about =
+            v1::PlanChunksRequest { upload_id: upload.to_vec().into(), deferral, ..Default::default() };
+        tokio::spawn(serve(client, about, waiting).in_current_span());
+        Self { asks, first: Mutex::new(first) }
     }
 
     /// The secret for a plaintext, by its hash.
-    pub async fn secret(&self, plain_hash: &[u8; 32]) -> Result<Secret<32>> {
+    pub async fn secret(&self, hash: &[u8; 32]) -> Result<Secret<32>> {
+        Ok(self.prepare(Plaintext { hash: *hash, place: None }).await?.secret)
+    }
+
+    pub async fn prepare(&self, chunk: Plaintext) -> Result<Prepared> {
+        let first =
+            self.first.lock().unwrap_or_else(PoisonError::into_inner).take_if(|first| first.chunk == chunk);
+        if let Some(first) = first {
+            return prepared(&Ok(first.response), 0);
+        }
         let (answer, answered) = oneshot::channel();
-        let chunk = v1::PlainChunk { index: 0, plain_hash: plain_hash.to_vec().into() };
         self.ask(Ask::Secret { chunk, answer }).await?;
         answered.await.map_err(|_| gone())?
     }
@@ -59,7 +105,8 @@ fn gone() -> DfsError {
     DfsError::new(ErrorCode::Internal, "the upload's planner ended")
 }
 
-async fn serve(client: Client, upload: UploadId, mut waiting: mpsc::Receiver<Ask>) {
+/// `about` names the upload.
+async fn serve(client: Client, about: v1::PlanChunksRequest, mut waiting: mpsc::Receiver<Ask>) {
     let mut batch = Vec::with_capacity(MAX_PLAN_CHUNKS);
     while waiting.recv_many(&mut batch, MAX_PLAN_CHUNKS).await > 0 {
         // A task that was cancelled needs no answer.
@@ -68,7 +115,7 @@ async fn serve(client: Client, upload: UploadId, mut waiting: mpsc::Receiver<Ask
             Ask::Place { answer, .. } => !answer.is_closed(),
         });
         if !batch.is_empty() {
-            let failed = answer(&client, upload, std::mem::take(&mut batch)).await;
+            let failed = answer(&client, about.clone(), std::mem::take(&mut batch)).await;
             // The others have waited as long, so another try would not help them either.
             if let Some(error) = failed.filter(DfsError::is_retryable) {
                 while let Ok(ask) = waiting.try_recv() {
@@ -83,24 +130,14 @@ async fn serve(client: Client, upload: UploadId, mut waiting: mpsc::Receiver<Ask
 }
 
 /// Answers several questions with one call. Returns the error if the call failed.
-async fn answer(client: &Client, upload: UploadId, mut batch: Vec<Ask>) -> Option<DfsError> {
+async fn answer(client: &Client, mut request: v1::PlanChunksRequest, batch: Vec<Ask>) -> Option<DfsError> {
+    request.exclude_nodes = client.inner.dials.shunned();
     // The index only tells the chunks of one call apart. It is not the place in the file, because two parts of a file
     // can both begin with chunk 0.
-    for (index, ask) in (0..).zip(&mut batch) {
+    for (index, ask) in (0..).zip(&batch) {
         match ask {
-            Ask::Secret { chunk, .. } => chunk.index = index,
-            Ask::Place { chunk, .. } => chunk.index = index,
-        }
-    }
-    let mut request = v1::PlanChunksRequest {
-        upload_id: upload.to_vec().into(),
-        exclude_nodes: client.inner.dials.shunned(),
-        ..Default::default()
-    };
-    for ask in &batch {
-        match ask {
-            Ask::Secret { chunk, .. } => request.hashes.push(chunk.clone()),
-            Ask::Place { chunk, .. } => request.sealed.push(chunk.clone()),
+            Ask::Secret { chunk, .. } => chunk.add_to(&mut request, index),
+            Ask::Place { chunk, .. } => request.sealed.push(v1::SealedChunk { index, ..chunk.clone() }),
         }
     }
     let mut response = plan(client, request.clone()).await;
@@ -110,35 +147,37 @@ async fn answer(client: &Client, upload: UploadId, mut batch: Vec<Ask>) -> Optio
         response = plan(client, request.clone()).await;
     }
     // Only the chunks that need nodes fail if there are too few. The others still get their secrets.
-    let secrets = if is_shortage(&response) && !request.hashes.is_empty() {
+    let without_nodes = if is_shortage(&response) && !request.hashes.is_empty() {
         request.sealed.clear();
-        plan(client, request).await.map(|response| response.secrets)
+        request.unsealed.clear();
+        Some(plan(client, request).await)
     } else {
-        response.as_ref().map(|response| response.secrets.clone()).map_err(Clone::clone)
+        None
     };
-    let plans = response.map(|response| response.plans);
-    for ask in batch {
+    let with_secrets = without_nodes.as_ref().unwrap_or(&response);
+    for (index, ask) in (0..).zip(batch) {
         // If the channel is closed, the task that asked was cancelled.
         let _ = match ask {
-            Ask::Secret { chunk, answer } => answer.send(secret_of(&secrets, chunk.index)).map_err(|_| ()),
-            Ask::Place { chunk, answer } => answer.send(plan_of(&plans, chunk.index)).map_err(|_| ()),
+            Ask::Secret { answer, .. } => answer.send(prepared(with_secrets, index)).map_err(|_| ()),
+            Ask::Place { answer, .. } => answer.send(plan_of(&response, index)).map_err(|_| ()),
         };
     }
-    plans.err()
+    response.err()
 }
 
 fn is_shortage<T>(response: &Result<T>) -> bool {
     matches!(response, Err(error) if matches!(error.code, ErrorCode::NotEnoughNodes | ErrorCode::NoSpace))
 }
 
-fn secret_of(secrets: &Result<Vec<v1::ChunkSecret>>, index: u32) -> Result<Secret<32>> {
-    let secrets = secrets.as_ref().map_err(Clone::clone)?;
+fn prepared(response: &Result<v1::PlanChunksResponse>, index: u32) -> Result<Prepared> {
+    let secrets = &response.as_ref().map_err(Clone::clone)?.secrets;
     let found = secrets.iter().find(|secret| secret.index == index);
-    found.and_then(|found| Secret::from_slice(&found.secret)).ok_or_else(incomplete)
+    let secret = found.and_then(|found| Secret::from_slice(&found.secret)).ok_or_else(incomplete)?;
+    Ok(Prepared { secret, plan: plan_of(response, index).ok() })
 }
 
-fn plan_of(plans: &Result<Vec<v1::ChunkPlan>>, index: u32) -> Result<v1::ChunkPlan> {
-    let plans = plans.as_ref().map_err(Clone::clone)?;
+fn plan_of(response: &Result<v1::PlanChunksResponse>, index: u32) -> Result<v1::ChunkPlan> {
+    let plans = &response.as_ref().map_err(Clone::clone)?.plans;
     plans.iter().find(|plan| plan.index == index).cloned().ok_or_else(incomplete)
 }
 

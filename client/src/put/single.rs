@@ -6,8 +6,8 @@ use chunk_format::seal::{plain_hash, seal_in_place, sealed_length};
 use dfs_proto::v1;
 use dfs_types::{ChunkId, Secret, UploadId};
 
+use super::calls::Begun;
 use super::chunk::{Upload, Wish, deliver};
-use super::planner::Planner;
 use super::source::blocking;
 use crate::options::Policy;
 use crate::progress::Progress;
@@ -34,21 +34,20 @@ impl Client {
         let mut buffer = BytesMut::with_capacity(sealed_length(size) as usize);
         buffer.extend_from_slice(&plain);
         let hash = plain_hash(&buffer);
-        let session = Upload {
-            client: self.clone(),
-            id: upload,
-            realm: info.realm_id,
-            policy: Policy::resolved(info.policy),
-            planner: Planner::start(self.clone(), upload),
-            progress: Progress::new(),
-            appended: 0,
-            customer_key: Default::default(),
-        };
+        let policy = Policy::resolved(info.policy);
+        let begun = Begun { upload, realm: info.realm_id, policy, deferral: Bytes::new(), first: None };
+        let session = Upload::new(self, begun, Progress::new());
         let secret = session.planner.secret(&hash).await?;
         let key = secret.clone();
         let sealed = blocking(move || seal_in_place(&key, buffer)).await??;
-        let wish =
-            Wish { id: sealed.id, bytes: &sealed.bytes, must_send: false, known: false, to_stripe: None };
+        let wish = Wish {
+            id: sealed.id,
+            bytes: &sealed.bytes,
+            must_send: false,
+            known: false,
+            to_stripe: None,
+            plan: None,
+        };
         let receipts = deliver(&session, wish).await?.receipts;
         Ok(PutChunk { index, chunk_id: sealed.id, size, secret, receipts })
     }

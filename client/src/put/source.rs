@@ -278,6 +278,15 @@ pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
         .map_err(|_| DfsError::new(ErrorCode::Internal, "a worker thread of the client died"))
 }
 
+/// Runs one or two passes over so many bytes. For short content, changing threads would take longer than the work.
+pub(crate) async fn compute<T: Send + 'static>(
+    bytes: u64,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
+    const INLINE_BYTES: u64 = 256 * 1024;
+    if bytes <= INLINE_BYTES { Ok(work()) } else { blocking(work).await }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use chunk_format::seal::{plain_hash, sealed_length};
 use dfs_proto::v1;
-use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_VERSION_BYTES, TRASH_PERIOD_MS};
+use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_VERSION_BYTES, MIB, TRASH_PERIOD_MS};
 use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, Secret, UploadId};
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -22,10 +22,11 @@ use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::Memory;
-use super::calls::{self, Content};
+use super::calls::{self, BeginOptions, Content};
 use super::chunk::{self, Before, DoneChunk, Upload};
 use super::pages::Pages;
-use super::source::{Again, Chunks, Piece, blocking};
+use super::planner::Plaintext;
+use super::source::{Again, Chunks, Piece, compute};
 use super::{PutResult, put_result};
 use crate::options::{Policy, PutOptions};
 use crate::progress::Progress;
@@ -64,12 +65,31 @@ impl Client {
     /// # Errors
     /// As [`Client::put`].
     pub async fn write(&self, path: &str, expected: u64, policy: Option<Policy>) -> Result<Writer> {
-        let path: DfsPath = path.parse()?;
-        Ok(self.writer(
-            calls::begin(self, &path, None, expected, policy).await?,
-            Again::Never,
-            Progress::default(),
-        ))
+        self.writer(path, BeginOptions { policy, ..BeginOptions::expecting(expected) }).await
+    }
+
+    /// The same with the first chunk, which saves calls. The file cannot get a customer's key.
+    ///
+    /// # Errors
+    /// As [`Client::write`] and [`Writer::push`].
+    pub async fn write_from(
+        &self,
+        path: &str,
+        expected: u64,
+        policy: Option<Policy>,
+        first: BytesMut,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Writer> {
+        let (first, hash) = hashed(first).await?;
+        let place = places_early(expected).then_some(first.len() as u64);
+        let options = BeginOptions {
+            policy,
+            first: Some(Plaintext { hash, place }),
+            ..BeginOptions::expecting(expected)
+        };
+        let mut writer = self.writer(path, options).await?;
+        writer.send(first, Some(hash), permit).await?;
+        Ok(writer)
     }
 
     /// Begins to write a part of a multipart upload, whose path this is.
@@ -77,24 +97,41 @@ impl Client {
     /// # Errors
     /// `upload_not_found` if it was completed or aborted; else as [`Client::put`].
     pub async fn write_part(&self, path: &str, of: UploadId, expected: u64) -> Result<Writer> {
-        let path: DfsPath = path.parse()?;
-        Ok(self.writer(
-            calls::begin_part(self, &path, of, expected).await?,
-            Again::Never,
-            Progress::default(),
-        ))
+        self.writer(path, BeginOptions { part_of: Some(of), ..BeginOptions::expecting(expected) }).await
     }
 
-    /// `again`: from where chunks can be read again.
-    pub(super) fn writer(&self, begun: calls::Begun, again: Again, progress: Progress) -> Writer {
-        let upload = Arc::new(Upload::new(self, begun, progress));
-        let pages = Pages::new(Arc::clone(&upload), again, self.memory_bytes);
-        let (appended, sending) = (Instant::now(), JoinSet::new());
-        Writer { upload, pages, appended, sending, chunks: 0, bytes: 0, ended: false, stored: None }
+    async fn writer(&self, path: &str, options: BeginOptions) -> Result<Writer> {
+        let (path, places_early): (DfsPath, _) = (path.parse()?, places_early(options.expected));
+        let upload = Upload::new(self, calls::begin(self, &path, options).await?, Progress::default());
+        Ok(Writer::new(Upload { places_early, ..upload }, Again::Never))
     }
 }
 
+/// Whether content is so short that asking if the cluster has it costs more than it saves.
+fn places_early(expected: u64) -> bool {
+    (1..=Writer::SHORT_BYTES).contains(&expected)
+}
+
+async fn hashed(plain: BytesMut) -> Result<(BytesMut, [u8; 32])> {
+    compute(plain.len() as u64, move || {
+        let hash = plain_hash(&plain);
+        (plain, hash)
+    })
+    .await
+}
+
 impl Writer {
+    /// Content up to this size is sent without asking whether the cluster has it. It is still stored once.
+    pub const SHORT_BYTES: u64 = MIB;
+
+    /// `again`: from where chunks can be read again.
+    pub(super) fn new(upload: Upload, again: Again) -> Self {
+        let upload = Arc::new(upload);
+        let pages = Pages::new(Arc::clone(&upload), again, upload.client.memory_bytes);
+        let (appended, sending) = (Instant::now(), JoinSet::new());
+        Self { upload, pages, appended, sending, chunks: 0, bytes: 0, ended: false, stored: None }
+    }
+
     /// An empty buffer for a chunk of so many bytes. It is sealed in place, so it needs a little more room.
     pub fn buffer(bytes: u64) -> BytesMut {
         BytesMut::with_capacity(sealed_length(bytes) as usize)
@@ -171,13 +208,7 @@ impl Writer {
             let run = async move {
                 let (plain, plain_hash) = match hash {
                     Some(hash) => (plain, hash),
-                    None => {
-                        let hashed = blocking(move || {
-                            let hash = plain_hash(&plain);
-                            (plain, hash)
-                        });
-                        hashed.await?
-                    }
+                    None => hashed(plain).await?,
                 };
                 let piece = Piece { index, offset, plain, plain_hash, permit };
                 let done = chunk::run(&upload, piece, Before::Nothing).await?;
@@ -199,7 +230,7 @@ impl Writer {
             .await
     }
 
-    /// Sends all of a source, and returns its chunks once they are durable and in pages.
+    /// Sends all of a source, and returns its chunks once they are durable.
     pub(super) async fn send_all(
         &mut self,
         chunks: &mut Chunks,
@@ -239,13 +270,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits until everything is durable and in pages.
+    /// Waits until everything is durable.
     fn finish(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             while !self.sending.is_empty() {
                 self.collect().await?;
             }
-            self.pages.finish().await
+            Ok(())
         })
     }
 
@@ -274,7 +305,9 @@ impl Writer {
         let content = Content { chunks: self.chunks, size: self.bytes, hash: hash.filter(|_| key.is_none()) };
         let mut options = options.clone();
         options.user_metadata.extend(key.map(CustomerKey::metadata));
-        let done = calls::commit_in_full(&self.upload.client, self.upload.id, &content, &options).await?;
+        let Upload { client, id, .. } = &*self.upload;
+        let done =
+            self.pages.finish(|deferred| calls::commit(client, *id, &content, &options, deferred)).await?;
         self.ended = true;
         Ok(done)
     }
@@ -290,17 +323,22 @@ impl Writer {
         checksum: Option<v1::Checksum>,
     ) -> Result<()> {
         self.finish().await?;
-        let build = |mutation| v1::PutPartRequest {
-            mutation: Some(mutation),
+        let request = v1::PutPartRequest {
             upload_id: self.upload.id.to_vec().into(),
             number,
             chunks: self.chunks,
             size: self.bytes,
-            etag: Some(etag.clone()),
-            checksum: checksum.clone(),
+            etag: Some(etag),
+            checksum,
+            ..Default::default()
         };
         let client = &self.upload.client;
-        client.inner.rpc.mutate(&client.inner.dials, client.patience(), build).await?;
+        let keep = |deferred| {
+            let request = v1::PutPartRequest { deferred, ..request.clone() };
+            let build = move |mutation| v1::PutPartRequest { mutation: Some(mutation), ..request.clone() };
+            client.inner.rpc.mutate(&client.inner.dials, client.patience(), build)
+        };
+        self.pages.finish(keep).await?;
         self.ended = true;
         Ok(())
     }
@@ -312,7 +350,8 @@ impl Drop for Writer {
         if !self.ended
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(calls::abort_in_background(self.upload.client.clone(), self.upload.id));
+            let Upload { client, id, deferral, .. } = &*self.upload;
+            runtime.spawn(calls::abort_in_background(client.clone(), *id, deferral.clone()));
         }
     }
 }
