@@ -31,7 +31,7 @@ pub const SLOW_S3_CLIENTS: Scenario = Scenario {
 
 const MIB: u64 = 1 << 20;
 const TIB: u64 = 1 << 40;
-/// They send a byte a second. Every fifth puts a small object.
+/// They send a byte a second. Of five, one puts a small object, one 1 MiB, and three more than a deferred upload has.
 const SLOW: usize = 500;
 /// They ask for an object, and read only the beginning of the answer.
 const SILENT: usize = 50;
@@ -72,7 +72,7 @@ fn scenario(cluster: &Cluster, gateway: &Process, caller: &Caller) -> Result<()>
     let uploads = || cluster.json(["cluster", "status"])?["uploads"].as_u64().context("uploads");
     until("uploads of slow clients", SOON, || {
         let count = uploads()?;
-        ensure!(count as usize >= SLOW / 5 * 4, "{count} uploads");
+        ensure!(count as usize >= SLOW / 5 * 3, "{count} uploads");
         Ok(())
     })?;
 
@@ -170,7 +170,11 @@ impl Caller {
     /// The tasks end when the gateway does not take anything more.
     async fn send_slowly(&self) -> Result<JoinSet<()>> {
         let begin = |number: usize| async move {
-            let length = if number.is_multiple_of(5) { MIB / 100 } else { MIB };
+            let length = match number % 5 {
+                0 => MIB / 100,
+                1 => MIB,
+                _ => 128 * MIB,
+            };
             self.begin("PUT", &format!("/slow/{number}"), length).await
         };
         let mut begun = stream::iter(0..SLOW).map(begin).buffer_unordered(16);

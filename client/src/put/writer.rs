@@ -68,7 +68,8 @@ impl Client {
         self.writer(path, BeginOptions { policy, ..BeginOptions::expecting(expected) }).await
     }
 
-    /// The same with the first chunk, which saves calls. The file cannot get a customer's key.
+    /// The same with the first chunk, as [`Writer::push_hashed`] takes it. That saves calls. The file cannot get a customer's
+    /// key.
     ///
     /// # Errors
     /// As [`Client::write`] and [`Writer::push`].
@@ -78,9 +79,9 @@ impl Client {
         expected: u64,
         policy: Option<Policy>,
         first: BytesMut,
+        hash: [u8; 32],
         permit: OwnedSemaphorePermit,
     ) -> Result<Writer> {
-        let (first, hash) = hashed(first).await?;
         let place = places_early(expected).then_some(first.len() as u64);
         let options = BeginOptions {
             policy,
@@ -88,7 +89,7 @@ impl Client {
             ..BeginOptions::expecting(expected)
         };
         let mut writer = self.writer(path, options).await?;
-        writer.send(first, Some(hash), permit).await?;
+        writer.push_hashed(first, hash, permit).await?;
         Ok(writer)
     }
 

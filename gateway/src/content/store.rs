@@ -1,7 +1,7 @@
 //! A body becomes a file, or a part of a multipart upload. Content is sealed and sent while more of it comes in.
 
 use dfs_client::v1::{Checksum, CommitUploadResponse, EntityTag, Expiration};
-use dfs_client::{Client, DfsError, ErrorCode, Policy, PutOptions, UploadId, Writer};
+use dfs_client::{Client, DfsError, ErrorCode, PutOptions, UploadId, Writer};
 use dfs_types::limits::MAX_INLINE_BYTES;
 use server_kit::request_id;
 
@@ -48,20 +48,27 @@ pub async fn put(
 ) -> Result<Stored, Fault> {
     let length = incoming.length().unwrap_or(0);
     let md5_bytes = gateway.behaviour.md5_bytes;
+    // A caller who may not write here, or has no room left, is refused before the content is sent. Short content that is on its
+    // way anyhow is read first, which saves calls.
+    let read_first = if incoming.awaits_continue() { MAX_INLINE_BYTES as u64 } else { Writer::SHORT_BYTES };
     let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
-    // A caller who may not write here, or has no room left, is refused before the content is sent.
     // Inline content is sealed by the metadata service, with the cluster's keys alone.
-    let is_long = length > MAX_INLINE_BYTES as u64 || claims.customer_key.is_some();
-    let early = if is_long { Some(begin(client, path, length, options.policy).await?) } else { None };
-    let first = body.next().await?;
-    let mut writer = match early {
-        Some(writer) => writer,
-        None if body.has_ended() && first.bytes.len() <= MAX_INLINE_BYTES => {
+    let mut writer = if length > read_first || claims.customer_key.is_some() {
+        let (client, path) = (client.clone(), path.to_owned());
+        begun(async move { client.write(&path, length, options.policy).await }).await?
+    } else {
+        let first = body.next().await?;
+        if body.has_ended() && first.bytes.len() <= MAX_INLINE_BYTES {
             return put_small(client, path, body, first, claims, options).await;
         }
-        None => begin(client, path, length, options.policy).await?,
+        let expected = if body.has_ended() { body.size() } else { length };
+        let (client, path) = (client.clone(), path.to_owned());
+        begun(async move {
+            client.write_from(&path, expected, options.policy, first.bytes, first.hash, first.permit).await
+        })
+        .await?
     };
-    pour(&mut body, first, claims, &mut writer).await?;
+    pour(&mut body, claims, &mut writer).await?;
     let size = body.size();
     let found = finish(body, claims)?;
     let done = writer.commit_in_full(found.content, &describe(&found, options)).await?;
@@ -101,8 +108,7 @@ pub async fn put_part(
     body.skip_content_hash(claims);
     let (client, path) = (client.clone(), path.to_owned());
     let mut writer = begun(async move { client.write_part(&path, part.upload, length).await }).await?;
-    let first = body.next().await?;
-    pour(&mut body, first, claims, &mut writer).await?;
+    pour(&mut body, claims, &mut writer).await?;
     let size = body.size();
     let found = finish(body, claims)?;
     writer.keep_as_part(part.number, etag(&found), found.checksum.clone()).await?;
@@ -117,11 +123,6 @@ pub async fn put_part(
     })
 }
 
-async fn begin(client: &Client, path: &str, length: u64, policy: Option<Policy>) -> Result<Writer, Fault> {
-    let (client, path) = (client.clone(), path.to_owned());
-    begun(async move { client.write(&path, length, policy).await }).await
-}
-
 /// Begins an upload, in a task of its own. If the caller goes away in the middle of that, the task still ends, and drops
 /// the upload that nobody waits for.
 async fn begun(
@@ -132,20 +133,17 @@ async fn begun(
 }
 
 /// Hands all that comes to the writer.
-async fn pour(body: &mut Cutter, first: Chunk, claims: &Claims, writer: &mut Writer) -> Result<(), Fault> {
+async fn pour(body: &mut Cutter, claims: &Claims, writer: &mut Writer) -> Result<(), Fault> {
     if let Some(key) = &claims.customer_key {
         writer.encrypt_with(key.clone())?;
     }
-    let mut chunk = first;
-    loop {
+    while !body.has_ended() {
+        let chunk = body.next().await?;
         if !chunk.bytes.is_empty() {
             writer.push_hashed(chunk.bytes, chunk.hash, chunk.permit).await?;
         }
-        if body.has_ended() {
-            return Ok(());
-        }
-        chunk = body.next().await?;
     }
+    Ok(())
 }
 
 /// Compares the body with the claims. Under a customer's key, the ETag is no hash of the plaintext, as in S3.

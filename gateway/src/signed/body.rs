@@ -8,7 +8,7 @@ use dfs_client::v1::AdmitRefusal;
 use dfs_types::ids::from_hex;
 use futures::StreamExt as _;
 use http::HeaderMap;
-use http::header::CONTENT_LENGTH;
+use http::header::{CONTENT_LENGTH, EXPECT};
 
 use super::form::{self, File};
 use super::frames::{Frame, Frames};
@@ -23,6 +23,7 @@ const TRAILER_SIGNATURE: &str = "x-amz-trailer-signature";
 pub struct Incoming {
     stream: BodyDataStream,
     length: Option<u64>,
+    awaits_continue: bool,
     taken: u64,
     ended: bool,
     form: Form,
@@ -64,7 +65,15 @@ impl Incoming {
     /// [`Fault::Malformed`] for a length that is no number.
     pub fn plain(headers: &HeaderMap, body: Body) -> Result<Self, Fault> {
         let length = number(headers, CONTENT_LENGTH.as_str())?;
-        Ok(Self { stream: body.into_data_stream(), length, taken: 0, ended: false, form: Form::Plain })
+        let awaits_continue = headers.contains_key(EXPECT);
+        Ok(Self {
+            stream: body.into_data_stream(),
+            length,
+            awaits_continue,
+            taken: 0,
+            ended: false,
+            form: Form::Plain,
+        })
     }
 
     /// The body of a request that this caller has signed. It is checked against the signature while it comes in.
@@ -103,12 +112,24 @@ impl Incoming {
     /// The file in a form, which must have this many bytes.
     pub fn of_form(form: form::Form, least: u64, most: u64) -> Self {
         let fields = Form::Fields { file: form.file, least, most };
-        Self { stream: form.stream, length: None, taken: 0, ended: false, form: fields }
+        Self {
+            stream: form.stream,
+            length: None,
+            awaits_continue: false,
+            taken: 0,
+            ended: false,
+            form: fields,
+        }
     }
 
     /// How many bytes of content will come, if the caller has said so.
     pub fn length(&self) -> Option<u64> {
         self.length
+    }
+
+    /// Whether the caller sends nothing until the body is read (`Expect: 100-continue`).
+    pub fn awaits_continue(&self) -> bool {
+        self.awaits_continue
     }
 
     /// The next bytes; none at the end. They were checked as far as that is possible before the end.

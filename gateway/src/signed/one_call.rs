@@ -2,7 +2,8 @@
 //! much again.
 //!
 //! Until that call is answered, nobody has proved whose request it is. So only few requests may do this at once, and only if
-//! their body is short and comes at once. For all others the gateway asks for a ticket first.
+//! their body is short and comes at once. A body of one short chunk counts as several requests, and is taken only on a
+//! connection that has shown a good signature before. For all others the gateway asks for a ticket first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use dfs_types::PrincipalId;
 use dfs_types::limits::{KIB, MAX_INLINE_BYTES};
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
+use http::header::EXPECT;
 use http::request::Parts;
 use tokio::time::timeout;
 
@@ -24,6 +26,8 @@ use crate::fault::Fault;
 const AT_ONCE: Duration = Duration::from_millis(200);
 /// A small object, with the frames of aws-chunked around it.
 const MOST_BYTES: usize = MAX_INLINE_BYTES + 2 * KIB as usize;
+/// The same on a connection of a known user.
+const MOST_BYTES_OF_USER: usize = 258 * KIB as usize;
 
 /// As [`caller`](super::caller), for a request that needs one call to the cluster. After it, [`Caller::check`] says whether
 /// the signature was good. The body is the same as before, and a part of it may be in memory.
@@ -36,8 +40,14 @@ pub async fn caller_of_one_call(
     body: Body,
 ) -> Result<(Caller, Body), Fault> {
     let (request, signature) = question(gateway, head)?;
-    let place = Arc::clone(&gateway.unproven).try_acquire_owned().ok();
-    let (body, is_here) = if place.is_some() { at_once(&head.headers, body).await } else { (body, false) };
+    let is_known = is_signed(&request) && transport::Caller::of(&head.extensions).user().is_some();
+    let permits = permits_for(&head.headers, &body, is_known);
+    let place =
+        permits.and_then(|permits| Arc::clone(&gateway.unproven).try_acquire_many_owned(permits).ok());
+    let (body, is_here) = match &place {
+        Some(place) => at_once(body, place.num_permits() * MOST_BYTES).await,
+        None => (body, false),
+    };
     let client = if is_here { gateway.client_for(head).acting_for_signer(&request) } else { None };
     let Some(client) = client else {
         // Others may have the place meanwhile.
@@ -68,17 +78,24 @@ impl Caller {
     }
 }
 
-/// Reads a short body that comes at once. Says whether all of it is here. What has come stands at the beginning of the body
-/// that this returns.
-async fn at_once(headers: &HeaderMap, body: Body) -> (Body, bool) {
+/// One for each [`MOST_BYTES`] of the body. None if it is too long, or nobody has said how long it is.
+fn permits_for(headers: &HeaderMap, body: &Body, is_known: bool) -> Option<u32> {
     if body.is_end_stream() {
-        return (body, true);
+        return Some(1);
     }
     let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<usize>().ok();
     // The SDKs of AWS do not say how long the frames are.
-    let length = number("content-length").or_else(|| number("x-amz-decoded-content-length"));
-    if length.is_none_or(|length| length > MOST_BYTES) {
-        return (body, false);
+    let length = number("content-length").or_else(|| number("x-amz-decoded-content-length"))?;
+    // A caller who waits for `100 Continue` wants to be refused before it sends much.
+    let most = if is_known && !headers.contains_key(EXPECT) { MOST_BYTES_OF_USER } else { MOST_BYTES };
+    (length <= most).then(|| length.div_ceil(MOST_BYTES).max(1) as u32)
+}
+
+/// Reads a body of at most so many bytes that comes at once. Says whether all of it is here. What has come stands at the
+/// beginning of the body that this returns.
+async fn at_once(body: Body, most: usize) -> (Body, bool) {
+    if body.is_end_stream() {
+        return (body, true);
     }
     // Copied together, because many small pieces take much more memory than what is in them.
     let (mut rest, mut came, mut failure) = (body.into_data_stream(), BytesMut::new(), None);
@@ -91,7 +108,7 @@ async fn at_once(headers: &HeaderMap, body: Body) -> (Body, bool) {
                     return true;
                 }
             }
-            if came.len() > MOST_BYTES {
+            if came.len() > most {
                 return false;
             }
         }
@@ -121,27 +138,44 @@ mod tests {
         Body::from_stream(pieces)
     }
 
+    #[test]
+    fn a_longer_body_needs_a_known_connection_and_more_permits() {
+        const AWS: &str = "x-amz-decoded-content-length";
+        const LENGTH: &str = "content-length";
+        for (given, is_known, permits) in [
+            (&[(LENGTH, 10)][..], false, Some(1)),
+            (&[(AWS, 10), ("expect", 100)], false, Some(1)),
+            (&[(LENGTH, 64 << 10)], false, None),
+            (&[(LENGTH, 64 << 10)], true, Some(4)),
+            (&[(LENGTH, 64 << 10), ("expect", 100)], true, None),
+            (&[(LENGTH, MOST_BYTES_OF_USER + 1)], true, None),
+            (&[("host", 10)], true, None),
+        ] {
+            let header = |(name, value): &(&'static str, usize)| {
+                (HeaderName::from_static(name), HeaderValue::from(*value))
+            };
+            let headers = given.iter().map(header).collect();
+            assert_eq!(permits_for(&headers, &body(5, Duration::ZERO), is_known), permits, "{given:?}");
+        }
+        assert_eq!(permits_for(&HeaderMap::new(), &Body::empty(), false), Some(1));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn only_short_bodies_that_come_at_once_are_waited_for() {
-        const AWS: &str = "x-amz-decoded-content-length";
-        for (name, announced, length, pause, is_here) in [
-            ("content-length", 10, 5, Duration::ZERO, true),
-            (AWS, 10, 9, Duration::ZERO, true),
-            ("content-length", 10, 5, AT_ONCE / 2, true),
-            ("content-length", 10, 5, 2 * AT_ONCE, false),
-            ("content-length", 2 * MOST_BYTES, MOST_BYTES, Duration::ZERO, false),
+        for (length, pause, is_here) in [
+            (5, Duration::ZERO, true),
+            (5, AT_ONCE / 2, true),
+            (5, 2 * AT_ONCE, false),
             // It sends more than it says.
-            (AWS, 10, MOST_BYTES, Duration::ZERO, false),
-            ("host", 10, 5, Duration::ZERO, false),
+            (MOST_BYTES, Duration::ZERO, false),
         ] {
-            let header = (HeaderName::from_static(name), HeaderValue::from(announced));
             let begun = Instant::now();
-            let (body, found) = at_once(&HeaderMap::from_iter([header]), body(length, pause)).await;
-            assert_eq!(found, is_here, "{name} {announced} {length} {pause:?}");
+            let (body, found) = at_once(body(length, pause), MOST_BYTES).await;
+            assert_eq!(found, is_here, "{length} {pause:?}");
             assert!(begun.elapsed() < 2 * AT_ONCE);
             // Nothing is lost.
             assert_eq!(axum::body::to_bytes(body, usize::MAX).await.unwrap().len(), 2 * length);
         }
-        assert!(at_once(&HeaderMap::new(), Body::empty()).await.1);
+        assert!(at_once(Body::empty(), MOST_BYTES).await.1);
     }
 }

@@ -53,8 +53,8 @@ async fn a_wrong_length_stores_nothing_and_hides_no_request() {
     let bench = Bench::start().await;
     for (length, sent) in [(100, 50), (100_000, 50_000), (9 * MIB, 8 * MIB)] {
         let mut stream = begin(&bench, "/b/bucket/short", length, &data(sent, 3)).await;
-        // Small content needs no upload.
-        bench.uploads(usize::from(length > 16 * 1024)).await;
+        // Short content is read before its upload begins.
+        bench.uploads(usize::from(length > MIB)).await;
         stream.shutdown().await.unwrap();
         drop(stream);
         bench.uploads(0).await;
