@@ -30,6 +30,7 @@ pub const MANDATORY: &[&str] = &[
     "paused-leader",
     "power-loss",
     "released-*",
+    "request-costs",
     "restore-with-replaced-key",
     "rolled-back-member",
     "rolling-restart",

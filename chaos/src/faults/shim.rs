@@ -29,6 +29,8 @@ pub enum Action {
     Kill,
     /// The call, then SIGKILL.
     KillAfter,
+    /// The call is only noted in the hits.
+    Count,
 }
 
 /// One rule, for files whose path contains `part`.
@@ -117,6 +119,7 @@ impl Rule<'_> {
             Action::Fail => "eio",
             Action::Kill => "kill",
             Action::KillAfter => "killafter",
+            Action::Count => "count",
         };
         format!("{op} {action} {} {} {}\n", self.from, u8::from(self.once), self.part)
     }

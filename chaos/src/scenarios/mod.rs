@@ -59,6 +59,7 @@ mod reads;
 mod rebalance;
 mod recovery;
 mod released;
+mod request_costs;
 mod rest;
 mod rolled_back;
 mod rolling;
@@ -205,6 +206,7 @@ pub const SCENARIOS: &[Scenario] = &[
     released::INTERFACE,
     released::MULTIPART,
     released::PROTO,
+    request_costs::REQUEST_COSTS,
     rest::WALK,
     rolling::ROLLING_RESTART,
     rot::FLIPPED_BYTES,

@@ -1,0 +1,170 @@
+//! What an S3 request costs in the things that do not vary with the machine: calls to the metadata service, proposals, and
+//! fsyncs. Background work can only add to a count, so the least of several tries is that of the request.
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{Context, Scenario};
+use crate::cluster::{Cluster, ClusterOptions, checked};
+use crate::content;
+use crate::faults::shim::{Action, Op, Rule, Shim, shimmed};
+use crate::scrape::Scrape;
+
+pub const REQUEST_COSTS: Scenario = Scenario {
+    name: "request-costs",
+    about: "Counts the calls, proposals and fsyncs of S3 puts of 4 KiB, 64 KiB and 1 MiB, and of gets.",
+    run,
+};
+
+/// It takes fewer if the counts are right early.
+const MOST_TRIES: u64 = 40;
+const KIB: u64 = 1024;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Cost {
+    calls: u64,
+    proposals: u64,
+    /// Of its log. Each follower syncs the same entries. No request waits for the witness or the audit log to be synced.
+    leader_fsyncs: u64,
+    /// Of all three together.
+    chunk_server_fsyncs: u64,
+}
+
+impl Cost {
+    const fn new(calls: u64, proposals: u64, chunk_server_fsyncs: u64) -> Self {
+        Self { calls, proposals, leader_fsyncs: proposals, chunk_server_fsyncs }
+    }
+
+    fn least(self, other: Self) -> Self {
+        Self {
+            calls: self.calls.min(other.calls),
+            proposals: self.proposals.min(other.proposals),
+            leader_fsyncs: self.leader_fsyncs.min(other.leader_fsyncs),
+            chunk_server_fsyncs: self.chunk_server_fsyncs.min(other.chunk_server_fsyncs),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Request {
+    Put(u64),
+    /// With `Expect: 100-continue`.
+    PutAfterContinue(u64),
+    Get(u64),
+}
+
+const COSTS: [(Request, Cost); 6] = [
+    (Request::Put(4 * KIB), Cost::new(1, 1, 0)),
+    (Request::Put(64 * KIB), Cost::new(2, 1, 3)),
+    (Request::Put(1024 * KIB), Cost::new(3, 1, 3)),
+    (Request::PutAfterContinue(64 * KIB), Cost::new(4, 1, 3)),
+    (Request::Get(4 * KIB), Cost::new(1, 0, 0)),
+    (Request::Get(64 * KIB), Cost::new(1, 0, 0)),
+];
+
+fn run(context: &Context) -> Result<()> {
+    let (_folder, shim, cluster) = shimmed(ClusterOptions::default().gateways(1).patient_members())?;
+    cluster.dfsctl(["bucket", "create", "costs"])?;
+    let meter = Meter { cluster: &cluster, shim: &shim, s3: cluster.s3_variables()?, seed: context.seed };
+    let mut wrong = Vec::new();
+    for (request, wanted) in COSTS {
+        let mut cost = meter.measure(request, 0)?;
+        for round in 1..MOST_TRIES {
+            if cost == wanted {
+                break;
+            }
+            cost = cost.least(meter.measure(request, round)?);
+        }
+        println!("  {request:?}: {cost:?}");
+        if cost != wanted {
+            wrong.push(format!("{request:?} costs {cost:?}, and not {wanted:?}"));
+        }
+    }
+    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(())
+}
+
+struct Meter<'a> {
+    cluster: &'a Cluster,
+    shim: &'a Shim,
+    s3: BTreeMap<String, String>,
+    seed: u64,
+}
+
+impl Meter<'_> {
+    fn measure(&self, request: Request, round: u64) -> Result<Cost> {
+        let (Request::Put(size) | Request::PutAfterContinue(size) | Request::Get(size)) = request;
+        let file = self.cluster.scratch().join("body");
+        std::fs::write(&file, content::bytes(self.seed, &format!("{request:?} {round}"), size as _))?;
+        let file = file.to_str().context("a path that is text")?;
+        let options: &[&str] = match request {
+            Request::Put(_) => &["-T", file, "-H", "Expect:"],
+            Request::PutAfterContinue(_) => &["-T", file, "-H", "Expect: 100-continue"],
+            Request::Get(_) => &[],
+        };
+        // Clients keep their connections. The first request, which costs one call, makes this one known to the gateway.
+        let mut curl = Command::new("curl");
+        curl.args(self.signed("/costs")).args(["-I", "--next"]);
+        curl.args(self.signed(&format!("/costs/{size}"))).args(options);
+
+        let leader = self.cluster.process(&self.cluster.leader()?)?;
+        let nodes = self.cluster.role("chunk-server")?;
+        let log_index =
+            || Scrape::of(self.cluster, &leader)?.value("fs_raft_last_log_index").context("a log index");
+        let (calls, entries) = (self.calls()?, log_index()?);
+        self.shim.set(&[Rule { op: Op::Sync, action: Action::Count, from: 1, once: false, part: "/" }])?;
+        checked("curl", curl.output()?)?;
+        let hits = self.shim.hits()?;
+        let fsyncs_in = |folder: &std::path::Path| {
+            let folder = format!("{}/", folder.display());
+            hits.iter().filter(|hit| hit.contains(&folder)).count() as u64
+        };
+        Ok(Cost {
+            proposals: (log_index()? - entries) as u64,
+            calls: self.calls()? - calls - 1,
+            leader_fsyncs: fsyncs_in(&leader.data_dir.join("log")),
+            chunk_server_fsyncs: nodes.iter().map(|node| fsyncs_in(&node.data_dir)).sum(),
+        })
+    }
+
+    /// The arguments of curl for one signed request.
+    fn signed(&self, path: &str) -> Vec<String> {
+        let user = format!("{}:{}", self.s3["AWS_ACCESS_KEY_ID"], self.s3["AWS_SECRET_ACCESS_KEY"]);
+        let url = format!("{}{path}", self.s3["AWS_ENDPOINT_URL"]);
+        let connection = [
+            "-sSf",
+            "--http1.1",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "60",
+            "--cacert",
+            &self.s3["AWS_CA_BUNDLE"],
+        ];
+        let signature = [
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "-u",
+            &user,
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+        ];
+        connection.iter().chain(&signature).map(|word| (*word).to_owned()).chain([url]).collect()
+    }
+
+    /// How many calls of clients and gateways all members have answered.
+    fn calls(&self) -> Result<u64> {
+        let mut sum = 0;
+        for member in self.cluster.role("metadata-server")? {
+            for line in Scrape::of(self.cluster, &member)?.text.lines() {
+                let of_servers = ["Raft/", "Heartbeat", "Health/"].iter().any(|name| line.contains(name));
+                if line.starts_with("fs_grpc_requests_total{") && !of_servers {
+                    sum += line.rsplit_once(' ').context("a value")?.1.parse::<u64>()?;
+                }
+            }
+        }
+        Ok(sum)
+    }
+}
