@@ -68,11 +68,12 @@ container() { "${compose[@]}" ps -q "$1"; }
 
 # The cluster is ready when each server says that it is.
 wait_ready() {
-  local name id deadline=$((SECONDS + 180)) missing began
+  local name id deadline=$((SECONDS + 180)) missing=("${servers[@]}") asked began
   while :; do
     # On a busy machine one round takes minutes, and what it saw first is out of date at its end.
-    began=$SECONDS missing=()
-    for name in "${servers[@]}"; do
+    # There a probe can also time out now and then, so a server that was ready once is not asked again.
+    began=$SECONDS asked=("${missing[@]}") missing=()
+    for name in "${asked[@]}"; do
       id=$(container "$name")
       [ -n "$id" ] && [ "$(docker inspect -f '{{.State.Health.Status}}' "$id" 2>/dev/null)" = healthy ] || missing+=("$name")
     done
