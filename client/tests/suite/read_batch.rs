@@ -11,13 +11,14 @@ use futures::future::join_all;
 use tokio::task::unconstrained;
 use transport::Role;
 
-/// A cluster whose files `/bucket/1` to `/bucket/3` have as many bytes, and a gateway that has found its server.
+/// A cluster whose files `/bucket/1` to `/bucket/3` have as many bytes, and a gateway that is connected.
 async fn with_gateway() -> (Cluster, Client) {
     let cluster = Cluster::start(3).await;
     for size in 1..=3 {
         cluster.client.put(&format!("/bucket/{size}"), vec![7; size], PutOptions::default()).await.unwrap();
     }
-    let config = Config::new(CLUSTER, cluster.metadata.clone(), Vec::new(), String::new());
+    // Without the address at which nobody answers, so that every batch arrives.
+    let config = Config::new(CLUSTER, cluster.metadata[1..].to_vec(), Vec::new(), String::new());
     let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
     let gateway = gateway.acting_for("dfs_test_key").unwrap();
     gateway.stat("/bucket/1").await.unwrap();
