@@ -101,6 +101,8 @@ pub struct RaftSettings {
     pub heartbeat: Duration,
     pub election_min: Duration,
     pub election_max: Duration,
+    /// While this member leads, reads rely on a leader lease instead of a round with a quorum.
+    pub read_lease: bool,
     pub compression: Compression,
     /// Bytes of block cache, shared by both databases.
     pub block_cache_bytes: usize,
@@ -133,6 +135,7 @@ impl RaftSettings {
             heartbeat: Duration::from_millis(limits::RAFT_HEARTBEAT_MS),
             election_min: Duration::from_millis(limits::ELECTION_MIN_MS),
             election_max: Duration::from_millis(limits::ELECTION_MAX_MS),
+            read_lease: false,
             compression: Compression::default(),
             block_cache_bytes: limits::BLOCK_CACHE_BYTES as usize,
             snapshot_entries: 8192,

@@ -7,7 +7,7 @@
 //! - [`consensus`]: the one handle to all of it, with [`for_operators`], [`own_state`] and [`ending`]; [`api`] has the plain
 //!   data
 //! - [`start`]: opens the data directory and starts everything; [`background`]: what runs beside Raft
-//! - [`proposer`] (many commands in one entry) and [`reader`] (reads that are up to date)
+//! - [`proposer`] (many commands in one entry) and [`reader`] (reads that are up to date), with [`lease`]
 //! - [`storage`]: the log, the state, and opening them after a crash
 //! - [`kv`]: how the two RocksDB databases are set up; [`space`]: the reserve of free space on their disks
 //! - [`format`](mod@format): the bytes of what is stored and sent
@@ -26,6 +26,7 @@ mod ending;
 mod for_operators;
 mod format;
 pub mod kv;
+mod lease;
 mod lone_state;
 mod members;
 mod network;

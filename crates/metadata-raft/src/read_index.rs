@@ -3,15 +3,15 @@
 //! openraft sends a heartbeat to every voter for each round of reads, and each follower spends about as much on it as the
 //! leader. Any quorum proves the same, so a round sends that heartbeat only to the followers that answered first last time.
 //! The others are asked when one of these fails or is late. Only responses to the round's own requests count, so no clock
-//! decides whether a read is linearizable.
+//! decides whether a read is linearizable, unless the operator has chosen a lease (`lease.rs`).
 //!
 //! Whatever is unusual is left to openraft's own round: a leader that has committed nothing in its term, a higher vote, no
 //! quorum.
 //!
 //! Owner: the task of `reader.rs`.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -19,6 +19,7 @@ use futures::stream::FuturesUnordered;
 use openraft::ServerState;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::lease::{LeaderLease, LeaseScope, uptime};
 use crate::members::elections::is_quorum;
 use crate::network::append::Follower;
 use crate::network::peers::Peers;
@@ -34,12 +35,13 @@ pub struct ReadIndex {
     peers: Peers,
     me: u64,
     ranking: Ranking,
+    lease: Option<LeaderLease>,
 }
 
 impl ReadIndex {
-    pub fn new(raft: Raft, peers: Peers) -> Self {
+    pub fn new(raft: Raft, peers: Peers, lease: Option<LeaderLease>) -> Self {
         let me = raft.metrics().borrow().id;
-        Self { raft, peers, me, ranking: Ranking::default() }
+        Self { raft, peers, me, ranking: Ranking::default(), lease }
     }
 
     /// What was committed at some moment during this call, after which a quorum still followed this server. None: that could
@@ -56,8 +58,13 @@ impl ReadIndex {
             Some((vote, committed, Arc::clone(state.membership_state.effective())))
         });
         let (vote, committed, members) = state.await.ok()??;
+        let (scope, asked) = (LeaseScope { vote, membership: *members.log_id() }, uptime());
+        if self.lease.as_ref().is_some_and(|lease| lease.holds(scope, asked)) {
+            return Some(committed);
+        }
         let limit = Duration::from_millis(self.raft.config().heartbeat_interval);
-        let peers = &self.peers;
+        let (peers, wants_lease) = (&self.peers, self.lease.is_some());
+        let promises = Arc::new(Mutex::new(BTreeMap::new()));
         let ask = |target: u64| {
             let follower = members.get_node(&target).map(|node| Follower {
                 peers: peers.clone(),
@@ -65,21 +72,42 @@ impl ReadIndex {
                 target,
                 node: node.clone(),
             });
-            async move { heartbeat(follower?, vote, committed, limit).await }
+            let promises = Arc::clone(&promises);
+            async move {
+                let (follows, promised) = heartbeat(follower?, vote, committed, limit, wants_lease).await?;
+                promises.lock().unwrap_or_else(PoisonError::into_inner).insert(target, promised);
+                Some(follows)
+            }
         };
-        self.ranking.gather(me, members.membership().get_joint_config(), ask).await.then_some(committed)
+        if !self.ranking.gather(me, members.membership().get_joint_config(), ask).await {
+            return None;
+        }
+        if let Some(lease) = &mut self.lease {
+            let promises = promises.lock().unwrap_or_else(PoisonError::into_inner);
+            let of_quorum =
+                self.ranking.fastest.iter().map(|id| promises.get(id).copied().unwrap_or_default());
+            lease.renew(scope, asked, of_quorum.min().unwrap_or_default());
+        }
+        Some(committed)
     }
 }
 
-/// Whether the follower accepts this vote. None: it does not say.
-async fn heartbeat(follower: Follower, vote: Vote, committed: LogId, limit: Duration) -> Option<bool> {
+/// Whether the follower accepts this vote, and for how long it promises a lease. None: it does not say.
+async fn heartbeat(
+    follower: Follower,
+    vote: Vote,
+    committed: LogId,
+    limit: Duration,
+    wants_lease: bool,
+) -> Option<(bool, Duration)> {
     if follower.peer.is_quarantined() {
         return None;
     }
     let prev_log_id = follower.peer.acknowledged(vote);
     let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: Some(committed) };
-    let response = timeout(limit, follower.heartbeat(request, limit)).await.ok()?.ok()?;
-    Some(!matches!(response, AppendResponse::HigherVote(_)))
+    let asking = follower.heartbeat_for_reads(request, limit, wants_lease);
+    let (response, promised) = timeout(limit, asking).await.ok()?.ok()?;
+    Some((!matches!(response, AppendResponse::HigherVote(_)), promised))
 }
 
 /// Which followers are asked first.
@@ -92,7 +120,7 @@ struct Ranking {
 }
 
 impl Ranking {
-    /// Whether a quorum of each of the `configs` accepts the leader `me`. `ask` answers as [`heartbeat`] does.
+    /// Whether a quorum of each of the `configs` accepts the leader `me`. `ask` says whether one follower does, or nothing.
     async fn gather<F>(&mut self, me: u64, configs: &[BTreeSet<u64>], ask: impl Fn(u64) -> F) -> bool
     where
         F: Future<Output = Option<bool>> + Send + 'static,
@@ -139,8 +167,6 @@ impl Ranking {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
     use super::*;
 
     const FOLLOWS: Option<bool> = Some(true);

@@ -12,7 +12,6 @@ use openraft::error::{CheckIsLeaderError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::network::peers::Peers;
 use super::proposer::not_leader;
 use super::read_index::ReadIndex;
 use super::storage::state_store::StateStore;
@@ -41,11 +40,11 @@ impl Reader {
     /// The handle, and the task to run.
     pub fn new(
         raft: Raft,
-        peers: Peers,
+        read_index: ReadIndex,
         state: Arc<StateStore>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_COMMANDS);
-        (Self { queue }, rounds(raft, peers, state, waiting))
+        (Self { queue }, rounds(raft, read_index, state, waiting))
     }
 
     pub async fn read(&self, deadline: Instant) -> Result<StateView, DfsError> {
@@ -62,8 +61,12 @@ impl Reader {
     }
 }
 
-async fn rounds(raft: Raft, peers: Peers, state: Arc<StateStore>, mut queue: mpsc::Receiver<Waiting>) {
-    let mut read_index = ReadIndex::new(raft.clone(), peers);
+async fn rounds(
+    raft: Raft,
+    mut read_index: ReadIndex,
+    state: Arc<StateStore>,
+    mut queue: mpsc::Receiver<Waiting>,
+) {
     let mut waiting: Vec<Waiting> = Vec::new();
     loop {
         if waiting.is_empty() {

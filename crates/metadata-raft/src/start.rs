@@ -12,6 +12,7 @@ use super::api::{Leadership, RaftSettings};
 use super::background::{stop_when_lost, tidy, watch_lead};
 use super::consensus::{Consensus, Inner};
 use super::ending::CLOSE_LIMIT;
+use super::lease::{LeaderLease, LeasePromises};
 use super::members::catch_up::CatchUp;
 use super::members::check_quorum;
 use super::members::damage;
@@ -34,6 +35,7 @@ use super::network::hello::Greeter;
 use super::network::peers::Peers;
 use super::network::service::Local;
 use super::proposer::Proposer;
+use super::read_index::ReadIndex;
 use super::reader::Reader;
 use super::retention::Retention;
 use super::storage::machine::{Machine, MetadataMachine};
@@ -189,7 +191,9 @@ impl Consensus {
         let feature_level = greeter.feature_level;
         let Opened { log, state, options, closed, .. } = opened;
         let (proposer, writing) = Proposer::new(raft.clone(), leaving.clone());
-        let (reader, reading) = Reader::new(raft.clone(), peers.clone(), Arc::clone(&state));
+        let lease = settings.read_lease.then(|| LeaderLease::new(leaving.clone()));
+        let read_index = ReadIndex::new(raft.clone(), peers.clone(), lease);
+        let (reader, reading) = Reader::new(raft.clone(), read_index, Arc::clone(&state));
         let membership = Arc::new(Membership::new(raft.clone(), greeter.clone(), settings.advertise.clone()));
         let (leads, leadership) = watch::channel(Leadership::default());
         let (rooms, irreplaceable) = (DiskRooms::default(), Irreplaceable::default());
@@ -265,6 +269,7 @@ impl Consensus {
             feature_level,
             order,
             leaving,
+            promises: LeasePromises::default(),
             membership: Arc::clone(&membership),
         });
         let closed = tokio::sync::Mutex::new(closed);

@@ -78,6 +78,11 @@ pub struct Settings {
     /// 0: none. Default: 4 GiB
     #[arg(long, value_name = "BYTES")]
     pub log_retention_bytes: Option<u64>,
+    /// While this server leads, serve reads under a leader lease, without asking a quorum each time. Reads can be stale
+    /// after a hypervisor has frozen this machine's clocks [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    pub read_lease: Option<bool>,
     /// Bytes a second that repair and other background work may move to and from one chunk server; 0: no limit.
     /// Default: its capacity in 48 hours, and at least 64 MiB
     #[arg(long, value_name = "BYTES")]
@@ -197,6 +202,7 @@ impl Default for Settings {
             ballast_bytes: None,
             block_cache_bytes: Some(limits::BLOCK_CACHE_BYTES),
             log_retention_bytes: Some(limits::LOG_RETENTION_BYTES),
+            read_lease: Some(false),
             audit_bytes: None,
             alarms: Vec::new(),
             webhook: None,

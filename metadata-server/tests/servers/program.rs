@@ -230,7 +230,7 @@ async fn a_server_that_gives_its_data_up_starts_again_by_itself() {
     let request = openraft::raft::VoteRequest::<u64>::new(vote, None);
     let payload = postcard::to_extend(&(had, None::<openraft::Vote<u64>>, request), vec![1]).unwrap();
     let target_raft_id = m1.raft_id.to_be_bytes().to_vec().into();
-    let ask = v1::RaftMessage { target_raft_id, payload: payload.into() };
+    let ask = v1::RaftMessage { target_raft_id, payload: payload.into(), ..Default::default() };
     assert_eq!(client.vote(ask).await.unwrap_err().code(), tonic::Code::DataLoss);
     wait_for_line(&log, "starting again on replaced files");
     wait_for_line(&log, "it waits for `dfsctl cluster members add m1 ");

@@ -7,8 +7,8 @@
 //! The other members would refuse their vote until the lease of the old leader has run out. So the candidate's
 //! requests carry the vote of the leader that asked it. A member that follows this leader, and has no entry that the
 //! candidate lacks, first tells openraft about the higher term. In Raft that ends the lease. Then openraft decides
-//! about the vote by its own rules. Nothing here grants a vote, so safety does not depend on it: an order that is
-//! late, forged by a member, or meant for another term costs an election at most.
+//! about the vote by its own rules. Nothing here grants a vote, so the log does not depend on it: an order that is
+//! late, forged by a member, or meant for another term costs an election at most. `lease.rs` says what it means for reads.
 //!
 //! All of it takes at most [`HAND_OFF_MS`]. If that is not enough, the members elect a leader as usual.
 
@@ -33,7 +33,11 @@ const TAKE_OVER_LIMIT: Duration = Duration::from_millis(HAND_OFF_MS / 3);
 
 /// Whether this member is giving the lead away. It then proposes nothing and stands for no election.
 #[derive(Clone, Default)]
-pub struct Leaving(Arc<AtomicU8>);
+pub struct Leaving {
+    reasons: Arc<AtomicU8>,
+    /// The last vote under which this member has asked another one to take over.
+    handed_off: Arc<Mutex<Option<Vote>>>,
+}
 
 /// It leaves.
 pub const FOR_GOOD: u8 = 1;
@@ -44,20 +48,32 @@ const SILENT: u8 = 4;
 
 impl Leaving {
     pub fn is_set(&self) -> bool {
-        self.0.load(Ordering::Acquire) != 0
+        self.reasons.load(Ordering::Acquire) != 0
     }
 
     /// Whether it must not even ask the others if it still leads.
     pub fn is_silent(&self) -> bool {
-        self.0.load(Ordering::Acquire) & SILENT != 0
+        self.reasons.load(Ordering::Acquire) & SILENT != 0
     }
 
     pub fn set(&self, what: u8) {
-        self.0.fetch_or(what, Ordering::AcqRel);
+        self.reasons.fetch_or(what, Ordering::AcqRel);
     }
 
     pub fn end(&self, what: u8) {
-        self.0.fetch_and(!what, Ordering::AcqRel);
+        self.reasons.fetch_and(!what, Ordering::AcqRel);
+    }
+
+    /// Ends the lease for reads (`lease.rs`) for the rest of this term. It comes before the order is sent.
+    pub fn hands_off(&self, vote: Vote) {
+        let mut last = self.handed_off.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.is_none_or(|last| last < vote) {
+            *last = Some(vote);
+        }
+    }
+
+    pub fn has_handed_off(&self, vote: Vote) -> bool {
+        *self.handed_off.lock().unwrap_or_else(PoisonError::into_inner) == Some(vote)
     }
 }
 
@@ -91,7 +107,7 @@ enum Heirs {
 pub async fn give(raft: &Raft, peers: &Peers, leaving: &Leaving) -> bool {
     leaving.set(FOR_GOOD);
     raft.runtime_config().elect(false);
-    hand_over(raft, peers, Heirs::Complete).await
+    hand_over(raft, peers, leaving, Heirs::Complete).await
 }
 
 /// The side of a leader that stays a member. Returns whether another member leads now.
@@ -100,7 +116,7 @@ pub async fn pass_on(raft: &Raft, peers: &Peers, leaving: &Leaving) -> bool {
         return false;
     }
     leaving.set(FOR_NOW);
-    let passed = hand_over(raft, peers, Heirs::Any).await || fall_silent(raft, leaving).await;
+    let passed = hand_over(raft, peers, leaving, Heirs::Any).await || fall_silent(raft, leaving).await;
     leaving.end(FOR_NOW);
     passed
 }
@@ -117,7 +133,7 @@ pub async fn fall_silent(raft: &Raft, leaving: &Leaving) -> bool {
     matches!(replaced, Ok(Ok(_)))
 }
 
-async fn hand_over(raft: &Raft, peers: &Peers, heirs: Heirs) -> bool {
+async fn hand_over(raft: &Raft, peers: &Peers, leaving: &Leaving, heirs: Heirs) -> bool {
     let deadline = Instant::now() + Duration::from_millis(HAND_OFF_MS);
     let mut asked = Vec::new();
     loop {
@@ -146,6 +162,7 @@ async fn hand_over(raft: &Raft, peers: &Peers, heirs: Heirs) -> bool {
             // Nothing may get through on the old connection.
             peers.renew(&node.name, &node.address);
         }
+        leaving.hands_off(now.vote);
         match ask(peers, &now, target, &node).await {
             Ok(()) => {
                 let mut metrics = raft.metrics();
@@ -179,7 +196,8 @@ fn successor(metrics: &RaftMetrics, asked: &[u64], heirs: Heirs) -> Option<(u64,
 async fn ask(peers: &Peers, metrics: &RaftMetrics, target: u64, node: &Node) -> Result<(), DfsError> {
     let failed = |why: String| DfsError::new(ErrorCode::Unavailable, why);
     let target_raft_id = target.to_be_bytes().to_vec().into();
-    let message = v1::RaftMessage { target_raft_id, payload: encode(&metrics.vote).into() };
+    let message =
+        v1::RaftMessage { target_raft_id, payload: encode(&metrics.vote).into(), ..Default::default() };
     let mut client = peers.client(&node.name, &node.address)?;
     match timeout(TAKE_OVER_LIMIT, client.take_over(Request::new(message))).await {
         Ok(Ok(_)) => Ok(()),

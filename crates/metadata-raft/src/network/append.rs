@@ -156,15 +156,25 @@ impl Follower {
         request: AppendRequest,
         deadline: Duration,
     ) -> Result<AppendResponse, Failed> {
+        Ok(self.heartbeat_for_reads(request, deadline, false).await?.0)
+    }
+
+    /// Also gives the time for which the follower promises a lease, if one is wanted.
+    pub async fn heartbeat_for_reads(
+        &self,
+        request: AppendRequest,
+        deadline: Duration,
+        wants_lease: bool,
+    ) -> Result<(AppendResponse, Duration), Failed> {
         let client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-        self.call(client, request, deadline).await
+        self.call(client, request, deadline, wants_lease).await
     }
 
     async fn transfer(&self, request: AppendRequest) -> Result<AppendResponse, Failed> {
         let client = self.peers.entries_client(&self.node.name, &self.node.address).map_err(Failed::new)?;
         // The deadline of gRPC does not cover connecting, nor the body of the response.
-        let outcome = timeout(TRANSFER_DEADLINE, self.call(client, request, TRANSFER_DEADLINE)).await;
-        outcome.unwrap_or_else(|_| Err(Failed::new(format!("no response within {TRANSFER_DEADLINE:?}"))))
+        let outcome = timeout(TRANSFER_DEADLINE, self.call(client, request, TRANSFER_DEADLINE, false)).await;
+        Ok(outcome.map_err(|_| Failed::new(format!("no response within {TRANSFER_DEADLINE:?}")))??.0)
     }
 
     async fn call(
@@ -172,11 +182,13 @@ impl Follower {
         mut client: RaftClient<Channel>,
         request: AppendRequest,
         deadline: Duration,
-    ) -> Result<AppendResponse, Failed> {
+        wants_lease: bool,
+    ) -> Result<(AppendResponse, Duration), Failed> {
         let (vote, prev, upto) = (request.vote, request.prev_log_id, end_of(&request));
         // Read before the request leaves. What is acknowledged later does not contradict its response.
         let acknowledged = self.peer.acknowledged(vote);
-        let message = message(self.target, encode(&Append { acknowledged, request }), deadline);
+        let mut message = message(self.target, encode(&Append { acknowledged, request }), deadline);
+        message.get_mut().wants_lease = wants_lease;
         let answer = client.append_entries(message).await.map_err(Failed::new)?.into_inner();
         let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
         match &response {
@@ -195,7 +207,7 @@ impl Follower {
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
         }
-        Ok(response)
+        Ok((response, Duration::from_millis(answer.lease_ms)))
     }
 }
 

@@ -49,7 +49,8 @@ impl Failed {
 /// A call to the raft id `target`.
 pub fn message(target: u64, payload: Vec<u8>, deadline: Duration) -> Request<v1::RaftMessage> {
     let target_raft_id = target.to_be_bytes().to_vec().into();
-    let mut request = Request::new(v1::RaftMessage { target_raft_id, payload: payload.into() });
+    let mut request =
+        Request::new(v1::RaftMessage { target_raft_id, payload: payload.into(), ..Default::default() });
     request.set_timeout(deadline);
     request
 }

@@ -24,6 +24,7 @@ use super::hello::Greeter;
 use super::state_files::{self, Received};
 use crate::api::ForwardHandler;
 use crate::kv::Compression;
+use crate::lease::LeasePromises;
 use crate::members::catch_up::CatchUp;
 use crate::members::divergence::{self, HashStatus};
 use crate::members::elections::{Heard, leader_is_well};
@@ -67,6 +68,7 @@ pub struct Local {
     /// On whose order this member stands for election.
     pub order: Order,
     pub leaving: Leaving,
+    pub promises: LeasePromises,
     pub membership: Arc<Membership>,
 }
 
@@ -89,7 +91,7 @@ fn member<T>(request: &Request<T>) -> Result<&Identity, Status> {
 
 fn answer(raft_id: u64, payload: &impl Frozen) -> Response<v1::RaftMessage> {
     let target_raft_id = raft_id.to_be_bytes().to_vec().into();
-    Response::new(v1::RaftMessage { target_raft_id, payload: encode(payload).into() })
+    Response::new(v1::RaftMessage { target_raft_id, payload: encode(payload).into(), ..Default::default() })
 }
 
 fn stopped<E: std::error::Error>(error: RaftError<u64, E>) -> Status {
@@ -196,6 +198,7 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<v1::RaftMessage>,
     ) -> Result<Response<v1::RaftMessage>, Status> {
+        let wants_lease = request.get_ref().wants_lease;
         let append: Append = self.local.take(request)?;
         self.local.check_acknowledged(&append)?;
         if self.local.space.is_full() && !append.request.entries.is_empty() {
@@ -204,11 +207,15 @@ impl RaftRpc for RaftService {
         }
         let (leader, committed) = (append.request.vote, append.request.leader_commit);
         let response = self.local.raft.append_entries(append.request).await.map_err(stopped)?;
+        let mut reply = answer(self.local.raft_id, &response);
         if !matches!(response, AppendResponse::HigherVote(_)) {
             self.local.catch_up.heard(leader, committed, tokio::time::Instant::now());
             self.local.heard.now();
+            if wants_lease {
+                reply.get_mut().lease_ms = self.local.promises.promise(&self.local.raft, leader).await;
+            }
         }
-        Ok(answer(self.local.raft_id, &response))
+        Ok(reply)
     }
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
@@ -216,6 +223,7 @@ impl RaftRpc for RaftService {
         if let Some(remembered) = ask.remembered {
             self.local.greeter.rollback_guard.compare_with(&remembered).map_err(Status::data_loss)?;
         }
+        let _no_promises = self.local.promises.suspend().await;
         let bounds = self.local.log.bounds();
         if hand_off::ends_lease(ask.handed_by, bounds.vote, bounds.last, &ask.request) {
             let told = hand_off::end_lease(&self.local.raft, &self.local.state, ask.request.vote).await;
@@ -298,6 +306,7 @@ impl RaftRpc for RaftService {
         if local.space.is_full() || local.leaving.is_set() || local.greeter.damaged.borrow().is_some() {
             return Err(Status::failed_precondition("this member cannot lead now"));
         }
+        let _no_promises = local.promises.suspend().await;
         let followed = local.log.bounds().vote;
         hand_off::take(&local.raft, &local.order, followed, of).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(v1::RaftMessage::default()))

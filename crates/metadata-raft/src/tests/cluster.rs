@@ -167,6 +167,7 @@ async fn one_alone_hands_nothing_over_and_others_take_no_order_but_their_leaders
     let order = |target: u64, vote: openraft::Vote<u64>| v1::RaftMessage {
         target_raft_id: target.to_be_bytes().to_vec().into(),
         payload: crate::types::encode(&vote).into(),
+        ..Default::default()
     };
     use openraft::Vote;
     let stale = order(member.raft_id, Vote::new_committed(term - 1, own));
@@ -419,6 +420,7 @@ async fn strangers_are_refused() {
     let message = |target: u64| v1::RaftMessage {
         target_raft_id: target.to_be_bytes().to_vec().into(),
         payload: vec![1, 2, 3].into(),
+        ..Default::default()
     };
     // A call with the certificate of a chunk server, and one without any.
     let identity = Identity::new(CLUSTER, Role::ChunkServer, NodeId::new("n1").unwrap());

@@ -75,6 +75,7 @@ pub(super) struct Group {
     pub(super) founding_pause: Duration,
     pub(super) log_retention_bytes: u64,
     pub(super) reserve_bytes: u64,
+    pub(super) read_lease: bool,
 }
 
 impl Group {
@@ -90,6 +91,7 @@ impl Group {
             founding_pause: Duration::ZERO,
             log_retention_bytes: LOG_RETENTION_BYTES,
             reserve_bytes: 0,
+            read_lease: false,
         }
     }
 
@@ -116,6 +118,7 @@ impl Group {
             heartbeat: Duration::from_millis(100),
             election_min: Duration::from_millis(1000),
             election_max: LONGEST_ELECTION,
+            read_lease: self.read_lease,
             compression: Compression::None,
             block_cache_bytes: 4 << 20,
             snapshot_entries: 1_000_000,

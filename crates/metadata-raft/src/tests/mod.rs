@@ -8,6 +8,7 @@ mod directory;
 mod divergence;
 mod group;
 mod install;
+mod lease;
 mod lossy;
 mod membership;
 mod recovery;
