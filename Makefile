@@ -67,7 +67,7 @@ fmt: ## format the code
 docs: build ## write the documents that are made from the code
 	@scripts/docs.sh
 
-bench: build ## figures of this machine
+bench: build ## figures of this machine, also with 12 chunk servers and 10^7 files (SCALE=0: without these)
 	@scripts/bench.sh
 
 bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=)

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Measures this machine: runs `dfsctl bench` on a new cluster in a temporary folder. For comparison dfsctl also measures the
 # disk and loopback TCP alone. It adds up the CPU time of all processes. SIZE and COUNT change the amounts.
+# Then it measures larger clusters, which takes about half an hour. SCALE=0 leaves that out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -22,3 +23,11 @@ echo "machine: $(nproc) cores, $(awk '/MemTotal/ {printf "%.1f GiB", $2 / 104857
 "$bin/dfsctl" bench small-write --count "$count"
 "$bin/dfsctl" bench small-read --count "$count"
 "$bin/dfsctl" bench rest-list --count "$count"
+finish
+
+if [ "${SCALE:-1}" != 0 ]; then
+  unset SIZE COUNT
+  stage "More chunk servers"
+  "$here/scripts/bench-nodes.sh"
+  "$here/scripts/bench-growth.sh"
+fi

@@ -14,9 +14,10 @@ use std::time::{Duration, Instant};
 
 use dfs_client::{Client, Listing, Progress};
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
-use futures::{StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use serde::Serialize;
 
+use super::percentile;
 use super::servers::{Counters, Servers};
 use super::transfers::{ensure_bucket, read_all, write_all};
 use crate::progress::Bar;
@@ -84,10 +85,11 @@ struct AtSize {
     resident_bytes: BTreeMap<String, u64>,
 }
 
-/// What one kind of operation costs. All but the rate and the CPU time are of the server that leads.
+/// What one kind of operation costs. All but the rate, the latency and the CPU time are of the server that leads.
 #[derive(Debug, Serialize)]
 struct Cost {
     per_s: f64,
+    p99_ms: f64,
     /// Of all metadata servers together.
     server_cpu_ms: f64,
     blocks_looked_up: f64,
@@ -99,7 +101,9 @@ struct Cost {
 }
 
 impl Cost {
-    fn of(operations: usize, time: Duration, before: &[Counters], after: &[Counters]) -> Self {
+    fn of(mut latencies: Vec<Duration>, time: Duration, before: &[Counters], after: &[Counters]) -> Self {
+        latencies.sort_unstable();
+        let operations = latencies.len();
         let per_operation = |of: fn(&Counters) -> f64| {
             let leader = after.iter().position(|server| server.leads).unwrap_or(0);
             (of(&after[leader]) - of(&before[leader])) / operations.max(1) as f64
@@ -107,6 +111,7 @@ impl Cost {
         let cpu: f64 = after.iter().zip(before).map(|(after, before)| after.cpu_s - before.cpu_s).sum();
         Self {
             per_s: operations as f64 / time.as_secs_f64().max(1e-9),
+            p99_ms: percentile(&latencies, 99),
             server_cpu_ms: cpu * 1e3 / operations.max(1) as f64,
             blocks_looked_up: per_operation(|server| server.block_hits + server.block_misses),
             blocks_read: per_operation(|server| server.block_misses),
@@ -178,9 +183,12 @@ pub(super) async fn run(args: &Growth, context: &Context) -> Result<(), CliError
     for size in steps(made, count) {
         // Of each step the last part is measured: a tenth of all files, and of the first step a half.
         let measured = (size / 10).max(FIRST / 2).min((size - made).div_ceil(2));
-        put(&client, args, &files, made..size - measured, &progress).await?;
+        for start in (made..size - measured).step_by(BATCH) {
+            let end = (size - measured).min(start.saturating_add(BATCH as u32));
+            put(&client, args, &files, start..end, &progress).await?;
+        }
         let work = put(&client, args, &files, size - measured..size, &progress);
-        let puts = cost(&servers, measured as usize, work).await?;
+        let puts = cost(&servers, work).await?;
         sizes.push(look(&client, args, &files, &servers, size, Some(puts)).await?);
         made = size;
     }
@@ -195,19 +203,21 @@ fn steps(made: u32, count: u32) -> Vec<u32> {
     powers.take_while(|size| *size < count).chain([count]).filter(|size| *size > made).collect()
 }
 
+/// Gives the latency of each put.
 async fn put(
     client: &Client,
     args: &Growth,
     files: &Files<'_>,
     which: Range<u32>,
     progress: &Progress,
-) -> Result<(), CliError> {
+) -> Result<Vec<Duration>, CliError> {
+    let mut latencies = Vec::new();
     for start in which.clone().step_by(BATCH) {
         let end = which.end.min(start.saturating_add(BATCH as u32));
         let paths: Vec<String> = (start..end).map(|n| files.path(n)).collect();
-        write_all(client, &paths, args.size, args.parallel, progress).await?;
+        latencies.extend(write_all(client, &paths, args.size, args.parallel, progress).await?.1);
     }
-    Ok(())
+    Ok(latencies)
 }
 
 /// Reads, when there are `size` files.
@@ -224,28 +234,32 @@ async fn look(
     // Stats look at other files than gets. Otherwise the gets would have put all their rows into the cache.
     let (to_get, to_stat) = paths.split_at(args.reads as usize);
     let get = async |paths: &[String]| {
-        let read = async { read_all(client, paths, args.parallel, &Progress::new()).await.map(drop) };
-        cost(servers, paths.len(), read).await
+        cost(servers, async { Ok(read_all(client, paths, args.parallel, &Progress::new()).await?.1) }).await
     };
     let gets = get(to_get).await?;
     let repeated_gets = get(&vec![files.path(0); to_get.len()]).await?;
-    let stat = futures::stream::iter(to_stat)
-        .map(|path| client.stat(path.as_str()))
-        .buffer_unordered(args.parallel)
-        .try_for_each(|_| async { Ok(()) });
-    let stats = cost(servers, to_stat.len(), async { Ok(stat.await?) }).await?;
-    let pages = args.reads / PAGES_PART;
-    let list = futures::stream::iter(files.some(u64::from(pages), size))
-        .map(|n| {
-            let folder = Listing::under(files.bucket, format!("{}/", files.folder));
-            client.list(Listing { start_after: files.key(n), ..folder })
-        })
-        .buffer_unordered(args.parallel)
-        .try_for_each(|_| async { Ok(()) });
-    let lists = cost(servers, pages as usize, async { Ok(list.await?) }).await?;
+    let stats = futures::stream::iter(to_stat).map(|path| client.stat(path.as_str()));
+    let stats = cost(servers, timed(stats, args.parallel)).await?;
+    let lists = futures::stream::iter(files.some(u64::from(args.reads / PAGES_PART), size)).map(|n| {
+        let folder = Listing::under(files.bucket, format!("{}/", files.folder));
+        client.list(Listing { start_after: files.key(n), ..folder })
+    });
+    let lists = cost(servers, timed(lists, args.parallel)).await?;
     let memory = servers.counters().await?.into_iter();
     let memory = memory.map(|server| (server.name, server.resident_bytes as u64)).collect();
     Ok(AtSize { files: size, puts, repeated_gets, gets, stats, lists, resident_bytes: memory })
+}
+
+/// Makes the calls, so many at a time. Gives the latency of each.
+async fn timed<T>(
+    calls: impl Stream<Item = impl Future<Output = Result<T, DfsError>>>,
+    parallel: usize,
+) -> Result<Vec<Duration>, CliError> {
+    let latencies = calls.map(async |call| {
+        let start = Instant::now();
+        call.await.map(|_| start.elapsed())
+    });
+    Ok(latencies.buffer_unordered(parallel.max(1)).try_collect().await?)
 }
 
 /// Waits until the databases have merged what was put. Reads would share the disk and the processors with that, and the more
@@ -266,14 +280,13 @@ async fn merged(servers: &Servers<'_>) -> Result<(), CliError> {
 /// Does the work, and says what it cost.
 async fn cost(
     servers: &Servers<'_>,
-    operations: usize,
-    work: impl Future<Output = Result<(), CliError>>,
+    work: impl Future<Output = Result<Vec<Duration>, CliError>>,
 ) -> Result<Cost, CliError> {
     let before = servers.counters().await?;
     let start = Instant::now();
-    work.await?;
+    let latencies = work.await?;
     let time = start.elapsed();
-    Ok(Cost::of(operations, time, &before, &servers.counters().await?))
+    Ok(Cost::of(latencies, time, &before, &servers.counters().await?))
 }
 
 fn text(figures: &Figures) -> String {
@@ -309,10 +322,12 @@ fn text(figures: &Figures) -> String {
                 format!("{:.0}", cost.bytes_written),
                 format!("{:.0}", cost.file_bytes_written),
                 format!("{:.2}", cost.server_cpu_ms),
+                format!("{:.1}", cost.p99_ms),
             ]
         })
     });
-    let header = ["files", "each", "blocks", "not cached", "rows", "bytes", "bytes in files", "CPU ms"];
+    let header =
+        ["files", "each", "blocks", "not cached", "rows", "bytes", "bytes in files", "CPU ms", "p99 ms"];
     format!(
         "{rates}\n\n{}\n\nto go on with these files: --folder {}",
         table::table(header, &[], costs),
