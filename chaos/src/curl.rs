@@ -1,5 +1,6 @@
 //! The REST interface, called with curl as a user would.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
@@ -123,4 +124,15 @@ impl<'a> Curl<'a> {
         }
         Ok(problem)
     }
+}
+
+/// The arguments of curl for a signed S3 request. `s3` is from [`Cluster::s3_variables`].
+pub fn signed_s3(s3: &BTreeMap<String, String>, path: &str) -> Vec<String> {
+    let user = format!("{}:{}", s3["AWS_ACCESS_KEY_ID"], s3["AWS_SECRET_ACCESS_KEY"]);
+    let url = format!("{}{path}", s3["AWS_ENDPOINT_URL"]);
+    let connection =
+        ["-sSf", "--http1.1", "--noproxy", "*", "--max-time", "60", "--cacert", &s3["AWS_CA_BUNDLE"]];
+    let signature =
+        ["--aws-sigv4", "aws:amz:us-east-1:s3", "-u", &user, "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"];
+    connection.iter().chain(&signature).map(|word| (*word).to_owned()).chain([url]).collect()
 }

@@ -23,6 +23,14 @@ impl Client {
         Self::with(Config { asks_leader: true, ..config }, tls, Credential::None, true)
     }
 
+    /// From now on, reads that come at once are spread over all metadata servers of the configuration. They stay linearizable.
+    /// It holds for all clients that share this one's connections. Only for gateways.
+    pub fn use_follower_reads(&self) {
+        if let Some(batcher) = &self.inner.rpc.batcher {
+            batcher.use_followers();
+        }
+    }
+
     /// The same client with this credential: a ticket, an API key, or the access token of a session. It shares connections
     /// and all else.
     ///

@@ -5,14 +5,17 @@
 //! that has left: its response could be older than the read.
 //!
 //! A batch has one try. If it fails, its reads are sent alone, with all the retries of `rpc.rs`.
+//!
+//! With follower reads, batches go to all configured members in turn. Lone reads stay with the leader, where they take one hop less.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::status::from_status;
 use dfs_proto::{Question as _, codec, v1};
 use dfs_types::ids::hex;
-use dfs_types::limits::{KIB, MAX_BATCHED_READS, READ_BATCH_WAIT_MS};
+use dfs_types::limits::{FOLLOWER_BACKOFF_MS, FOLLOWER_READ_MS, KIB, MAX_BATCHED_READS, READ_BATCH_WAIT_MS};
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -46,6 +49,11 @@ struct State {
     /// The newest call has not ended. Older ones hold up nobody.
     is_busy: bool,
     backoff_until: Option<Instant>,
+    follower_reads: bool,
+    /// How many batches were spread over the members.
+    turn: usize,
+    /// By address: until when a member gets only the batches that it would get without follower reads.
+    follower_backoff: BTreeMap<String, Instant>,
 }
 
 struct Queued {
@@ -76,6 +84,10 @@ impl Drop for InFlight {
 impl ReadBatcher {
     pub fn new(servers: Arc<Servers>, dials: Arc<Dials>) -> Arc<Self> {
         Arc::new(Self { servers, dials, state: Mutex::default() })
+    }
+
+    pub fn use_followers(&self) {
+        self.state().follower_reads = true;
     }
 
     /// Whether this call may be part of a batch. While traces are sent none is, because each has a parent span of its own.
@@ -147,7 +159,12 @@ impl ReadBatcher {
     async fn serve(&self, batch: Vec<Queued>) {
         let (reads, callers): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|queued| (queued.read, queued.outcome)).unzip();
-        match self.send(reads).await {
+        let follower = self.next_follower();
+        let sent = match &follower {
+            Some(address) => self.send(address, reads, Duration::from_millis(FOLLOWER_READ_MS)).await,
+            None => self.send_to_leader(reads).await,
+        };
+        match sent {
             Ok(outcomes) => {
                 for (caller, outcome) in callers.into_iter().zip(outcomes) {
                     // A caller that is gone has given up.
@@ -158,6 +175,12 @@ impl ReadBatcher {
                 tracing::debug!(code = %error.code, error = %error.message, "a batch of reads failed");
                 let is_older = error.code == ErrorCode::Unimplemented;
                 let mut state = self.state();
+                if let Some(address) = follower {
+                    let now = Instant::now();
+                    state.follower_backoff.retain(|_, until| *until > now);
+                    state.follower_backoff.insert(address, now + Duration::from_millis(FOLLOWER_BACKOFF_MS));
+                    return;
+                }
                 state.backoff_until =
                     Some(Instant::now() + if is_older { OLDER_SERVER_BACKOFF } else { BACKOFF });
                 state.queue.clear();
@@ -165,17 +188,41 @@ impl ReadBatcher {
         }
     }
 
-    async fn send(&self, reads: Vec<v1::BatchedRead>) -> Result<Vec<v1::BatchedOutcome>> {
+    /// Whose turn it is. None: that of the server which gets all other calls.
+    fn next_follower(&self) -> Option<String> {
+        let mut state = self.state();
+        if !state.follower_reads {
+            return None;
+        }
+        state.turn = state.turn.wrapping_add(1);
+        let step = state.turn % self.servers.count();
+        let address = self.servers.address(self.servers.next_place(&[]).wrapping_add(step));
+        let has_failed = state.follower_backoff.get(&address).is_some_and(|until| Instant::now() < *until);
+        (step != 0 && !has_failed).then_some(address)
+    }
+
+    async fn send_to_leader(&self, reads: Vec<v1::BatchedRead>) -> Result<Vec<v1::BatchedOutcome>> {
         let place = self.servers.next_place(&[]);
-        let address = self.servers.address(place);
-        let request = Encoded::of(&v1::ReadBatchRequest { reads });
-        let mut message = outgoing(request.message.clone(), &hex(&OsEntropy.array::<16>()));
-        message.set_timeout(LATE);
-        let Ok(answer) = timeout(LATE, request.send(self.dials.metadata(&address)?, message)).await else {
+        let outcomes = self.send(&self.servers.address(place), reads, LATE).await;
+        if outcomes.as_ref().is_err_and(|error| error.code == ErrorCode::Timeout) {
             // The reads have waited long enough for this server.
-            self.dials.suspect_metadata(&address);
             self.servers.leave(place);
             self.servers.silence();
+        }
+        outcomes
+    }
+
+    async fn send(
+        &self,
+        address: &str,
+        reads: Vec<v1::BatchedRead>,
+        limit: Duration,
+    ) -> Result<Vec<v1::BatchedOutcome>> {
+        let request = Encoded::of(&v1::ReadBatchRequest { reads });
+        let mut message = outgoing(request.message.clone(), &hex(&OsEntropy.array::<16>()));
+        message.set_timeout(limit);
+        let Ok(answer) = timeout(limit, request.send(self.dials.metadata(address)?, message)).await else {
+            self.dials.suspect_metadata(address);
             return Err(DfsError::new(ErrorCode::Timeout, "no answer in time"));
         };
         let answer = answer.and_then(|answer| codec::decode::<v1::ReadBatchResponse>(answer.into_inner()));

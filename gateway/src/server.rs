@@ -83,6 +83,7 @@ pub struct Setup {
     /// How long requests may go on when the gateway stops.
     pub drain: Duration,
     pub metadata: Vec<String>,
+    pub follower_reads: bool,
     pub domain: String,
     /// Memory for chunks of files that were read lately; 0 for none.
     pub cache_bytes: u64,
@@ -115,6 +116,9 @@ impl Server {
         let mut config = Config::new(tls.cluster(), setup.metadata, Vec::new(), String::new());
         config.domain = setup.domain;
         let client = Client::for_gateway(config, tls.clone())?;
+        if setup.follower_reads {
+            client.use_follower_reads();
+        }
         let mut reader = client.with_shared_memory(&Memory::new(SHARED_BYTES));
         if setup.cache_bytes > 0 {
             reader = reader.with_cache(&ChunkCache::new(setup.cache_bytes, telemetry::looked_up));

@@ -65,6 +65,9 @@ pub struct Settings {
     /// Gives everybody what other peers of IPFS have, through the bridge. Otherwise only users get that.
     #[arg(long)]
     pub ipfs_fetch: bool,
+    /// Spreads concurrent reads over all metadata servers, for a cluster whose leader is busy. They stay linearizable.
+    #[arg(long)]
+    pub follower_reads: bool,
     /// Longer objects get an ETag that is no MD5 hash, because that takes much time [default: 64 MiB]
     #[arg(long)]
     pub md5_bytes: Option<u64>,
@@ -93,6 +96,7 @@ impl Default for Settings {
             ipfs_denylist: None,
             bridge: None,
             ipfs_fetch: false,
+            follower_reads: false,
             md5_bytes: Some(64 * MIB),
             cache_bytes: Some(GATEWAY_CACHE_BYTES),
             basics: ServerBasics::default(),
@@ -145,6 +149,7 @@ impl Settings {
             metrics_listen,
             drain: Duration::from_secs(self.basics.drain_seconds.unwrap_or_default().min(TICKET_MS / 1000)),
             metadata,
+            follower_reads: self.follower_reads,
             domain: self.domain.clone().unwrap_or_default(),
             cache_bytes: self.cache_bytes.unwrap_or_default(),
             behaviour: Behaviour {

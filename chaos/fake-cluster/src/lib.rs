@@ -169,6 +169,17 @@ impl Cluster {
         address
     }
 
+    /// The address of one more metadata server, which counts and refuses batches of reads.
+    pub async fn add_failing_follower(&mut self) -> (String, Shared) {
+        let world = Mutex::new(World { nodes: BTreeMap::new(), metadata: metadata::State::default() });
+        let world = Shared(Arc::new(Watched { world, changed: Notify::new() }));
+        world.lock().metadata.takes_no_batches = true;
+        let routes = tonic::service::Routes::new(metadata::gateways::service(world.clone()));
+        let (address, handle) = serve(&world, &self.authority, Role::MetadataServer, "m2", routes).await;
+        self.servers.push(handle);
+        (address, world)
+    }
+
     /// Ends the first metadata server.
     pub fn end_first(&self) {
         self.servers[0].abort();

@@ -72,7 +72,8 @@ impl Net {
     /// Puts a proxy before every server that has none.
     fn stand_before(&mut self, cluster: &Cluster) -> Result<()> {
         for process in cluster.processes().unwrap_or_default() {
-            if !self.servers.contains(&process.id) {
+            // A gateway is a client to the others, and listens where it is known.
+            if process.role != "gateway" && !self.servers.contains(&process.id) {
                 self.add(cluster, &process)?;
                 self.servers.insert(process.id);
             }

@@ -22,6 +22,7 @@ mod diverged;
 mod erasure;
 mod erasure_faults;
 mod flat;
+mod follower_reads;
 mod full;
 mod greedy_user;
 mod growth;
@@ -186,6 +187,8 @@ pub const SCENARIOS: &[Scenario] = &[
     large_packets::LARGE_PACKETS_VANISH,
     large_packets::NODES_FOLLOW_THE_LEADER,
     partitions::LEADER_CUT_OFF,
+    partitions::LEADER_CUT_OFF_WITH_LEASE,
+    follower_reads::FOLLOWER_READS,
     partitions::ONE_WAY_PARTITION,
     slow_follower::SLOW_FOLLOWER,
     nodes::ORPHANS_COLLECTED,

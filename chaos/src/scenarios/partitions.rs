@@ -17,7 +17,13 @@ pub const LEADER_CUT_OFF: Scenario = Scenario {
     name: "leader-cut-off",
     about: "The leader is cut off together with its clients. They get no stale answer, and the majority \
             goes on writing. No server takes an API key that was revoked before or meanwhile.",
-    run: leader_cut_off,
+    run: |context| leader_cut_off(context, &ClusterOptions::default()),
+};
+
+pub const LEADER_CUT_OFF_WITH_LEASE: Scenario = Scenario {
+    name: "leader-cut-off-with-lease",
+    about: "The same as leader-cut-off while reads rely on a leader lease.",
+    run: |context| leader_cut_off(context, &ClusterOptions::default().set("DFS_READ_LEASE", true)),
 };
 
 pub const ONE_WAY_PARTITION: Scenario = Scenario {
@@ -85,8 +91,8 @@ fn work_goes_on(
     Ok(())
 }
 
-fn leader_cut_off(context: &Context) -> Result<()> {
-    let (cluster, net) = Net::start(&ClusterOptions::default(), context.seed)?;
+fn leader_cut_off(context: &Context, options: &ClusterOptions) -> Result<()> {
+    let (cluster, net) = Net::start(options, context.seed)?;
     let ledger = Ledger::new(&cluster, context.seed)?;
     ledger.put_some("before")?;
     let leader = cluster.leader()?;

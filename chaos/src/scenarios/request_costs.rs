@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
+use crate::curl::signed_s3;
 use crate::faults::shim::{Action, Op, Rule, Shim, shimmed};
 use crate::scrape::Scrape;
 
@@ -106,8 +107,8 @@ impl Meter<'_> {
         };
         // Clients keep their connections. The first request, which costs one call, makes this one known to the gateway.
         let mut curl = Command::new("curl");
-        curl.args(self.signed("/costs")).args(["-I", "--next"]);
-        curl.args(self.signed(&format!("/costs/{size}"))).args(options);
+        curl.args(signed_s3(&self.s3, "/costs")).args(["-I", "--next"]);
+        curl.args(signed_s3(&self.s3, &format!("/costs/{size}"))).args(options);
 
         let leader = self.cluster.process(&self.cluster.leader()?)?;
         let nodes = self.cluster.role("chunk-server")?;
@@ -127,31 +128,6 @@ impl Meter<'_> {
             leader_fsyncs: fsyncs_in(&leader.data_dir.join("log")),
             chunk_server_fsyncs: nodes.iter().map(|node| fsyncs_in(&node.data_dir)).sum(),
         })
-    }
-
-    /// The arguments of curl for one signed request.
-    fn signed(&self, path: &str) -> Vec<String> {
-        let user = format!("{}:{}", self.s3["AWS_ACCESS_KEY_ID"], self.s3["AWS_SECRET_ACCESS_KEY"]);
-        let url = format!("{}{path}", self.s3["AWS_ENDPOINT_URL"]);
-        let connection = [
-            "-sSf",
-            "--http1.1",
-            "--noproxy",
-            "*",
-            "--max-time",
-            "60",
-            "--cacert",
-            &self.s3["AWS_CA_BUNDLE"],
-        ];
-        let signature = [
-            "--aws-sigv4",
-            "aws:amz:us-east-1:s3",
-            "-u",
-            &user,
-            "-H",
-            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
-        ];
-        connection.iter().chain(&signature).map(|word| (*word).to_owned()).chain([url]).collect()
     }
 
     /// How many calls of clients and gateways all members have answered.

@@ -101,3 +101,20 @@ async fn each_read_of_a_batch_learns_whether_its_signature_is_good() {
     let refusals = callers.each_ref().map(|caller| caller.admitted().unwrap().refusal());
     assert_eq!(refusals, [AdmitRefusal::Unspecified, AdmitRefusal::Unsigned, AdmitRefusal::Unspecified]);
 }
+
+#[tokio::test]
+async fn a_follower_gets_batches_only_if_wanted_and_until_it_fails() {
+    let (mut cluster, _) = with_gateway().await;
+    let (address, follower) = cluster.add_failing_follower().await;
+    let config = Config::new(CLUSTER, vec![cluster.metadata[1].clone(), address], Vec::new(), String::new());
+    let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
+    let gateway = gateway.acting_for("dfs_test_key").unwrap();
+    for (to_leader, to_follower) in [(4, 0), (3, 1), (4, 0)] {
+        for _ in 0..4 {
+            read_at_once(&gateway, 20).await;
+        }
+        let at_follower = std::mem::take(&mut follower.lock().metadata.read_batches);
+        assert_eq!((batches(&cluster).len(), at_follower.len()), (to_leader, to_follower));
+        gateway.use_follower_reads();
+    }
+}

@@ -173,6 +173,11 @@ impl Consensus {
         }
     }
 
+    /// Whether a follower may serve reads from its state: it is not damaged, and no other member disputes its hash.
+    pub fn state_is_sound(&self) -> bool {
+        !self.is_damaged() && self.inner.local.hash_status.ensure_undisputed().is_ok()
+    }
+
     /// The leader this server knows of.
     pub fn leader(&self) -> Option<Member> {
         let metrics = self.metrics();

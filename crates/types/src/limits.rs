@@ -378,6 +378,10 @@ pub const MAX_SIGNED_ALONG_BYTES: usize = 4 * KIB as usize;
 pub const MAX_BATCHED_READS: usize = 64;
 /// The longest that a read waits for the call before it, so that it can be part of a batch.
 pub const READ_BATCH_WAIT_MS: u64 = 5;
+/// The time in which a follower must catch up for a batch of reads.
+pub const FOLLOWER_READ_MS: u64 = 1_000;
+/// A gateway sends no batch for so long to a follower that has failed one.
+pub const FOLLOWER_BACKOFF_MS: u64 = 30_000;
 /// The responses of one such batch. A full batch of inline files fits.
 pub const MAX_BATCH_RESPONSE_BYTES: usize = 2 * MIB as usize;
 /// All that a form of a web page has beside the file. It is read before the signature can be checked.

@@ -168,8 +168,8 @@ impl Audit {
     }
 
     /// Counts something for the alarms. If very much is waiting, one more or less does not matter.
-    pub fn happened(&self, rule: Rule, subject: Subject) {
-        drop(self.items.try_send(Item::Happened(rule, subject)));
+    pub fn happened(&self, rule: Rule, subject: Subject, times: u64) {
+        drop(self.items.try_send(Item::Happened(rule, subject, times)));
     }
 
     pub fn refused(&self, refusal: Refusal) {

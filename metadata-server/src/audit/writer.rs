@@ -27,8 +27,8 @@ const MOST_BLOCK_BYTES: usize = 1 << 20;
 pub(super) enum Item {
     /// The sender gets to know whether it was written.
     Record(Box<v1::AuditRecord>, Option<oneshot::Sender<bool>>),
-    /// Something that is recorded elsewhere, or not at all, and is counted for the alarms.
-    Happened(Rule, Subject),
+    /// Something that is recorded elsewhere, or not at all, and is counted so many times for the alarms.
+    Happened(Rule, Subject, u64),
     /// So many times.
     Refused(Refusal, u64),
     LinkUsed(LinkUse),
@@ -104,7 +104,7 @@ impl Writer {
                 let reader = PrincipalId::from_slice(&record.principal_id).ok().filter(|_| reads);
                 reader.and_then(|reader| self.alarms.count(Rule::Reads, Subject::User(reader), 1, now))
             }
-            Item::Happened(rule, subject) => self.alarms.count(rule, subject, 1, now),
+            Item::Happened(rule, subject, times) => self.alarms.count(rule, subject, times, now),
             Item::Refused(refusal, times) => {
                 let subjects = refusal.guess().map_or([None, None, None], |(address, name)| {
                     [

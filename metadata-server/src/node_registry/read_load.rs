@@ -1,7 +1,7 @@
 //! Which copy of a chunk a reader is sent to first. All healthy copies are equally good, so their order
 //! decides how the work of reading is spread over the nodes.
 //!
-//! Only the leader answers reads. So it knows how many bytes readers were lately sent to fetch from each
+//! A member that answers reads knows how many bytes it has lately sent readers to fetch from each
 //! node, and it sends the next reader to the node with the least to do. This spreads the chunks of one large
 //! file, and also many readers of one small one. The load is memory of one leadership: a new leader begins
 //! with none, and the balance is back after the first reads.

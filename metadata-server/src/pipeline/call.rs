@@ -13,6 +13,7 @@ use metadata_core::authz::{TicketScope, Viewer};
 use metadata_core::kv::KvRead;
 use tokio::time::Instant;
 
+use super::ReadBarrier;
 use crate::audit::origin;
 use crate::audit::refusals::address_bytes;
 
@@ -45,6 +46,8 @@ pub struct Call {
     pub facts: RequestFacts,
     /// The credential is a share link, so the caller is a stranger.
     pub by_link: bool,
+    /// The call is a read of a batch, for which the state of this member is known to be recent enough.
+    pub barrier: Option<ReadBarrier>,
 }
 
 impl Call {
@@ -64,6 +67,7 @@ impl Call {
                 ..Default::default()
             },
             by_link: false,
+            barrier: None,
         }
     }
 

@@ -69,7 +69,11 @@ impl Operations {
             ..Call::new(who, Some(limit)).with_time(Some(limit))
         };
         match method {
-            Method::Authenticate | Method::FindPassword | Method::FindS3Key | Method::AskPublished => {
+            Method::Authenticate
+            | Method::FindPassword
+            | Method::FindS3Key
+            | Method::AskPublished
+            | Method::ReadIndex => {
                 let (id, payload) = (&request.principal_id, &request.payload);
                 let answer = auth::answer(self, method, id, payload, Instant::now() + limit).await;
                 answer.map_err(|error| self.hand_over(error))
@@ -105,7 +109,7 @@ impl Operations {
     }
 }
 
-fn decode<M: Message + Default>(payload: Bytes) -> Result<M, DfsError> {
+pub(super) fn decode<M: Message + Default>(payload: Bytes) -> Result<M, DfsError> {
     M::decode(payload).map_err(|_| undecodable())
 }
 

@@ -50,6 +50,8 @@ macro_rules! method_enum {
             FindS3Key,
             /// A gateway asks a member about published files, and the leader answers.
             AskPublished,
+            /// A follower has a batch of reads, and asks the leader how far it must have applied the log.
+            ReadIndex,
             /// Members alone, for somebody who has shown a password.
             BeginSession,
             /// Members alone, for somebody who has shown a refresh token.
@@ -65,6 +67,7 @@ macro_rules! method_enum {
                 Method::FindPassword,
                 Method::FindS3Key,
                 Method::AskPublished,
+                Method::ReadIndex,
                 Method::BeginSession,
                 Method::RenewSession,
             ];
@@ -79,6 +82,7 @@ macro_rules! method_enum {
                     Method::FindPassword => "FindPassword",
                     Method::FindS3Key => "FindS3Key",
                     Method::AskPublished => "AskPublished",
+                    Method::ReadIndex => "ReadIndex",
                     Method::BeginSession => "BeginSession",
                     Method::RenewSession => "RenewSession",
                 }
@@ -95,7 +99,8 @@ macro_rules! method_enum {
                     | Method::Authenticate
                     | Method::FindPassword
                     | Method::FindS3Key
-                    | Method::AskPublished => None,
+                    | Method::AskPublished
+                    | Method::ReadIndex => None,
                 }
             }
         }

@@ -4,7 +4,7 @@
 //! - [`methods`]: the table of operations and the right each needs. `operation`: their requests.
 //! - [`grpc_guard`]: who may call gRPC. [`auth`]: from a credential to a principal. [`call`]: who calls, until when.
 //! - [`route`]: runs a call here if this server leads, and otherwise at the leader. `forwarded`: what comes there.
-//! - `read_batch`: several reads of a gateway in one call.
+//! - `read_batch`: several reads of a gateway in one call. `read_barrier`: what makes them linearizable on any member.
 //! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
 //!   `retries`: tells a retry from another request under the same id.
 //! - [`recorded`]: records each operation for the audit log.
@@ -23,6 +23,7 @@ pub mod session;
 
 mod forwarded;
 mod operation;
+mod read_barrier;
 mod read_batch;
 mod retries;
 mod second_cluster;
@@ -51,6 +52,7 @@ use crate::workers::LocalWorkers;
 pub use call::{Call, Who};
 pub use methods::Method;
 pub use operation::Operation;
+pub use read_barrier::ReadBarrier;
 use user_places::UserPlaces;
 
 /// Everything an operation needs. Cheap to clone; one per server.
@@ -92,6 +94,7 @@ pub struct PipelineParts {
     pub(crate) key_questions: Semaphore,
     permits: UserPlaces,
     anonymous_changes: strangers::ChangesOfStrangers,
+    unreported_reads: read_barrier::UnreportedReads,
 }
 
 impl PipelineParts {
@@ -102,6 +105,7 @@ impl PipelineParts {
             key_questions: Semaphore::new(MAX_KEY_QUESTIONS),
             permits: UserPlaces::default(),
             anonymous_changes: Default::default(),
+            unreported_reads: Default::default(),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `Gateway.ReadBatch`: calls of Stat and OpenRead that a gateway sends together, each for another caller.
 //!
 //! A batch is only a means of transport. Each read has its own credential, request id, permit, audit record and error. They run
-//! side by side in one task, so they usually share one ReadIndex round and one write of the audit log. A read that would hold up
-//! the others is handed back, and the gateway sends it alone.
+//! side by side in one task, so they share one barrier (`read_barrier.rs`) and usually one write of the audit log. A read that would
+//! hold up the others is handed back, and the gateway sends it alone.
 
 use std::time::Duration;
 
@@ -13,19 +13,20 @@ use dfs_types::{DfsError, ErrorCode};
 use futures::future::join_all;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue};
+use metadata_core::authz::EVERYONE;
 use server_kit::request_id::{self, RequestIdText};
 
-use super::Operations;
 use super::grpc_guard::identify;
 use super::methods::Method;
 use super::operation::AnyOperation;
+use super::{Operations, ReadBarrier};
 use crate::audit::origin;
 
 impl Operations {
     /// Only for callers with the certificate of a gateway.
     ///
     /// # Errors
-    /// `limit_exceeded` for too many reads. `unavailable` if this server does not lead: it would pass each read on by itself.
+    /// `limit_exceeded` for too many reads. Those of the barrier.
     pub(crate) async fn read_batch(
         &self,
         batch: v1::ReadBatchRequest,
@@ -35,19 +36,22 @@ impl Operations {
             let message = format!("a batch has at most {MAX_BATCHED_READS} reads");
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
-        if !self.leads() {
-            return Err(DfsError::new(ErrorCode::Unavailable, "only the leader takes a batch of reads"));
-        }
+        let barrier = self.read_barrier(limit).await?;
         let reads = batch.reads.into_iter().map(|read| {
             let id = RequestIdText::parse(&read.request_id).unwrap_or_else(RequestIdText::generate);
-            request_id::scope(id, self.batched_read(read, limit))
+            request_id::scope(id, self.batched_read(read, barrier, limit))
         });
         let mut outcomes = join_all(reads).await;
         hand_back_beyond(MAX_BATCH_RESPONSE_BYTES, &mut outcomes);
         Ok(v1::ReadBatchResponse { outcomes })
     }
 
-    async fn batched_read(&self, read: v1::BatchedRead, limit: Option<Duration>) -> v1::BatchedOutcome {
+    async fn batched_read(
+        &self,
+        read: v1::BatchedRead,
+        barrier: ReadBarrier,
+        limit: Option<Duration>,
+    ) -> v1::BatchedOutcome {
         let mut outcome = v1::BatchedOutcome::default();
         let running = async {
             let Some(request) = short_read(&read) else { return Ok(None) };
@@ -57,7 +61,18 @@ impl Operations {
             outcome.admitted = admitted;
             let mut call = call?;
             call.facts.plain_http = read.plain_http;
-            self.read_at_once(&call, &*request).await.transpose()
+            call.barrier = Some(barrier);
+            let response = self.read_at_once(&call, &*request).await.transpose()?;
+            // Downloads with a share link are counted by `use_link`.
+            let is_download = request.method() == Method::OpenRead && response.is_some();
+            if is_download
+                && barrier == ReadBarrier::Follower
+                && !call.by_link
+                && call.principal() != EVERYONE
+            {
+                self.parts.pipeline.unreported_reads.count(call.principal());
+            }
+            Ok(response)
         };
         match origin::of_batched(&self.parts.audit, running).await {
             Ok(Some(response)) => outcome.response = response,

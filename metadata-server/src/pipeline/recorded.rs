@@ -320,7 +320,7 @@ impl Session {
             Touch::Write(_) | Touch::Nothing => return,
         };
         if let Ok(user) = self.principal_id() {
-            self.parts().audit.happened(rule, Subject::User(user));
+            self.parts().audit.happened(rule, Subject::User(user), 1);
         }
     }
 }

@@ -24,7 +24,7 @@ use super::methods::Method;
 use super::operation::{AnyOperation, Operation, decode_answer};
 use super::recorded::Noted;
 use super::session::Session;
-use super::{Operations, auth};
+use super::{Operations, ReadBarrier, auth};
 use crate::audit::origin;
 use crate::audit::refusals::address_bytes;
 use crate::raft::Member;
@@ -103,7 +103,12 @@ impl Operations {
         let _place = self.free_place_for(call, request.bytes())?;
         let noted = Noted::new(call, request);
         let answer = self.run(call, request, &noted).await;
-        if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Unavailable) {
+        // A follower may lack a master key or a readable block that the leader has.
+        let is_for_leader = |code: ErrorCode| match call.barrier {
+            Some(ReadBarrier::Follower) => !code.is_not_found() && code != ErrorCode::PermissionDenied,
+            Some(ReadBarrier::Leader) | None => code == ErrorCode::Unavailable,
+        };
+        if answer.as_ref().is_err_and(|error| is_for_leader(error.code)) {
             return None;
         }
         Some(finished(method, started, self.recorded(call, method, &noted, answer).await))

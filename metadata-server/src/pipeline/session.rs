@@ -1,5 +1,5 @@
-//! An admitted call on the leader: the caller's row, views of the state, proposals, and lookups that all operations
-//! share. If the caller may not see something, the answer is the same as if it did not exist.
+//! An admitted call, which runs on the leader unless it is a read of a batch: the caller's row, views of the state, proposals,
+//! and lookups that all operations share. If the caller may not see something, the answer is the same as if it did not exist.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::call::{Call, Who};
 use super::methods::Method;
 use super::recorded::Noted;
-use super::{Operations, Parts};
+use super::{Operations, Parts, ReadBarrier};
 use crate::handlers::buckets::access as bucket_access;
 use crate::handlers::files::tags::ComparedTags;
 use crate::raft::StateView;
@@ -32,6 +32,7 @@ pub struct Session {
     pub(crate) operations: Operations,
     who: Admitted,
     pub(crate) deadline: Instant,
+    barrier: Option<ReadBarrier>,
     /// For the audit log.
     pub(crate) noted: Arc<Noted>,
     compared: Arc<ComparedTags>,
@@ -66,6 +67,10 @@ impl Session {
                 if let Some(address) =
                     call.from.filter(|_| viewer.credential_kind() == v1::CredentialKind::ApiKey)
                 {
+                    if call.barrier == Some(ReadBarrier::Follower) {
+                        let why = "only the leader knows from which networks an API key is used";
+                        return Err(DfsError::new(ErrorCode::Unavailable, why));
+                    }
                     operations.watch_key(&view, *credential, address)?;
                 }
                 Admitted::Principal(Box::new(viewer))
@@ -84,6 +89,7 @@ impl Session {
             operations: operations.clone(),
             who,
             deadline: call.deadline,
+            barrier: call.barrier,
             noted,
             compared,
             fingerprint,
@@ -127,7 +133,15 @@ impl Session {
 
     /// A linearizable view.
     pub(crate) async fn view(&self) -> Result<StateView, DfsError> {
-        self.parts().consensus.read(self.deadline).await
+        match self.barrier {
+            Some(_) => self.local(),
+            None => self.parts().consensus.read(self.deadline).await,
+        }
+    }
+
+    /// Such a member gets no heartbeats of chunk servers.
+    pub(crate) fn is_on_follower(&self) -> bool {
+        self.barrier == Some(ReadBarrier::Follower)
     }
 
     /// Proposes on the caller's behalf, at most once under the caller's request id.

@@ -15,7 +15,7 @@ use transport::{Dialer, Expect, Role};
 use crate::support::uploads::{bucket, by_path};
 use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation, registration};
 
-async fn read(client: &mut Client, member: &str, filter: v1::AuditFilter) -> Vec<v1::AuditEntry> {
+pub(crate) async fn read(client: &mut Client, member: &str, filter: v1::AuditFilter) -> Vec<v1::AuditEntry> {
     let request = v1::ReadAuditRequest { member: member.into(), filter: Some(filter), ..Default::default() };
     client.read_audit(request).await.unwrap().into_inner().entries
 }
@@ -127,7 +127,7 @@ async fn the_event_of_ann(admin: &Client, name: &str) -> v1::AuditEntry {
     entry
 }
 
-async fn put_empty(client: &mut Client, path: &str) {
+pub(crate) async fn put_empty(client: &mut Client, path: &str) {
     let put = v1::PutInlineRequest { mutation: mutation(), path: path.into(), ..Default::default() };
     client.put_inline(put).await.unwrap();
 }
@@ -149,9 +149,9 @@ async fn a_mass_overwrite_is_a_security_event() {
 }
 
 /// A clock that the test can put forward.
-struct Skipping {
-    machine: SystemClock,
-    skipped_ms: AtomicU64,
+pub(crate) struct Skipping {
+    pub machine: SystemClock,
+    pub skipped_ms: AtomicU64,
 }
 
 impl Clock for Skipping {

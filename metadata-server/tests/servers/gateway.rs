@@ -27,7 +27,7 @@ use transport::{Role, Tls};
 use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation};
 
 /// A request that was signed with this key now.
-fn signed(key: &v1::S3KeyInfo, method: &str, path: &str) -> v1::AdmitRequest {
+pub(crate) fn signed(key: &v1::S3KeyInfo, method: &str, path: &str) -> v1::AdmitRequest {
     with_query(key, method, path, "")
 }
 
@@ -52,7 +52,7 @@ fn unsigned(method: &str, target: &str) -> v1::AdmitRequest {
     v1::AdmitRequest { shown: Some(Shown::Unsigned(v1::Unsigned { request })), ..Default::default() }
 }
 
-async fn new_key(client: &mut Client) -> v1::S3KeyInfo {
+pub(crate) async fn new_key(client: &mut Client) -> v1::S3KeyInfo {
     let request = v1::CreateS3KeyRequest { mutation: mutation(), label: "test".into(), ..Default::default() };
     client.create_s3_key(request).await.unwrap().into_inner()
 }
@@ -67,7 +67,7 @@ async fn ask(
 
 impl TestServer {
     /// What a gateway gets for a request.
-    async fn admit(&self, request: v1::AdmitRequest) -> v1::AdmitResponse {
+    pub(crate) async fn admit(&self, request: v1::AdmitRequest) -> v1::AdmitResponse {
         // Right after the beginning of a cluster, its key for tickets is still being made.
         eventually("an answer", || async {
             ask(self, self.tls(Role::Gateway, "g1"), request.clone()).await.ok()
@@ -208,7 +208,7 @@ fn admitted(headers: &tonic::metadata::MetadataMap) -> v1::AdmitResponse {
     along::from_header(text).unwrap()
 }
 
-async fn read_batch(
+pub(crate) async fn read_batch(
     server: &TestServer,
     tls: Tls,
     reads: Vec<v1::BatchedRead>,

@@ -11,6 +11,7 @@ mod deferred;
 mod describe;
 mod disks;
 mod erasure;
+mod follower_reads;
 mod gateway;
 mod heartbeats;
 mod inconsistent;

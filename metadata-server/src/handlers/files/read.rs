@@ -185,7 +185,10 @@ impl Session {
         let window = query::window(&view, &row, request.offset, request.length, max)?;
         let secrets = open_pages(&key, &manifest, &window)?;
         let realm = RealmId::from_slice(&row.realm_id)?;
-        let table = NodeTable::load(&self.operations, &view)?;
+        let mut table = NodeTable::load(&self.operations, &view)?;
+        if self.is_on_follower() {
+            table.take_liveness_from_rows();
+        }
         let mut grant_for = GrantFor::caller(self.principal()?, found.file_id.0, realm, &view)?;
         if self.viewer()?.has_link() {
             grant_for.principal = LINK_USERS;

@@ -88,6 +88,13 @@ impl NodeTable {
         Ok(Self { nodes })
     }
 
+    /// For a follower, which knows only what the leader has committed about silent nodes.
+    pub fn take_liveness_from_rows(&mut self) {
+        for at in self.nodes.values_mut() {
+            at.alive = matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Draining);
+        }
+    }
+
     pub fn get(&self, node: &NodeId) -> Option<&NodeAt> {
         self.nodes.get(node)
     }

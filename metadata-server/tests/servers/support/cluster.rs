@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use dfs_types::SystemClock;
 use metadata_server::config::Settings;
+use metadata_server::server::Doors;
 use server_kit::test_folder::TestFolder;
 use tokio::net::TcpSocket;
 use transport::Authority;
@@ -35,6 +36,14 @@ impl TestCluster {
     }
 
     pub async fn start_with(count: usize, change: impl Fn(&mut Settings) + Copy) -> Self {
+        Self::start_with_doors(count, change, doors).await
+    }
+
+    pub async fn start_with_doors(
+        count: usize,
+        change: impl Fn(&mut Settings) + Copy,
+        doors: impl Fn() -> Doors,
+    ) -> Self {
         let authority = Arc::new(Authority::create(CLUSTER, &SystemClock::new()).unwrap());
         // Members must know each other's ports before they listen.
         let ports: Vec<_> = (0..count).map(|_| held_port()).collect();
