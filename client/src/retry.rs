@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dfs_proto::status::{ERROR_TRAILER, from_status};
+use dfs_proto::status::{ERROR_TRAILER, from_status, is_connection_overload};
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
@@ -90,6 +90,9 @@ pub(crate) fn judge(status: &Status) -> Verdict {
         | Code::DeadlineExceeded => {
             Verdict::Ambiguous(DfsError::new(ErrorCode::Unavailable, describe(status)))
         }
+        _ if is_connection_overload(status) => {
+            Verdict::Ambiguous(DfsError::new(ErrorCode::Unavailable, describe(status)))
+        }
         _ => Verdict::Final(error),
     }
 }
@@ -138,6 +141,16 @@ mod tests {
         assert_eq!(attempt_time(seconds(30)), seconds(15));
         assert_eq!(attempt_time(seconds(4)), seconds(3));
         assert_eq!(attempt_time(seconds(1)), seconds(1));
+    }
+
+    /// With 256 puts under way at a starved server, one failed for good with `limit_exceeded`, although it may have been done.
+    #[test]
+    fn a_connection_that_is_closed_for_too_many_resets_is_retried() {
+        let closed = Status::from_error(Box::new(h2::Error::from(h2::Reason::ENHANCE_YOUR_CALM)));
+        assert_eq!(closed.code(), Code::ResourceExhausted);
+        assert!(matches!(judge(&closed), Verdict::Ambiguous(_)));
+        assert!(from_status(&closed).is_retryable());
+        assert!(matches!(judge(&Status::resource_exhausted("too long")), Verdict::Final(_)));
     }
 
     #[test]

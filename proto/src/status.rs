@@ -51,6 +51,12 @@ pub fn to_status(error: &DfsError) -> Status {
     Status::with_metadata(grpc_code(error.code), error.message.clone(), trailers)
 }
 
+/// Whether the other end has closed the connection with ENHANCE_YOUR_CALM, as h2 does when a slow server finds many cancelled calls
+/// waiting. tonic reports that with the code of an exceeded limit, but it says nothing about this call.
+pub fn is_connection_overload(status: &Status) -> bool {
+    status.code() == Code::ResourceExhausted && std::error::Error::source(status).is_some()
+}
+
 /// The error that a status stands for. If it has our trailer, it is the same error. Else only its gRPC code and
 /// message are known.
 pub fn from_status(status: &Status) -> DfsError {
@@ -68,6 +74,7 @@ pub fn from_status(status: &Status) -> DfsError {
         Code::AlreadyExists => ErrorCode::AlreadyExists,
         Code::PermissionDenied => ErrorCode::PermissionDenied,
         Code::Unauthenticated => ErrorCode::Unauthenticated,
+        _ if is_connection_overload(status) => ErrorCode::Unavailable,
         Code::ResourceExhausted => ErrorCode::LimitExceeded,
         Code::FailedPrecondition => ErrorCode::FailedPrecondition,
         Code::DeadlineExceeded => ErrorCode::Timeout,
