@@ -54,5 +54,11 @@ fn growth(_: &Context) -> Result<()> {
     let again = cluster.json(["bench", "growth", "--reads", "50", "--folder", folder, "--count", &count])?;
     let found = again["sizes"][0]["files"].as_u64().map(|files| files.to_string());
     ensure!(found.as_ref() == Some(&count) && again["sizes"][1].is_null(), "{again}");
+    // It fills a gap that an interrupted run has left.
+    let gap = count.parse::<u64>()? - 7;
+    let path = format!("dfs://bench/{folder}/{:02x}/{gap:08}", gap % 256);
+    cluster.dfsctl(["rm", &path])?;
+    cluster.dfsctl(["bench", "growth", "--reads", "50", "--folder", folder, "--count", &count])?;
+    cluster.dfsctl(["stat", &path])?;
     Ok(())
 }

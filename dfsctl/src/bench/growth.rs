@@ -137,18 +137,24 @@ impl Files<'_> {
         format!("/{}/{}", self.bucket, self.key(n))
     }
 
-    /// How many there are. They were made in the order of their numbers, so the first that is missing says it.
-    async fn count(&self, client: &Client) -> Result<u32, CliError> {
+    /// The number of the first that is missing. They were made in the order of their numbers, batch by batch.
+    async fn count(&self, client: &Client, parallel: usize) -> Result<u32, CliError> {
+        let exists = async |n: u32| match client.stat(&self.path(n)).await {
+            Ok(info) => Ok((n, !info.deleted)),
+            Err(error) if error.code == ErrorCode::NotFound => Ok((n, false)),
+            Err(error) => Err(error),
+        };
         let (mut there, mut missing) = (0, MAX_FILES);
         while there < missing {
-            let n = there + (missing - there) / 2;
-            match client.stat(&self.path(n)).await {
-                Ok(_) => there = n + 1,
-                Err(error) if error.code == ErrorCode::NotFound => missing = n,
-                Err(error) => return Err(error.into()),
+            match exists(there + (missing - there) / 2).await? {
+                (n, true) => there = n + 1,
+                (n, false) => missing = n,
             }
         }
-        Ok(there)
+        // A run that was interrupted has left gaps in its last batch.
+        let last_batch = futures::stream::iter(there.saturating_sub(BATCH as u32)..there).map(&exists);
+        let found: Vec<(u32, bool)> = last_batch.buffered(parallel.max(1)).try_collect().await?;
+        Ok(found.into_iter().find(|(_, exists)| !exists).map_or(there, |(n, _)| n))
     }
 
     /// `count` of the first `files`, all over them.
@@ -169,7 +175,7 @@ pub(super) async fn run(args: &Growth, context: &Context) -> Result<(), CliError
     let mut sizes = Vec::new();
     let mut made = 0;
     if args.folder.is_some() {
-        made = files.count(&client).await?;
+        made = files.count(&client, args.parallel).await?;
         if made == 0 {
             let message =
                 format!("no run of this benchmark left files in /{}/{}", files.bucket, files.folder);
