@@ -28,8 +28,7 @@ trap 'exit 130' INT TERM
 bench() { # CLUSTER FILES [OPTION..]
   local options=(--count "$2" --size "$size" --reads "$reads" "${@:3}")
   if [ -s "$work/$1.folder" ]; then options+=(--folder "$(cat "$work/$1.folder")"); fi
-  DFSCTL_CONFIG=$work/$1/dfsctl.toml "$bin/dfsctl" bench growth --output json "${options[@]}" | tr -d '\n'
-  echo
+  DFSCTL_CONFIG=$work/$1/dfsctl.toml "$bin/dfsctl" bench growth --output json "${options[@]}" | paste -sd ' '
 }
 figures() { python3 -B "$here/scripts/growth_figures.py" "$@"; }
 
@@ -38,8 +37,12 @@ for count in "${counts[@]}"; do
   stage "$count files"
   "$bin/dfsctl" dev up --detach --metadata 1 --gateways 0 --data-dir "$work/$count" >/dev/null
   # The name of the folder is saved first, so that a fill that is interrupted can go on.
-  [ -s "$work/$count.folder" ] || bench "$count" 100 | figures folder >"$work/$count.folder"
-  files[$count]=$(bench "$count" "$count" --parallel 256 | figures files)
+  if [ ! -s "$work/$count.folder" ]; then
+    run=$(bench "$count" 100)
+    figures folder <<<"$run" >"$work/$count.folder"
+  fi
+  run=$(bench "$count" "$count" --parallel 256)
+  files[$count]=$(figures files <<<"$run")
   : >"$work/$count.turns"
 done
 

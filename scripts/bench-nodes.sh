@@ -16,9 +16,6 @@ finish() {
 trap finish EXIT
 trap 'exit 130' INT TERM
 
-# All values of a field of the JSON on standard input.
-field() { grep -o "\"$1\": *[0-9.]*" | sed 's/.*: *//'; }
-
 for nodes in "${clusters[@]}"; do
   "$bin/dfsctl" dev up --detach --gateways 0 --chunk-servers "$nodes" --data-dir "$work/$nodes" >/dev/null
 done
@@ -35,8 +32,8 @@ printf '| chunk servers | puts/s, p99 | gets/s, p99 | memory of the largest serv
 for nodes in "${clusters[@]}"; do
   printf '| %d |' "$nodes"
   for test in write read; do
-    LC_ALL=C printf ' %.0f, %.1f ms |' "$(field ops_per_s <"$work/$nodes.$test" | median)" "$(field p99_ms <"$work/$nodes.$test" | median)"
+    LC_ALL=C printf ' %.0f, %.1f ms |' "$(json_field ops_per_s <"$work/$nodes.$test" | median)" "$(json_field p99_ms <"$work/$nodes.$test" | median)"
   done
-  field pid <"$work/$nodes/cluster.json" | while read -r pid; do awk '/^VmRSS/ { print $2 }' "/proc/$pid/status"; done |
+  json_field pid <"$work/$nodes/cluster.json" | while read -r pid; do awk '/^VmRSS/ { print $2 }' "/proc/$pid/status"; done |
     sort -n | awk 'END { printf " %d MiB |\n", $1 / 1024 }'
 done

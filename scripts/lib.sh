@@ -124,3 +124,6 @@ json_number() { grep -o "\"$1\": *[0-9][0-9.]*" | sed -n '1s/.*: *//p'; }
 
 # Of the numbers on standard input, one a line.
 median() { sort -n | awk '{ all[NR] = $1 } END { print all[int(NR / 2) + 1] }'; }
+
+# All numbers with this name in the JSON on standard input, one a line.
+json_field() { grep -o "\"$1\": *[0-9][0-9.]*" | sed 's/.*: *//'; }
