@@ -1,5 +1,6 @@
 //! Requests that no client library would send, and clients that are slow on purpose.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use crate::support::TestServer;
@@ -11,7 +12,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// Sends it and gives what comes back until the server closes; `None` if it does not.
 async fn say(server: &TestServer, text: &str) -> Option<String> {
     let mut stream = server.raw().await;
-    stream.write_all(text.as_bytes()).await.unwrap();
+    // A server that refuses a long text closes the connection while the rest is being sent.
+    if let Err(error) = stream.write_all(text.as_bytes()).await {
+        assert!(matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset), "{error}");
+    }
     let mut answer = Vec::new();
     // The server may close the connection without a TLS message.
     let _ = timeout(PATIENCE, stream.read_to_end(&mut answer)).await.ok()?;
