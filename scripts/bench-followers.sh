@@ -19,7 +19,7 @@ trap 'exit 130' INT TERM
 # Reads `cluster members ls`, and prints the process id of the leader.
 leader_pid='
 import json, sys
-leader = next(member["name"] for member in json.load(sys.stdin)["members"] if member["leader"])
+leader = next(member["name"] for member in json.load(sys.stdin)["members"] if member["role"] == "leader")
 print(next(process["pid"] for process in json.load(open(sys.argv[1]))["processes"] if process["id"] == leader))'
 
 targets=() names=()
