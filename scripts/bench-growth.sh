@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # scripts/bench-growth.sh [FOLDER]: rates, p99 and memory of a metadata server with 10^4, 10^6 and 10^7 files of 8 bytes (COUNTS).
 #
-# Each size has a cluster of its own with one member, and real puts fill it. For 10^7 that takes about half an hour and 15 GiB,
+# Each size has a cluster of its own with one member, and real puts fill it. For 10^7 that takes about an hour and 6 GiB,
 # and many machines change their speed by a third in that time. So the clusters take turns (ROUNDS), and the medians are
 # compared. With FOLDER the clusters stay there, and the next run goes on with their files.
 set -euo pipefail

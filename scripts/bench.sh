@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures this machine: runs `dfsctl bench` on a new cluster in a temporary folder. For comparison dfsctl also measures the
 # disk and loopback TCP alone. It adds up the CPU time of all processes. SIZE and COUNT change the amounts.
-# Then it measures larger clusters, which takes about half an hour. SCALE=0 leaves that out.
+# Then it measures larger clusters, which takes about an hour. SCALE=0 leaves that out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
