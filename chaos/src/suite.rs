@@ -16,8 +16,10 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::turns::Turns;
 
-/// A scenario that takes longer than this hangs. The longest start containers, for five minutes on two busy processors.
+/// A scenario that takes longer than this hangs.
 const TIME_LIMIT: Duration = Duration::from_secs(900);
+/// The same for [`LONGEST`]. They start together and share the processors, so each can take a quarter of an hour.
+const LONG_TIME_LIMIT: Duration = Duration::from_secs(1800);
 /// The same at full size, where scenarios do up to ten times as much.
 const FULL_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// The time a scenario has to end what it started: its servers, a container engine.
@@ -75,7 +77,11 @@ fn start(name: &str, seed: u64, printed: &File) -> Result<Child> {
 
 /// Waits for the end of a scenario, and ends it after the time limit.
 fn wait(name: &str, mut child: Child) -> Result<()> {
-    let limit = if is_full_size() { FULL_TIME_LIMIT } else { TIME_LIMIT };
+    let limit = match (is_full_size(), LONGEST.contains(&name)) {
+        (true, _) => FULL_TIME_LIMIT,
+        (false, true) => LONG_TIME_LIMIT,
+        (false, false) => TIME_LIMIT,
+    };
     let Some(status) = ended(&mut child, limit)? else {
         // It first ends what it has started.
         kill_process(Pid::from_child(&child), Signal::TERM)?;

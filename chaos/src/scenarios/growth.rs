@@ -34,9 +34,11 @@ fn growth(_: &Context) -> Result<()> {
     let options = ClusterOptions::default().patient_members();
     // The blocks that the scrub reads depend on the time, and would count as those of the operations.
     let cluster = Cluster::start(&options.set("DFS_STATE_SCRUB_INTERVAL_MS", 3_600_000))?;
-    // With fewer files no table is large enough to show that fault. At 300 puts a second they take six minutes.
+    // With fewer files no table is large enough to show that fault. Many puts at once share their log entries and fsyncs,
+    // so the time depends less on the scenarios that run beside this one.
     let count = rounds("CHAOS_GROWTH_FILES", 100_000).to_string();
-    let figures = cluster.json(["bench", "growth", "--reads", "1000", "--count", &count])?;
+    let figures =
+        cluster.json(["bench", "growth", "--reads", "1000", "--parallel", "128", "--count", &count])?;
     for at in figures["sizes"].as_array().context("no sizes")? {
         println!("  {at}");
         let number = |value: &Value| value.as_f64().with_context(|| format!("no number in {at}"));
