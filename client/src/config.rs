@@ -13,6 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use dfs_types::input::{parse_size, plain_text};
 use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_TIMEOUT_SECONDS};
 use dfs_types::{ClusterId, DfsError, ErrorCode};
 use serde::Deserialize;
@@ -74,7 +75,8 @@ struct ConfigFile {
     ca: PathBuf,
     api_key_file: Option<PathBuf>,
     session_file: Option<PathBuf>,
-    memory_bytes: Option<u64>,
+    /// A number, or a size with its unit.
+    memory_bytes: Option<toml::Value>,
     parallel_chunks: Option<usize>,
     #[serde(default)]
     domain: String,
@@ -121,8 +123,9 @@ impl Config {
         let path = path.as_ref();
         let text = read(path, "the configuration")?;
         let text = String::from_utf8_lossy(&text);
-        let file: ConfigFile = toml::from_str(&text)
-            .map_err(|error| invalid(format!("{} is not a dfsctl.toml: {error}", path.display())))?;
+        let file: ConfigFile = toml::from_str(&text).map_err(|error| {
+            invalid(format!("{} is not a dfsctl.toml: {}", path.display(), toml_problem(&text, &error)))
+        })?;
         let base = path.parent().unwrap_or(Path::new(""));
         let ca_pem = read(&base.join(&file.ca), "the cluster's authority (ca)")?;
         let key = match &file.api_key_file {
@@ -135,8 +138,10 @@ impl Config {
             return Err(invalid(format!("{}: metadata lists no address", path.display())));
         }
         let mut config = Self::new(file.cluster_id.parse()?, file.metadata, ca_pem, key.trim().to_owned());
-        if let Some(bytes) = file.memory_bytes {
-            config.memory_bytes = bytes;
+        if let Some(size) = file.memory_bytes {
+            let size = size.as_str().map_or_else(|| size.to_string(), str::to_owned);
+            config.memory_bytes = parse_size(&size)
+                .map_err(|why| invalid(format!("{}: memory_bytes: {why}", path.display())))?;
         }
         if let Some(chunks) = file.parallel_chunks {
             config.parallel_chunks = chunks;
@@ -217,7 +222,19 @@ fn env_path(name: &str) -> Option<PathBuf> {
 }
 
 fn read(path: &Path, what: &str) -> Result<Vec<u8>> {
-    std::fs::read(path).map_err(|error| invalid(format!("cannot read {what} at {}: {error}", path.display())))
+    let bytes = std::fs::read(path).map(Zeroizing::new);
+    let bytes =
+        bytes.map_err(|error| invalid(format!("cannot read {what} at {}: {error}", path.display())))?;
+    Ok(plain_text(&bytes).into_owned())
+}
+
+/// What is wrong with a TOML file, in one line.
+pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> String {
+    let problem = error.message().replace('\n', ", ");
+    match error.span().and_then(|span| text.get(..span.start)) {
+        Some(before) => format!("line {}: {problem}", before.matches('\n').count() + 1),
+        None => problem,
+    }
 }
 
 fn invalid(message: String) -> DfsError {

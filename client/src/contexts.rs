@@ -44,7 +44,9 @@ impl Contexts {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Self::default()),
             Err(error) => return Err(invalid(format!("cannot read {}: {error}", file.display()))),
         };
-        toml::from_str(&text).map_err(|error| invalid(format!("{}: {error}", file.display())))
+        toml::from_str(&text).map_err(|error| {
+            invalid(format!("{}: {}", file.display(), crate::config::toml_problem(&text, &error)))
+        })
     }
 
     /// Replaces the file, mode 0600, with its folder.

@@ -53,7 +53,7 @@ pub(crate) struct Wanted {
     #[arg(long)]
     user: Option<String>,
     /// How long it is good: 12h, 30d [default: until it is revoked]
-    #[arg(long, value_name = "TIME", value_parser = format::parse_keep)]
+    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms)]
     expires: Option<u64>,
     /// Only for this bucket; may be given several times
     #[arg(long, value_name = "BUCKET")]

@@ -114,7 +114,7 @@ struct Settings {
     #[arg(long, value_name = "N", requires = "redundancy")]
     min_ack: Option<u32>,
     /// How long older versions and deleted files are kept: 24h, 7d, 0
-    #[arg(long, value_name = "TIME", value_parser = format::parse_keep)]
+    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms)]
     keep: Option<u64>,
     /// `on` keeps every version of a file until somebody deletes it by its number. `suspended` keeps the versions that are
     /// there, and adds none. A bucket with files cannot go back to `off`

@@ -37,7 +37,7 @@ pub(crate) struct CorsArgs {
     #[arg(long, value_name = "NAME", requires = "set")]
     expose: Vec<String>,
     /// How long a browser need not ask again: 10m
-    #[arg(long, value_name = "TIME", value_parser = format::parse_keep, requires = "set")]
+    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms, requires = "set")]
     max_age: Option<u64>,
 }
 

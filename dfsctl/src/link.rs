@@ -62,7 +62,7 @@ enum ShareCommand {
 fn parse_end(text: &str) -> Result<u64, String> {
     match text {
         "never" => Ok(0),
-        text => match format::parse_keep(text)? {
+        text => match format::parse_duration_ms(text)? {
             0 => Err("the link would end at once; `never` makes one that does not end".to_owned()),
             time => Ok(time),
         },

@@ -25,6 +25,7 @@ mod known_servers;
 mod lifecycle;
 mod link;
 mod login;
+mod moment;
 mod node;
 mod output;
 mod password;
@@ -47,6 +48,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use dfs_types::limits::MAX_TIMEOUT_SECONDS;
+use dfs_types::{Clock as _, SystemClock};
 use tracing::Instrument;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -166,8 +168,9 @@ fn command() -> clap::Command {
 
 fn main() -> ExitCode {
     dfs_client::keep_freed_memory(32, None);
-    let parsed = command()
-        .try_get_matches()
+    let mut command = command();
+    let parsed = command
+        .try_get_matches_from_mut(std::env::args_os())
         .and_then(|matches| Cli::from_arg_matches(&matches).map(|cli| (cli, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
@@ -187,6 +190,9 @@ fn main() -> ExitCode {
     table::use_colour(cli.color.wanted());
     let timeout = cli.timeout.map(std::time::Duration::from_secs);
     let context = Context::new(cli.config, cli.context, timeout, Output::new(cli.output, cli.quiet));
+    for warning in moment::unitless_durations(&command, &matches, SystemClock::new().unix_millis()) {
+        context.output.warning(warning);
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {

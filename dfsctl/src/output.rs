@@ -78,6 +78,20 @@ impl Output {
         }
     }
 
+    /// Says on stderr that the command may not do what was meant: a line of text, or a JSON object.
+    pub fn warning(&self, text: impl AsRef<str>) {
+        let text = text.as_ref();
+        if self.quiet {
+            return;
+        }
+        let line = match self.format {
+            Format::Json => serde_json::json!({ "warning": text }).to_string(),
+            Format::Text => format!("warning: {}", printable(text)),
+        };
+        // If the terminal was closed, nobody can read it.
+        let _ = writeln!(std::io::stderr(), "{line}");
+    }
+
     /// Prints an error to stderr: `dfsctl: ...`, or a JSON object.
     pub fn error(&self, error: &CliError) {
         let text = if self.is_json() {

@@ -39,6 +39,7 @@
 pub mod basics;
 mod nearest;
 pub mod report;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -46,6 +47,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
+use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode};
 use figment::Figment;
 use figment::providers::Serialized;
@@ -156,7 +158,7 @@ where
     F: CommandFactory + FromArgMatches + Serialize,
     S: Default + Serialize + DeserializeOwned,
 {
-    let flags = F::command();
+    let flags = units::in_flags(F::command());
     let command = with_actions(flags.clone());
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     let on_line = command.clone().ignore_errors(true).try_get_matches_from(&arguments)?;
@@ -183,6 +185,8 @@ where
     if let Some(path) = &file {
         in_file = read_file(path)?;
         check_keys(path, &in_file, &known)?;
+        units::in_file(&flags, &mut in_file)
+            .map_err(|reason| ConfigError::File { file: path.clone(), reason })?;
         figment = figment.merge(Serialized::defaults(&in_file));
     }
     let settings: S = figment.merge(Serialized::defaults(&given)).extract().map_err(|error| {
@@ -299,7 +303,8 @@ fn read_file(path: &Path) -> Result<toml::Table, ConfigError> {
     if length > MAX_FILE_BYTES {
         return Err(wrong(format!("{length} bytes are too many for a settings file")));
     }
-    let text = std::fs::read_to_string(path).map_err(|e| wrong(e.to_string()))?;
+    let bytes = std::fs::read(path).map_err(|e| wrong(e.to_string()))?;
+    let text = String::from_utf8(plain_text(&bytes).into_owned()).map_err(|e| wrong(e.to_string()))?;
     text.parse().map_err(|e: toml::de::Error| wrong(e.to_string()))
 }
 

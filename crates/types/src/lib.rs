@@ -1,5 +1,5 @@
-//! Types that all crates share: ids, positions, limits, error codes, paths, actions, tags, an LRU cache, and the traits
-//! for clocks and randomness. There is no I/O and no async here.
+//! Types that all crates share: ids, positions, limits, error codes, paths, actions, tags, an LRU cache, parsers for what
+//! people type, and the traits for clocks and randomness. There is no I/O and no async here.
 
 pub mod actions;
 pub mod addresses;
@@ -8,6 +8,7 @@ pub mod doors;
 pub mod erasure;
 pub mod error;
 pub mod ids;
+pub mod input;
 pub mod limits;
 pub mod path;
 pub mod percent;

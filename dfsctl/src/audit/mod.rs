@@ -12,7 +12,8 @@ use std::time::Duration;
 use dfs_client::v1;
 use dfs_types::{Clock as _, SystemClock};
 
-use crate::{CliError, Context, format};
+use crate::moment::Moment;
+use crate::{CliError, Context};
 use record::print;
 use sources::Sources;
 
@@ -47,12 +48,12 @@ enum AuditCommand {
         after_help = "Examples:\n  dfsctl audit search --since 1h --user ann\n  dfsctl audit search --path dfs://photos/2026/\n  dfsctl audit search --since 1d --refused\n  dfsctl audit search --output json > audit.jsonl            exports all, a JSON document in each line"
     )]
     Search {
-        /// Only records that are not older, such as 30m, 12h or 7d
-        #[arg(long, value_name = "AGE", value_parser = format::parse_keep)]
-        since: Option<u64>,
+        /// Only records from then on: an age such as 30m or 7d, a date in UTC such as 2026-12-26, or RFC 3339
+        #[arg(long, value_name = "MOMENT", value_parser = Moment::parse)]
+        since: Option<Moment>,
         /// Only records that are older
-        #[arg(long, value_name = "AGE", value_parser = format::parse_keep)]
-        until: Option<u64>,
+        #[arg(long, value_name = "MOMENT", value_parser = Moment::parse)]
+        until: Option<Moment>,
         #[command(flatten)]
         filter: Filter,
     },
@@ -128,9 +129,9 @@ pub(crate) async fn run(args: AuditArgs, context: &Context) -> Result<(), CliErr
         }
         AuditCommand::Search { since, until, filter } => {
             let now = SystemClock::new().unix_millis();
-            let ago = |age: Option<u64>| age.map_or(0, |age| now.saturating_sub(age));
+            let at = |moment: Option<Moment>| moment.map_or(0, |moment| moment.unix_ms(now));
             let filter =
-                v1::AuditFilter { from_unix_ms: ago(since), to_unix_ms: ago(until), ..filter.message() };
+                v1::AuditFilter { from_unix_ms: at(since), to_unix_ms: at(until), ..filter.message() };
             let mut sources = Sources::new(client, filter, 0, context.output).await?;
             while let Some(found) = sources.next().await? {
                 sources.aside(|| print(context.output, &found))?;

@@ -57,7 +57,7 @@ pub(super) struct UpArgs {
 }
 
 fn parse_day(text: &str) -> Result<u64, String> {
-    let ms = crate::format::parse_keep(text)?;
+    let ms = crate::format::parse_duration_ms(text)?;
     (1_000..=86_400_000).contains(&ms).then_some(ms).ok_or_else(|| "a day has 1s to 24h".to_owned())
 }
 

@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use dfs_client::v1::{Lock, LockMode, ObjectLock, Retention, SetLockRequest};
 use dfs_client::{FileRef, v1};
+use dfs_types::input::is_bare_number;
 use dfs_types::{Clock as _, SystemClock};
 use serde_json::{Value, json};
 
@@ -22,7 +23,7 @@ pub(crate) struct LockArgs {
     #[arg(value_name = "FILE")]
     file: String,
     /// How long the lock lasts from now on: 24h, 365d. 0 ends it
-    #[arg(long = "for", value_name = "TIME", value_parser = format::parse_keep)]
+    #[arg(long = "for", value_name = "TIME", value_parser = format::parse_duration_ms)]
     time: Option<u64>,
     /// governance: those who manage the bucket can lift the lock. compliance: nobody can
     #[arg(long, value_enum, default_value_t = Mode::Governance)]
@@ -86,20 +87,23 @@ pub(crate) fn parse_rule(text: &str) -> Result<ObjectLock, String> {
     if text == "on" {
         return Ok(ObjectLock::default());
     }
-    let wrong =
-        || "this must be on, or a mode and a time, such as governance=30d or compliance=7y".to_owned();
+    let wrong = || {
+        "this must be on, or a mode and whole days or years, such as governance=30d or compliance=7y"
+            .to_owned()
+    };
     let (mode, time) = text.split_once('=').ok_or_else(wrong)?;
     let mode = match mode {
         "governance" => LockMode::Governance,
         "compliance" => LockMode::Compliance,
         _ => return Err(wrong()),
     };
-    let number = |unit: char| time.strip_suffix(unit).and_then(|number| number.parse().ok());
-    match (number('d'), number('y')) {
-        (Some(days), _) => Ok(ObjectLock { mode: mode.into(), days, years: 0 }),
-        (_, Some(years)) => Ok(ObjectLock { mode: mode.into(), days: 0, years }),
-        _ => Err(wrong()),
-    }
+    // S3 knows these locks only in whole days or whole years.
+    let is_years = time.trim_start_matches(|c: char| !c.is_alphabetic()).starts_with(['y', 'Y']);
+    let unit_ms = format::parse_duration_ms(if is_years { "1y" } else { "1d" })?;
+    let ms = format::parse_duration_ms(time).ok().filter(|ms| ms % unit_ms == 0 && !is_bare_number(time));
+    let count = ms.and_then(|ms| u32::try_from(ms / unit_ms).ok()).ok_or_else(wrong)?;
+    let (days, years) = if is_years { (0, count) } else { (count, 0) };
+    Ok(ObjectLock { mode: mode.into(), days, years })
 }
 
 /// The locks of a bucket, written as in the option `--lock`.
@@ -143,8 +147,15 @@ mod tests {
         for text in ["on", "governance=30d", "compliance=7y"] {
             assert_eq!(rule_text(Some(&parse_rule(text).unwrap())), text);
         }
+        for (typed, shown) in [
+            ("governance=2w", "governance=14d"),
+            ("governance=30 days", "governance=30d"),
+            ("compliance=7 years", "compliance=7y"),
+        ] {
+            assert_eq!(rule_text(Some(&parse_rule(typed).unwrap())), shown);
+        }
         assert_eq!(rule_text(None), "off");
-        for bad in ["off", "", "governance", "governance=30", "hold=1d", "compliance=-1y"] {
+        for bad in ["off", "", "governance", "governance=30", "governance=36h", "hold=1d", "compliance=-1y"] {
             assert!(parse_rule(bad).is_err(), "{bad}");
         }
     }
