@@ -245,10 +245,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Policy { bucket, set, clear } => {
             if set.is_some() || clear {
                 let policy = match &set {
-                    Some(file) => {
-                        let reading = |error| CliError::io(format_args!("reading {}", file.display()), error);
-                        tokio::fs::read_to_string(file).await.map_err(reading)?
-                    }
+                    Some(file) => crate::text_file::read(file)?.to_string(),
                     None => String::new(),
                 };
                 let setting = v1::AccessSetting::Policy.into();

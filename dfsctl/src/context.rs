@@ -71,8 +71,7 @@ impl Context {
 
     /// The same with the API key in this file, in place of the configured key or session.
     pub async fn client_with_key(&self, file: &Path) -> Result<Client, CliError> {
-        let key = std::fs::read_to_string(file).map(zeroize::Zeroizing::new);
-        let key = key.map_err(|error| CliError::io(format!("reading {}", file.display()), error))?;
+        let key = crate::text_file::read(file)?;
         self.client_with(|config| {
             (config.api_key, config.session_file) = (key.trim().to_owned().into(), None)
         })

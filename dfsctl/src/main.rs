@@ -39,6 +39,7 @@ mod safe_write;
 mod shell;
 mod signals;
 mod table;
+mod text_file;
 mod upload;
 mod user;
 

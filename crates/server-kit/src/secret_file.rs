@@ -9,6 +9,7 @@ use std::io::Read;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode};
 use zeroize::Zeroizing;
 
@@ -51,6 +52,7 @@ pub fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, DfsError> {
     }
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_BYTES as usize));
     file.by_ref().take(MAX_BYTES).read_to_end(&mut bytes).map_err(io)?;
+    let bytes = Zeroizing::new(plain_text(&bytes).into_owned());
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err(refuse("is empty".into()));
     }
@@ -84,6 +86,11 @@ pub fn read_text(path: &Path) -> Result<Zeroizing<String>, DfsError> {
 mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn a_byte_order_mark_is_no_part_of_a_key() {
+        assert_eq!(check(0o600, "\u{feff}key\r\n".as_bytes()).unwrap(), "key");
+    }
 
     fn check(mode: u32, content: &[u8]) -> Result<String, DfsError> {
         let file = tempfile::NamedTempFile::new().unwrap();

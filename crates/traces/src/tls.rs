@@ -121,7 +121,8 @@ fn read(variable: &str, path: &Path) -> Result<Vec<u8>, String> {
         .map_err(|error| format!("{variable}: {}: {error}", path.display()))?;
     match text.len() as u64 > TRACE_PEM_BYTES {
         true => Err(format!("{variable}: {} is longer than {TRACE_PEM_BYTES} bytes", path.display())),
-        false => Ok(text),
+        // Editors of Windows begin a file with a byte order mark.
+        false => Ok(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text).to_vec()),
     }
 }
 

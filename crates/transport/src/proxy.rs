@@ -78,6 +78,7 @@ async fn authorities() -> RootCertStore {
     let named = std::env::var("SSL_CERT_FILE").ok();
     for path in named.as_deref().into_iter().chain(AUTHORITIES.iter().copied()) {
         let Ok(pem) = tokio::fs::read(path).await else { continue };
+        let pem = dfs_types::input::plain_text(&pem);
         let certificates = rustls::pki_types::CertificateDer::pem_slice_iter(&pem);
         store.add_parsable_certificates(certificates.filter_map(Result::ok));
         if !store.is_empty() {

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
+use dfs_types::input::plain_text;
 use dfs_types::{ClusterId, Fingerprint};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -170,7 +171,7 @@ impl Loaded {
         let provider = provider();
         let (roots, _) = roots(ca_pem)?;
         let chain = certificates(cert_pem)?;
-        let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|e| credentials("key", e))?;
+        let key = private_key(key_pem)?;
         let identity = identity_of(&chain[0]).ok_or_else(|| {
             TransportError::Credentials("the certificate names no server of a cluster".to_owned())
         })?;
@@ -276,13 +277,17 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(pem)
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(&plain_text(pem))
         .collect::<Result<_, _>>()
         .map_err(|e| credentials("certificate", e))?;
     if chain.is_empty() {
         return Err(TransportError::Credentials("no certificate in the file".to_owned()));
     }
     Ok(chain)
+}
+
+pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TransportError> {
+    PrivateKeyDer::from_pem_slice(&plain_text(pem)).map_err(|e| credentials("key", e))
 }
 
 fn roots(ca_pem: &[u8]) -> Result<(Arc<RootCertStore>, Vec<ClusterId>), TransportError> {

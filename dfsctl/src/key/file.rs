@@ -8,16 +8,11 @@ use chunk_format::keys::{Master, Masters, master_line, random_secret};
 use dfs_types::OsEntropy;
 use zeroize::Zeroizing;
 
-use crate::{CliError, Exit, private_file};
+use crate::{CliError, Exit, private_file, text_file};
 
 /// The ending of the file while it is written. The folder is the operator's, who may keep a key in `FILE.new`. The name is
 /// always the same, so that the next change removes the keys that a crash has left there.
 const UNFINISHED: &str = ".dfsctl-unfinished";
-
-fn text(file: &Path) -> Result<Zeroizing<String>, CliError> {
-    let read = fs::read_to_string(file).map(Zeroizing::new);
-    read.map_err(|error| CliError::io(format!("reading {}", file.display()), error))
-}
 
 fn parse(file: &Path, text: &str) -> Result<Masters, CliError> {
     Masters::parse(text).map_err(|error| CliError::failed(format!("{}: {error}", file.display())))
@@ -32,12 +27,12 @@ fn write(file: &Path, text: &str) -> Result<(), CliError> {
 }
 
 pub(super) fn read(file: &Path) -> Result<Masters, CliError> {
-    parse(file, &text(file)?)
+    parse(file, &text_file::read(file)?)
 }
 
 /// Draws a new generation and adds it to the file.
 pub(super) fn add(file: &Path) -> Result<Master, CliError> {
-    let old = text(file)?;
+    let old = text_file::read(file)?;
     let newest = parse(file, &old)?.newest().generation;
     let generation = newest.checked_add(1).ok_or_else(|| {
         CliError::failed(format!("{} already has the highest generation that is possible", file.display()))
@@ -51,7 +46,7 @@ pub(super) fn add(file: &Path) -> Result<Master, CliError> {
 
 /// Removes all generations before this one, which must be in the file with this id. Returns those removed.
 pub(super) fn prune(file: &Path, generation: u32, key_id: &[u8]) -> Result<Vec<u32>, CliError> {
-    let old = text(file)?;
+    let old = text_file::read(file)?;
     let masters = parse(file, &old)?;
     if masters.get(generation).map_or(true, |master| master.id() != key_id) {
         let message = format!("{} lacks generation {generation}, which now wraps all keys", file.display());

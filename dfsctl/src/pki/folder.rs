@@ -16,8 +16,8 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use transport::ca::Authority;
-use zeroize::Zeroizing;
 
+pub(super) use crate::text_file::read;
 use crate::{CliError, private_file};
 
 pub(super) struct Folder {
@@ -104,10 +104,4 @@ impl Folder {
         }
         self.write(&to, read(&self.authority_dir().join(name))?.as_bytes())
     }
-}
-
-pub(super) fn read(path: &Path) -> Result<Zeroizing<String>, CliError> {
-    fs::read_to_string(path)
-        .map(Zeroizing::new)
-        .map_err(|error| CliError::io(format!("reading {}", path.display()), error))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::addresses::is_public_ip;
+use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode};
 use http::Uri;
 use metrics::counter;
@@ -61,7 +62,7 @@ impl Webhook {
         }
         let file = |error: String| wrong(format!("webhook_ca: {}: {error}", authorities.display()));
         let pem = std::fs::read(authorities).map_err(|error| file(error.to_string()))?;
-        let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
+        let certificates = CertificateDer::pem_slice_iter(&plain_text(&pem)).collect::<Result<Vec<_>, _>>();
         let mut roots = RootCertStore::empty();
         // A system's bundle may have some that rustls has no use for.
         let (added, _) =

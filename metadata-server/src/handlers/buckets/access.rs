@@ -125,7 +125,11 @@ impl Session {
             list: request.list,
             policy: match request.policy.as_str() {
                 "" => None,
-                text => Some(super::policy_document::read(&view, name.as_str(), text)?),
+                text => Some(super::policy_document::read(
+                    &view,
+                    name.as_str(),
+                    text.trim_start_matches('\u{feff}'),
+                )?),
             },
             block: request.block,
             ownership: ownership.into(),
