@@ -8,7 +8,7 @@ use std::path::Path;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
-use crate::{CliError, blocking};
+use crate::{CliError, blocking, text_file};
 
 /// No password is longer.
 const MAX_BYTES: u64 = 4096;
@@ -97,12 +97,14 @@ pub(crate) async fn read_new(file: Option<&Path>, prompt: &str) -> Result<Zeroiz
 async fn from_file(file: &Path) -> Result<Zeroizing<String>, CliError> {
     let path = file.to_owned();
     let text = blocking(move || {
-        let mut text = Zeroizing::new(String::new());
-        let read = match path.as_os_str() == "-" {
-            true => std::io::stdin().take(MAX_BYTES).read_to_string(&mut text),
-            false => File::open(&path).and_then(|file| file.take(MAX_BYTES).read_to_string(&mut text)),
+        let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_BYTES as usize));
+        match path.as_os_str() == "-" {
+            true => std::io::stdin().take(MAX_BYTES).read_to_end(&mut bytes)?,
+            false => File::open(&path)?.take(MAX_BYTES).read_to_end(&mut bytes)?,
         };
-        read.map(|_| text)
+        // A byte order mark of UTF-8 stays: the servers ignore it, except in passwords that release 0.8 stored with it.
+        std::str::from_utf8(&bytes)
+            .map_or_else(|_| text_file::decode(&bytes), |text| Ok(text.to_owned().into()))
     })
     .await?
     .map_err(|error| CliError::io(format_args!("reading {}", file.display()), error))?;

@@ -20,6 +20,7 @@ pub mod keyring;
 mod layers;
 pub mod leader;
 pub mod node_registry;
+mod password_forms;
 pub mod pipeline;
 pub mod program;
 pub mod rest;

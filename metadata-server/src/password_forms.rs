@@ -5,9 +5,12 @@
 use unicode_normalization::UnicodeNormalization as _;
 use zeroize::Zeroizing;
 
-/// In NFC, without a byte order mark before it or line ends after it.
+/// In NFC, without a byte order mark before it or blank lines after it. Spaces at the end of its own last line count.
 pub(crate) fn canonical(password: &str) -> Zeroizing<String> {
-    collect(password, password.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).nfc())
+    let text = password.trim_start_matches('\u{feff}');
+    let visible = text.trim_end().len();
+    let end = text[visible..].find(['\r', '\n']).map_or(text.len(), |line_end| visible + line_end);
+    collect(password, text[..end].nfc())
 }
 
 /// The forms of which a stored hash may be. Their number depends on the password alone, and is one for plain ASCII.
@@ -36,7 +39,7 @@ mod tests {
 
     #[test]
     fn all_forms_of_a_password_have_one_canonical_form() {
-        for form in ["grün ", "gru\u{308}n ", "\u{feff}grün \n", "grün \r\n\r\n"] {
+        for form in ["grün ", "gru\u{308}n ", "\u{feff}grün \n", "grün \r\n\r\n", "grün \n \t\n"] {
             assert_eq!(*canonical(form), "grün ", "{form:?}");
         }
     }

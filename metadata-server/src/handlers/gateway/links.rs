@@ -77,7 +77,10 @@ impl Operations {
             if password.is_empty() {
                 return Ok(Err(LinkRefusal::NeedsPassword));
             }
-            let is_right = equal(&password_hash(&self.pepper(view)?, &id, password), &row.password_hash);
+            let pepper = self.pepper(view)?;
+            let forms = crate::password_forms::candidates(password);
+            let is_right =
+                forms.iter().any(|form| equal(&password_hash(&pepper, &id, form), &row.password_hash));
             // Somebody who has to wait does not learn whether the password is right.
             let subjects = Subject::link(address, id);
             self.parts.users.attempts.begin(&subjects, self.now())?;

@@ -116,6 +116,10 @@ impl Session {
             let message = format!("a password has at most {MAX_PASSWORD_BYTES} bytes");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
+        let (is_wanted, password) = (!password.is_empty(), crate::password_forms::canonical(&password));
+        if is_wanted && password.is_empty() {
+            return Err(DfsError::new(ErrorCode::InvalidArgument, "the password has only blank lines"));
+        }
         let id = CredentialId::from_slice(&request.link_id)?;
         let ((bucket, file_id), view) = self.look_to_write(|view| self.to_share(view, &request.path)).await?;
         let password_hash = match password.is_empty() {

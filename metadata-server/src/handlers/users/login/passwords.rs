@@ -14,6 +14,8 @@ use server_kit::BlockingPool;
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
+use crate::password_forms::{candidates, canonical};
+
 /// The threads for it. Cheap to clone.
 #[derive(Clone)]
 pub struct Passwords(BlockingPool);
@@ -39,7 +41,7 @@ impl Passwords {
                 salt: salt.to_vec().into(),
                 ..Default::default()
             };
-            hash.hash = compute(&password, &pepper, &hash)?.to_vec().into();
+            hash.hash = compute(&canonical(&password), &pepper, &hash)?.to_vec().into();
             Ok(hash)
         })
         .await
@@ -61,7 +63,10 @@ impl Passwords {
             };
             let exists = stored.is_some();
             let stored = stored.unwrap_or_else(nobody);
-            let same = equal(&compute(&password, &pepper, &stored)?, &stored.hash);
+            let mut same = false;
+            for form in candidates(&password) {
+                same |= equal(&compute(&form, &pepper, &stored)?, &stored.hash);
+            }
             Ok(same && exists)
         })
         .await
@@ -100,6 +105,7 @@ pub fn check_new(password: &str, user: &str) -> Result<(), DfsError> {
     if password.len() > MAX_PASSWORD_BYTES {
         return refuse(format!("a password has at most {MAX_PASSWORD_BYTES} bytes"));
     }
+    let password = canonical(password);
     if password.chars().count() < MIN_PASSWORD_CHARS {
         return refuse(format!(
             "a password has at least {MIN_PASSWORD_CHARS} characters: several words are easy to remember"
@@ -136,6 +142,30 @@ mod tests {
         }
         assert!(!is_right("correct horse", &other, Some(hash)).await.unwrap());
         assert!(!is_right("correct horse", &pepper, None).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_password_is_the_same_however_it_was_saved() {
+        let (passwords, pepper) = (Passwords::default(), Secret::new([1; 32]));
+        let (typed, saved) = ("grüner Apfel", "\u{feff}gru\u{308}ner Apfel\n");
+        let new = passwords.hash(text(saved), pepper.clone(), [3; 16]).await.unwrap();
+        // Release 0.8 hashed what it got.
+        let released = |password: &str| v1::PasswordHash {
+            hash: compute(password, &pepper, &new).unwrap().to_vec().into(),
+            ..new.clone()
+        };
+        for (stored, given) in [
+            (new.clone(), typed),
+            (new.clone(), saved),
+            (released(saved), saved),
+            (released(typed), saved),
+            (released("gru\u{308}ner Apfel"), typed),
+        ] {
+            assert!(
+                passwords.is_right(text(given), pepper.clone(), Some(stored)).await.unwrap(),
+                "{given:?}"
+            );
+        }
     }
 
     #[test]
