@@ -5,9 +5,10 @@
 //! entry takes a few bytes, however it was written. Only those that end in `*` are kept as texts. If several entries are about
 //! the same content, the last one counts.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read as _};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -23,7 +24,7 @@ use crate::{DfsError, ErrorCode, Root};
 /// Entries of a denylist. Each takes about 50 bytes of memory.
 const MAX_DENIED: usize = 1_000_000;
 
-const LONGEST_LINE: u64 = 16 * KIB;
+const LONGEST_LINE: usize = 16 * KIB as usize;
 /// So many entries that nobody understands are named in the log.
 const MOST_NAMED: u32 = 10;
 const SHA2_256: u64 = 0x12;
@@ -186,21 +187,20 @@ impl Rules {
         // The list can begin with a document in YAML, which ends with `---`.
         let (mut in_header, mut usual) = (None, Verdict::Gone);
         for number in 1_u64.. {
-            line.clear();
-            let read = file.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut line);
-            let length = read.map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?;
-            if length == 0 {
+            if !read_line(&mut file, &mut line)
+                .map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?
+            {
                 break;
             }
-            if length as u64 == LONGEST_LINE {
+            if line.len() >= LONGEST_LINE {
                 return Err(wrong(format!("line {number} is too long")));
             }
-            let text = std::str::from_utf8(&line).map_err(|_| wrong(format!("line {number} is no text")))?;
-            let text = text.trim();
+            let not_text = |_| wrong(format!("line {number} is no text: save the list as UTF-8"));
+            let text = std::str::from_utf8(&line).map_err(not_text)?.trim_start_matches('\u{feff}').trim();
             if text.is_empty() || text.starts_with('#') {
                 continue;
             }
-            if *in_header.get_or_insert(!text.starts_with(['/', '!'])) {
+            if *in_header.get_or_insert_with(|| !as_path(text).starts_with(['/', '!'])) {
                 match text.split_once(':').map(|(name, value)| (name, value.trim())) {
                     Some(("version", version)) if version != "1" => {
                         return Err(wrong(format!("lists of version {version} are not understood")));
@@ -231,6 +231,7 @@ impl Rules {
 
     fn add(&mut self, line: &str, usual: Verdict) -> Result<(), &'static str> {
         let (is_exception, line) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest));
+        let line = as_path(line);
         let mut words = line.split_ascii_whitespace();
         let item = words.next().unwrap_or_default();
         let mut hints =
@@ -298,6 +299,38 @@ impl Rules {
         let beginnings =
             beginnings.filter(|(begin, _)| path.starts_with(begin.as_str())).map(|(_, rule)| rule);
         exact.chain(beginnings).max_by_key(|(place, _)| *place).map(|(_, verdict)| *verdict)
+    }
+}
+
+/// Reads up to LF, CR or CRLF, or until the line is too long. False at the end of the file.
+fn read_line(file: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
+    line.clear();
+    while line.len() < LONGEST_LINE {
+        let buffer = file.fill_buf()?;
+        if buffer.is_empty() {
+            return Ok(!line.is_empty());
+        }
+        let length = buffer.iter().position(|byte| b"\r\n".contains(byte)).unwrap_or(buffer.len());
+        let end = buffer.get(length).copied();
+        line.extend_from_slice(&buffer[..length]);
+        file.consume(length + usize::from(end.is_some()));
+        if end == Some(b'\r') && file.fill_buf()?.starts_with(b"\n") {
+            file.consume(1);
+        }
+        if end.is_some() {
+            break;
+        }
+    }
+    Ok(true)
+}
+
+/// People also list content as `CID`, `ipfs://CID` or `ipns://NAME`.
+fn as_path(entry: &str) -> Cow<'_, str> {
+    let root = entry.split(['/', ' ', '\t']).next().unwrap_or_default();
+    match entry.split_once("://") {
+        Some((scheme @ ("ipfs" | "ipns"), rest)) => format!("/{scheme}/{rest}").into(),
+        _ if !root.is_empty() && parse_cid(root).is_ok() => format!("/ipfs/{entry}").into(),
+        _ => entry.into(),
     }
 }
 
@@ -411,11 +444,28 @@ mod tests {
         assert!(list.check_way(&[outer, denied, other], &names(["a", "open"])).is_err());
     }
 
+    /// With CR line ends a list was one comment, and a bare CID after the first line did nothing.
+    #[test]
+    fn a_list_blocks_however_it_was_saved() {
+        const FIRST: &str = "QmVTF1yEejXd9iMgoRTFDxBv7HAz9kuZcQNBzHrceuK9HR";
+        const SECOND: &str = "bafybeihvvulpp4evxj7x7armbqcyg6uezzuig6jp3lktpbovlqfkuqeuoq";
+        for start in ["", "\u{feff}", "# a comment\n", "\u{feff}version: 1\n---\n"] {
+            for prefix in ["/ipfs/", "", "ipfs://"] {
+                for end in ["\n", "\r\n", "\r"] {
+                    let text =
+                        format!("{start}{prefix}{FIRST}\n{prefix}{SECOND} status:451\n").replace('\n', end);
+                    let statuses = [FIRST, SECOND].map(|cid| status(&list(&text), &format!("/ipfs/{cid}")));
+                    assert_eq!(statuses, [410, 451], "{text:?}");
+                }
+            }
+        }
+    }
+
     #[test]
     fn what_is_no_list_is_refused() {
         assert_eq!(Rules::read(&b""[..]).unwrap().count, 0);
-        let long = "/".repeat(LONGEST_LINE as usize);
-        for text in ["version: 2\n---\n", "QmX9dhRcQcKUw3Ws8485T5a9dtjrSCQaUAHnG4iK9i4ceM\n", &long] {
+        let long = "/".repeat(LONGEST_LINE);
+        for text in ["version: 2\n---\n", "nonsense\n", &long] {
             assert!(Rules::read(text.as_bytes()).is_err(), "{text:.50}");
         }
     }
