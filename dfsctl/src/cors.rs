@@ -49,7 +49,7 @@ impl CorsArgs {
         };
         CorsRule {
             id,
-            origins: self.origin.clone(),
+            origins: self.origin.iter().map(|origin| normalized(origin)).collect(),
             methods,
             headers: self.header.clone(),
             exposed: self.expose.clone(),
@@ -80,8 +80,28 @@ impl CorsArgs {
     }
 }
 
+/// As a browser sends it: without a slash at its end, and without the scheme's own port.
+fn normalized(origin: &str) -> String {
+    let origin = origin.trim().trim_end_matches('/').to_ascii_lowercase();
+    let own_port = if origin.starts_with("https://") { ":443" } else { ":80" };
+    origin.strip_suffix(own_port).unwrap_or(&origin).to_owned()
+}
+
+/// Whether a browser could send an origin that fits this one.
+fn can_match(origin: &str) -> bool {
+    match origin.split_once("://") {
+        Some((_, host)) => !host.contains('/'),
+        None => origin.starts_with('*') || origin == "null",
+    }
+}
+
 pub(crate) async fn run(args: CorsArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
+    for origin in args.origin.iter().filter(|origin| !can_match(&normalized(origin))) {
+        context.output.warning(format!(
+            "no browser sends the origin {origin}: write a scheme and a host without a path, as in https://app.example.com"
+        ));
+    }
     let mut rules = client.cors(&args.bucket).await?;
     if let Some(changed) = args.changed(rules.clone())? {
         client.set_cors(&args.bucket, &changed).await?;
@@ -141,6 +161,16 @@ mod tests {
         let rule = |id: &str| CorsRule { id: id.into(), ..Default::default() };
         let rules = args.changed(vec![rule("one"), rule("two")]).ok()??;
         Some(rules.iter().map(|rule| (rule.id.clone(), describe(rule))).collect())
+    }
+
+    #[test]
+    fn origins_are_stored_as_browsers_send_them() {
+        for typed in ["https://app.example.com/", "HTTPS://App.example.com:443/"] {
+            let rules = after(&format!("cors photos --set new --origin {typed}")).unwrap();
+            assert_eq!(rules[2].1, "https://app.example.com: GET, HEAD");
+        }
+        assert!(["*", "*.example.com", "http://localhost:8080"].into_iter().all(can_match));
+        assert!(!["app.example.com", "https://example.com/app"].into_iter().any(can_match));
     }
 
     #[test]

@@ -64,6 +64,9 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
             )));
         }
     }
+    if let Some(warning) = args.prefix.as_deref().and_then(prefix_warning) {
+        context.output.warning(warning);
+    }
     if let Some(id) = args.set {
         rules.push(LifecycleRule {
             id,
@@ -85,6 +88,15 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
     let value = json!({ "name": args.bucket, "rules": rules.iter().map(rule_json).collect::<Vec<_>>() });
     context.output.result(&value, || {
         table::fields(rules.iter().map(|rule| [format::printable(&rule.id), describe(rule)]))
+    })
+}
+
+/// A prefix is never corrected, because the rule would then delete files that nobody has named.
+fn prefix_warning(prefix: &str) -> Option<String> {
+    let key = prefix.strip_prefix("dfs://").map_or(prefix, |rest| rest.split_once('/').unwrap_or_default().1);
+    let meant = key.trim_start_matches('/').split('*').next().unwrap_or_default();
+    (meant != prefix).then(|| {
+        format!("a prefix is no pattern or address: the rule takes only keys that begin with exactly {prefix:?}. Did you mean {meant:?}?")
     })
 }
 
@@ -133,6 +145,14 @@ fn describe(rule: &LifecycleRule) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_prefix_that_looks_like_a_pattern_gets_a_warning() {
+        for typed in ["tmp/*", "/tmp/", "dfs://photos/tmp/", "tmp/*.log"] {
+            assert!(prefix_warning(typed).unwrap().ends_with("Did you mean \"tmp/\"?"), "{typed}");
+        }
+        assert_eq!((prefix_warning("tmp/"), prefix_warning("")), (None, None));
+    }
 
     #[test]
     fn rules_are_described_in_words() {

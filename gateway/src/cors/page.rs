@@ -61,7 +61,9 @@ impl Page {
 
     /// The pattern in the rule that fits the page's site, if the rule allows what the page wants.
     fn fits<'r>(&self, rule: &'r CorsRule) -> Option<&'r str> {
-        let origin = rule.origins.iter().find(|pattern| matches(pattern, &self.origin))?;
+        // People copy origins from the address bar, which ends them with a slash. Browsers send none.
+        let origin =
+            rule.origins.iter().find(|pattern| matches(pattern.trim_end_matches('/'), &self.origin))?;
         let known = |name: &String| rule.headers.iter().any(|pattern| matches(pattern, name));
         let fits = rule.methods.contains(&self.method)
             && self.headers.len() <= MOST_HEADERS
@@ -114,6 +116,12 @@ mod tests {
         ] {
             assert_eq!(matches(pattern, text), want, "{pattern} {text}");
         }
+    }
+
+    #[test]
+    fn an_origin_with_a_slash_at_its_end_matches() {
+        let page = page("GET", &[("origin", "https://app.example.com")]);
+        assert!(page.fits(&rule(&["https://app.example.com/"], &["GET"], &[])).is_some());
     }
 
     #[test]
