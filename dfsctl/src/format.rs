@@ -42,9 +42,21 @@ pub(crate) fn megabytes_per_second(bytes: u64, time: Duration) -> f64 {
     bytes as f64 / 1e6 / time.as_secs_f64().max(1e-9)
 }
 
-/// A name that is safe to print: control characters in it could move the cursor of a terminal.
+/// A name that is safe to print, with escapes such as `\n` and `\u{202e}`. Control characters could move the cursor or
+/// forge a line, and bidirectional controls make `gpj.exe` read as `exe.jpg`.
 pub(crate) fn printable(name: &str) -> String {
-    name.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+    let mut text = String::with_capacity(name.len());
+    for letter in name.chars() {
+        let is_invisible = matches!(
+            letter,
+            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}'
+        );
+        match letter.is_control() || is_invisible {
+            true => text.extend(letter.escape_default()),
+            false => text.push(letter),
+        }
+    }
+    text
 }
 
 #[cfg(test)]
@@ -56,6 +68,12 @@ mod tests {
         assert_eq!(time(1), "1970-01-01T00:00:00Z");
         assert_eq!(time(951_782_400_000), "2000-02-29T00:00:00Z");
         assert_eq!(time(1_795_256_430_123), "2026-11-21T10:20:30Z");
+    }
+
+    #[test]
+    fn names_cannot_steer_a_terminal() {
+        assert_eq!(printable("a\nb\u{1b}[2J\u{202e}gpj.exe"), r"a\nb\u{1b}[2J\u{202e}gpj.exe");
+        assert_eq!(printable("Grüße \\ 'שלום'"), "Grüße \\ 'שלום'");
     }
 
     #[test]

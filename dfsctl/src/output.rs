@@ -100,12 +100,15 @@ impl Output {
             });
             value.to_string()
         } else {
-            let mut text = format!("dfsctl: {error}");
+            // Both may have names from other users in them. Only a hint has line breaks of our own.
+            let mut text = format!("dfsctl: {}", printable(&error.message));
+            if let Some(hint) = &error.hint {
+                text += &format!("\n  {}", hint.split('\n').map(printable).collect::<Vec<_>>().join("\n"));
+            }
             if dfs_types::ErrorCode::from_word(error.code).is_some() {
                 text += &format!("\n  ({code}: `dfsctl explain {code}` says more)", code = error.code);
             }
-            // There may be names from other users in it. Line breaks of our own stay.
-            text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
+            text
         };
         // If the terminal was closed, nobody can read it.
         let _ = writeln!(std::io::stderr(), "{text}");

@@ -83,21 +83,7 @@ fn line(found: &Found) -> String {
     if !request.is_empty() {
         line = format!("{line}  request {request}");
     }
-    one_line(&line)
-}
-
-/// Names come from users. One with a line break must not look like another record, nor one with other control characters
-/// change the terminal.
-fn one_line(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for letter in text.chars() {
-        // Also characters that turn the direction of the text.
-        match letter.is_control() || ('\u{2028}'..='\u{202e}').contains(&letter) {
-            true => line.extend(letter.escape_default()),
-            false => line.push(letter),
-        }
-    }
-    line
+    format::printable(&line)
 }
 
 #[cfg(test)]

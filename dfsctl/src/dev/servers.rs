@@ -139,8 +139,8 @@ pub(super) async fn wait_until_ready(
             let log = layout.server(&ended.id).log;
             let tail = last_lines(&log, 5);
             let ending = ended.ending();
-            let message = format!("{} {ending} before it was ready{tail}", ended.id);
-            return Err(CliError::failed(message).with_hint(log_hint(&log)));
+            let message = format!("{} {ending} before it was ready", ended.id);
+            return Err(CliError::failed(message).with_hint(log_hint(&log) + &tail));
         }
         let mut waiting = not_ready(&prober, plan, live).await;
         if !waiting.is_empty() && Instant::now() >= ask_at {

@@ -51,8 +51,8 @@ pub(super) fn spawn(
     }
     let ending = child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
     let tail = last_lines(&folder.log, 5);
-    let message = format!("{} ended ({ending}) before it was ready{tail}", server.id);
-    Err(CliError::failed(message).with_hint(log_hint(&folder.log)))
+    let message = format!("{} ended ({ending}) before it was ready", server.id);
+    Err(CliError::failed(message).with_hint(log_hint(&folder.log) + &tail))
 }
 
 pub(super) fn log_hint(log: &Path) -> String {

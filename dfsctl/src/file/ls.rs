@@ -12,7 +12,7 @@ use crate::{CliError, Context, Exit, format};
 /// List buckets, or files
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl ls                          the buckets; with -l also how much is in them\n  dfsctl ls dfs://docs/2026/         one level, as a directory\n  dfsctl ls -r -l dfs://docs/        everything, with size, time and version\n  dfsctl ls --output json -r dfs://docs | jq -r '.entries[].path'"
+    after_help = "Examples:\n  dfsctl ls                          the buckets; with -l also how much is in them\n  dfsctl ls dfs://docs/2026/         one level, as a directory\n  dfsctl ls -r -l dfs://docs/        everything, with size, time and version\n  dfsctl ls -r -0 dfs://docs/ | xargs -0 -n1 echo\n  dfsctl ls --output json -r dfs://docs | jq -r '.entries[].path'"
 )]
 pub(crate) struct LsArgs {
     /// dfs://BUCKET/PREFIX
@@ -24,6 +24,12 @@ pub(crate) struct LsArgs {
     /// Size, time and version
     #[arg(long, short)]
     long: bool,
+    /// With -l: sizes such as 4.00 MiB, which is the default on a terminal
+    #[arg(long, short = 'H')]
+    human_readable: bool,
+    /// End each entry with NUL instead of a newline, and escape nothing: for `xargs -0`
+    #[arg(long, short = '0')]
+    zero: bool,
     /// Deleted files too, while they are kept
     #[arg(long)]
     deleted: bool,
@@ -33,6 +39,9 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> Result<(), CliError>
     let client = context.client().await?;
     let addresses: Vec<Address> =
         args.addresses.iter().map(|a| Address::parse(a)).collect::<Result<_, _>>()?;
+    if addresses.is_empty() && args.zero {
+        return Err(CliError::usage("-0 is for the names of files: name a bucket"));
+    }
     if addresses.is_empty() {
         return crate::bucket::list(&client, args.long, context).await;
     }
@@ -115,7 +124,9 @@ struct Printer {
     out: std::io::BufWriter<std::io::Stdout>,
     json: bool,
     long: bool,
-    terminal: bool,
+    escapes: bool,
+    readable_sizes: bool,
+    end: char,
     any: bool,
 }
 
@@ -124,20 +135,29 @@ impl Printer {
         let stdout = std::io::stdout();
         let terminal = stdout.is_terminal();
         let out = std::io::BufWriter::new(stdout);
-        Self { out, json: context.output.is_json(), long: args.long, terminal, any: false }
+        Self {
+            out,
+            json: context.output.is_json(),
+            long: args.long,
+            escapes: terminal && !args.zero,
+            readable_sizes: terminal || args.human_readable,
+            end: if args.zero { '\0' } else { '\n' },
+            any: false,
+        }
     }
 
     fn file(&mut self, info: &v1::FileInfo, name: &str) -> Result<(), CliError> {
         if self.json {
             return self.value(&file_json(info));
         }
-        let name = self.shown(name);
+        let (name, end) = (self.shown(name), self.end);
         let deleted = if info.deleted { "  (deleted)" } else { "" };
         if self.long {
             let time = format::time(info.updated_unix_ms);
-            self.write(format_args!("{:>14}  {time}  {:>14}  {name}{deleted}\n", info.size, info.version))
+            let size = if self.readable_sizes { format::size(info.size) } else { info.size.to_string() };
+            self.write(format_args!("{size:>14}  {time}  {:>14}  {name}{deleted}{end}", info.version))
         } else {
-            self.write(format_args!("{name}{deleted}\n"))
+            self.write(format_args!("{name}{deleted}{end}"))
         }
     }
 
@@ -145,16 +165,16 @@ impl Printer {
         if self.json {
             return self.value(&json!({ "prefix": format!("dfs://{bucket}/{key}") }));
         }
-        let name = self.shown(name);
+        let (name, end) = (self.shown(name), self.end);
         if self.long {
-            self.write(format_args!("{:>14}  {:20}  {:>14}  {name}\n", "-", "-", "-"))
+            self.write(format_args!("{:>14}  {:20}  {:>14}  {name}{end}", "-", "-", "-"))
         } else {
-            self.write(format_args!("{name}\n"))
+            self.write(format_args!("{name}{end}"))
         }
     }
 
     fn shown(&self, name: &str) -> String {
-        if self.terminal { format::printable(name) } else { name.to_owned() }
+        if self.escapes { format::printable(name) } else { name.to_owned() }
     }
 
     fn value(&mut self, value: &Value) -> Result<(), CliError> {
@@ -185,6 +205,7 @@ pub(crate) fn file_json(info: &v1::FileInfo) -> Value {
         "created_at": format::time(info.created_unix_ms),
         "updated_at": format::time(info.updated_unix_ms),
         "owner": format::id(&info.owner),
+        "owner_name": Some(&info.owner_name).filter(|name| !name.is_empty()),
         "chunks": info.chunks,
         "inline": info.inline,
         "deleted": info.deleted,

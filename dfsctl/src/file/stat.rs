@@ -39,7 +39,7 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
     if let Some(version) = args.version {
         file = file.at_version(version);
     }
-    let instead = format!("`dfsctl ls -r -l {address}/` lists what is in it");
+    let instead = format::printable(&format!("`dfsctl ls -r -l {address}/` lists what is in it"));
     let info = explained(&client, &address, client.stat_with_copies(file).await, &instead).await?;
     if info.deleted {
         return deleted(&client, &address, &info, args.deleted, context).await;
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
             ("file id", format::id(&info.file_id)),
             ("created", format::time(info.created_unix_ms)),
             ("updated", format::time(info.updated_unix_ms)),
-            ("owner", format::id(&info.owner)),
+            ("owner", owner(&info)),
         ];
         if !info.content_type.is_empty() {
             rows.push(("type", format::printable(&info.content_type)));
@@ -91,6 +91,11 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
         }
         named(rows)
     })
+}
+
+/// The user's name, or the id where the caller may not know it or the user is gone.
+fn owner(info: &v1::FileInfo) -> String {
+    if info.owner_name.is_empty() { format::id(&info.owner) } else { format::printable(&info.owner_name) }
 }
 
 fn named(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
@@ -137,7 +142,7 @@ async fn deleted(
             ("version", format!("{} (the delete marker)", info.version)),
             ("file id", format::id(&info.file_id)),
             ("created", format::time(info.created_unix_ms)),
-            ("by", format::id(&info.owner)),
+            ("by", owner(info)),
         ])
     })
 }
