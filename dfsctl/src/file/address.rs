@@ -109,6 +109,15 @@ pub(crate) fn local_parts(key: &str) -> Result<Vec<&str>, String> {
     Ok(parts)
 }
 
+/// The key without empty names, which S3 allows and no file system has: `/a//b` becomes `a/b`.
+pub(crate) fn without_empty_names(key: &str) -> String {
+    let mut plain = key.split('/').filter(|name| !name.is_empty()).collect::<Vec<_>>().join("/");
+    if key.ends_with('/') && !plain.is_empty() {
+        plain.push('/');
+    }
+    plain
+}
+
 /// Joins checked parts, for messages.
 pub(crate) fn joined(root: &Path, parts: &[&str]) -> PathBuf {
     parts.iter().fold(root.to_owned(), |path, part| path.join(part))

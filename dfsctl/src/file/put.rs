@@ -13,7 +13,7 @@ use dfs_types::limits::MAX_INLINE_BYTES;
 use rustix::fs::Access;
 use serde_json::json;
 
-use super::address::{Address, key_of, local_name};
+use super::address::{Address, key_of, local_name, without_empty_names};
 use super::batch::longest_call_ms;
 use super::not_found::of_bucket;
 use super::tag;
@@ -78,6 +78,12 @@ pub(crate) async fn run(args: PutArgs, context: &Context) -> Result<(), CliError
     };
     let target = target.to_str().ok_or_else(|| CliError::usage("the address is not valid UTF-8"))?;
     let target = Address::parse(target)?;
+    let plain = Address { key: without_empty_names(&target.key), ..target.clone() };
+    if plain != target {
+        context.output.warning(format!(
+            "{target} has two slashes in a row, and both stay in the key. Did you mean {plain}?"
+        ));
+    }
     let client = context.client().await?;
     if let [source] = sources {
         if source == "-" {

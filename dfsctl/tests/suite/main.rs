@@ -1,6 +1,7 @@
 //! dfsctl as people use it, against a cluster in this process.
 
 mod balance;
+mod input;
 mod ipfs;
 
 use std::collections::BTreeMap;
@@ -251,11 +252,12 @@ async fn no_key_leads_outside() {
     std::fs::create_dir_all(shell.path("elsewhere")).unwrap();
     std::os::unix::fs::symlink(shell.path("elsewhere"), shell.path("out/link")).unwrap();
     let said = shell.fails(1, &["get", "-r", "-T", "dfs://bucket/d", "out"]).await;
-    assert!(said.contains("4 of 5 files not fetched"), "{said}");
+    assert!(said.contains("3 of 5 files not fetched"), "{said}");
     assert_eq!(std::fs::read(shell.path("out/good")).unwrap(), b"x");
     assert_eq!(std::fs::read_dir(shell.path("elsewhere")).unwrap().count(), 0);
     assert!(!shell.path("escaped").exists() && !shell.dir.path().join("escaped").exists());
-    assert_eq!(std::fs::read_dir(shell.path("out")).unwrap().count(), 2);
+    assert_eq!(std::fs::read(shell.path("out/x")).unwrap(), b"x");
+    assert_eq!(std::fs::read_dir(shell.path("out")).unwrap().count(), 3);
 }
 
 /// `get` and errors printed names as they are. With control codes in a name, other users could change the terminal of the
