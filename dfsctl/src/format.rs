@@ -8,11 +8,17 @@ pub(crate) use dfs_types::input::{parse_duration_ms, parse_size};
 
 /// `2026-11-21T10:20:30Z`; a dash for 0.
 pub(crate) fn time(unix_ms: u64) -> String {
-    if unix_ms == 0 {
-        return "-".to_owned();
-    }
+    if unix_ms == 0 { "-".to_owned() } else { rfc_3339(unix_ms, SecondsFormat::Secs) }
+}
+
+/// `2026-11-21T10:20:30.123Z`.
+pub(crate) fn exact_time(unix_ms: u64) -> String {
+    rfc_3339(unix_ms, SecondsFormat::Millis)
+}
+
+fn rfc_3339(unix_ms: u64, seconds: SecondsFormat) -> String {
     let time = i64::try_from(unix_ms).ok().and_then(DateTime::from_timestamp_millis);
-    time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(SecondsFormat::Secs, true)
+    time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(seconds, true)
 }
 
 /// A 16-byte id as a UUID; any other length as hex.

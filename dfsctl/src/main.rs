@@ -57,7 +57,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 
 use context::Context;
 use error::{CliError, Exit};
-use file::{cat, cp, get, lock, ls, mv, put, rm, stat, tag};
+use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, tag};
 use ipfs::{add, peers, pin, publications, publish, status};
 use output::{Colour, Format, Output};
 
@@ -119,8 +119,10 @@ enum Command {
     Get(get::GetArgs),
     Cat(cat::CatArgs),
     Ls(ls::LsArgs),
+    Du(du::DuArgs),
     Stat(stat::StatArgs),
     Rm(rm::RmArgs),
+    Restore(restore::RestoreArgs),
     Mv(mv::MvArgs),
     Cp(cp::CpArgs),
     Tag(tag::TagArgs),
@@ -249,8 +251,10 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Get(args) => get::run(args, &context).await,
         Command::Cat(args) => cat::run(args, &context).await,
         Command::Ls(args) => ls::run(args, &context).await,
+        Command::Du(args) => du::run(args, &context).await,
         Command::Stat(args) => stat::run(args, &context).await,
         Command::Rm(args) => rm::run(args, &context).await,
+        Command::Restore(args) => restore::run(args, &context).await,
         Command::Mv(args) => mv::run(args, &context).await,
         Command::Cp(args) => cp::run(args, &context).await,
         Command::Tag(args) => tag::run(args, &context).await,

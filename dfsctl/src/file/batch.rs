@@ -1,4 +1,4 @@
-//! Runs a command on many files: how many at once, and what is reported at the end. put, get, cp and rm use it.
+//! Runs a command on many files: how many at once, and what is reported at the end.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,6 +16,8 @@ use crate::{CliError, Exit, Output, format};
 
 /// How many files run at once. Small ones spend most of their time waiting for an answer.
 const TOGETHER: usize = 24;
+/// The same where no content moves. Calls that arrive together share a log entry and its fsync.
+const CALLS_TOGETHER: usize = 128;
 /// How many of them may be larger than [`LARGE_BYTES`], because each of those already sends several chunks at once.
 const LARGE_TOGETHER: usize = 2;
 pub(crate) const LARGE_BYTES: u64 = 8 << 20;
@@ -64,7 +66,7 @@ impl Failure {
 }
 
 /// The result for many files.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Serialize)]
 pub(crate) struct Report<F = Value> {
     /// For each file that was done, what the command reports about it.
     pub files: Vec<F>,
@@ -80,6 +82,21 @@ pub(crate) struct Report<F = Value> {
     /// The longest single call. Missing for commands that transfer nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub longest_call_ms: Option<u64>,
+}
+
+impl<F> Default for Report<F> {
+    fn default() -> Self {
+        let (files, failed) = (Vec::new(), Vec::new());
+        Self {
+            files,
+            failed,
+            more_files: None,
+            more_failed: None,
+            bytes: 0,
+            seconds: 0.0,
+            longest_call_ms: None,
+        }
+    }
 }
 
 /// Refuses two sources that would get the same name, because one of them would be written over. Each source comes after
@@ -101,15 +118,34 @@ pub(crate) fn check_names<'n, S: Display>(all: impl Iterator<Item = (&'n str, S)
 }
 
 /// Runs `work` on all jobs. `size` gives the bytes of a job; `work` returns what to report about it.
-pub(crate) async fn run_all<J, S, W, F>(jobs: Vec<J>, size: S, work: W) -> Report
+pub(crate) async fn run_all<J, T, F>(
+    jobs: Vec<J>,
+    size: impl Fn(&J) -> u64,
+    work: impl Fn(J) -> F,
+) -> Report<T>
 where
-    S: Fn(&J) -> u64,
-    W: Fn(J) -> F,
-    F: Future<Output = Result<Value, Failure>>,
+    F: Future<Output = Result<T, Failure>>,
+{
+    run(TOGETHER, jobs, size, work).await
+}
+
+/// The same for jobs that only change metadata.
+pub(crate) async fn run_calls<J, T>(jobs: Vec<J>, work: impl AsyncFn(J) -> Result<T, Failure>) -> Report<T> {
+    run(CALLS_TOGETHER, jobs, |_| 0, |job| work(job)).await
+}
+
+async fn run<J, T, F>(
+    together: usize,
+    jobs: Vec<J>,
+    size: impl Fn(&J) -> u64,
+    work: impl Fn(J) -> F,
+) -> Report<T>
+where
+    F: Future<Output = Result<T, Failure>>,
 {
     let start = Instant::now();
     let large = Semaphore::new(LARGE_TOGETHER);
-    let mut report: Report = Report::default();
+    let mut report = Report::default();
     let mut running = futures::stream::iter(jobs)
         .map(|job| {
             let (bytes, large, work) = (size(&job), &large, &work);
@@ -118,7 +154,7 @@ where
                 (bytes, work(job).await)
             }
         })
-        .buffer_unordered(TOGETHER);
+        .buffer_unordered(together);
     while let Some((bytes, result)) = running.next().await {
         match result {
             Ok(value) => {

@@ -1,12 +1,13 @@
 //! `dfsctl cp`.
 
-use dfs_client::{Condition, FileRef, Listing, Progress, v1};
+use dfs_client::{Condition, FileRef, Progress};
 use futures::TryStreamExt;
 use serde_json::json;
 
 use super::address::Address;
-use super::batch::{Failure, run_all};
+use super::batch::{Failure, run_calls};
 use super::interrupted;
+use super::listing::{Deleted, files_under};
 use super::mv::target;
 use super::not_found::{explained, is_directory, nothing_under};
 use crate::{CliError, Context, format};
@@ -42,16 +43,9 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
     if args.recursive {
         let into = !args.no_target_directory && is_directory(&client, &to).await?;
         let base = if into { to.join(from.name()) } else { to };
-        let prefix = from.prefix();
-        let mut jobs = Vec::new();
-        let mut entries = std::pin::pin!(client.list_all(Listing::under(&from.bucket, &prefix)));
-        while let Some(entry) = entries.try_next().await? {
-            let Some(v1::list_entry::Kind::File(info)) = entry.kind else { continue };
-            let source = Address::parse(&info.path)?;
-            if let Some(rest) = source.key.strip_prefix(&prefix) {
-                jobs.push((info.path.clone(), info.version, base.join(rest)));
-            }
-        }
+        let listed = files_under(&client, &from, Deleted::Hidden);
+        let jobs: Vec<_> =
+            listed.map_ok(|(key, info)| (info.path, info.version, base.join(&key))).try_collect().await?;
         if jobs.is_empty() && from.is_directory() && !from.key.is_empty() {
             return Err(nothing_under(&from));
         }
@@ -66,24 +60,13 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
                     "interrupted; {done} of {all} files were copied and stay. Run {again} to copy them all"
                 )
             });
-            let report = run_all(
-                jobs,
-                |_| 0,
-                |(path, version, target)| {
-                    let (client, progress) = (client.clone(), &progress);
-                    async move {
-                        let file = FileRef::from(path.as_str()).at_version(version);
-                        let destination = format!("/{}/{}", target.bucket, target.key);
-                        match client.copy(file, &destination, condition).await {
-                            Ok(info) => {
-                                progress.add_file();
-                                Ok(json!({ "path": target.to_string(), "version": info.version }))
-                            }
-                            Err(error) => Err(Failure::new(path, error.into())),
-                        }
-                    }
-                },
-            )
+            let report = run_calls(jobs, async |(path, version, target): (String, u64, Address)| {
+                let copied =
+                    client.copy(FileRef::from(&path).at_version(version), &target.path(), condition).await;
+                let info = copied.map_err(|error| Failure::new(path, error.into()))?;
+                progress.add_file();
+                Ok(json!({ "path": target.to_string(), "version": info.version }))
+            })
             .await;
             return report.finish(context.output, "copied");
         }

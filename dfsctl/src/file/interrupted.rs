@@ -26,7 +26,7 @@ fn line(args: impl IntoIterator<Item = OsString>, command: &str, option: &str) -
 }
 
 /// Quotes a word so that a POSIX shell reads it as one.
-fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();

@@ -1,25 +1,37 @@
 //! `dfsctl mv`.
 
-use dfs_client::{Condition, FileRef};
+use std::collections::BTreeSet;
+
+use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, v1};
+use futures::TryStreamExt;
 use serde_json::json;
 
 use super::address::Address;
-use super::not_found::explained;
+use super::batch::{Failure, run_calls};
+use super::interrupted;
+use super::listing::{Deleted, files_under};
+use super::not_found::{explained, is_directory, nothing_under};
+use crate::progress::Bar;
 use crate::{CliError, Context, format};
 
-const DIRECTORIES: &str =
-    "mv renames one file at once; `dfsctl cp -r` and then `dfsctl rm -r` move a directory";
+const DIRECTORIES: &str = "use -r to move all of it";
 
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory, file by file\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
     from: String,
     /// dfs://BUCKET/KEY
     to: String,
+    /// Move everything below a directory. Each file moves at once, but not all of them together
+    #[arg(long, short, conflicts_with = "if_version")]
+    recursive: bool,
+    /// TO is the new name, even if a directory with this name exists
+    #[arg(long, short = 'T', requires = "recursive")]
+    no_target_directory: bool,
     /// Fail if the new name is taken
     #[arg(long, short)]
     no_clobber: bool,
@@ -30,33 +42,87 @@ pub(crate) struct MvArgs {
 
 pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let from = Address::parse(&args.from)?;
-    let to = target(&from, &Address::parse(&args.to)?);
-    let (source, destination) = (from.file()?, to.file()?);
-    let condition = Condition { if_version: args.if_version, if_to_version: args.no_clobber.then_some(0) };
-    let info = if from.bucket == to.bucket {
-        let renamed = client.rename(&source.to_string(), &destination.to_string(), condition).await;
-        explained(&client, &from, renamed, DIRECTORIES).await?
-    } else {
-        let current = explained(&client, &from, client.stat(&source).await, DIRECTORIES).await?;
-        if let Some(wanted) = args.if_version
-            && wanted != current.version
-        {
-            let message = format!("{from} is at version {}", current.version);
-            return Err(dfs_client::DfsError::new(dfs_client::ErrorCode::VersionMismatch, message).into());
+    let (from, to) = (Address::parse(&args.from)?, Address::parse(&args.to)?);
+    if args.recursive {
+        let listed: Vec<_> = files_under(&client, &from, Deleted::Hidden).try_collect().await?;
+        if !listed.is_empty() {
+            return move_tree(&client, listed, &from, to, &args, context).await;
         }
-        let file = FileRef::from(&source).at_version(current.version);
-        let copied = client.copy(file, &destination.to_string(), condition).await?;
-        let only = Condition { if_version: Some(current.version), if_to_version: None };
-        client.delete(&source, only, false).await.map_err(|error| {
-            CliError::from(error.context(format!("copied to {to}, but {from} was not deleted")))
-        })?;
-        copied
-    };
+        if from.is_directory() {
+            return Err(nothing_under(&from));
+        }
+    }
+    let to = target(&from, &to);
+    from.file()?;
+    to.file()?;
+    let condition = Condition { if_version: args.if_version, if_to_version: args.no_clobber.then_some(0) };
+    let info =
+        explained(&client, &from, move_file(&client, &from, &to, condition).await, DIRECTORIES).await?;
     let value = json!({ "from": from.to_string(), "path": to.to_string(), "version": info.version });
     context.output.result(&value, || {
         format!("{} -> {}", format::printable(&from.to_string()), format::printable(&to.to_string()))
     })
+}
+
+async fn move_file(
+    client: &Client,
+    from: &Address,
+    to: &Address,
+    condition: Condition,
+) -> dfs_client::Result<v1::FileInfo> {
+    let (source, destination) = (from.path(), to.path());
+    if from.bucket == to.bucket {
+        return client.rename(&source, &destination, condition).await;
+    }
+    let current = client.stat(&source).await?.version;
+    if condition.if_version.is_some_and(|wanted| wanted != current) {
+        return Err(DfsError::new(ErrorCode::VersionMismatch, format!("{from} is at version {current}")));
+    }
+    let copied = client.copy(FileRef::from(&source).at_version(current), &destination, condition).await?;
+    let only = Condition { if_version: Some(current), if_to_version: None };
+    let deleted = client.delete(&source, only, false).await;
+    deleted.map_err(|error| error.context(format!("copied to {to}, but {from} was not deleted")))?;
+    Ok(copied)
+}
+
+async fn move_tree(
+    client: &Client,
+    listed: Vec<(String, v1::FileInfo)>,
+    from: &Address,
+    to: Address,
+    args: &MvArgs,
+    context: &Context,
+) -> Result<(), CliError> {
+    let into = !args.no_target_directory && is_directory(client, &to).await?;
+    let base = if into { to.join(from.name()) } else { to };
+    if base.folder().starts_with(&from.folder()) {
+        return Err(CliError::usage(format!("{from} cannot be moved into itself, to {base}")));
+    }
+    let sources: BTreeSet<&str> = listed.iter().map(|(_, info)| info.path.as_str()).collect();
+    if let Some(taken) =
+        listed.iter().map(|(key, _)| base.join(key)).find(|to| sources.contains(to.path().as_str()))
+    {
+        let error = CliError::usage(format!("{taken} would be both moved and written over"));
+        return Err(error.with_hint("move the directory to a new name first"));
+    }
+    let progress = Progress::new();
+    let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
+    // From now on the target is a directory, so the same command would move the rest into it.
+    let again = interrupted::words(into || args.no_target_directory, "mv");
+    context.set_interrupt_message(format!(
+        "interrupted; each file has its old or its new name. Run {again} to move the rest"
+    ));
+    let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
+    let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
+        let (from, to) = (from.join(&key), base.join(&key));
+        let moved = move_file(client, &from, &to, condition).await;
+        let moved = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        progress.add_file();
+        Ok(json!({ "path": to.to_string(), "version": moved.version }))
+    })
+    .await;
+    drop(bar);
+    report.finish(context.output, "moved")
 }
 
 /// If the target is a directory, the file keeps its name.

@@ -1,19 +1,30 @@
 //! `dfsctl rm`.
 
-use dfs_client::{Client, ErrorCode, FileRef, Listing, v1};
+use std::io::IsTerminal as _;
+
+use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
 use futures::{StreamExt, TryStreamExt};
-use serde_json::json;
+use serde::Serialize;
 
 use super::address::{Address, is_folder_marker};
-use super::batch::{Failure, run_all};
+use super::batch::{Failure, Report, files, run_calls};
+use super::interrupted::quoted;
+use super::listing::{Deleted, files_under};
 use super::not_found::{explained, nothing_under};
-use crate::{CliError, Context};
+use crate::progress::Bar;
+use crate::{CliError, Context, format, password};
 
-/// Delete files. The bucket keeps them for its keep time unless --purge
+const EXAMPLES: &str = "\
+Examples:
+  dfsctl rm dfs://docs/old.pdf
+  dfsctl rm -r --dry-run dfs://docs/2019/
+  dfsctl rm --version 65536 dfs://docs/final.pdf     only one version
+  dfsctl rm -r --purge --only-deleted dfs://docs/    empties the trash, and leaves the other files
+  dfsctl rm -r --purge dfs://docs/                   everything for good, also deleted files that are kept";
+
+/// Delete files. `dfsctl restore` brings them back within the bucket's trash retention, unless --purge
 #[derive(clap::Args, Debug)]
-#[command(
-    after_help = "Examples:\n  dfsctl rm dfs://docs/old.pdf\n  dfsctl rm -r dfs://docs/2019/\n  dfsctl rm --version 65536 dfs://docs/final.pdf     only one version\n  dfsctl rm -r --purge dfs://docs/                   everything for good, also deleted files that are kept"
-)]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct RmArgs {
     /// dfs://BUCKET/KEY
     #[arg(required = true, value_name = "FILE")]
@@ -21,12 +32,18 @@ pub(crate) struct RmArgs {
     /// Delete everything below a directory
     #[arg(long, short)]
     recursive: bool,
-    /// Do not fail if a file does not exist
+    /// Do not fail if a file does not exist, and do not ask before a whole bucket is purged
     #[arg(long, short)]
     force: bool,
     /// Delete all versions for good, also of files that were deleted before and are kept
     #[arg(long)]
     purge: bool,
+    /// With --purge: only files that are deleted already
+    #[arg(long, requires = "purge", conflicts_with_all = ["version", "if_version"])]
+    only_deleted: bool,
+    /// Show what would be deleted, and change nothing
+    #[arg(long, short = 'n')]
+    dry_run: bool,
     /// Delete only this version
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     version: Option<u64>,
@@ -36,6 +53,19 @@ pub(crate) struct RmArgs {
     /// Only if the file is at this version now
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     if_version: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+struct DeletedFile {
+    path: String,
+    /// None: there was no such file, which --force allows.
+    version: Option<u64>,
+}
+
+struct Job {
+    address: Address,
+    /// Its current version, if it was listed.
+    listed: Option<u64>,
 }
 
 /// Whether a folder marker is all that is at this address. Then it goes without -r, as with rmdir.
@@ -51,71 +81,151 @@ async fn is_empty_folder(client: &Client, address: &Address) -> Result<bool, Cli
 
 pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
+    let addresses: Vec<Address> =
+        args.files.iter().map(|file| Address::parse(file)).collect::<Result<_, _>>()?;
     let (mut jobs, mut missing) = (Vec::new(), Vec::new());
-    for file in &args.files {
-        let address = Address::parse(file)?;
-        if !args.recursive {
-            let is_empty = address.key.ends_with('/') && is_empty_folder(&client, &address).await?;
-            jobs.push(if is_empty { address.path() } else { address.file()?.to_string() });
+    for address in &addresses {
+        let Some(found) = collect(&client, address, &args).await? else {
+            missing.push(Failure::new(address.to_string(), nothing_under(address)));
             continue;
+        };
+        if args.purge && address.key.is_empty() && !found.is_empty() && !args.force && !args.dry_run {
+            confirm_purge(address, found.len()).await?;
         }
-        let before = jobs.len();
-        let mut listing = Listing::under(&address.bucket, address.prefix());
-        listing.include_deleted = args.purge;
-        let mut entries = std::pin::pin!(client.list_all(listing));
-        while let Some(entry) = entries.try_next().await? {
-            if let Some(v1::list_entry::Kind::File(info)) = entry.kind {
-                jobs.push(info.path);
-            }
-        }
-        // -r of a file removes it, as rm does; an empty bucket has nothing to remove.
-        if jobs.len() == before && !address.is_directory() {
-            jobs.push(address.file()?.to_string());
-        } else if jobs.len() == before && !address.key.is_empty() && !args.force {
-            missing.push(Failure::new(address.to_string(), nothing_under(&address)));
-        }
+        jobs.extend(found);
     }
-    let request = v1::DeleteRequest {
-        if_version: args.if_version,
-        purge: args.purge,
-        bypass_retention: args.bypass,
-        ..Default::default()
-    };
     let one = jobs.len() + missing.len() == 1;
-    let mut report = run_all(
-        jobs,
-        |_| 0,
-        |path| {
-            let mut file = FileRef::from(path.as_str());
-            if let Some(version) = args.version {
-                file = file.at_version(version);
-            }
-            let (client, request, force) = (client.clone(), request.clone(), args.force);
-            async move {
-                let address = Address::parse(&path).map_err(|error| Failure::new(&path, error))?;
-                let shown = address.to_string();
-                let deleted = match client.delete_as(file, request).await {
-                    Err(error) if force && error.code == ErrorCode::NotFound => {
-                        return Ok(json!({ "path": shown, "version": null }));
-                    }
-                    deleted => explained(&client, &address, deleted, "use -r to delete all of it").await,
-                };
-                match deleted {
-                    Ok(done) => Ok(json!({ "path": shown, "version": done.version })),
-                    Err(error) => Err(Failure::new(shown, error)),
-                }
-            }
-        },
-    )
+    let progress = Progress::new();
+    let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
+    let mut report = run_calls(jobs, async |job: Job| {
+        let (path, version) = (job.address.to_string(), delete(&client, &job, &args).await);
+        progress.add_file();
+        match version {
+            Ok(version) => Ok(DeletedFile { path, version }),
+            Err(error) => Err(Failure::new(path, error)),
+        }
+    })
     .await;
+    drop(bar);
     report.failed.extend(missing);
     if one && let Some(failure) = report.failed.pop() {
         return Err(failure.into_error());
     }
-    // With --force a file that does not exist is not an error, but it was not deleted either.
-    report.files.retain(|file| !file["version"].is_null());
-    if one && !context.output.is_json() {
+    report.files.retain(|file| file.version.is_some());
+    if args.dry_run {
+        return print_dry_run(report, &args, context);
+    }
+    let undo = if args.recursive && !args.purge { undo(&client, &report, &addresses).await } else { None };
+    let outcome =
+        if one && !context.output.is_json() { Ok(()) } else { report.finish(context.output, "deleted") };
+    if let Some(undo) = undo {
+        context.output.note(undo);
+    }
+    outcome
+}
+
+/// What is to be deleted at this address. None: a directory that should exist does not.
+async fn collect(client: &Client, address: &Address, args: &RmArgs) -> Result<Option<Vec<Job>>, CliError> {
+    let (mut jobs, mut any) = (Vec::new(), false);
+    if args.recursive {
+        let deleted = if args.purge { Deleted::Included } else { Deleted::Hidden };
+        let mut listed = std::pin::pin!(files_under(client, address, deleted));
+        while let Some((key, info)) = listed.try_next().await? {
+            any = true;
+            if info.deleted || !args.only_deleted {
+                jobs.push(Job { address: address.join(&key), listed: Some(info.version) });
+            }
+        }
+        if any || address.is_directory() {
+            // An empty bucket exists, and has nothing to remove.
+            return Ok((any || address.key.is_empty() || args.force).then_some(jobs));
+        }
+    }
+    // -r of a file removes it, as rm does.
+    if !(address.key.ends_with('/') && is_empty_folder(client, address).await?) {
+        address.file()?;
+    }
+    Ok(Some(vec![Job { address: address.clone(), listed: None }]))
+}
+
+/// Scripts have no terminal, and are not asked.
+async fn confirm_purge(bucket: &Address, count: usize) -> Result<(), CliError> {
+    if !std::io::stdin().is_terminal() {
         return Ok(());
     }
-    report.finish(context.output, "deleted")
+    let question =
+        format!("Purge {} of {bucket} with all versions? This cannot be undone [y/N]", files(count as u64));
+    match password::ask(&question, "--force does not ask").await?.to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CliError::failed("nothing was deleted")),
+    }
+}
+
+/// Returns the version that was made or dropped. A dry run returns the one that would go.
+async fn delete(client: &Client, job: &Job, args: &RmArgs) -> Result<Option<u64>, CliError> {
+    let mut file = FileRef::from(job.address.path());
+    if let Some(version) = args.version {
+        file = file.at_version(version);
+    }
+    // 0 holds while the file is deleted, so one that is put again meanwhile stays.
+    let if_version = if args.only_deleted { Some(0) } else { args.if_version };
+    let request = v1::DeleteRequest {
+        if_version,
+        purge: args.purge,
+        bypass_retention: args.bypass,
+        ..Default::default()
+    };
+    let version = match (args.dry_run, job.listed) {
+        (true, Some(listed)) => Ok(listed),
+        (true, None) => client.stat(file).await.and_then(|info| would_delete(&info, args)),
+        (false, _) => client.delete_as(file, request).await.map(|done| done.version),
+    };
+    match version {
+        Err(error) if args.force && error.code == ErrorCode::NotFound => Ok(None),
+        Err(error) if args.only_deleted && error.code == ErrorCode::VersionMismatch => {
+            Err(DfsError::new(error.code, format!("{} is not deleted, so it stays", job.address)).into())
+        }
+        version => explained(client, &job.address, version, "use -r to delete all of it").await.map(Some),
+    }
+}
+
+fn would_delete(info: &v1::FileInfo, args: &RmArgs) -> dfs_client::Result<u64> {
+    let current = if info.deleted { 0 } else { info.version };
+    let expected = if args.only_deleted { Some(0) } else { args.if_version };
+    match (args.version, expected) {
+        (None, Some(expected)) if expected != current => {
+            Err(DfsError::new(ErrorCode::VersionMismatch, format!("the current version is {current}")))
+        }
+        (None, _) if info.deleted && !args.purge => {
+            Err(DfsError::new(ErrorCode::NotFound, "it is deleted already"))
+        }
+        _ => Ok(info.version),
+    }
+}
+
+fn print_dry_run(mut report: Report<DeletedFile>, args: &RmArgs, context: &Context) -> Result<(), CliError> {
+    report.files.sort_by(|a, b| a.path.cmp(&b.path));
+    context.output.result(&report, || {
+        let verb = if args.purge { "purged" } else { "deleted" };
+        let summary = format!("{} would be {verb}", files(report.files.len() as u64));
+        let paths = report.files.iter().map(|file| format::printable(&file.path));
+        paths.chain([summary]).collect::<Vec<_>>().join("\n")
+    })?;
+    report.outcome(context.output, "deleted")
+}
+
+/// The command that brings back just these files. Its time is that of the first delete marker, by the cluster's clock.
+async fn undo(client: &Client, report: &Report<DeletedFile>, addresses: &[Address]) -> Option<String> {
+    let first = report.files.iter().min_by_key(|file| file.version)?;
+    let marker = match client.stat(&first.path).await {
+        Ok(marker) => marker,
+        // The bucket keeps nothing, or this user may not see what it keeps.
+        Err(_) => return Some("the deleted files are not in a trash that you can see".to_owned()),
+    };
+    let addresses: Vec<String> = addresses.iter().map(|address| quoted(&address.to_string())).collect();
+    let since = format::exact_time(marker.updated_unix_ms);
+    Some(format::printable(&format!(
+        "to undo: dfsctl restore -r --deleted-since {since} {}",
+        addresses.join(" ")
+    )))
 }

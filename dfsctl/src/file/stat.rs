@@ -128,8 +128,8 @@ async fn deleted(
     if !wanted {
         let error = DfsError::new(ErrorCode::NotFound, format!("{shown} was deleted{times}"));
         return Err(CliError::from(error).with_hint(format!(
-            "`dfsctl ls --deleted {shown}` and `dfsctl stat --deleted {shown}` show it; \
-             `dfsctl stat --versions {shown}` what `dfsctl get --version` brings back"
+            "`dfsctl restore {shown}` brings it back; `dfsctl ls --deleted {shown}` and \
+             `dfsctl stat --deleted {shown}` show it"
         )));
     }
     let mut value = ls::file_json(info);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use dfs_client::{Client, FileRef, Listing, Progress, ReadRange, v1};
+use dfs_client::{Client, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
 use serde_json::json;
 
@@ -12,6 +12,7 @@ use super::{GetArgs, fetch, get_file, plain_name};
 use crate::file::address::{Address, is_folder_marker, joined, local_parts, without_empty_names};
 use crate::file::batch::{Failure, check_names, longest_call_ms, run_all, share_memory};
 use crate::file::interrupted;
+use crate::file::listing::{Deleted, files_under};
 use crate::file::not_found::{explained, nothing_under};
 use crate::progress::Bar;
 use crate::safe_write::Root;
@@ -125,13 +126,10 @@ async fn collect(
     files: &mut Vec<Job>,
     folders: &mut Vec<Job>,
 ) -> Result<(), CliError> {
-    let prefix = source.prefix();
-    let mut entries = std::pin::pin!(client.list_all(Listing::under(&source.bucket, &prefix)));
-    while let Some(entry) = entries.try_next().await? {
-        let Some(v1::list_entry::Kind::File(info)) = entry.kind else { continue };
-        let address = Address::parse(&info.path)?;
-        let Some(rest) = address.key.strip_prefix(&prefix) else { continue };
-        let key = if into { format!("{}/{rest}", source.name()) } else { rest.to_owned() };
+    let mut listed = std::pin::pin!(files_under(client, source, Deleted::Hidden));
+    while let Some((rest, info)) = listed.try_next().await? {
+        let address = source.join(&rest);
+        let key = if into { format!("{}/{rest}", source.name()) } else { rest };
         let jobs = if is_folder_marker(&info) { &mut *folders } else { &mut *files };
         jobs.push(job(address.to_string(), key, &info));
     }
