@@ -10,6 +10,7 @@ pub mod error;
 pub mod ids;
 pub mod input;
 pub mod limits;
+pub mod media_types;
 pub mod path;
 pub mod percent;
 pub mod position;

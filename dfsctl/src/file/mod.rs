@@ -9,6 +9,7 @@ pub(crate) mod du;
 pub(crate) mod get;
 pub(crate) mod interrupted;
 pub(crate) mod listing;
+pub(crate) mod local_tree;
 pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;

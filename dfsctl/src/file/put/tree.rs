@@ -1,7 +1,6 @@
 //! Puts directories, or several files at once.
 
 use std::ffi::OsString;
-use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use dfs_client::{Client, Progress, Source};
@@ -10,6 +9,7 @@ use super::{PutArgs, described, notes_folder, readable, resume_file};
 use crate::file::address::{Address, key_of, local_name};
 use crate::file::batch::{Failure, LARGE_BYTES, check_names, longest_call_ms, run_all, share_memory};
 use crate::file::interrupted;
+use crate::file::local_tree::{LocalFile, LocalTree};
 use crate::file::not_found::{is_directory, of_bucket};
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
@@ -105,46 +105,11 @@ async fn put_one(
 /// Every regular file under `directory`, and the directories in which nothing is. Links and special files are not read. Each
 /// is reported as a failure, because a copy that lacks something without a word would be worse.
 fn walk(directory: &Path, target: &Address) -> (Vec<Job>, Vec<Failure>, Vec<PathBuf>) {
-    let (mut jobs, mut failed, mut empty) = (Vec::new(), Vec::new(), Vec::new());
-    let mut waiting = vec![directory.to_owned()];
-    while let Some(current) = waiting.pop() {
-        let mut entries = match std::fs::read_dir(&current) {
-            Ok(entries) => entries.peekable(),
-            Err(error) => {
-                failed.push(Failure::new(current.display().to_string(), CliError::io("reading", error)));
-                continue;
-            }
-        };
-        if entries.peek().is_none() {
-            empty.push(current);
-            continue;
-        }
-        for entry in entries {
-            let found = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)));
-            let (path, meta) = match found {
-                Ok(found) => found,
-                Err(error) => {
-                    failed.push(Failure::new(current.display().to_string(), CliError::io("reading", error)));
-                    continue;
-                }
-            };
-            let mut refuse = |why: String| {
-                failed.push(Failure::new(path.display().to_string(), CliError::failed(why)));
-            };
-            if meta.is_dir() {
-                waiting.push(path);
-            } else if !meta.is_file() {
-                refuse(format!("{} and was left out", special(meta.file_type())));
-            } else {
-                match path.strip_prefix(directory).map_err(|_| String::new()).and_then(key_of) {
-                    Ok(key) => jobs.push(Job { target: target.join(&key), size: meta.len(), source: path }),
-                    Err(why) => refuse(why),
-                }
-            }
-        }
-    }
-    jobs.sort_by(|a, b| a.target.key.as_bytes().cmp(b.target.key.as_bytes()));
-    (jobs, failed, empty)
+    let tree = LocalTree::walk(directory, |_, _| false);
+    let job =
+        |file: LocalFile| Job { target: target.join(&file.key), size: file.meta.len(), source: file.path };
+    let failed = tree.skipped.into_iter().map(|skipped| skipped.failure).collect();
+    (tree.files.into_iter().map(job).collect(), failed, tree.empty_directories)
 }
 
 /// The cluster has no directories, only names of files with slashes.
@@ -156,15 +121,6 @@ fn left_out(empty: &[PathBuf]) -> String {
     };
     let names = format::printable(&names.join(", "));
     format!("empty directories are left out, because only files are stored: {names}{more}")
-}
-
-fn special(kind: std::fs::FileType) -> &'static str {
-    match () {
-        () if kind.is_symlink() => "it is a link",
-        () if kind.is_fifo() => "it is a named pipe",
-        () if kind.is_socket() => "it is a socket",
-        () => "it is a device",
-    }
 }
 
 #[cfg(test)]
