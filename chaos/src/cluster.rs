@@ -145,6 +145,11 @@ impl Cluster {
         self.root.path().join("cluster")
     }
 
+    /// `XDG_STATE_HOME` of this cluster's dfsctl.
+    pub fn state_dir(&self) -> PathBuf {
+        self.root.path().join("state")
+    }
+
     /// A folder for a scenario's own files.
     pub fn scratch(&self) -> PathBuf {
         let path = self.root.path().join("scratch");
@@ -162,7 +167,7 @@ impl Cluster {
     pub fn command_of<S: AsRef<OsStr>>(&self, programs: &Path, args: impl IntoIterator<Item = S>) -> Command {
         let mut command = Command::new(programs.join("dfsctl"));
         command.args(args).envs(&self.settings).env("DFSCTL_CONFIG", self.data_dir().join("dfsctl.toml"));
-        command.env("XDG_STATE_HOME", self.root.path().join("state"));
+        command.env("XDG_STATE_HOME", self.state_dir());
         command.env("DFSCTL_TIMEOUT", call_seconds().to_string());
         command.stdin(Stdio::null());
         command

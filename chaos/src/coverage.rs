@@ -86,7 +86,8 @@ const S3: &[&str] =
     &["delta-lake", "plain-gateway", "s3", "s3-real-clients", "s3-tools", "share-links", "slow-s3-clients"];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
-const COMMANDS: &[&str] = &["command-line", "interrupted-scenario", "printed-commands", "start-order"];
+const COMMANDS: &[&str] =
+    &["command-line", "folders-*", "interrupted-scenario", "printed-commands", "start-order"];
 const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 

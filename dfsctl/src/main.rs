@@ -57,7 +57,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 
 use context::Context;
 use error::{CliError, Exit};
-use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, tag};
+use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, sync, tag};
 use ipfs::{add, peers, pin, publications, publish, status};
 use output::{Colour, Format, Output};
 
@@ -71,6 +71,7 @@ Examples:
   dfsctl bucket create photos
   dfsctl put holiday.jpg dfs://photos/2026/
   dfsctl put -r pictures dfs://photos/all
+  dfsctl sync pictures dfs://photos/all    # only what has changed
   dfsctl ls -r -l dfs://photos/
   dfsctl get dfs://photos/2026/holiday.jpg .
   tar c docs | dfsctl put - dfs://photos/docs.tar
@@ -117,6 +118,7 @@ struct Cli {
 enum Command {
     Put(put::PutArgs),
     Get(get::GetArgs),
+    Sync(sync::SyncArgs),
     Cat(cat::CatArgs),
     Ls(ls::LsArgs),
     Du(du::DuArgs),
@@ -249,6 +251,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
     match command {
         Command::Put(args) => put::run(args, &context).await,
         Command::Get(args) => get::run(args, &context).await,
+        Command::Sync(args) => sync::run(args, &context).await,
         Command::Cat(args) => cat::run(args, &context).await,
         Command::Ls(args) => ls::run(args, &context).await,
         Command::Du(args) => du::run(args, &context).await,

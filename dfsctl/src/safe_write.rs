@@ -3,7 +3,7 @@
 //! while we run) leads outside. A file appears under its name only when it is whole and fsynced;
 //! until then, and after a crash, there is at most a `.dfs-*.part`, which is removed when writing fails.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::fchown;
@@ -30,12 +30,9 @@ impl Root {
     /// Begins the file at `parts`, which must be plain names (`address::local_parts`). Directories on
     /// the way are made; one that is a link is an error. The file is as private as the one that it replaces.
     pub fn create(&self, parts: &[&str]) -> io::Result<NewFile> {
-        let Some((name, directories)) = parts.split_last() else {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "a file needs a name"));
-        };
-        check_plain(name)?;
+        let (name, directories) = split_name(parts)?;
         let dir = self.make(directories)?;
-        let replaced = statat(&dir, *name, AtFlags::SYMLINK_NOFOLLOW).ok();
+        let replaced = statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).ok();
         let replaced = replaced.filter(|old| FileType::from_raw_mode(old.st_mode) == FileType::RegularFile);
         let mode = replaced.map_or(0o666, |old| old.st_mode & 0o777);
         let temporary = format!(".dfs-{}.part", hex(&OsEntropy.array::<8>()));
@@ -45,18 +42,69 @@ impl Root {
             // Without this, root would lock out the owner of a private file. Others than root may not do it.
             let _ = fchown(&file, Some(old.st_uid), Some(old.st_gid));
         }
-        Ok(NewFile { dir, temporary, name: (*name).to_owned(), file: File::from(file), kept: false })
+        Ok(NewFile { dir, temporary, name: name.to_owned(), file: File::from(file), kept: false })
     }
 
     /// Makes the directory at `parts`, which must be plain names, and those on the way. Gives it back open.
     pub fn make(&self, parts: &[&str]) -> io::Result<OwnedFd> {
+        self.descend(parts, |dir, name| match mkdirat(dir, name, Mode::from_raw_mode(0o777)) {
+            Ok(()) | Err(Errno::EXIST) => Ok(()),
+            Err(error) => Err(error.into()),
+        })
+    }
+
+    /// Opens the regular file at `parts` for reading.
+    pub fn open_file(&self, parts: &[&str]) -> io::Result<File> {
+        let (dir, name) = self.parent(parts)?;
+        // NONBLOCK: a pipe in its place must not wait for a writer.
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = File::from(openat(&dir, name, flags, Mode::empty())?);
+        if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is no regular file")) }
+    }
+
+    /// Of the entry at `parts` itself, also if it is a link. None: its directory has no such entry.
+    pub fn metadata(&self, parts: &[&str]) -> io::Result<Option<Metadata>> {
+        let (dir, name) = self.parent(parts)?;
+        match openat(&dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()) {
+            Ok(entry) => File::from(entry).metadata().map(Some),
+            Err(Errno::NOENT) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Gives the file at `parts` another name in its directory.
+    pub fn rename(&self, parts: &[&str], new_name: &str) -> io::Result<()> {
+        check_plain(new_name)?;
+        let (dir, name) = self.parent(parts)?;
+        Ok(renameat(&dir, name, &dir, new_name)?)
+    }
+
+    /// Removes the file at `parts`, and the directories above it that are then empty.
+    pub fn remove(&self, parts: &[&str]) -> io::Result<()> {
+        let unlink = |parts: &[&str], flags| {
+            self.parent(parts).and_then(|(dir, name)| Ok(unlinkat(&dir, name, flags)?))
+        };
+        unlink(parts, AtFlags::empty())?;
+        // This ends at the first one that has other entries.
+        let _ = (1..parts.len()).rev().try_for_each(|depth| unlink(&parts[..depth], AtFlags::REMOVEDIR));
+        Ok(())
+    }
+
+    fn parent<'p>(&self, parts: &[&'p str]) -> io::Result<(OwnedFd, &'p str)> {
+        let (name, directories) = split_name(parts)?;
+        Ok((self.descend(directories, |_, _| Ok(()))?, name))
+    }
+
+    /// Opens the directory at `parts`. `prepare` runs before each step.
+    fn descend(
+        &self,
+        parts: &[&str],
+        prepare: impl Fn(&OwnedFd, &str) -> io::Result<()>,
+    ) -> io::Result<OwnedFd> {
         parts.iter().try_for_each(|part| check_plain(part))?;
         let mut dir = self.dir.try_clone()?;
         for directory in parts {
-            match mkdirat(&dir, *directory, Mode::from_raw_mode(0o777)) {
-                Ok(()) | Err(Errno::EXIST) => {}
-                Err(error) => return Err(error.into()),
-            }
+            prepare(&dir, directory)?;
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             dir = openat(&dir, *directory, flags, Mode::empty()).map_err(|error| match error {
                 Errno::LOOP | Errno::NOTDIR => io::Error::other(format!(
@@ -67,6 +115,19 @@ impl Root {
         }
         Ok(dir)
     }
+}
+
+/// Whether this path is that of a file which is being written, or which a crash has left.
+pub(crate) fn is_unfinished(path: &str) -> bool {
+    path.rsplit('/').next().is_some_and(|name| name.starts_with(".dfs-") && name.ends_with(".part"))
+}
+
+fn split_name<'a, 'p>(parts: &'a [&'p str]) -> io::Result<(&'p str, &'a [&'p str])> {
+    let Some((name, directories)) = parts.split_last() else {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "a file needs a name"));
+    };
+    check_plain(name)?;
+    Ok((name, directories))
 }
 
 /// The caller has checked names already. If one is wrong, the file must still stay below the directory.
@@ -87,6 +148,10 @@ pub(crate) struct NewFile {
 }
 
 impl NewFile {
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)
     }
@@ -162,6 +227,10 @@ mod tests {
         for parts in [&["..", "x"][..], &["a/b"], &["."], &[""], &["a\0"], &[]] {
             assert!(write(&root, parts, b"x").is_err(), "{parts:?}");
         }
+        for parts in [&["link", "target"][..], &["file"], &["..", "outside", "target"]] {
+            assert!(root.open_file(parts).is_err(), "{parts:?}");
+        }
+        assert!(root.remove(&["link", "target"]).is_err() && root.rename(&["link", "target"], "x").is_err());
         // A link in the place of the file is replaced, not written through.
         write(&root, &["file"], b"new").unwrap();
         assert_eq!(std::fs::read(outside.join("target")).unwrap(), b"safe");

@@ -48,6 +48,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("mv -r", "mv -r dfs://photos/tree dfs://photos/moved"),
     ("mv -r", "mv -r -T dfs://photos/moved dfs://photos/tree"),
     ("du", "du dfs://photos/"),
+    ("sync", "sync dfs://photos/tree @/synced"),
     ("bucket create", "bucket create shapes"),
     ("bucket show", "bucket show shapes"),
     ("bucket ls", "bucket ls"),

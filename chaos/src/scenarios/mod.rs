@@ -22,6 +22,7 @@ mod diverged;
 mod erasure;
 mod erasure_faults;
 mod flat;
+mod folders;
 mod follower_reads;
 mod full;
 mod greedy_user;
@@ -141,6 +142,8 @@ pub const SCENARIOS: &[Scenario] = &[
     ipfs_sizes::IPFS_SIZES,
     ipfs_strangers::IPFS_STRANGERS,
     ipfs_unpublished::IPFS_UNPUBLISHED,
+    folders::SYNC,
+    folders::RESTORE,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,

@@ -18,4 +18,5 @@ pub(crate) mod put;
 pub(crate) mod restore;
 pub(crate) mod rm;
 pub(crate) mod stat;
+pub(crate) mod sync;
 pub(crate) mod tag;

@@ -1,0 +1,184 @@
+//! Decides what each file of a sync needs, from the listings of both sides and the baseline.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::baseline::{BaselineEntry, Entries, FileStamp};
+
+/// In the names of the copies that keep an edit.
+pub(super) const CONFLICT_MARK: &str = ".conflict-";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Direction {
+    Upload,
+    Download,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct RemoteFile {
+    pub version: u64,
+    pub size: u64,
+}
+
+/// What the two sides have under one key.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Pair {
+    pub local: Option<FileStamp>,
+    pub remote: Option<RemoteFile>,
+}
+
+pub(super) struct Rules<'a> {
+    pub direction: Direction,
+    pub delete: bool,
+    pub checksum: bool,
+    /// Keys of links and unreadable directories in the source. It is not known what is there, so nothing is deleted for them.
+    pub unknown: &'a [String],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// Copy it unless the destination has the same content. `trusts_time`: the same size and time count as that.
+    Update {
+        trusts_time: bool,
+        keeps_edit: bool,
+    },
+    Delete,
+    /// It is gone from the source, but an edit beats a delete.
+    Keep,
+}
+
+#[derive(Debug)]
+pub(super) struct Task {
+    pub key: String,
+    pub pair: Pair,
+    pub step: Step,
+    /// Of the source.
+    pub bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// For the files that only the destination has.
+    pub deletes: Vec<Task>,
+    pub updates: Vec<Task>,
+    pub unchanged: usize,
+    pub destination_files: usize,
+}
+
+impl Plan {
+    pub fn of(pairs: &BTreeMap<String, Pair>, baseline: Option<&Entries>, rules: &Rules<'_>) -> Self {
+        let unknown: BTreeSet<&str> = rules.unknown.iter().map(String::as_str).collect();
+        let mut plan = Self::default();
+        for (key, pair) in pairs {
+            let (local, remote) = (pair.local.map(|file| file.size), pair.remote.map(|file| file.size));
+            let (source, destination) =
+                if rules.direction == Direction::Upload { (local, remote) } else { (remote, local) };
+            let entry = baseline.and_then(|entries| entries.get(key));
+            let is_edited = entry.map(|entry| is_edited(pair, entry, rules.direction));
+            let task = |step| Task { key: key.clone(), pair: *pair, step, bytes: source.unwrap_or(0) };
+            plan.destination_files += usize::from(destination.is_some());
+            if source.is_none() {
+                let parents = key.match_indices('/').map(|(slash, _)| &key[..slash]);
+                let is_unknown = parents.chain(["", key.as_str()]).any(|path| unknown.contains(path));
+                // A conflict copy that was itself synced is a file like any other.
+                let is_conflict_copy = entry.is_none() && key.contains(CONFLICT_MARK);
+                if rules.delete && !is_unknown && !is_conflict_copy {
+                    plan.deletes.push(task(if is_edited == Some(true) { Step::Keep } else { Step::Delete }));
+                }
+            } else if !rules.checksum && entry.is_some_and(|entry| is_as_left(pair, entry)) {
+                plan.unchanged += 1;
+            } else {
+                // Without an entry, both sides have made this name since the last sync.
+                let keeps_edit = destination.is_some() && is_edited.unwrap_or(baseline.is_some());
+                plan.updates
+                    .push(task(Step::Update { trusts_time: entry.is_none() && !rules.checksum, keeps_edit }));
+            }
+        }
+        plan
+    }
+
+    pub fn deletions(&self) -> usize {
+        self.deletes.iter().filter(|task| task.step == Step::Delete).count()
+    }
+
+    /// As when the source is an empty mount point, or the two were swapped.
+    pub fn deletes_over_half(&self) -> bool {
+        2 * self.deletions() > self.destination_files
+    }
+}
+
+fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
+    pair.local == Some(entry.local) && pair.remote.is_some_and(|file| file.version == entry.version)
+}
+
+/// Whether the destination was written since the last sync. `chown` and hard links change a ctime too, so it does not count.
+fn is_edited(pair: &Pair, entry: &BaselineEntry, direction: Direction) -> bool {
+    match direction {
+        Direction::Upload => pair.remote.is_some_and(|file| file.version != entry.version),
+        Direction::Download => pair
+            .local
+            .is_some_and(|file| (file.size, file.mtime_ns) != (entry.local.size, entry.local.mtime_ns)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Direction::{Download, Upload};
+    use super::*;
+
+    const COPY: Step = Step::Update { trusts_time: false, keeps_edit: false };
+    const CONFLICT: Step = Step::Update { trusts_time: false, keeps_edit: true };
+
+    fn stamp(mtime_ns: i128) -> FileStamp {
+        FileStamp { size: 1, mtime_ns, ..FileStamp::default() }
+    }
+
+    /// The step for one file with this time and this version. The baseline has 1 and 1 for the key `a/b`.
+    fn step(
+        key: &str,
+        direction: Direction,
+        time: Option<i128>,
+        version: Option<u64>,
+        unknown: &[String],
+    ) -> Option<Step> {
+        let pair =
+            Pair { local: time.map(stamp), remote: version.map(|version| RemoteFile { version, size: 1 }) };
+        let baseline = Entries::from([("a/b".to_owned(), BaselineEntry { version: 1, local: stamp(1) })]);
+        let rules = Rules { direction, delete: true, checksum: false, unknown };
+        let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
+        plan.deletes.iter().chain(&plan.updates).map(|task| task.step).next()
+    }
+
+    #[test]
+    fn an_edit_in_the_destination_is_never_lost() {
+        for (direction, time, version, wanted) in [
+            (Upload, Some(1), Some(1), None),
+            (Upload, Some(2), Some(1), Some(COPY)),
+            (Upload, Some(1), None, Some(COPY)),
+            (Upload, Some(2), Some(2), Some(CONFLICT)),
+            (Upload, Some(1), Some(2), Some(CONFLICT)),
+            (Upload, None, Some(1), Some(Step::Delete)),
+            (Upload, None, Some(2), Some(Step::Keep)),
+            (Download, Some(1), Some(2), Some(COPY)),
+            (Download, Some(2), Some(2), Some(CONFLICT)),
+            (Download, Some(1), None, Some(Step::Delete)),
+            (Download, Some(2), None, Some(Step::Keep)),
+        ] {
+            assert_eq!(
+                step("a/b", direction, time, version, &[]),
+                wanted,
+                "{direction:?} {time:?} {version:?}"
+            );
+        }
+        let made_twice = step("new", Upload, Some(1), Some(1), &[]);
+        assert_eq!(made_twice, Some(Step::Update { trusts_time: true, keeps_edit: true }));
+    }
+
+    #[test]
+    fn only_what_is_known_to_be_gone_is_deleted() {
+        for (unknown, wanted) in [("", None), ("a", None), ("a/b", None), ("a/bc", Some(Step::Delete))] {
+            assert_eq!(step("a/b", Upload, None, Some(1), &[unknown.to_owned()]), wanted, "{unknown:?}");
+        }
+        assert_eq!(step("extra", Upload, None, Some(1), &[]), Some(Step::Delete));
+        assert_eq!(step("a.conflict-1.txt", Upload, None, Some(1), &[]), None);
+    }
+}

@@ -1,0 +1,300 @@
+//! Carries out the steps of a sync. In the cluster each change names the version that was listed. Locally it is made
+//! through [`Root`], after a look whether the file is still as it was scanned.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, PutOptions, ReadRange, Source, v1};
+use dfs_types::ids::hex;
+use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock, media_types};
+use futures::TryStreamExt;
+use serde::Serialize;
+
+use super::attributes::Attributes;
+use super::baseline::{Baseline, BaselineEntry, FileStamp};
+use super::plan::{CONFLICT_MARK, Direction, RemoteFile, Step, Task};
+use crate::file::address::{Address, local_parts};
+use crate::file::batch::{Failure, LARGE_BYTES, share_memory};
+use crate::file::get::receive;
+use crate::file::put::resume_file;
+use crate::safe_write::Root;
+use crate::{CliError, blocking, format};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Action {
+    Copy,
+    /// Only the time or the mode was set.
+    Attributes,
+    Delete,
+    Keep,
+    Unchanged,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct SyncedFile {
+    /// In the destination.
+    pub path: String,
+    pub action: Action,
+    pub size: u64,
+    pub conflict_copy: Option<String>,
+}
+
+pub(super) struct Transfers<'a> {
+    pub client: &'a Client,
+    pub direction: Direction,
+    pub local: &'a Path,
+    /// None in a dry run whose destination does not exist.
+    pub root: Option<Arc<Root>>,
+    pub remote: &'a Address,
+    pub baseline: &'a Baseline,
+    /// Where large uploads note how far they came.
+    pub notes: Option<PathBuf>,
+    pub progress: &'a Progress,
+    pub dry_run: bool,
+}
+
+impl Transfers<'_> {
+    pub async fn run(&self, task: Task) -> Result<SyncedFile, Failure> {
+        let path = self.destination(&task.key);
+        let done = match task.step {
+            Step::Update { trusts_time, keeps_edit } => self.update(&task, trusts_time, keeps_edit).await,
+            Step::Delete => self.delete(&task).await.map(|()| (Action::Delete, None)),
+            Step::Keep => Ok((Action::Keep, None)),
+        };
+        self.progress.add_file();
+        let (action, copy) = done.map_err(|error| Failure::new(&path, error))?;
+        Ok(SyncedFile {
+            path,
+            action,
+            size: task.bytes,
+            conflict_copy: copy.map(|key| self.destination(&key)),
+        })
+    }
+
+    fn destination(&self, key: &str) -> String {
+        match self.direction {
+            Direction::Upload => self.remote.join(key).to_string(),
+            Direction::Download => format!("{}/{key}", self.local.to_string_lossy().trim_end_matches('/')),
+        }
+    }
+
+    /// Also returns the key of the conflict copy, if there is one.
+    async fn update(
+        &self,
+        task: &Task,
+        trusts_time: bool,
+        keeps_edit: bool,
+    ) -> Result<(Action, Option<String>), CliError> {
+        let Task { key, pair, .. } = task;
+        local_parts(key).map_err(CliError::failed)?;
+        if let (Some(local), Some(remote)) = (pair.local, pair.remote)
+            && local.size == remote.size
+        {
+            let info = self.client.stat(self.remote_file(key, remote)).await?;
+            let has_same_time = Attributes::of(&info).mtime_ns == Some(local.mtime_ns);
+            if (trusts_time && has_same_time) || self.has_same_content(key, local, remote, &info).await? {
+                self.progress.add_done(task.bytes);
+                return Ok((self.align_attributes(key, local, info).await?, None));
+            }
+        }
+        let copy = keeps_edit.then(|| conflict_key(key));
+        if !self.dry_run {
+            let entry = match (self.direction, pair.local, pair.remote) {
+                (Direction::Upload, _, remote) => self.upload(key, remote, copy.as_deref()).await?,
+                (Direction::Download, local, Some(remote)) => {
+                    self.download(key, remote, local, copy.clone()).await?
+                }
+                _ => unreachable!("invariant: an update has a source"),
+            };
+            self.baseline.set(key, Some(entry));
+        }
+        Ok((Action::Copy, copy))
+    }
+
+    async fn has_same_content(
+        &self,
+        key: &str,
+        local: FileStamp,
+        remote: RemoteFile,
+        info: &v1::FileInfo,
+    ) -> Result<bool, CliError> {
+        let hash_file = move |root: &Root, parts: &[&str]| {
+            Ok(blake3::Hasher::new().update_reader(open_unchanged(root, parts, local)?)?.finalize())
+        };
+        let hash = self.locally(key, hash_file).await?;
+        if !info.content_hash.is_empty() {
+            return Ok(info.content_hash == hash.as_bytes()[..]);
+        }
+        // An object that was uploaded in parts has no hash, so it is read.
+        let client = share_memory(self.client, remote.size);
+        let mut stream = client.open_read(self.remote_file(key, remote), ReadRange::default()).await?;
+        let mut theirs = blake3::Hasher::new();
+        while let Some(bytes) = stream.try_next().await? {
+            theirs.update(&bytes);
+        }
+        Ok(theirs.finalize() == hash)
+    }
+
+    /// For a file whose content is the same on both sides. A new time alone is not worth a version in the cluster: under a
+    /// quota that would push out an older one.
+    async fn align_attributes(
+        &self,
+        key: &str,
+        local: FileStamp,
+        info: v1::FileInfo,
+    ) -> Result<Action, CliError> {
+        let theirs = Attributes::of(&info);
+        let differs = theirs.mode.is_some_and(|mode| mode != local.mode)
+            || (self.direction == Direction::Download
+                && theirs.mtime_ns.is_some_and(|ns| ns != local.mtime_ns));
+        let mut entry = BaselineEntry { version: info.version, local };
+        if differs && !self.dry_run && self.direction == Direction::Upload {
+            let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local)).collect();
+            let own = CopyOptions { metadata: Some((info.content_type, metadata)), ..CopyOptions::default() };
+            let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
+            let source = FileRef::from(&info.path).at_version(info.version);
+            entry.version = self.client.copy_with(source, &info.path, condition, &own).await?.version;
+        } else if differs && !self.dry_run {
+            let set = move |root: &Root, parts: &[&str]| {
+                let file = open_unchanged(root, parts, local)?;
+                theirs.apply(&file)?;
+                Ok(FileStamp::of(&file.metadata()?))
+            };
+            entry.local = self.locally(key, set).await?;
+        }
+        self.baseline.set(key, Some(entry));
+        Ok(if differs { Action::Attributes } else { Action::Unchanged })
+    }
+
+    async fn upload(
+        &self,
+        key: &str,
+        old: Option<RemoteFile>,
+        copy: Option<&str>,
+    ) -> Result<BaselineEntry, CliError> {
+        // It may have changed since the scan, or be a link by now.
+        let local =
+            self.locally(key, |root, parts| Ok(FileStamp::of(&root.open_file(parts)?.metadata()?))).await?;
+        let (source, target) = (self.local.join(key), self.remote.join(key));
+        if let (Some(copy), Some(old)) = (copy, old) {
+            let free = Condition { if_to_version: Some(0), ..Condition::default() };
+            self.client.copy(self.remote_file(key, old), &self.remote.join(copy).path(), free).await?;
+        }
+        let client = share_memory(self.client, local.size);
+        let notes = self.notes.as_deref().filter(|_| local.size > LARGE_BYTES);
+        let options = PutOptions {
+            if_version: Some(old.map_or(0, |old| old.version)),
+            content_type: media_types::by_name(key).unwrap_or_default().to_owned(),
+            user_metadata: Attributes::metadata(&local),
+            progress: Some(self.progress.clone()),
+            resume_file: notes.and_then(|folder| resume_file(folder, &client, &source, &target)),
+            ..PutOptions::default()
+        };
+        let version = client.put(&target.path(), Source::file(source), options).await?.version;
+        Ok(BaselineEntry { version, local })
+    }
+
+    async fn download(
+        &self,
+        key: &str,
+        remote: RemoteFile,
+        old: Option<FileStamp>,
+        copy: Option<String>,
+    ) -> Result<BaselineEntry, CliError> {
+        let client = share_memory(self.client, remote.size);
+        let mut stream = client.open_read(self.remote_file(key, remote), ReadRange::default()).await?;
+        let mut attributes = Attributes::of(&stream.info);
+        attributes.mtime_ns.get_or_insert(i128::from(stream.info.updated_unix_ms) * 1_000_000);
+        let begin = move |root: &Root, parts: &[&str]| {
+            let out = root.create(parts)?;
+            // A private file is private while it is written too.
+            Attributes { mtime_ns: None, ..attributes }.apply(out.file())?;
+            Ok(out)
+        };
+        let out = receive(&mut stream, self.locally(key, begin).await?, key, self.progress).await?;
+        let finish = move |root: &Root, parts: &[&str]| {
+            let file = out.file().try_clone()?;
+            attributes.apply(&file)?;
+            // The slow part of `keep` comes before the look, so that little time is left for an edit in between.
+            file.sync_all()?;
+            check_unchanged(root, parts, old)?;
+            if let Some(copy) = copy {
+                root.rename(parts, copy.rsplit('/').next().unwrap_or(&copy))?;
+            }
+            out.keep()?;
+            Ok(FileStamp::of(&file.metadata()?))
+        };
+        Ok(BaselineEntry { version: remote.version, local: self.locally(key, finish).await? })
+    }
+
+    async fn delete(&self, task: &Task) -> Result<(), CliError> {
+        let Task { key, pair, .. } = task;
+        if self.dry_run {
+            return Ok(());
+        }
+        if let Some(remote) = pair.remote {
+            let condition = Condition { if_version: Some(remote.version), ..Condition::default() };
+            self.client.delete(self.remote.join(key).path(), condition, false).await?;
+        } else {
+            let old = pair.local;
+            self.locally(key, move |root, parts| {
+                check_unchanged(root, parts, old).and_then(|()| root.remove(parts))
+            })
+            .await?;
+        }
+        self.baseline.set(key, None);
+        Ok(())
+    }
+
+    fn remote_file(&self, key: &str, file: RemoteFile) -> FileRef {
+        FileRef::from(self.remote.join(key).path()).at_version(file.version)
+    }
+
+    /// Runs file I/O on the local file of this key.
+    async fn locally<T: Send + 'static>(
+        &self,
+        key: &str,
+        work: impl FnOnce(&Root, &[&str]) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, CliError> {
+        let root =
+            self.root.clone().expect("invariant: without a root there is no local file, and none is written");
+        let (key, path) = (key.to_owned(), self.local.join(key));
+        blocking(move || {
+            let parts = local_parts(&key).map_err(CliError::failed)?;
+            work(&root, &parts).map_err(|error| CliError::io(path.display(), error))
+        })
+        .await?
+    }
+}
+
+fn changed_meanwhile() -> io::Error {
+    io::Error::other("it was changed during the sync, and is left as it is: sync again")
+}
+
+fn open_unchanged(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<File> {
+    let file = root.open_file(parts)?;
+    if FileStamp::of(&file.metadata()?) == scanned { Ok(file) } else { Err(changed_meanwhile()) }
+}
+
+/// `scanned` is None if no regular file was there.
+fn check_unchanged(root: &Root, parts: &[&str], scanned: Option<FileStamp>) -> io::Result<()> {
+    let now = root.metadata(parts)?.filter(std::fs::Metadata::is_file);
+    // Replacing one hard link of a file changes the ctime of the others.
+    let facts = |stamp: FileStamp| (stamp.size, stamp.mtime_ns);
+    if now.map(|meta| facts(FileStamp::of(&meta))) == scanned.map(facts) {
+        Ok(())
+    } else {
+        Err(changed_meanwhile())
+    }
+}
+
+/// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file.
+fn conflict_key(key: &str) -> String {
+    let name_start = key.rfind('/').map_or(0, |slash| slash + 1);
+    let (stem, extension) = key.split_at(key.rfind('.').filter(|dot| *dot > name_start).unwrap_or(key.len()));
+    let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
+    format!("{stem}{CONFLICT_MARK}{time}-{}{extension}", hex(&OsEntropy.array::<2>()))
+}
