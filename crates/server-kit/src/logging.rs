@@ -4,11 +4,9 @@
 //!
 //! Nothing here filters secrets. It need not, because the types of keys have no Debug and no Display.
 
-use std::fs::OpenOptions;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
@@ -22,6 +20,8 @@ use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
+
+use crate::LogFile;
 
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
@@ -55,14 +55,22 @@ pub enum LogError {
     Twice,
 }
 
-/// Changes the level of a process that logs already.
+/// Changes the level and the file of a process that logs already.
 #[derive(Clone)]
-pub struct LogLevel(Arc<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>);
+pub struct LogHandle {
+    set_filter: Arc<dyn Fn(EnvFilter) -> Result<(), String> + Send + Sync>,
+    file: Option<Arc<LogFile>>,
+}
 
-impl LogLevel {
+impl LogHandle {
+    pub fn reopen(&self) {
+        self.file.iter().for_each(|file| file.reopen());
+    }
+
     /// Takes effect with the next event. If `level` cannot be read, nothing changes.
-    pub fn set(&self, level: &str) -> Result<(), LogError> {
-        (self.0)(filter(level)?).map_err(|reason| LogError::Level { level: level.to_owned(), reason })
+    pub fn set_level(&self, level: &str) -> Result<(), LogError> {
+        (self.set_filter)(filter(level)?)
+            .map_err(|reason| LogError::Level { level: level.to_owned(), reason })
     }
 }
 
@@ -83,18 +91,20 @@ pub fn check_level(level: &str) -> Result<(), LogError> {
     filter(level).map(|_| ())
 }
 
+/// Whether [`init`] would take these settings.
+pub fn check(settings: &LogSettings) -> Result<(), LogError> {
+    check_level(&settings.level)?;
+    let Some(file) = &settings.file else { return Ok(()) };
+    LogFile::check(file).map_err(|source| LogError::File { file: file.clone(), source })
+}
+
 /// Sets up logging for the process; once. Panics are logged too, as ERROR.
-pub fn init(settings: &LogSettings) -> Result<LogLevel, LogError> {
+pub fn init(settings: &LogSettings) -> Result<LogHandle, LogError> {
     let filter = filter(&settings.level)?;
-    let writer = match &settings.file {
-        None => BoxMakeWriter::new(io::stderr),
-        Some(path) => {
-            let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
-            BoxMakeWriter::new(Mutex::new(
-                opened.map_err(|source| LogError::File { file: path.clone(), source })?,
-            ))
-        }
-    };
+    let open =
+        |path: &PathBuf| LogFile::open(path).map_err(|source| LogError::File { file: path.clone(), source });
+    let file = settings.file.as_ref().map(open).transpose()?.map(Arc::new);
+    let writer = file.clone().map_or_else(|| BoxMakeWriter::new(io::stderr), BoxMakeWriter::new);
     let twice = |_| LogError::Twice;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match settings.format {
@@ -119,7 +129,10 @@ pub fn init(settings: &LogSettings) -> Result<LogLevel, LogError> {
         let place = panic.location().map_or_else(String::new, ToString::to_string);
         tracing::error!(place, "panic: {}", panic.payload_as_str().unwrap_or("not a text"));
     }));
-    Ok(LogLevel(Arc::new(move |new| handle.reload(new).map_err(|error| error.to_string()))))
+    Ok(LogHandle {
+        set_filter: Arc::new(move |new| handle.reload(new).map_err(|error| error.to_string())),
+        file,
+    })
 }
 
 /// Formats an event as one flat JSON object: timestamp, level, server, target, message, then the
@@ -196,6 +209,8 @@ impl Visit for IntoMap<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Mutex;
+
     use super::*;
 
     #[derive(Clone, Default)]

@@ -1,8 +1,8 @@
 //! What all server programs have in common: settings, `--check-config`, `--print-config`, logs, threads, signals and exit
 //! codes. The `main` of a program only names its settings and what to serve.
 //!
-//! SIGTERM and SIGINT end the program in an orderly way ([`crate::shutdown`]). At SIGHUP it reads again what can change
-//! while it runs: the log level, and the certificates through [`ProgramSignals::on_reload`]. If something is wrong with the new
+//! SIGTERM and SIGINT end the program in an orderly way ([`crate::shutdown`]). At SIGHUP it reopens its log file and reads again
+//! what can change while it runs: the log level, and the certificates through [`ProgramSignals::on_reload`]. If something is wrong with the new
 //! ones, the log says so and the old ones stay.
 
 use std::future::Future;
@@ -19,7 +19,7 @@ use crate::certificates::{CertificateFiles, Pem};
 use crate::config::report::Report;
 use crate::config::{self, Action};
 use crate::expiry::{Expiries, ExpiryMonitor};
-use crate::logging::LogLevel;
+use crate::logging::LogHandle;
 use crate::metrics::{self, Metric};
 use crate::probe::{self, Probe};
 use crate::{LogSettings, Shutdown, build, hardening, logging, shutdown};
@@ -60,7 +60,7 @@ pub trait ServerSettings:
 /// What signals ask of a running program: to stop, or to read its settings and certificates again.
 pub struct ProgramSignals {
     pub stop: Shutdown,
-    level: LogLevel,
+    log: LogHandle,
     started_with: Report,
 }
 
@@ -76,15 +76,16 @@ impl ProgramSignals {
         expiries: impl Fn() -> Expiries + Send + Sync + 'static,
         mut replace: impl FnMut(&Pem) -> Result<(), DfsError> + Send + 'static,
     ) -> Result<(), DfsError> {
-        let (level, started_with) = (self.level.clone(), self.started_with.clone());
+        let (log, started_with) = (self.log.clone(), self.started_with.clone());
         let monitor = ExpiryMonitor::start(self.stop.clone(), expiries);
         shutdown::on_hangup(&self.stop, move || {
+            log.reopen();
             match certificates.read().and_then(|pem| replace(&pem)) {
                 Ok(()) => tracing::info!("certificates reread"),
                 Err(error) => tracing::error!(error = %error.message, "the old certificates stay"),
             }
             monitor.report();
-            if let Err(error) = reread::<S>(&level, &started_with) {
+            if let Err(error) = reread::<S>(&log, &started_with) {
                 tracing::error!(error = %error.message, "the old settings stay");
             }
         })
@@ -110,8 +111,8 @@ where
         Action::Probe(probe) => return ask(&loaded.settings, probe),
         Action::Serve => {}
     }
-    let level = match prepare::<S>(&loaded.settings.logs()) {
-        Ok(level) => level,
+    let log = match prepare::<S>(&loaded.settings.logs()) {
+        Ok(log) => log,
         Err(error) => {
             eprintln!("error: {error}");
             return ExitCode::FAILURE;
@@ -135,7 +136,7 @@ where
     };
     let result = runtime.block_on(async {
         let stop = Shutdown::on_signals().map_err(signals)?;
-        serve(loaded.settings, ProgramSignals { stop, level, started_with: loaded.report }).await
+        serve(loaded.settings, ProgramSignals { stop, log, started_with: loaded.report }).await
     });
     runtime.shutdown_timeout(LAST_WORK);
     traces::flush(LAST_WORK);
@@ -153,9 +154,9 @@ fn check<S: ServerSettings>(settings: &S) -> ExitCode {
         eprintln!("warning: {name} is not a setting; did you mean {meant}?");
     }
     let logs = settings.logs();
-    let level = logging::check_level(&logs.level)
-        .map_err(|error| DfsError::new(ErrorCode::InvalidArgument, error.to_string()));
-    match level.and_then(|()| settings.check()) {
+    let usable =
+        logging::check(&logs).map_err(|error| DfsError::new(ErrorCode::InvalidArgument, error.to_string()));
+    match usable.and_then(|()| settings.check()) {
         Ok(()) => print(&format!("{} would start with these settings\n", logs.server)),
         Err(error) => {
             eprintln!("error: {}", error.message);
@@ -190,21 +191,22 @@ fn misspelt<S: ServerSettings>() -> impl Iterator<Item = (String, String)> {
 }
 
 /// Before any key is read and any thread started.
-fn prepare<S: ServerSettings>(logs: &LogSettings) -> anyhow::Result<LogLevel> {
+fn prepare<S: ServerSettings>(logs: &LogSettings) -> anyhow::Result<LogHandle> {
     hardening::harden()?;
-    let level = logging::init(logs)?;
+    let log = logging::init(logs)?;
     let id = logs.server.split('/').next_back().unwrap_or_default();
     metrics::install(id, S::METRICS)?;
     build::announce(&logs.server);
     hardening::raise_open_files();
-    Ok(level)
+    Ok(log)
 }
 
 /// Reads flags, environment and settings file again. Only the log level takes effect; other changes are only logged.
-fn reread<S: ServerSettings>(level: &LogLevel, started_with: &Report) -> Result<(), DfsError> {
+fn reread<S: ServerSettings>(log: &LogHandle, started_with: &Report) -> Result<(), DfsError> {
     let loaded = config::load::<S, S>()?;
     let logs = loaded.settings.logs();
-    level.set(&logs.level).map_err(|error| DfsError::new(ErrorCode::InvalidArgument, error.to_string()))?;
+    log.set_level(&logs.level)
+        .map_err(|error| DfsError::new(ErrorCode::InvalidArgument, error.to_string()))?;
     tracing::info!(filter = logs.level, "log level in force");
     for name in started_with.changed(&loaded.report) {
         if name != LOG_LEVEL {
