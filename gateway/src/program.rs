@@ -23,9 +23,14 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
     let setup = settings.setup()?;
     let tls = settings.load_tls()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());
-    let expiries = move || watched.expiries();
+    let expiries = move || {
+        let public = watched.public_expiry().map(|expiry| ("public", expiry));
+        watched.expiries().into_iter().chain(public).collect()
+    };
     signals.on_reload::<Settings>(settings.basics.certificates()?, expiries, move |pem| {
-        Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
+        let replaced = reloaded.replace(&pem.ca, &pem.cert, &pem.key);
+        settings.load_public_tls(&reloaded)?;
+        Ok(replaced?)
     })?;
     Server::start(setup, tls, signals.stop).await?.finished().await
 }

@@ -1,9 +1,11 @@
 //! Starts the two ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
 
+mod access_log;
 mod proxies;
 pub(crate) mod requests;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +34,7 @@ use tokio::task::JoinSet;
 use tower::ServiceExt as _;
 use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
+pub use self::access_log::AccessLog;
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
 use crate::content::DOCUMENTS_BYTES;
@@ -79,6 +82,7 @@ pub struct Setup {
     /// Both ports are without TLS.
     pub plain_http: bool,
     pub trusted_proxies: TrustedProxies,
+    pub access_log: Option<PathBuf>,
     pub metrics_listen: Option<String>,
     /// How long requests may go on when the gateway stops.
     pub drain: Duration,
@@ -154,7 +158,10 @@ impl Server {
         let for_readers =
             FairLimiter::new(MAX_IPFS_REQUESTS, "free slot for published files at this gateway");
         let ipfs_requests = Requests::new(for_readers, ipfs::refuse);
-        let s3_routes = observed(s3::router(gateway.clone()), s3_requests);
+        let access_log =
+            setup.access_log.as_deref().map(|path| AccessLog::open(path, &shutdown)).transpose()?;
+        let observed = |routes, requests: Requests| observed(routes, requests.logged(access_log.clone()));
+        let s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
         let pin_routes = web::pins::router(&gateway, &ipfs);

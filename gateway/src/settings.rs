@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use server_kit::config::basics::{ServerBasics, listen_address};
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{LogSettings, ServerSettings};
-use transport::{Role, Tls};
+use server_kit::{LogSettings, ServerSettings, certificates, secret_file};
+use transport::{PublicCertificate, Role, Tls};
 
-use crate::server::{Setup, TrustedProxies};
+use crate::server::{AccessLog, Setup, TrustedProxies};
 use crate::web::ipfs;
 use crate::web::ipfs::denylist::Denylist;
 use crate::{Behaviour, virtual_host};
@@ -38,6 +38,18 @@ pub struct Settings {
     /// The same at any address. Keys and content can be read and changed by everybody between proxy and gateway.
     #[arg(long)]
     pub plain_http_anywhere: bool,
+    /// Certificate chain for clients, PEM, from any CA; reread at SIGHUP [default: the certificate of the cluster]
+    #[arg(long)]
+    pub public_cert: Option<PathBuf>,
+    /// Its private key, PEM; nobody else may read the file.
+    #[arg(long)]
+    pub public_key: Option<PathBuf>,
+    /// Clients may also use TLS 1.2. Servers of the cluster never do.
+    #[arg(long)]
+    pub allow_tls12: bool,
+    /// Append a JSON line for each request here, or to standard output for -; reopened at SIGHUP [default: none]
+    #[arg(long)]
+    pub access_log: Option<PathBuf>,
     /// Addresses or networks of proxies whose X-Forwarded-For and X-Forwarded-Proto are believed, as in 10.1.0.0/16.
     #[arg(long, value_delimiter = ',')]
     pub trusted_proxies: Vec<String>,
@@ -87,6 +99,10 @@ impl Default for Settings {
             web_listen: Some("0.0.0.0:9001".to_owned()),
             plain_http: false,
             plain_http_anywhere: false,
+            public_cert: None,
+            public_key: None,
+            allow_tls12: false,
+            access_log: None,
             trusted_proxies: Vec::new(),
             domain: None,
             region: Some("us-east-1".to_owned()),
@@ -124,6 +140,16 @@ impl Settings {
                 }
             }
         }
+        if self.public_cert.is_some() != self.public_key.is_some() {
+            return Err(DfsError::new(
+                ErrorCode::InvalidArgument,
+                "public_cert and public_key are needed together",
+            ));
+        }
+        if self.is_plain() && (self.public_cert.is_some() || self.allow_tls12) {
+            let message = "public_cert and allow_tls12 are about TLS, which plain_http turns off";
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
         let metrics_listen = self.basics.metrics_listen()?;
         if self.ipfs_fetch && self.bridge.is_none() {
             let message = "ipfs_fetch: other peers are asked through a bridge, so `bridge` is needed too";
@@ -146,6 +172,7 @@ impl Settings {
             plain_http: self.is_plain(),
             trusted_proxies: TrustedProxies::new(&self.trusted_proxies)
                 .map_err(|error| error.context("trusted_proxies"))?,
+            access_log: self.access_log.clone(),
             metrics_listen,
             drain: Duration::from_secs(self.basics.drain_seconds.unwrap_or_default().min(TICKET_MS / 1000)),
             metadata,
@@ -178,7 +205,25 @@ impl Settings {
     /// What is wrong with a file; a certificate of another server.
     pub fn load_tls(&self) -> Result<Tls, DfsError> {
         let pem = self.basics.certificates()?.read()?;
-        Ok(Tls::server(&pem.ca, &pem.cert, &pem.key)?)
+        let tls = Tls::server(&pem.ca, &pem.cert, &pem.key)?;
+        self.load_public_tls(&tls)?;
+        Ok(tls)
+    }
+
+    /// Reads what clients are shown from now on.
+    ///
+    /// # Errors
+    /// What is wrong with a file. Nothing has changed then.
+    pub fn load_public_tls(&self, tls: &Tls) -> Result<(), DfsError> {
+        let read = |(cert, key): (&PathBuf, &PathBuf)| -> Result<_, DfsError> {
+            Ok(PublicCertificate::new(&certificates::open(cert)?, &secret_file::read(key)?)?)
+        };
+        let files = self.public_cert.as_ref().zip(self.public_key.as_ref());
+        let certificate = files.map(read).transpose().map_err(|error| error.context("public_cert"))?;
+        if certificate.is_some() || self.allow_tls12 {
+            tls.set_public(certificate, self.allow_tls12)?;
+        }
+        Ok(())
     }
 }
 
@@ -192,6 +237,7 @@ impl ServerSettings for Settings {
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
         setup.ipfs.denylist.as_deref().map(Denylist::load).transpose()?;
+        setup.access_log.as_deref().map(AccessLog::check).transpose()?;
         Ok(self.load_tls()?.must_be(Role::Gateway, setup.id.as_str())?)
     }
 
@@ -233,6 +279,8 @@ mod tests {
             ("--id g1 --metadata m1:1 --s3-listen here", "s3_listen"),
             ("--id g1 --metadata m1:1 --web-listen 1", "web_listen"),
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
+            ("--id g1 --metadata m1:1 --public-cert a.pem", "public_key"),
+            ("--id g1 --metadata m1:1 --plain-http-anywhere --allow-tls12", "allow_tls12"),
             ("--id g1 --metadata m1:1 --ipfs-fetch", "bridge"),
             ("--id g1 --metadata m1:1 --ipfs-hosts example.com,https://example.org", "ipfs_hosts"),
             ("--id g1 --metadata m1:1 --web-url files.example.com", "web_url"),

@@ -50,7 +50,8 @@ impl CertificateFiles {
     }
 }
 
-fn open(path: &Path) -> Result<Vec<u8>, DfsError> {
+/// A file of certificates.
+pub fn open(path: &Path) -> Result<Vec<u8>, DfsError> {
     let failed = |error: std::io::Error| DfsError::new(ErrorCode::Io, format!("{}: {error}", path.display()));
     let metadata = std::fs::metadata(path).map_err(failed)?;
     if !metadata.is_file() || metadata.len() > MAX_BYTES {

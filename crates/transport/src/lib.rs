@@ -6,7 +6,7 @@
 //!   showed, and whether that is revoked.
 //! - `ca`: makes an authority for one cluster and certificates for its servers. Only with the feature `authority`, which
 //!   `dfsctl` and tests turn on.
-//! - [`tls`]: the loaded certificates of this process, replaceable while it runs.
+//! - [`tls`]: the loaded certificates of this process, replaceable while it runs. `public`: what a gateway's clients get instead.
 //! - [`listen`], [`serve`](mod@serve): accepting connections and serving REST and gRPC on them. `unread`: what becomes of a
 //!   body that no handler has read. `expectation`: the same for a client that waits for `100 Continue`.
 //! - [`body_limits`]: what all request bodies together may take of memory, and each of time. `answers`: the same for answers
@@ -45,6 +45,8 @@ pub mod pool;
 pub mod probe;
 mod proxy;
 #[cfg(feature = "server")]
+mod public;
+#[cfg(feature = "server")]
 pub mod serve;
 pub mod silence;
 #[cfg(feature = "server")]
@@ -72,6 +74,8 @@ pub use identity::{Identity, PeerIdentity, Role, require_peer};
 pub use listen::{ListenLimits, TlsListener};
 pub use pool::ChannelPool;
 pub use probe::probe;
+#[cfg(feature = "server")]
+pub use public::PublicCertificate;
 #[cfg(feature = "server")]
 pub use serve::{ServeOptions, serve};
 pub use silence::Silence;

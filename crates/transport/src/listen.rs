@@ -237,7 +237,7 @@ async fn handshake(
     socket.set_nodelay(true)?;
     let Opening::Tls { tls, http1_only } = opening else { return Ok(Socket::Plain(socket)) };
     *has_begun = socket.peek(&mut [0]).await? > 0;
-    let config = tls.current().server_config(*http1_only);
+    let config = tls.server_config(*http1_only);
     let config = config.ok_or_else(|| io::Error::other("no server certificate"))?;
     let stream = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).await?;
     Ok(Socket::Tls(Box::new(stream), Batch::new(tls_batch)))

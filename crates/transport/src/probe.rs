@@ -38,7 +38,10 @@ pub async fn probe(
     expect: &Expect,
     path: &str,
 ) -> Result<Answer, TransportError> {
-    let asking = async { get(dialer.open(address, expect, &[b"http/1.1"]).await?, address, path).await };
+    let asking = async {
+        get(dialer.open(address, expect, &[b"http/1.1", crate::tls::IDENTITY_ALPN]).await?, address, path)
+            .await
+    };
     in_time(address, asking).await
 }
 

@@ -15,7 +15,7 @@ use crate::buffers::ReadAhead;
 use crate::dial::{Dialer, Expect, connect_tcp};
 use crate::error::{TransportError, credentials};
 use crate::identity::Role;
-use crate::tls::provider;
+use crate::tls::{IDENTITY_ALPN, provider};
 
 const HTTP1: &[u8] = b"http/1.1";
 
@@ -33,7 +33,7 @@ impl Dialer {
     /// # Errors
     /// [`TransportError::Connect`] if nobody answers there, or neither our authority nor one of this machine knows who does.
     pub async fn open_web(&self, address: &str) -> Result<TlsStream<ReadAhead>, TransportError> {
-        match self.open(address, &Expect::any(Role::Gateway), &[HTTP1]).await {
+        match self.open(address, &Expect::any(Role::Gateway), &[HTTP1, IDENTITY_ALPN]).await {
             Err(TransportError::Connect { source, .. }) if is_about_tls(&source) => {
                 self.open_proxy(address).await
             }

@@ -20,7 +20,12 @@ use crate::certificate::{Certificate, Revoked};
 use crate::dial::Expect;
 use crate::error::{TransportError, credentials};
 use crate::identity::{Identity, Role, authority_cluster};
+#[cfg(feature = "server")]
+use crate::public::PublicTls;
 use crate::verify::{ClientIdentityVerifier, ServerIdentityVerifier};
+
+/// Offered beside a real protocol by callers that want a gateway's certificate of the cluster, and not its public one.
+pub(crate) const IDENTITY_ALPN: &[u8] = b"dfs-identity";
 
 /// A cheap handle, shared by the listener and the dialler of a process.
 #[derive(Clone)]
@@ -28,6 +33,8 @@ pub struct Tls {
     loaded: Arc<RwLock<Arc<Loaded>>>,
     revoked: Revoked,
     changes: Arc<AtomicU64>,
+    #[cfg(feature = "server")]
+    public: Arc<RwLock<Option<PublicTls>>>,
 }
 
 pub(crate) struct Loaded {
@@ -73,7 +80,13 @@ impl Tls {
 
     fn from_loaded(loaded: Loaded) -> Self {
         let revoked = loaded.revoked.clone();
-        Self { loaded: Arc::new(RwLock::new(Arc::new(loaded))), revoked, changes: Arc::default() }
+        Self {
+            loaded: Arc::new(RwLock::new(Arc::new(loaded))),
+            revoked,
+            changes: Arc::default(),
+            #[cfg(feature = "server")]
+            public: Arc::default(),
+        }
     }
 
     /// Puts new certificates of the same server in place; anything else is refused and the old
@@ -100,6 +113,25 @@ impl Tls {
     #[cfg(feature = "server")]
     pub(crate) fn revoked(&self) -> &Revoked {
         &self.revoked
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn replace_public(&self, public: PublicTls) {
+        *self.public.write().unwrap_or_else(|poisoned| poisoned.into_inner()) = Some(public);
+    }
+
+    /// When the chain of [`Tls::set_public`] expires, if there is one.
+    #[cfg(feature = "server")]
+    pub fn public_expiry(&self) -> Option<u64> {
+        self.public.read().unwrap_or_else(|poisoned| poisoned.into_inner()).as_ref()?.expires_unix_ms
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn server_config(&self, http1_only: bool) -> Option<Arc<ServerConfig>> {
+        match &*self.public.read().unwrap_or_else(|poisoned| poisoned.into_inner()) {
+            Some(public) if http1_only => Some(Arc::clone(&public.config)),
+            _ => self.current().server_config(http1_only),
+        }
     }
 
     /// Grows when our own certificate or the revoked ones change. Connections from before should not be used for new
@@ -238,6 +270,12 @@ impl Loaded {
     #[cfg_attr(not(feature = "server"), allow(dead_code, reason = "only a listener calls it"))]
     pub(crate) fn server_config(&self, http1_only: bool) -> Option<Arc<ServerConfig>> {
         self.own.as_ref().map(|own| Arc::clone(if http1_only { &own.http1 } else { &own.server }))
+    }
+
+    #[cfg(feature = "server")]
+    pub(crate) fn certified_key(&self) -> Option<Arc<CertifiedKey>> {
+        let own = self.own.as_ref()?;
+        CertifiedKey::from_der(own.chain.clone(), own.key.clone_key(), &self.provider).ok().map(Arc::new)
     }
 
     /// A configuration that accepts only the server meant, and shows our certificate if we have one.

@@ -12,7 +12,7 @@
 //! - [`versioning`]: whether a bucket keeps all versions. [`list_versions`]: lists them. [`versions`]: how they are named.
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
 //! - [`own_headers`]: what users say of their objects, in `encoded_words` if it is not ASCII.
-//! - [`attributes`]: what is known of an object.
+//! - [`attributes`]: what is known of an object. `health`: MinIO's health paths.
 //! - [`error`]: what goes wrong, in the words of S3. [`xml`]: its documents, in and out.
 
 pub mod absent;
@@ -27,6 +27,7 @@ mod customer_key;
 pub mod delete_many;
 mod encoded_words;
 pub mod error;
+mod health;
 pub mod kept_parts;
 pub mod lifecycle;
 pub mod list;
@@ -54,7 +55,7 @@ use dfs_client::v1::AccessSetting;
 use http::request::Parts;
 use http::{HeaderValue, Method};
 use s3_protocol::Operation;
-use server_kit::request_id;
+use server_kit::{Health, request_id};
 
 use crate::signed::{caller, caller_of_one_call};
 use crate::{Gateway, percent, telemetry, virtual_host};
@@ -64,12 +65,18 @@ use error::S3Error;
 use request::Request;
 
 /// All requests on the port for S3. Routes of axum cannot tell operations apart that differ only in their query.
-pub fn router(gateway: Gateway) -> Router {
-    Router::new().fallback(answer).with_state(gateway)
+pub fn router(gateway: Gateway, health: Health) -> Router {
+    Router::new().fallback(answer).with_state((gateway, health))
 }
 
-async fn answer(State(gateway): State<Gateway>, request: axum::extract::Request) -> Response {
+async fn answer(
+    State((gateway, health)): State<(Gateway, Health)>,
+    request: axum::extract::Request,
+) -> Response {
     let (head, body) = request.into_parts();
+    if let Some(response) = health::probe(&head, &gateway.behaviour.hosts, &health) {
+        return response;
+    }
     let path = head.uri.path().to_owned();
     let page = cors::page(&gateway, &head);
     let mut name = None;

@@ -10,6 +10,7 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 use transport::RequestUser;
 use transport::body::{NextFrame, Observed};
 
+use super::access_log::{AccessEntry, AccessLog};
 use crate::fault::Fault;
 use crate::telemetry::{self, Timer};
 
@@ -41,12 +43,17 @@ pub struct Requests {
     places: FairLimiter,
     /// Says in the words of this port why a request is not served.
     refuse: fn(Fault) -> Response,
+    access_log: Option<Arc<AccessLog>>,
 }
 
 impl Requests {
     /// All ports of a gateway share its places.
     pub fn new(places: FairLimiter, refuse: fn(Fault) -> Response) -> Self {
-        Self { places, refuse }
+        Self { places, refuse, access_log: None }
+    }
+
+    pub fn logged(self, access_log: Option<Arc<AccessLog>>) -> Self {
+        Self { access_log, ..self }
     }
 
     /// Runs a request, and says which place it has. Requests that nobody has proved to be theirs have none.
@@ -156,6 +163,7 @@ pub async fn middleware(State(requests): State<Requests>, mut request: Request, 
     let name = name(&request);
     let user = RequestUser::default();
     request.extensions_mut().insert(user.clone());
+    let entry = requests.access_log.as_ref().map(|log| AccessEntry::begin(log, &request, &user));
     let refused = check_head(&request).err().map(requests.refuse);
     let work = async move {
         match refused {
@@ -165,7 +173,11 @@ pub async fn middleware(State(requests): State<Requests>, mut request: Request, 
     };
     let (response, place) = requests.run(user, work).await;
     let timer = Timer::answered(begun, name, &response);
-    until_sent(response, place, timer)
+    let response = until_sent(response, place, timer);
+    match entry {
+        Some(entry) => entry.follow(response),
+        None => response,
+    }
 }
 
 /// The response keeps its permit and `guard` until it is sent or given up. It ends early if the permit is recalled.

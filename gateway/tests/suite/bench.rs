@@ -77,6 +77,7 @@ impl Bench {
             web_listen: "127.0.0.1:0".to_owned(),
             plain_http: true,
             trusted_proxies,
+            access_log: None,
             metrics_listen: None,
             drain: DEADLINE,
             metadata: cluster.metadata.clone(),
