@@ -2,7 +2,7 @@
 //!
 //! The metadata servers reach much that the outside does not. So nobody may use them, with a name that leads to an internal
 //! address, to call something there. The addresses of the name are looked at, and then the connection is made to one of these
-//! and not to the name. Redirects are not followed.
+//! and not to the name. Redirects are not followed. A host that the operator has named as internal may have any address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -39,6 +39,7 @@ pub struct Webhook {
     host: String,
     port: u16,
     path: String,
+    may_be_internal: bool,
     tls: Arc<ClientConfig>,
 }
 
@@ -51,13 +52,16 @@ impl Webhook {
     ///
     /// # Errors
     /// `invalid_argument` for another scheme than https, an address that is not public, or a file without certificates.
-    pub fn new(url: &str, authorities: &Path) -> Result<Self, DfsError> {
+    pub fn new(url: &str, authorities: &Path, internal_hosts: &[String]) -> Result<Self, DfsError> {
         let uri: Uri = url.parse().map_err(|error| wrong(format!("webhook: {url:?} is no URL: {error}")))?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         if uri.scheme_str() != Some("https") || host.is_empty() {
             return Err(wrong("webhook must begin with https:// and name a host"));
         }
-        if host.parse::<IpAddr>().is_ok_and(|address| !is_public_ip(address)) {
+        let may_be_internal = internal_hosts
+            .iter()
+            .any(|named| named.trim().trim_matches(['[', ']']).eq_ignore_ascii_case(&host));
+        if !may_be_internal && host.parse::<IpAddr>().is_ok_and(|address| !is_public_ip(address)) {
             return Err(refused(&host));
         }
         let file = |error: String| wrong(format!("webhook_ca: {}: {error}", authorities.display()));
@@ -77,7 +81,13 @@ impl Webhook {
             .with_root_certificates(roots)
             .with_no_client_auth();
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        Ok(Self { port: uri.port_u16().unwrap_or(USUAL_PORT), host, path, tls: Arc::new(tls) })
+        Ok(Self {
+            port: uri.port_u16().unwrap_or(USUAL_PORT),
+            host,
+            path,
+            may_be_internal,
+            tls: Arc::new(tls),
+        })
     }
 
     /// Tries a few times.
@@ -99,7 +109,7 @@ impl Webhook {
     async fn post(&self, body: &str) -> Result<(), DfsError> {
         let failed = |error: std::io::Error| DfsError::new(ErrorCode::Unavailable, error.to_string());
         let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await.map_err(failed)?;
-        let address = choose(&self.host, found)?;
+        let address = choose(&self.host, found, self.may_be_internal)?;
         let socket = TcpStream::connect(address).await.map_err(failed)?;
         let name = ServerName::try_from(self.host.clone()).map_err(|error| wrong(error.to_string()))?;
         let stream = TlsConnector::from(Arc::clone(&self.tls)).connect(name, socket).await.map_err(failed)?;
@@ -108,17 +118,25 @@ impl Webhook {
 }
 
 /// The first address, if all of them are public. A name that also leads inside is not to be trusted.
-fn choose(host: &str, found: impl Iterator<Item = SocketAddr>) -> Result<SocketAddr, DfsError> {
+fn choose(
+    host: &str,
+    found: impl Iterator<Item = SocketAddr>,
+    may_be_internal: bool,
+) -> Result<SocketAddr, DfsError> {
     let found: Vec<SocketAddr> = found.collect();
     match found.first() {
-        Some(first) if found.iter().all(|address| is_public_ip(address.ip())) => Ok(*first),
+        Some(first) if may_be_internal || found.iter().all(|address| is_public_ip(address.ip())) => {
+            Ok(*first)
+        }
         Some(_) => Err(refused(host)),
         None => Err(DfsError::new(ErrorCode::Unavailable, format!("{host} has no address"))),
     }
 }
 
 fn refused(host: &str) -> DfsError {
-    wrong(format!("webhook: {host} leads to a private or local address, and only public ones are called"))
+    wrong(format!(
+        "webhook: {host} leads to a private or local address: add it to webhook_internal_hosts if it is yours"
+    ))
 }
 
 /// Sends one request over a connection of its own.
@@ -241,7 +259,7 @@ mod tests {
     fn a_name_that_also_leads_inside_is_refused() {
         let at = |addresses: &[&str]| {
             let addresses: Vec<_> = addresses.iter().map(|address| address.parse().unwrap()).collect();
-            choose("hooks.example", addresses.into_iter()).map_err(|error| error.code)
+            choose("hooks.example", addresses.into_iter(), false).map_err(|error| error.code)
         };
         assert_eq!(at(&["1.1.1.1:443", "8.8.8.8:443"]), Ok("1.1.1.1:443".parse().unwrap()));
         assert_eq!(at(&["1.1.1.1:443", "127.0.0.1:443"]), Err(ErrorCode::InvalidArgument));
@@ -261,8 +279,23 @@ mod tests {
             ("https://169.254.169.254/latest", "private"),
             ("https://hooks.example/x", "webhook_ca"),
         ] {
-            let error = Webhook::new(url, none).unwrap_err();
+            let error = Webhook::new(url, none, &["other.example".to_owned()]).unwrap_err();
             assert!(error.message.contains(why), "{url}: {error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_host_that_the_operator_has_named_is_called_at_a_local_address() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/hook", listener.local_addr().unwrap());
+        let ca = tempfile::NamedTempFile::new().unwrap();
+        let authority = transport::Authority::create(dfs_types::ClusterId([1; 16]), &dfs_types::SystemClock::new()).unwrap();
+        std::fs::write(ca.path(), authority.cert_pem()).unwrap();
+        assert!(Webhook::new(&url, ca.path(), &[]).unwrap_err().message.contains("webhook_internal_hosts"));
+        let webhook = Webhook::new(&url, ca.path(), &["127.0.0.1".to_owned()]).unwrap();
+        tokio::select! {
+            accepted = listener.accept() => drop(accepted.unwrap()),
+            ended = webhook.post("{}") => panic!("it has not called: {ended:?}"),
         }
     }
 

@@ -98,9 +98,12 @@ pub struct Settings {
     /// refused_logins=30,mass_delete=1000,mass_overwrite=1000,unusual_reads=5000]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub alarms: Vec<String>,
-    /// Send security events to this https:// address, as JSON. It must be on the public internet
+    /// Send security events to this https:// address, as JSON. It must be on the public internet, or in the next list
     #[arg(long, value_name = "URL")]
     pub webhook: Option<String>,
+    /// Hosts that webhooks may reach although they have a private or local address
+    #[arg(long, value_name = "LIST", value_delimiter = ',')]
+    pub webhook_internal_hosts: Vec<String>,
     /// PEM file with the authorities of the webhook's certificate [default: /etc/ssl/certs/ca-certificates.crt]
     #[arg(long, value_name = "FILE")]
     pub webhook_ca: Option<PathBuf>,
@@ -206,6 +209,7 @@ impl Default for Settings {
             audit_bytes: None,
             alarms: Vec::new(),
             webhook: None,
+            webhook_internal_hosts: Vec::new(),
             webhook_ca: None,
             log_level: Some("info".to_owned()),
             log_format: Some(LogFormat::Json),

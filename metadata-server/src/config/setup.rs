@@ -201,7 +201,11 @@ impl Settings {
         Ok(AuditSettings {
             bytes: self.audit_bytes,
             alarms: self.alarms.iter().map(|text| AuditSettings::alarm(text)).collect::<Result<_, _>>()?,
-            webhook: self.webhook.as_ref().map(|url| Webhook::new(url, authorities)).transpose()?,
+            webhook: self
+                .webhook
+                .as_ref()
+                .map(|url| Webhook::new(url, authorities, &self.webhook_internal_hosts))
+                .transpose()?,
         })
     }
 
