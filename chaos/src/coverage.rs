@@ -82,8 +82,16 @@ const ACCESS: &[&str] = &[
 ];
 const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "start-order"];
 const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
-const S3: &[&str] =
-    &["delta-lake", "plain-gateway", "s3", "s3-real-clients", "s3-tools", "share-links", "slow-s3-clients"];
+const S3: &[&str] = &[
+    "delta-lake",
+    "gateway-operation",
+    "plain-gateway",
+    "s3",
+    "s3-real-clients",
+    "s3-tools",
+    "share-links",
+    "slow-s3-clients",
+];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
 const COMMANDS: &[&str] =
@@ -119,7 +127,15 @@ pub const COVERAGE: &[Coverage] = &[
     Coverage { paths: &["ipfs/"], scenarios: &[IPFS, CONTAINERS, &["metrics-walk", "printed-commands"]] },
     Coverage {
         paths: &["dfsctl/"],
-        scenarios: &[COMMANDS, TRANSFERS, REPAIR, ACCESS, IPFS, CONTAINERS, &["share-links"]],
+        scenarios: &[
+            COMMANDS,
+            TRANSFERS,
+            REPAIR,
+            ACCESS,
+            IPFS,
+            CONTAINERS,
+            &["gateway-operation", "share-links"],
+        ],
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
     Coverage {

@@ -143,10 +143,11 @@ const SHOWN: &[(&str, &str)] = &[
 
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
-/// one.
+/// one. `gateway-operation` runs `cluster check`.
 const NOT_SHOWN: &[&str] = &[
     "bench s3",
     "bench cid",
+    "cluster check",
     "cluster fsck",
     "cluster recover",
     "cluster restore",

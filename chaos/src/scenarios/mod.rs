@@ -25,6 +25,7 @@ mod flat;
 mod folders;
 mod follower_reads;
 mod full;
+mod gateway_operation;
 mod greedy_user;
 mod growth;
 mod http_clients;
@@ -144,6 +145,7 @@ pub const SCENARIOS: &[Scenario] = &[
     ipfs_unpublished::IPFS_UNPUBLISHED,
     folders::SYNC,
     folders::RESTORE,
+    gateway_operation::GATEWAY_OPERATION,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,

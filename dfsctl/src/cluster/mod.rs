@@ -5,6 +5,7 @@ mod backup_folder;
 mod backup_list;
 mod balance;
 mod certificates;
+mod check;
 mod fsck;
 pub(crate) mod join;
 mod recover;
@@ -29,6 +30,11 @@ pub(crate) struct ClusterArgs {
 enum ClusterCommand {
     /// Leader, members, nodes, and what is stored
     Status,
+    /// List what needs an operator, each with its remedy. The exit code is 1 if anything does
+    #[command(
+        after_help = "Examples:\n  dfsctl cluster check\n  dfsctl cluster check --output json | jq -r '.problems[].code'"
+    )]
+    Check,
     Fsck(fsck::FsckArgs),
     Balance(balance::BalanceArgs),
     Workers(workers::WorkersArgs),
@@ -119,6 +125,7 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
         ClusterCommand::Recover(args) => recover::run(args, context).await,
         ClusterCommand::EndRecovery(args) => recover::end(args, context).await,
         ClusterCommand::Status => status::run(&client, context).await,
+        ClusterCommand::Check => check::run(&client, context).await,
         ClusterCommand::FeatureLevel { command } => {
             let mut status = client.status().await?;
             if let Some(FeatureLevelCommand::Raise) = command {

@@ -6,13 +6,17 @@ use serde_json::{Value, json};
 use super::{level, member_json, members, public_access, recover, workers};
 use crate::{CliError, Context, format, node, table};
 
-pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {
-    let status = client.status().await.map_err(|error| match error.code {
+pub(super) async fn ask(client: &Client) -> Result<v1::ClusterStatusResponse, CliError> {
+    client.status().await.map_err(|error| match error.code {
         ErrorCode::Unavailable | ErrorCode::Timeout => CliError::from(error).with_hint(
             "`dfsctl cluster recover` shows which metadata servers answer, and changes nothing; start the others",
         ),
         _ => error.into(),
-    })?;
+    })
+}
+
+pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {
+    let status = ask(client).await?;
     let value = json!({
         "cluster_id": format::id(&status.cluster_id),
         "leader": status.leader,
