@@ -89,7 +89,7 @@ pub const COMMON: &[Metric] = &[
         "fs_certificate_expiry_timestamp_seconds",
         Gauge,
         &["certificate"],
-        "When a certificate in use expires, in seconds since 1970: `server` (this server's own) and `ca` (its issuer)",
+        "When a certificate in use expires, in seconds since 1970: `server` (this server's own), `ca` (its issuer) and a gateway's `public`",
     ),
     Metric::new(
         "fs_node_health_status",
