@@ -4,7 +4,7 @@ set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 [ -z "$(running_pids)" ] || die "the cluster of this clone is running from ./bin: make stop, then clean"
-rm -rf "${here:?}/bin" "$here/target"
+rm -rf "${here:?}/bin" "$here/dist" "$here/target"
 name=$(basename "$here")-$(printf '%s' "$here" | sha256sum | cut -c1-8)
 rm -rf "$cache/targets/$name"
 if [ "${1:-}" = --all ]; then

@@ -152,6 +152,10 @@ pub const COVERAGE: &[Coverage] = &[
         paths: &["docker/", "k8s/", ".dockerignore", "scripts/docker", "scripts/k8s"],
         scenarios: &[CONTAINERS],
     },
+    Coverage {
+        paths: &["scripts/dist", "scripts/deb/", "dfsctl/src/pki/", "docs/systemd"],
+        scenarios: &[&["packages"]],
+    },
     // Scenarios run the commands that these documents print.
     Coverage { paths: &["README.md", "docs/reference/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
     Coverage {

@@ -52,6 +52,7 @@ mod nodes;
 mod object_store;
 mod older_disks;
 mod openapi;
+mod packages;
 mod partitions;
 mod paused;
 mod plain_gateway;
@@ -146,6 +147,7 @@ pub const SCENARIOS: &[Scenario] = &[
     folders::SYNC,
     folders::RESTORE,
     gateway_operation::GATEWAY_OPERATION,
+    packages::PACKAGES,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,

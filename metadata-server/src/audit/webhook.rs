@@ -289,7 +289,9 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}/hook", listener.local_addr().unwrap());
         let ca = tempfile::NamedTempFile::new().unwrap();
-        let authority = transport::Authority::create(dfs_types::ClusterId([1; 16]), &dfs_types::SystemClock::new()).unwrap();
+        let authority =
+            transport::Authority::create(dfs_types::ClusterId([1; 16]), &dfs_types::SystemClock::new())
+                .unwrap();
         std::fs::write(ca.path(), authority.cert_pem()).unwrap();
         assert!(Webhook::new(&url, ca.path(), &[]).unwrap_err().message.contains("webhook_internal_hosts"));
         let webhook = Webhook::new(&url, ca.path(), &["127.0.0.1".to_owned()]).unwrap();

@@ -1,0 +1,105 @@
+//! The packages of `make dist`, unpacked outside the checkout.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{Context, Scenario};
+use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
+
+pub const PACKAGES: Scenario = Scenario {
+    name: "packages",
+    about: "The tarball and the .deb have the same programs, which run a cluster. The units are valid, and their checks pass \
+            with the settings files of the package and the keys of dfsctl pki.",
+    run,
+};
+
+/// Each server's program, and the name that its settings file has for it.
+const SERVERS: [(&str, &str); 3] = [("metadata-server", "m1"), ("chunk-server", "n1"), ("gateway", "g1")];
+
+fn run(_: &Context) -> Result<()> {
+    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
+    let folder = cluster.scratch();
+    let mut dist = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/dist.sh"));
+    checked("dist.sh", dist.arg(&folder).env("DFS_BIN_DIR", binaries()?).output()?)?;
+    shell(&folder, "sha256sum --check SHA256SUMS && dpkg-deb --extract distribute_*.deb root")?;
+    shell(
+        &folder,
+        "mkdir local && tar -C local --strip-components=1 -xf distribute-*.tar.gz && diff -r local/bin root/usr/bin",
+    )?;
+    let root = folder.join("root");
+    for file in [
+        "share/man/man1/dfsctl-sync.1.gz",
+        "share/bash-completion/completions/dfsctl",
+        "lib/sysusers.d/distribute.conf",
+    ] {
+        ensure!(fs::metadata(root.join("usr").join(file)).context(file)?.len() > 0, "{file} is empty");
+    }
+    units(&root)?;
+
+    let programs = root.join("usr/bin");
+    cluster.stop_all(&cluster.ids()?)?;
+    cluster.up_with(&programs)?;
+    for process in cluster.processes()? {
+        let line = fs::read(format!("/proc/{}/cmdline", process.pid))?;
+        ensure!(
+            line.starts_with(programs.as_os_str().as_encoded_bytes()),
+            "{} is not of the package",
+            process.id
+        );
+    }
+    let dfsctl = |args: &[&str]| {
+        checked("dfsctl", cluster.command_of(&programs, args).current_dir(&programs).output()?)
+    };
+    dfsctl(&["bucket", "create", "files"])?;
+    dfsctl(&["put", "gateway", "dfs://files/"])?;
+    ensure!(
+        dfsctl(&["cat", "dfs://files/gateway"])? == fs::read(programs.join("gateway"))?,
+        "other bytes came back"
+    );
+    Ok(())
+}
+
+fn shell(folder: &Path, line: &str) -> Result<Vec<u8>> {
+    checked(line, Command::new("sh").args(["-c", line]).current_dir(folder).output()?)
+}
+
+/// Follows docs/operations/deploy.md with all paths below `root`.
+fn units(root: &Path) -> Result<()> {
+    let below_root = |file: PathBuf| -> Result<String> {
+        let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+        let paths = ["/usr/bin/", "/etc/dfs", "/var/lib/dfs"].into_iter();
+        Ok(paths.fold(text, |text, path| text.replace(path, &format!("{}{path}", root.display()))))
+    };
+    let members = "m1=m1.example:8080,m2=m2.example:8080,m3=m3.example:8080";
+    shell(
+        root,
+        &format!(
+            "usr/bin/dfsctl pki init secrets --metadata {members} --chunk-server n1=n1.example --gateway g1=s3.example"
+        ),
+    )?;
+    for (program, name) in SERVERS {
+        shell(
+            root,
+            &format!(
+                "install -D -m 600 -t etc/dfs/{name} secrets/{name}/* && mkdir -p var/lib/dfs/{program}"
+            ),
+        )?;
+        let settings = below_root(root.join(format!("usr/share/distribute/{program}.toml")))?;
+        fs::write(root.join(format!("etc/dfs/{program}.toml")), settings)?;
+        let unit = below_root(root.join(format!("usr/lib/systemd/system/dfs-{program}.service")))?;
+        let check = unit
+            .lines()
+            .find_map(|line| line.strip_prefix("ExecStartPre="))
+            .context("a check before the start")?;
+        shell(root, check)?;
+        fs::write(root.join(format!("dfs-{program}.service")), &unit)?;
+        shell(
+            root,
+            &format!("! command -v systemd-analyze || systemd-analyze verify ./dfs-{program}.service"),
+        )?;
+    }
+    Ok(())
+}
