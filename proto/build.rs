@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "audit",
         "link",
         "published",
+        "restore",
         "metadata",
         "login",
         "gateway",

@@ -25,6 +25,7 @@ pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
 mod redacted;
+mod restore;
 mod scrub;
 #[cfg(feature = "grpc")]
 pub mod signed;

@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
+use crate::scrape::Scrape;
 
 pub const SYNC: Scenario = Scenario {
     name: "folders-sync",
@@ -262,6 +263,7 @@ fn restore(_: &Context) -> Result<()> {
         undo(&shell, &format!("dfs://{bucket}/d")).context(bucket)?;
     }
     only_the_trash(&shell)?;
+    long_history(&shell)?;
     many(&shell)
 }
 
@@ -338,9 +340,37 @@ fn many(shell: &Shell) -> Result<()> {
     let good = shell.moment()?;
     put_all("encrypted")?;
     shell.text("rm -r dfs://trash/many")?;
-    let report = shell.json(&format!("restore -r dfs://trash/many --as-of {good}"))?;
+    let (restore, before) = (format!("restore -r dfs://trash/many --as-of {good}"), file_calls(shell)?);
+    let report = shell.json(&restore)?;
+    shell.does(&restore, &[]).context("a second run")?;
+    let calls = file_calls(shell)? - before;
+    ensure!((3..=count / 10).contains(&calls), "two restores of {count} files took {calls} calls");
     ensure!(report["files"].as_array().map(Vec::len) == Some(count as usize), "{}", report["failed"]);
     shell.text("sync dfs://trash/many back")?;
     ensure!(tree(&shell.path("good"))? == tree(&shell.path("back"))?, "the restored files differ");
     Ok(())
+}
+
+/// How many calls that list, look at or copy files the metadata server has served.
+fn file_calls(shell: &Shell) -> Result<u64> {
+    let text = Scrape::of(&shell.0, &shell.0.process("m1")?)?.text;
+    let methods = ["List", "ListVersions", "Stat", "Copy", "CopyBatch"].map(|name| format!("\"{name}\""));
+    let series = text.lines().filter(|line| {
+        line.starts_with("fs_operations_total{") && methods.iter().any(|name| line.contains(name))
+    });
+    Ok(series.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
+}
+
+/// A listing does not look so far back, so dfsctl pages through this file's versions.
+fn long_history(shell: &Shell) -> Result<()> {
+    shell.write("file", "first")?;
+    shell.text("put file dfs://versions/busy/log")?;
+    let restore = format!("restore -r dfs://versions/busy --as-of {}", shell.moment()?);
+    shell.write("file", "later")?;
+    for _ in 0..33 {
+        shell.text("put file dfs://versions/busy/log")?;
+    }
+    shell.does(&restore, &["restored log"])?;
+    shell.does(&restore, &[])?;
+    shell.has("dfs://versions/busy/log", "first")
 }

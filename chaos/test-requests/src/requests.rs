@@ -64,6 +64,15 @@ cases! {
     };
     // Reading an old version and writing it somewhere: only who manages the bucket may do both.
     copy: CopyRequest, Manage, |t| { mutation: mutation(), from: t.old(), to: format!("/{}/z", t.bucket) };
+    copy_batch: CopyBatchRequest, Manage, |t| {
+        mutation: mutation(),
+        copies: vec![v1::BatchedCopy {
+            from: format!("/{}/x", t.bucket),
+            from_version: t.old().and_then(|old| old.version),
+            to: format!("/{}/z", t.bucket),
+            if_version: None,
+        }]
+    };
     get_lifecycle: GetLifecycleRequest, Manage, |t| { bucket: t.bucket.clone() };
     set_lifecycle: SetLifecycleRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     set_lock: SetLockRequest, Write, |t| { mutation: mutation(), file: t.x(), legal_hold: Some(true) };

@@ -45,6 +45,16 @@ impl Client {
 
     /// One page of a listing. Each page shows one moment, but different pages show different moments.
     pub async fn list(&self, listing: Listing) -> Result<ListPage> {
+        self.list_with_earlier(listing, None).await
+    }
+
+    /// The same, with what the files were at `restore_point` in `earlier`. Files with a long history are missing there, and
+    /// with servers of release 0.8 all are: use [`Client::versions`] for them.
+    pub async fn list_with_earlier(
+        &self,
+        listing: Listing,
+        restore_point: Option<v1::RestorePoint>,
+    ) -> Result<ListPage> {
         let request = v1::ListRequest {
             bucket: listing.bucket,
             prefix: listing.prefix,
@@ -54,6 +64,7 @@ impl Client {
             include_deleted: listing.include_deleted,
             start_after: listing.start_after,
             with_metadata: listing.with_metadata,
+            restore_point,
         };
         self.ask(request).await
     }
@@ -226,6 +237,25 @@ impl Client {
             lock: own.lock,
         };
         self.change(build).await
+    }
+
+    /// Makes up to [`v1::BatchedCopy::MAX_PER_BATCH`] copies in one call, in no order and not atomically. Returns the new version
+    /// or the error of each. Paths are `/BUCKET/KEY`.
+    ///
+    /// # Errors
+    /// One that all copies have; `unimplemented` from servers of release 0.8.
+    pub async fn copy_batch(&self, copies: &[v1::BatchedCopy]) -> Result<Vec<Result<u64>>> {
+        let build = |mutation| v1::CopyBatchRequest { mutation: Some(mutation), copies: copies.to_vec() };
+        let outcomes = self.change(build).await?.outcomes;
+        if outcomes.len() != copies.len() {
+            let message =
+                format!("the metadata server reports {} of {} copies", outcomes.len(), copies.len());
+            return Err(DfsError::new(ErrorCode::Internal, message));
+        }
+        Ok(outcomes
+            .into_iter()
+            .map(|one| one.error.map_or(Ok(one.version), |error| Err(error.into())))
+            .collect())
     }
 
     /// Where the copies of a chunk are. `file` names a file that has the chunk, which all users but administrators must

@@ -1,14 +1,18 @@
 //! `dfsctl restore`. An older version becomes current by a copy inside the cluster. So no content is sent, nothing is
 //! dropped, and a restore can be undone in turn.
 
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, v1};
+mod copies;
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use dfs_client::v1::{EarlierVersion, RestorePoint};
+use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
 use dfs_types::{Clock as _, SystemClock};
-use futures::TryStreamExt;
 use serde::Serialize;
 
 use super::address::Address;
 use super::batch::{Failure, Report, files, run_calls};
-use super::listing::{Deleted, files_under};
 use super::not_found::explained;
 use crate::moment::Moment;
 use crate::progress::Bar;
@@ -49,29 +53,11 @@ pub(crate) struct RestoreArgs {
     dry_run: bool,
 }
 
-/// Which state is wanted. Times are in milliseconds since 1970.
-#[derive(Clone, Copy, Debug)]
-enum RestorePoint {
-    BeforeDeletion { since_ms: u64 },
-    AsOf { unix_ms: u64 },
-}
-
-impl RestorePoint {
-    /// Whether a file with this current version may need a change.
-    fn concerns(self, head: &v1::FileInfo) -> bool {
-        match self {
-            Self::BeforeDeletion { since_ms } => head.deleted && head.updated_unix_ms >= since_ms,
-            Self::AsOf { unix_ms } => head.updated_unix_ms > unix_ms,
-        }
-    }
-
-    /// Whether the search through a file's history, newest first, ends at this version.
-    fn selects(self, version: &v1::FileInfo) -> bool {
-        match self {
-            Self::BeforeDeletion { .. } => !version.deleted,
-            Self::AsOf { unix_ms } => version.updated_unix_ms <= unix_ms,
-        }
-    }
+/// A file that has changed since the restore point.
+struct ChangedFile {
+    head: v1::FileInfo,
+    /// None: the listing does not say.
+    earlier: Option<EarlierVersion>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -92,6 +78,9 @@ struct RestoredFile {
     version: Option<u64>,
     from_version: Option<u64>,
     written_at: Option<String>,
+    /// The current version when it was listed, or 0. A file that is written meanwhile is left alone.
+    #[serde(skip)]
+    if_version: u64,
 }
 
 #[derive(Serialize)]
@@ -106,37 +95,40 @@ struct RestoreReport {
 pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliError> {
     let now_ms = SystemClock::new().unix_millis();
     let as_of = args.as_of.map(|moment| moment.unix_ms(now_ms));
-    let point = match as_of {
-        Some(unix_ms) if unix_ms > now_ms => {
-            let message =
-                format!("{} is in the future: it is {} now", format::time(unix_ms), format::time(now_ms));
-            return Err(
-                CliError::usage(message).with_hint("a time without a zone is UTC; add yours, as in +01:00")
-            );
-        }
-        Some(unix_ms) => RestorePoint::AsOf { unix_ms },
-        None => {
-            RestorePoint::BeforeDeletion { since_ms: args.deleted_since.map_or(0, |at| at.unix_ms(now_ms)) }
-        }
-    };
-    let client = context.client().await?;
-    let mut heads = Vec::new();
-    for file in &args.files {
-        collect(&client, &Address::parse(file)?, args.recursive, point, &mut heads).await?;
+    if let Some(unix_ms) = as_of.filter(|unix_ms| *unix_ms > now_ms) {
+        let message =
+            format!("{} is in the future: it is {} now", format::time(unix_ms), format::time(now_ms));
+        return Err(
+            CliError::usage(message).with_hint("a time without a zone is UTC; add yours, as in +01:00")
+        );
     }
-    heads.sort_by(|a, b| a.path.cmp(&b.path));
-    heads.dedup_by(|a, b| a.path == b.path);
+    let deleted_since_unix_ms = args.deleted_since.map_or(0, |at| at.unix_ms(now_ms));
+    let point = RestorePoint { as_of_unix_ms: as_of, deleted_since_unix_ms };
+    let started = Instant::now();
+    let client = context.client().await?;
+    let mut changed = Vec::new();
+    for file in &args.files {
+        collect(&client, &Address::parse(file)?, args.recursive, point, &mut changed).await?;
+    }
+    changed.sort_by(|a, b| a.head.path.cmp(&b.head.path));
+    changed.dedup_by(|a, b| a.head.path == b.head.path);
 
     let progress = Progress::new();
-    let bar = Bar::follow(context.output, &progress, Some(heads.len() as u64));
+    let bar = Bar::follow(context.output, &progress, Some(changed.len() as u64));
     context.set_interrupt_message("interrupted; what was restored stays, and the same command goes on");
-    let mut report = run_calls(heads, async |head: v1::FileInfo| {
-        let path = format!("dfs:/{}", head.path);
-        let done = restore(&client, &head, point, &args).await.map_err(|error| Failure::new(path, error));
-        progress.add_file();
+    let needs_copy = |file: &RestoredFile| file.action == Action::Restored && !args.dry_run;
+    let mut report = run_calls(changed, async |file: ChangedFile| {
+        let path = format!("dfs:/{}", file.head.path);
+        let done = prepare(&client, file, point, &args).await.map_err(|error| Failure::new(path, error));
+        if !done.as_ref().is_ok_and(needs_copy) {
+            progress.add_file();
+        }
         done
     })
     .await;
+    let to_copy = report.files.extract_if(.., |file| needs_copy(file)).collect();
+    copies::make(&client, to_copy, &progress, &mut report).await;
+    report.seconds = started.elapsed().as_secs_f64();
     drop(bar);
     let newer_files = report.files.iter().filter(|file| file.action == Action::Newer).count();
     report.files.retain(|file| matches!(file.action, Action::Restored | Action::Deleted));
@@ -150,23 +142,15 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     all.report.outcome(context.output, "restored")
 }
 
-/// Adds the current versions of the files at `address` that the restore concerns.
+/// Adds the files at `address` that the restore concerns.
 async fn collect(
     client: &Client,
     address: &Address,
     recursive: bool,
     point: RestorePoint,
-    heads: &mut Vec<v1::FileInfo>,
+    changed: &mut Vec<ChangedFile>,
 ) -> Result<(), CliError> {
-    let mut any = false;
-    if recursive {
-        let mut listed = std::pin::pin!(files_under(client, address, Deleted::Included));
-        while let Some((_, head)) = listed.try_next().await? {
-            any = true;
-            heads.extend(Some(head).filter(|head| point.concerns(head)));
-        }
-    }
-    if any {
+    if recursive && collect_under(client, address, point, changed).await? {
         return Ok(());
     }
     if recursive && address.is_directory() {
@@ -177,82 +161,101 @@ async fn collect(
     }
     let head = client.stat(&address.file()?).await;
     let head = explained(client, address, head, "use -r to restore all of it").await?;
-    heads.extend(Some(head).filter(|head| point.concerns(head)));
+    changed.extend(point.concerns(&head).then_some(ChangedFile { head, earlier: None }));
     Ok(())
 }
 
-async fn restore(
+/// The same for a directory. False: nothing is under it.
+async fn collect_under(
     client: &Client,
-    head: &v1::FileInfo,
+    directory: &Address,
+    point: RestorePoint,
+    changed: &mut Vec<ChangedFile>,
+) -> Result<bool, CliError> {
+    let mut listing = Listing::under(&directory.bucket, directory.prefix());
+    listing.include_deleted = true;
+    let mut any = false;
+    loop {
+        let page = client.list_with_earlier(listing.clone(), Some(point)).await?;
+        any |= !page.entries.is_empty();
+        let mut earlier: BTreeMap<_, _> =
+            page.earlier.into_iter().map(|one| (one.path.clone(), one)).collect();
+        for entry in page.entries {
+            if let Some(v1::list_entry::Kind::File(head)) = entry.kind
+                && point.concerns(&head)
+            {
+                changed.push(ChangedFile { earlier: earlier.remove(&head.path), head });
+            }
+        }
+        if page.next_cursor.is_empty() {
+            return Ok(any);
+        }
+        listing.cursor = page.next_cursor;
+    }
+}
+
+/// Decides what the file needs, and deletes it if that is it. Copies are left to [`copies`].
+async fn prepare(
+    client: &Client,
+    ChangedFile { head, earlier }: ChangedFile,
     point: RestorePoint,
     args: &RestoreArgs,
 ) -> Result<RestoredFile, CliError> {
-    let path = format!("dfs:/{}", head.path);
-    let mut done =
-        RestoredFile { path, action: Action::Unchanged, version: None, from_version: None, written_at: None };
-    // A file that somebody writes meanwhile is left alone.
-    let current = Some(if head.deleted { 0 } else { head.version });
-    let Some(wanted) = wanted_version(client, head, point).await? else {
-        if !head.deleted {
-            done.action = if args.delete { Action::Deleted } else { Action::Newer };
-        }
-        if done.action == Action::Deleted && !args.dry_run {
-            let condition = Condition { if_version: current, ..Condition::default() };
-            done.version = Some(client.delete(&head.path, condition, false).await?.version);
-        }
-        return Ok(done);
+    let earlier = match earlier {
+        Some(earlier) => earlier,
+        None => search_history(client, &head, point).await?,
     };
-    if !head.deleted && is_same(client, head, &wanted).await? {
-        return Ok(done);
+    let action = match earlier.version {
+        0 if head.deleted => Action::Unchanged,
+        0 if args.delete => Action::Deleted,
+        0 => Action::Newer,
+        // As after an earlier run. Another copy would take quota.
+        _ if earlier.same_as_current => Action::Unchanged,
+        _ => Action::Restored,
+    };
+    let if_version = if head.deleted { 0 } else { head.version };
+    let mut version = None;
+    if action == Action::Deleted && !args.dry_run {
+        let condition = Condition { if_version: Some(if_version), ..Condition::default() };
+        version = Some(client.delete(&head.path, condition, false).await?.version);
     }
-    if !args.dry_run {
-        let source = FileRef::from(&head.path).at_version(wanted.version);
-        let condition = Condition { if_to_version: current, ..Condition::default() };
-        done.version = Some(client.copy(source, &head.path, condition).await?.version);
-    }
-    let (from_version, written_at) = (Some(wanted.version), Some(format::time(wanted.updated_unix_ms)));
-    Ok(RestoredFile { action: Action::Restored, from_version, written_at, ..done })
+    let (from_version, written_at) =
+        (action == Action::Restored).then(|| (earlier.version, format::time(earlier.unix_ms))).unzip();
+    Ok(RestoredFile {
+        path: format!("dfs:/{}", head.path),
+        action,
+        version,
+        from_version,
+        written_at,
+        if_version,
+    })
 }
 
-/// None: the file did not exist at that point.
-async fn wanted_version(
+async fn search_history(
     client: &Client,
     head: &v1::FileInfo,
     point: RestorePoint,
-) -> Result<Option<v1::FileInfo>, CliError> {
+) -> Result<EarlierVersion, CliError> {
     let mut cursor = String::new();
-    loop {
+    let selected = loop {
         let page = client.versions(&head.path, &cursor).await?;
-        if let Some(version) = page.versions.into_iter().find(|version| point.selects(version)) {
-            return Ok(Some(version).filter(|version| !version.deleted));
-        }
+        let selected = page.versions.into_iter().find(|version| point.selects(version));
         cursor = page.next_cursor;
-        if cursor.is_empty() {
-            break;
+        if selected.is_some() || cursor.is_empty() {
+            break selected;
         }
+    };
+    let mut earlier = point.earlier(head, selected.as_ref()).ok_or_else(|| {
+        let message = format!("its version of {} is no longer kept", format::time(point.as_of_unix_ms()));
+        let error = CliError::from(DfsError::new(ErrorCode::NotFound, message));
+        error.with_hint("`dfsctl stat --versions` shows the versions that are")
+    })?;
+    if selected.is_some_and(|then| head.may_be_same_as(&then)) {
+        let stat = |version| client.stat(FileRef::from(&head.path).at_version(version));
+        let (now, then) = tokio::try_join!(stat(head.version), stat(earlier.version))?;
+        earlier.same_as_current = now.is_same_as(&then);
     }
-    match point {
-        RestorePoint::AsOf { unix_ms } if head.created_unix_ms <= unix_ms => {
-            let message = format!("its version of {} is no longer kept", format::time(unix_ms));
-            let error = CliError::from(DfsError::new(ErrorCode::NotFound, message));
-            Err(error.with_hint("`dfsctl stat --versions` shows the versions that are"))
-        }
-        _ => Ok(None),
-    }
-}
-
-/// Whether the current version already is what `wanted` was, as after an earlier run. Another copy would take quota.
-async fn is_same(client: &Client, head: &v1::FileInfo, wanted: &v1::FileInfo) -> Result<bool, CliError> {
-    if head.size != wanted.size {
-        return Ok(false);
-    }
-    let stat = |version| client.stat(FileRef::from(&head.path).at_version(version));
-    let (now, then) = tokio::try_join!(stat(head.version), stat(wanted.version))?;
-    // Objects that were uploaded in parts have no content hash.
-    let is_known = !now.content_hash.is_empty() || now.etag.is_some();
-    let facts =
-        |info: v1::FileInfo| (info.content_hash, info.etag, info.content_type, info.user_metadata, info.tags);
-    Ok(is_known && facts(now) == facts(then))
+    Ok(earlier)
 }
 
 fn text(all: &RestoreReport) -> String {

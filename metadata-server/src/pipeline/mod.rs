@@ -5,6 +5,7 @@
 //! - [`grpc_guard`]: who may call gRPC. [`auth`]: from a credential to a principal. [`call`]: who calls, until when.
 //! - [`route`]: runs a call here if this server leads, and otherwise at the leader. `forwarded`: what comes there.
 //! - `read_batch`: several reads of a gateway in one call. `read_barrier`: what makes them linearizable on any member.
+//! - `copy_batch`: several copies of one caller in one call.
 //! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
 //!   `retries`: tells a retry from another request under the same id.
 //! - [`recorded`]: records each operation for the audit log.
@@ -21,6 +22,7 @@ pub mod request_memory;
 pub mod route;
 pub mod session;
 
+mod copy_batch;
 mod forwarded;
 mod operation;
 mod read_barrier;

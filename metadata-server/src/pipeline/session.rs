@@ -33,6 +33,8 @@ pub struct Session {
     who: Admitted,
     pub(crate) deadline: Instant,
     barrier: Option<ReadBarrier>,
+    /// Only of CopyBatch, which admits each copy again.
+    pub(super) batch_call: Option<Arc<Call>>,
     /// For the audit log.
     pub(crate) noted: Arc<Noted>,
     compared: Arc<ComparedTags>,
@@ -90,6 +92,7 @@ impl Session {
             who,
             deadline: call.deadline,
             barrier: call.barrier,
+            batch_call: (method == Method::CopyBatch).then(|| Arc::new(call.clone())),
             noted,
             compared,
             fingerprint,

@@ -7,6 +7,7 @@ mod auto_drain;
 mod balance;
 mod capacity;
 mod certificates;
+mod copy_batch;
 mod deferred;
 mod describe;
 mod disks;

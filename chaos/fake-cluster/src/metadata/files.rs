@@ -104,6 +104,7 @@ impl Shared {
         let position = world.metadata.position;
         if request.cursor == "empty page" {
             return Ok(Response::new(ListResponse {
+                earlier: Vec::new(),
                 next_cursor: "start".into(),
                 position,
                 ..Default::default()
@@ -111,6 +112,7 @@ impl Shared {
         }
         if request.cursor.is_empty() {
             return Ok(Response::new(ListResponse {
+                earlier: Vec::new(),
                 next_cursor: "empty page".into(),
                 position,
                 ..Default::default()
@@ -146,7 +148,7 @@ impl Shared {
         rest.truncate(7);
         let next_cursor = if more { format!("@{}", rest[6].0) } else { String::new() };
         let entries = rest.into_iter().map(|(_, entry)| entry).collect();
-        Ok(Response::new(ListResponse { entries, next_cursor, position }))
+        Ok(Response::new(ListResponse { earlier: Vec::new(), entries, next_cursor, position }))
     }
 
     pub async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {

@@ -65,6 +65,7 @@ operations! {
     Delete: Write,
     Rename: Write,
     Copy: Write,
+    CopyBatch: Write,
     SetLock: Write,
     GetLifecycle: Read,
     SetLifecycle: Write,

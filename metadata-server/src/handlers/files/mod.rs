@@ -5,6 +5,7 @@ pub(crate) mod namespace;
 pub(crate) mod read;
 pub(crate) mod tags;
 
+mod earlier_versions;
 mod listed_metadata;
 mod locks;
 mod versions;

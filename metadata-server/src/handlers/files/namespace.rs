@@ -107,7 +107,9 @@ impl Session {
         if request.with_metadata {
             self.add_metadata(view, &listing, &mut entries, false)?;
         }
-        Ok(v1::ListResponse { entries, next_cursor: page.next_cursor, position })
+        let earlier = request.restore_point.map(|point| self.earlier_versions(view, point, &entries));
+        let earlier = earlier.transpose()?.unwrap_or_default();
+        Ok(v1::ListResponse { entries, earlier, next_cursor: page.next_cursor, position })
     }
 
     pub(crate) async fn list_versions(
@@ -231,12 +233,18 @@ impl Session {
 
     pub(crate) async fn copy(&self, request: v1::CopyRequest) -> Result<v1::FileInfo, DfsError> {
         let to: DfsPath = request.to.parse()?;
+        let result = self.propose_copy(request).await?;
+        self.info_after(&to, result)
+    }
+
+    pub(crate) async fn propose_copy(&self, request: v1::CopyRequest) -> Result<v1::CommandResult, DfsError> {
+        let to: DfsPath = request.to.parse()?;
         let own_metadata = check_metadata(&request.content_type, &request.user_metadata)?;
         self.locks_are_there(request.lock.as_ref())?;
         let (target, _) = self.file_to_write(&to, Action::Write).await?;
         // A repeated request gets its first answer. Its source may be gone by now, because the copy has replaced it.
         if let Some(result) = self.first_result(&request.mutation)? {
-            return self.info_after(&to, result);
+            return Ok(result);
         }
         let ((found, row), view) = self.look_to_write(|view| self.find_content(view, &request.from)).await?;
         self.must_be_readable(&view, &found, &row).await?;
@@ -273,8 +281,7 @@ impl Session {
             lock: request.lock,
             sealed_tags: self.seal_tags(&target, &tags)?,
         });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.info_after(&to, result)
+        self.propose(&request.mutation, kind).await
     }
 
     /// Refuses to copy content of which a part is lost. The copy could never be read, and it may replace something good.

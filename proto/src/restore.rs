@@ -1,0 +1,63 @@
+//! The rules of a restore. Servers apply them to a listing, and clients to the files that it leaves out.
+
+use crate::v1::{self, BatchedCopy, EarlierVersion, FileInfo, RestorePoint};
+
+impl RestorePoint {
+    /// Whether a file with this current version may need a change.
+    pub fn concerns(self, head: &FileInfo) -> bool {
+        match self.as_of_unix_ms {
+            Some(unix_ms) => head.updated_unix_ms > unix_ms,
+            None => head.deleted && head.updated_unix_ms >= self.deleted_since_unix_ms,
+        }
+    }
+
+    /// Whether the search through a file's history, newest first, ends at this version.
+    pub fn selects(self, version: &FileInfo) -> bool {
+        self.as_of_unix_ms.map_or(!version.deleted, |unix_ms| version.updated_unix_ms <= unix_ms)
+    }
+
+    /// The outcome of that search. None: the file existed then, but that version has expired.
+    pub fn earlier(self, head: &FileInfo, selected: Option<&FileInfo>) -> Option<EarlierVersion> {
+        let (version, unix_ms) = match selected {
+            Some(found) if !found.deleted => (found.version, found.updated_unix_ms),
+            None if self.as_of_unix_ms.is_some_and(|unix_ms| head.created_unix_ms <= unix_ms) => return None,
+            _ => (0, 0),
+        };
+        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, same_as_current: false })
+    }
+}
+
+impl FileInfo {
+    /// Whether two listed versions are worth a comparison with [`Self::is_same_as`].
+    pub fn may_be_same_as(&self, other: &Self) -> bool {
+        !self.deleted && !other.deleted && self.size == other.size
+    }
+
+    /// Whether two responses of Stat show the same content, metadata and tags.
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        // Objects that were uploaded in parts have no content hash.
+        (!self.content_hash.is_empty() || self.etag.is_some())
+            && self.content_hash == other.content_hash
+            && self.etag == other.etag
+            && self.content_type == other.content_type
+            && self.user_metadata == other.user_metadata
+            && self.tags == other.tags
+    }
+}
+
+impl BatchedCopy {
+    /// Of one `CopyBatchRequest`.
+    pub const MAX_PER_BATCH: usize = 128;
+
+    /// The same copy as a call of its own.
+    pub fn into_request(self, mutation: v1::Mutation) -> v1::CopyRequest {
+        let by = Some(v1::file_selector::By::Path(self.from));
+        v1::CopyRequest {
+            mutation: Some(mutation),
+            from: Some(v1::FileSelector { by, version: self.from_version }),
+            to: self.to,
+            if_version: self.if_version,
+            ..Default::default()
+        }
+    }
+}
