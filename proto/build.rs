@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "metadata",
         "login",
         "gateway",
+        "gateway_status",
         "chunk",
         "cluster",
         "command",

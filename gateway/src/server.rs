@@ -16,7 +16,7 @@ use axum::extract::Request;
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
-use dfs_client::v1::AdmitRequest;
+use dfs_client::v1::{AdmitRequest, GatewayHeartbeat};
 use dfs_client::{ChunkCache, Client, Config, Memory};
 use dfs_types::limits::{
     GATEWAY_CACHE_BYTES, GATEWAY_CONTENT_BYTES, GATEWAY_FREE_BYTES, GATEWAY_MEMORY_BYTES, GATEWAY_STALL_MS,
@@ -53,6 +53,8 @@ const CLUSTER: &str = "cluster";
 const LOOK: Duration = Duration::from_secs(1);
 /// How long workers may finish their unit when the gateway stops. A file that is cut off is published by another gateway.
 const WORKERS_GRACE: Duration = Duration::from_secs(1);
+/// How long a gateway that stops tries to tell the cluster.
+const LAST_HEARTBEAT: Duration = Duration::from_secs(1);
 /// Each connection reads so much ahead. It has room for the longest head.
 const READ_AHEAD: usize = 64 * KIB as usize;
 /// A client may go on for so long with a body that was refused.
@@ -102,6 +104,7 @@ pub struct Server {
     health: Health,
     serving: JoinSet<()>,
     workers: Workers,
+    probe: ReadinessProbe,
 }
 
 impl Server {
@@ -178,7 +181,8 @@ impl Server {
         }
         let workers = Workers::new(shutdown.token());
         workers.start("publishing", Publisher::new(&client));
-        workers.start("readiness", ReadinessProbe { client, health: health.clone() });
+        let probe = ReadinessProbe { client, health: health.clone(), s3 };
+        workers.start("readiness", probe.clone());
         workers.start("metrics", MetricsUpkeep);
         for (listener, routes) in [(for_s3, s3_routes), (for_web, web_routes)] {
             let routes = routes.layer(from_fn_with_state(
@@ -195,7 +199,7 @@ impl Server {
             );
         }
         tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
-        Ok(Self { s3, web, health, serving, workers })
+        Ok(Self { s3, web, health, serving, workers, probe })
     }
 
     /// The address for S3, with the port the system picked.
@@ -217,14 +221,20 @@ impl Server {
     /// # Errors
     /// If a port stops being served before, or a worker panics.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { mut serving, workers, .. } = self;
+        let Self { mut serving, workers, probe, .. } = self;
         let served = async {
             while let Some(ended) = serving.join_next().await {
                 ended.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
             }
             Ok::<_, DfsError>(())
         };
-        tokio::try_join!(served, workers.supervise(WORKERS_GRACE))?;
+        let supervised = async {
+            workers.supervise(WORKERS_GRACE).await?;
+            // If this is lost, the status says `down` instead of `stopped`.
+            let _ = tokio::time::timeout(LAST_HEARTBEAT, probe.heartbeat(true)).await;
+            Ok(())
+        };
+        tokio::try_join!(served, supervised)?;
         tracing::info!("stopped");
         Ok(())
     }
@@ -275,15 +285,26 @@ async fn stopping(shutdown: Shutdown, health: Health) {
 }
 
 /// Keeps saying whether the cluster is there. A request that shows nothing is refused, and that is an answer.
+/// It is also the heartbeat by which `dfsctl cluster status` knows this gateway.
+#[derive(Clone)]
 struct ReadinessProbe {
     client: Client,
     health: Health,
+    s3: SocketAddr,
+}
+
+impl ReadinessProbe {
+    async fn heartbeat(&self, stopping: bool) -> Result<(), DfsError> {
+        let version = env!("CARGO_PKG_VERSION").to_owned();
+        let heartbeat = Some(GatewayHeartbeat { s3_listen: self.s3.to_string(), version, stopping });
+        self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
+    }
 }
 
 impl Work for ReadinessProbe {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        match self.client.admit(AdmitRequest::default()).await {
-            Ok(_) => self.health.ready(CLUSTER),
+        match self.heartbeat(false).await {
+            Ok(()) => self.health.ready(CLUSTER),
             Err(error) => {
                 tracing::debug!(%error, "no metadata server answers");
                 self.health.not_ready(CLUSTER, "no metadata server answers");

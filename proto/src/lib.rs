@@ -14,6 +14,7 @@ mod erasure;
 mod errors;
 #[cfg(feature = "grpc")]
 mod frames;
+mod gateway_state;
 #[cfg(feature = "grpc")]
 pub mod get;
 #[cfg(feature = "grpc")]

@@ -45,7 +45,12 @@ fn run(_: &Context) -> Result<()> {
     let lines = files.map(|(name, file)| format!("{name} = {:?}\n", folder.join(file))).concat();
     fs::write(folder.join("gateway.toml"), lines + "allow_tls12 = true\ncache_bytes = \"16 MiB\"\n")?;
     let settings = [("DFS_CONFIG".to_owned(), folder.join("gateway.toml").display().to_string())];
-    cluster.stop_process("g1")?;
+    until("the gateway to be listed", PATIENCE, || is_listed(&cluster, "up"))?;
+    // Its last heartbeat has one second, which a busy machine may miss.
+    until("the gateway to say that it stops", PATIENCE, || {
+        cluster.stop_process("g1")?;
+        is_listed(&cluster, "stopped").or_else(|error| cluster.start_process("g1").and(Err(error)))
+    })?;
     // This waits for the gateway's readiness, which it asks with the cluster's CA.
     cluster.start_with(&gateway, &settings)?;
     curl(&live, &first, &["--tls-max", "1.2"])?;
@@ -71,8 +76,9 @@ fn run(_: &Context) -> Result<()> {
         Ok(())
     })?;
     curl(&live, &second, &[]).context("the last good certificate stays")?;
+    fs::copy(&second, folder.join("cert.pem"))?;
 
-    cluster_check(&cluster)?;
+    cluster_check(&cluster, &settings)?;
 
     let ready = format!("{s3}/minio/health/ready");
     curl(&ready, &second, &["--head"])?;
@@ -83,6 +89,16 @@ fn run(_: &Context) -> Result<()> {
         Ok(())
     })?;
     curl(&live, &second, &[]).map(drop)
+}
+
+fn is_listed(cluster: &Cluster, state: &str) -> Result<()> {
+    let gateway = cluster.json(["cluster", "status"])?["gateways"][0].take();
+    ensure!(gateway["name"] == "g1" && gateway["state"] == state, "{gateway}");
+    ensure!(gateway["version"] == env!("CARGO_PKG_VERSION"), "{gateway}");
+    let address = gateway["address"].as_str().context("an address")?;
+    ensure!(cluster.s3_variables()?["AWS_ENDPOINT_URL"].ends_with(address), "{gateway}");
+    ensure!(String::from_utf8(cluster.dfsctl(["cluster", "status"])?)?.contains(address));
+    Ok(())
 }
 
 /// A self-signed certificate as `cert.pem` and `key.pem`, with a copy at `copy`.
@@ -140,7 +156,7 @@ fn access_log(cluster: &Cluster, ca: &Path) -> Result<()> {
     Ok(())
 }
 
-fn cluster_check(cluster: &Cluster) -> Result<()> {
+fn cluster_check(cluster: &Cluster, settings: &[(String, String)]) -> Result<()> {
     let finds = |wanted: &[&str]| {
         until(&format!("cluster check to find {wanted:?}"), PATIENCE, || {
             let output = cluster.command(["cluster", "check", "--output", "json"]).output()?;
@@ -158,8 +174,10 @@ fn cluster_check(cluster: &Cluster) -> Result<()> {
     finds(&[])?;
     cluster.dfsctl(["cluster", "workers", "pause", "scrub", "--node", "n2"])?;
     cluster.stop_process("n1")?;
-    let report = finds(&["node_down", "worker_paused"])?;
-    let remedy = report["problems"][1]["remedy"].as_str().context("a remedy")?;
+    cluster.kill_and_wait("g1")?;
+    let report = finds(&["node_down", "gateway_down", "worker_paused"])?;
+    cluster.start_with(&["g1".to_owned()], settings)?;
+    let remedy = report["problems"][2]["remedy"].as_str().context("a remedy")?;
     cluster.dfsctl(remedy.trim_matches('`').split(' ').skip(1))?;
     cluster.start_process("n1")?;
     finds(&[]).map(drop)

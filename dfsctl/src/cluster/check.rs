@@ -31,6 +31,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
     let mut problems = Problems::default();
     status.members.iter().for_each(|member| problems.of_member(member));
     status.nodes.iter().for_each(|node| problems.of_node(node));
+    status.gateways.iter().for_each(|gateway| problems.of_gateway(gateway));
     problems.of_cluster(&status);
     problems.of_certificates(&certificates.certificates, SystemClock::new().unix_millis());
     problems.of_workers(&workers);
@@ -128,6 +129,28 @@ impl Problems {
             v1::DiskState::Full if node.state() == v1::NodeState::Up => {
                 let remedy = "add a chunk server, or free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`";
                 self.add("node_full", format!("chunk server {name} is full"), remedy);
+            }
+            _ => {}
+        }
+    }
+
+    /// One that was stopped in order is no problem: gateways come and go with the load.
+    fn of_gateway(&mut self, gateway: &v1::GatewayInfo) {
+        let v1::GatewayInfo { name, address, .. } = gateway;
+        match gateway.state() {
+            v1::GatewayState::Down => {
+                let since = format::time(gateway.last_seen_unix_ms);
+                let remedy = "start it; if it is lost, revoke its certificate (`dfsctl cluster certificates ls`), or wait 25 hours";
+                self.add(
+                    "gateway_down",
+                    format!("gateway {name} at {address} has been silent since {since}"),
+                    remedy,
+                );
+            }
+            v1::GatewayState::Up if gateway.version.is_empty() => {
+                let message =
+                    format!("gateway {name} at {address} runs an older release than the metadata servers");
+                self.add("gateway_outdated", message, "install the new release there, and restart it");
             }
             _ => {}
         }
@@ -242,6 +265,12 @@ mod tests {
         assert_eq!(of(2, 3), [""; 0]);
         assert_eq!(of(2, 2), ["too_few_nodes"]);
         assert_eq!(of(0, 3), ["chunks_unreadable"]);
+    }
+
+    #[test]
+    fn a_gateway_that_names_no_version_is_outdated() {
+        let gateway = v1::GatewayInfo { state: v1::GatewayState::Up.into(), ..Default::default() };
+        assert_eq!(codes(|problems| problems.of_gateway(&gateway)), ["gateway_outdated"]);
     }
 
     #[test]

@@ -26,6 +26,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "epoch_floor": status.epoch_floor,
         "members": status.members.iter().map(member_json).collect::<Vec<_>>(),
         "nodes": status.nodes.iter().map(node::node_json).collect::<Vec<_>>(),
+        "gateways": status.gateways.iter().map(gateway_json).collect::<Vec<_>>(),
         "files": status.files,
         "chunks": status.chunks,
         "deficits": status.deficits,
@@ -53,6 +54,16 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "recovery": status.recovery.as_ref().map(recover::recovery_json),
     });
     context.output.result(&value, || text(&status))
+}
+
+fn gateway_json(gateway: &v1::GatewayInfo) -> Value {
+    json!({
+        "name": gateway.name,
+        "address": gateway.address,
+        "state": gateway.state().as_str(),
+        "version": gateway.version,
+        "last_seen": format::time(gateway.last_seen_unix_ms),
+    })
 }
 
 fn tolerance_json(may: &v1::FaultTolerance) -> Value {
@@ -100,12 +111,27 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
     let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
     let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));
     format!(
-        "{}\n\n{}\n\n{}{}",
+        "{}\n\n{}\n\n{}{}{}",
         table::fields(head.map(|(name, says)| [name.to_owned(), says])),
         members(&status.members),
         node::listed(&status.nodes),
+        gateways(&status.gateways),
         inconsistent(status),
     )
+}
+
+/// Empty if there are none.
+fn gateways(all: &[v1::GatewayInfo]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let rows = all.iter().map(|gateway| {
+        let version = if gateway.version.is_empty() { "0.8 or older" } else { &gateway.version };
+        let last_seen = format::time(gateway.last_seen_unix_ms);
+        [&gateway.name, &gateway.address, gateway.state().as_str(), version, &last_seen]
+            .map(format::printable)
+    });
+    format!("\n\n{}", table::table(["GATEWAY", "ADDRESS", "STATE", "VERSION", "LAST SEEN"], &[], rows))
 }
 
 /// `40 with all copies; 2 with 1 of 3`

@@ -45,7 +45,7 @@ pub(crate) fn revoked_since(
     }))
 }
 
-fn fingerprints(row: &v1::RevokedCertificatesRow) -> impl Iterator<Item = &bytes::Bytes> {
+pub(super) fn fingerprints(row: &v1::RevokedCertificatesRow) -> impl Iterator<Item = &bytes::Bytes> {
     row.certificates.iter().filter_map(|revoked| Some(&revoked.certificate.as_ref()?.fingerprint))
 }
 

@@ -7,6 +7,7 @@ pub mod recovery;
 pub(crate) mod certificates;
 pub(crate) mod workers;
 
+mod gateways;
 mod master_key;
 mod member_questions;
 mod status;
@@ -21,5 +22,6 @@ pub struct AdminParts {
     /// Leader only: what holds up the rotation of the master key. Empty if nothing does.
     rotation_trouble: Mutex<String>,
     certificates: ShownCertificates,
+    gateways: Mutex<gateways::SeenGateways>,
     tick_notes: audit::TickNotes,
 }

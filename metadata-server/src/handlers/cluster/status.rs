@@ -70,6 +70,7 @@ impl Session {
         let nodes = query::nodes_in_cluster(&view)?;
         let raft = self.parts().consensus.metrics_snapshot();
         let members = self.members_message().await;
+        let gateways = self.gateways(&members).await;
         let looked_at = view.clone();
         let looking = self.scan(move |session| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
@@ -90,6 +91,7 @@ impl Session {
             cluster_time_ms: clock.cluster_ms,
             epoch_floor: clock.epoch_floor,
             nodes: nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?,
+            gateways,
             files: counters.files,
             chunks: counters.chunks,
             coded_chunks: counters.stripes,

@@ -48,6 +48,9 @@ pub struct GatewayService(pub Operations);
 impl Gateway for GatewayService {
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
         let limit = time_limit(request.metadata().as_ref());
+        if request.get_ref().shown.is_none() {
+            self.0.note_gateway(request.extensions(), request.get_ref().heartbeat.as_ref());
+        }
         let answer = self.0.admit(request.into_inner(), limit).await;
         answer.map(Response::new).map_err(|error| to_status(&error))
     }

@@ -40,6 +40,20 @@ pub struct Node {
     pub version: String,
 }
 
+/// A gateway.
+#[derive(Serialize, ToSchema)]
+pub struct Gateway {
+    pub name: String,
+    /// `ip:port` for S3. Only the IP address for release 0.8 or older.
+    pub address: String,
+    /// `up`, `stopped` or `down`.
+    pub state: &'static str,
+    /// Empty for release 0.8 or older.
+    pub version: String,
+    #[schema(format = DateTime)]
+    pub last_seen: String,
+}
+
 /// All nodes.
 #[derive(Serialize, ToSchema)]
 pub struct NodeList {
@@ -99,6 +113,8 @@ pub struct ClusterStatus {
     pub position: u64,
     pub members: Vec<Member>,
     pub nodes: Vec<Node>,
+    /// Those that a running member has heard from in the last 25 hours.
+    pub gateways: Vec<Gateway>,
     pub files: u64,
     pub chunks: u64,
     /// Chunks with fewer copies than their target.
@@ -227,6 +243,18 @@ impl From<v1::Member> for Member {
     }
 }
 
+impl From<v1::GatewayInfo> for Gateway {
+    fn from(gateway: v1::GatewayInfo) -> Self {
+        Self {
+            state: gateway.state().as_str(),
+            name: gateway.name,
+            address: gateway.address,
+            version: gateway.version,
+            last_seen: rfc3339(gateway.last_seen_unix_ms),
+        }
+    }
+}
+
 impl From<v1::ClusterStatusResponse> for ClusterStatus {
     fn from(status: v1::ClusterStatusResponse) -> Self {
         Self {
@@ -236,6 +264,7 @@ impl From<v1::ClusterStatusResponse> for ClusterStatus {
             position: status.position,
             members: status.members.into_iter().map(Member::from).collect(),
             nodes: status.nodes.into_iter().map(Node::from).collect(),
+            gateways: status.gateways.into_iter().map(Gateway::from).collect(),
             files: status.files,
             chunks: status.chunks,
             chunks_under_target: status.deficits,
