@@ -105,6 +105,7 @@ pub struct Server {
     serving: JoinSet<()>,
     workers: Workers,
     probe: ReadinessProbe,
+    access_log: Option<Arc<AccessLog>>,
 }
 
 impl Server {
@@ -199,7 +200,7 @@ impl Server {
             );
         }
         tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
-        Ok(Self { s3, web, health, serving, workers, probe })
+        Ok(Self { s3, web, health, serving, workers, probe, access_log })
     }
 
     /// The address for S3, with the port the system picked.
@@ -221,7 +222,7 @@ impl Server {
     /// # Errors
     /// If a port stops being served before, or a worker panics.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { mut serving, workers, probe, .. } = self;
+        let Self { mut serving, workers, probe, access_log, .. } = self;
         let served = async {
             while let Some(ended) = serving.join_next().await {
                 ended.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
@@ -235,6 +236,13 @@ impl Server {
             Ok(())
         };
         tokio::try_join!(served, supervised)?;
+        if let Some(log) = access_log
+            && tokio::time::timeout(WORKERS_GRACE, log.flush()).await.is_err()
+        {
+            tracing::error!(
+                "the last requests are missing in the access log, because its disk or pipe is too slow"
+            );
+        }
         tracing::info!("stopped");
         Ok(())
     }

@@ -35,6 +35,8 @@ fn run(_: &Context) -> Result<()> {
         "TLS 1.2 by default"
     );
 
+    stalled_access_log(&cluster, &live)?;
+
     make_certificate(&folder, &first)?;
     let files = [
         ("public_cert", "cert.pem"),
@@ -154,6 +156,19 @@ fn access_log(cluster: &Cluster, ca: &Path) -> Result<()> {
         ensure!(record[field] == wanted, "{field} is not {wanted}: {record}");
     }
     Ok(())
+}
+
+/// Lines were written on the threads that serve requests, so a pipe that nobody read stopped the gateway.
+fn stalled_access_log(cluster: &Cluster, url: &str) -> Result<()> {
+    let pipe = cluster.scratch().join("pipe");
+    checked("mkfifo", Command::new("mkfifo").arg(&pipe).output()?)?;
+    let _unread = fs::File::options().read(true).write(true).open(&pipe)?;
+    cluster.stop_process("g1")?;
+    cluster.start_with(&["g1".to_owned()], &[("DFS_ACCESS_LOG".to_owned(), pipe.display().to_string())])?;
+    let args = ["--fail-early", "-A", &"x".repeat(3000)];
+    curl(&format!("{url}?[1-100]"), &cluster.ca()?, &args)
+        .map(drop)
+        .context("with a full pipe as the access log")
 }
 
 fn cluster_check(cluster: &Cluster, settings: &[(String, String)]) -> Result<()> {

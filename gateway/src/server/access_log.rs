@@ -2,11 +2,12 @@
 //!
 //! Queries are left out and the secrets of share links are masked, because whoever reads them could repeat the request.
 
-use std::io::{self, Write as _};
+mod writer;
+
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -22,6 +23,7 @@ use tokio::time::Instant;
 use transport::RequestUser;
 use transport::body::{NextFrame, Observed};
 
+use self::writer::LogWriter;
 use crate::telemetry::Operation;
 
 /// The client went away before there was a response. nginx has this number for it too.
@@ -32,10 +34,7 @@ const MAX_FIELD_BYTES: usize = 3200;
 const STDOUT: &str = "-";
 
 pub struct AccessLog {
-    /// None: standard output.
-    file: Option<LogFile>,
-    /// The last write failed, and that was logged.
-    is_failing: AtomicBool,
+    writer: LogWriter,
 }
 
 fn unusable(path: &Path, error: &io::Error) -> DfsError {
@@ -46,12 +45,10 @@ impl AccessLog {
     /// Opens the file, and again at each SIGHUP.
     pub fn open(path: &Path, shutdown: &Shutdown) -> Result<Arc<Self>, DfsError> {
         let file = (path != Path::new(STDOUT)).then(|| LogFile::open(path)).transpose();
-        let log = Arc::new(Self {
-            file: file.map_err(|error| unusable(path, &error))?,
-            is_failing: AtomicBool::new(false),
-        });
+        let writer = file.and_then(LogWriter::start).map_err(|error| unusable(path, &error))?;
+        let log = Arc::new(Self { writer });
         let reopened = Arc::clone(&log);
-        server_kit::shutdown::on_hangup(shutdown, move || reopened.file.iter().for_each(LogFile::reopen))
+        server_kit::shutdown::on_hangup(shutdown, move || reopened.writer.reopen())
             .map_err(|error| unusable(path, &error))?;
         Ok(log)
     }
@@ -64,19 +61,15 @@ impl AccessLog {
         }
     }
 
-    /// Requests are served also if this fails.
+    /// Waits until all records so far are written.
+    pub async fn flush(&self) {
+        self.writer.flush().await;
+    }
+
     fn write(&self, record: &AccessRecord) {
-        let written = serde_json::to_vec(record).map_err(io::Error::from).and_then(|mut line| {
-            line.push(b'\n');
-            match &self.file {
-                Some(file) => { file }.write_all(&line),
-                None => io::stdout().lock().write_all(&line),
-            }
-        });
-        let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
-        if let (Err(error), false) = (written, was_failing) {
-            tracing::error!(%error, "requests are missing in the access log until it can be written again");
-        }
+        let mut line = serde_json::to_vec(record).expect("invariant: strings and numbers always encode");
+        line.push(b'\n');
+        self.writer.append(line);
     }
 }
 
