@@ -132,6 +132,7 @@ fn sync(context: &Context) -> Result<()> {
     changes(&shell)?;
     edits_in_the_destination(&shell)?;
     guards(&shell)?;
+    empty_names(&shell)?;
     without_a_hash(&shell)
 }
 
@@ -237,6 +238,23 @@ fn guards(shell: &Shell) -> Result<()> {
         !shell.path("escaped").exists() && tree(&shell.path("outside"))? == outside,
         "a sync has left its directory"
     );
+    Ok(())
+}
+
+/// Such keys were refused, although `get -r` fetches them.
+fn empty_names(shell: &Shell) -> Result<()> {
+    const LINE: &str = "sync --delete dfs://docs/odd odd";
+    shell.write("file", "two slashes")?;
+    shell.text("put file dfs://docs/odd/a//b")?;
+    shell.text("put file dfs://docs/odd//c")?;
+    shell.does(&format!("{LINE} --exclude /a/b"), &["copy c"])?;
+    shell.does(LINE, &["copy b"])?;
+    shell.does(LINE, &[])?;
+    ensure!(fs::read(shell.path("odd/a/b"))? == b"two slashes");
+    shell.write("file", "plain slash")?;
+    shell.text("put file dfs://docs/odd/a/b")?;
+    shell.fails(LINE, 1, "empty name")?;
+    ensure!(fs::read(shell.path("odd/a/b"))? == b"plain slash", "the key without an empty name has the file");
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Addresses in the cluster, `dfs://bucket/key` or `/bucket/key`, and how local paths become keys and keys become local
 //! paths. Nothing here looks whether a file exists.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -116,6 +117,22 @@ pub(crate) fn without_empty_names(key: &str) -> String {
         plain.push('/');
     }
     plain
+}
+
+/// Gives `a//b` the local name `a/b`. If another file has that name, the key stays as it is, and fails later. Returns the former
+/// key of each that was changed.
+pub(crate) fn drop_empty_names(keys: Vec<&mut String>) -> BTreeMap<String, String> {
+    let mut former = BTreeMap::new();
+    if keys.iter().any(|key| key.starts_with('/') || key.contains("//")) {
+        let mut taken: BTreeSet<String> = keys.iter().map(|key| String::clone(key)).collect();
+        for key in keys {
+            let plain = without_empty_names(key);
+            if taken.insert(plain.clone()) {
+                former.insert(plain.clone(), std::mem::replace(key, plain));
+            }
+        }
+    }
+    former
 }
 
 /// Joins checked parts, for messages.

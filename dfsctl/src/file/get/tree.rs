@@ -1,6 +1,5 @@
 //! Gets directories: everything under an address.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use futures::TryStreamExt;
 use serde_json::json;
 
 use super::{GetArgs, fetch, get_file, plain_name};
-use crate::file::address::{Address, is_folder_marker, joined, local_parts, without_empty_names};
+use crate::file::address::{Address, drop_empty_names, is_folder_marker, joined, local_parts};
 use crate::file::batch::{Failure, check_names, longest_call_ms, run_all, share_memory};
 use crate::file::interrupted;
 use crate::file::listing::{Deleted, files_under};
@@ -52,8 +51,8 @@ pub(super) async fn get_trees(
             jobs.push(job(source.to_string(), plain_name(source)?.to_owned(), &info));
         }
     }
-    drop_empty_names(&mut jobs);
-    drop_empty_names(&mut folders);
+    drop_empty_names(jobs.iter_mut().map(|job| &mut job.key).collect());
+    drop_empty_names(folders.iter_mut().map(|job| &mut job.key).collect());
     check_names(jobs.iter().map(|job| (job.key.as_str(), &job.address)))?;
     if let (Some(source), true) = (missing.first(), jobs.is_empty() && folders.is_empty()) {
         if !source.key.is_empty() {
@@ -91,20 +90,6 @@ pub(super) async fn get_trees(
     report.failed.extend(missing);
     report.failed.extend(blocking(move || make_folders(&root, folders)).await?);
     report.finish(context.output, "fetched")
-}
-
-/// Fetches `a//b` as `a/b`. If another file has that name, the key stays as it is, and fails.
-fn drop_empty_names(jobs: &mut [Job]) {
-    if !jobs.iter().any(|job| job.key.starts_with('/') || job.key.contains("//")) {
-        return;
-    }
-    let mut taken: BTreeSet<String> = jobs.iter().map(|job| job.key.clone()).collect();
-    for job in jobs {
-        let plain = without_empty_names(&job.key);
-        if taken.insert(plain.clone()) {
-            job.key = plain;
-        }
-    }
 }
 
 /// Makes the directories for folder markers, which may be empty. Returns those that failed.

@@ -23,7 +23,7 @@ use self::baseline::{Baseline, FileStamp};
 use self::exclude::Exclude;
 use self::plan::{Direction, Pair, Plan, RemoteFile, Rules};
 use self::transfer::{Action, SyncedFile, Transfers};
-use super::address::{Address, is_folder_marker};
+use super::address::{Address, drop_empty_names, is_folder_marker};
 use super::batch::{Failure, LARGE_BYTES, Report, files, longest_call_ms, run_all};
 use super::listing::{Deleted, files_under};
 use super::local_tree::LocalTree;
@@ -92,8 +92,15 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
             nothing_under(&remote).with_hint("SRC must be a directory; `dfsctl get` fetches one file")
         );
     }
+    let (mut listed, mut remote_keys) = (listed.unwrap_or_default(), BTreeMap::new());
+    if direction == Direction::Download {
+        remote_keys = drop_empty_names(listed.iter_mut().map(|(key, _)| key).collect());
+        listed.retain(|(key, _)| {
+            !(remote_keys.contains_key(key) && excludes.iter().any(|exclude| exclude.covers(key)))
+        });
+    }
     let mut pairs: BTreeMap<String, Pair> = BTreeMap::new();
-    for (key, file) in listed.into_iter().flatten() {
+    for (key, file) in listed {
         pairs.entry(key).or_default().remote = Some(file);
     }
     for file in tree.files {
@@ -125,6 +132,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
         local: &local,
         root: root.map(Arc::new),
         remote: &remote,
+        remote_keys,
         baseline: &baseline,
         notes: resumes.then(|| notes_folder(context)).flatten(),
         progress: &progress,

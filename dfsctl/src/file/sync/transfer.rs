@@ -1,6 +1,7 @@
 //! Carries out the steps of a sync. In the cluster each change names the version that was listed. Locally it is made
 //! through [`Root`], after a look whether the file is still as it was scanned.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -49,6 +50,8 @@ pub(super) struct Transfers<'a> {
     /// None in a dry run whose destination does not exist.
     pub root: Option<Arc<Root>>,
     pub remote: &'a Address,
+    /// By local name: the keys that differ from it, such as `a//b`. Only for downloads.
+    pub remote_keys: BTreeMap<String, String>,
     pub baseline: &'a Baseline,
     /// Where large uploads note how far they came.
     pub notes: Option<PathBuf>,
@@ -250,6 +253,7 @@ impl Transfers<'_> {
     }
 
     fn remote_file(&self, key: &str, file: RemoteFile) -> FileRef {
+        let key = self.remote_keys.get(key).map_or(key, String::as_str);
         FileRef::from(self.remote.join(key).path()).at_version(file.version)
     }
 
