@@ -95,7 +95,7 @@ const S3: &[&str] = &[
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
 const COMMANDS: &[&str] =
-    &["command-line", "folders-*", "interrupted-scenario", "printed-commands", "start-order"];
+    &["check-config", "command-line", "folders-*", "interrupted-scenario", "printed-commands", "start-order"];
 const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 
@@ -113,7 +113,15 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage {
         paths: &["chunk-server/", "crates/chunk-format/"],
-        scenarios: &[TRANSFERS, REPAIR, ACCESS, REST, MONITORING, CONTAINERS, &["start-order"]],
+        scenarios: &[
+            TRANSFERS,
+            REPAIR,
+            ACCESS,
+            REST,
+            MONITORING,
+            CONTAINERS,
+            &["check-config", "start-order"],
+        ],
     },
     Coverage {
         paths: &["client/"],

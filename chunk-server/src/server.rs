@@ -241,17 +241,8 @@ fn open_data_dir(setup: &Setup, tls: &Tls, clock: &dyn Clock) -> Result<DataDir,
     if let Some(store) = setup.store {
         data_dir.choose_store(store)?;
     }
-    match data_dir.identity().cluster.filter(|joined| *joined != tls.cluster()) {
-        None => Ok(data_dir),
-        Some(joined) => Err(DfsError::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "{} is of cluster {joined}, the certificate of {}: use the right certificate, or an empty directory",
-                setup.data_dir.display(),
-                tls.cluster()
-            ),
-        )),
-    }
+    data_dir.identity().must_be_of(&setup.data_dir, tls.cluster())?;
+    Ok(data_dir)
 }
 
 fn start_workers(membership: Membership, pace: Pace) -> Workers {

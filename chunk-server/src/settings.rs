@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use server_kit::certificates::CertificateFiles;
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings};
+use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings, preflight};
 use transport::{Role, Tls};
 
 use crate::node::domain::default_domain;
-use crate::node::identity::Identity;
+use crate::node::identity::DataDir;
 use crate::server::Setup;
 use crate::store::StoreKind;
 use crate::upkeep::{Pace, SCRUB_PERIOD_DAYS};
@@ -259,12 +259,18 @@ impl ServerSettings for Settings {
 
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
-        if let Some(store) = setup.store
-            && let Some(identity) = Identity::read(&setup.data_dir)?
-        {
-            identity.must_have_store(&setup.data_dir, store)?;
+        let tls = self.load_tls()?;
+        tls.must_be(Role::ChunkServer, setup.node.as_str())?;
+        let found =
+            DataDir::check(&setup.data_dir, &setup.node).map_err(|error| error.context("data_dir"))?;
+        if let Some(identity) = found {
+            identity.must_have_store(&setup.data_dir, setup.store.unwrap_or(identity.store))?;
+            identity.must_be_of(&setup.data_dir, tls.cluster())?;
         }
-        Ok(self.load_tls()?.must_be(Role::ChunkServer, setup.node.as_str())?)
+        preflight::ports(&[
+            ("listen", Some(&setup.listen)),
+            ("metrics_listen", setup.metrics_listen.as_deref()),
+        ])
     }
 
     async fn ask(&self, path: &str) -> Result<(Option<u16>, String), DfsError> {

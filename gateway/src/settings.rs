@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use server_kit::config::basics::{ServerBasics, listen_address};
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{LogSettings, ServerSettings, certificates, secret_file};
+use server_kit::{LogSettings, ServerSettings, certificates, preflight, secret_file};
 use transport::{PublicCertificate, Role, Tls};
 
+use crate::bridge::Bridge;
 use crate::server::{AccessLog, Setup, TrustedProxies};
 use crate::web::ipfs;
 use crate::web::ipfs::denylist::Denylist;
@@ -238,7 +239,16 @@ impl ServerSettings for Settings {
         let setup = self.setup()?;
         setup.ipfs.denylist.as_deref().map(Denylist::load).transpose()?;
         setup.access_log.as_deref().map(AccessLog::check).transpose()?;
-        Ok(self.load_tls()?.must_be(Role::Gateway, setup.id.as_str())?)
+        let tls = self.load_tls()?;
+        tls.must_be(Role::Gateway, setup.id.as_str())?;
+        if let Some(address) = &setup.ipfs.bridge {
+            Bridge::new(tls, address).map_err(|error| error.context("bridge"))?;
+        }
+        preflight::ports(&[
+            ("s3_listen", Some(&setup.s3_listen)),
+            ("web_listen", Some(&setup.web_listen)),
+            ("metrics_listen", setup.metrics_listen.as_deref()),
+        ])
     }
 
     async fn ask(&self, path: &str) -> Result<(Option<u16>, String), DfsError> {

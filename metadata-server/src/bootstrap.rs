@@ -62,17 +62,21 @@ pub async fn run(
     }
 }
 
+pub(crate) fn admin_key(admin_key_file: Option<&PathBuf>) -> Result<ApiKey, DfsError> {
+    let path = admin_key_file.ok_or_else(|| {
+        DfsError::new(ErrorCode::InvalidArgument, "admin_key_file is needed to make a cluster")
+    })?;
+    ApiKey::parse(&secret_file::read_text(path)?).map_err(|_| {
+        DfsError::new(ErrorCode::InvalidArgument, format!("{} holds no API key", path.display()))
+    })
+}
+
 async fn propose(
     operations: &Operations,
     admin_key_file: Option<&PathBuf>,
     lifecycle_day_ms: u64,
 ) -> Result<(), DfsError> {
-    let path = admin_key_file.ok_or_else(|| {
-        DfsError::new(ErrorCode::InvalidArgument, "admin_key_file is needed to make a cluster")
-    })?;
-    let admin = ApiKey::parse(&secret_file::read_text(path)?).map_err(|_| {
-        DfsError::new(ErrorCode::InvalidArgument, format!("{} holds no API key", path.display()))
-    })?;
+    let admin = admin_key(admin_key_file)?;
     let parts = &operations.parts;
     let realm = || RealmId::generate(&*parts.clock, &*parts.entropy);
     let (admin_realm, shared_realm) = (realm(), realm());

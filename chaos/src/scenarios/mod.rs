@@ -12,6 +12,7 @@ mod alert_rules;
 mod alerts;
 mod audit;
 mod catch_up;
+mod check_config;
 mod clocks;
 mod combined;
 mod command_line;
@@ -147,6 +148,7 @@ pub const SCENARIOS: &[Scenario] = &[
     folders::SYNC,
     folders::RESTORE,
     gateway_operation::GATEWAY_OPERATION,
+    check_config::CHECK_CONFIG,
     packages::PACKAGES,
     greedy_user::GREEDY_USER,
     growth::GROWTH,

@@ -76,6 +76,16 @@ impl Identity {
     }
 
     /// # Errors
+    /// `failed_precondition` if the directory `path` has joined another cluster than that of the certificate.
+    pub fn must_be_of(&self, path: &Path, cluster: ClusterId) -> Result<(), DfsError> {
+        let Some(joined) = self.cluster.filter(|joined| *joined != cluster) else { return Ok(()) };
+        Err(refusal(format!(
+            "{} is of cluster {joined}, the certificate of {cluster}: use the right certificate, or an empty directory",
+            path.display()
+        )))
+    }
+
+    /// # Errors
     /// `failed_precondition` if the directory `path`, which has this identity, has another store.
     pub fn must_have_store(&self, path: &Path, wanted: StoreKind) -> Result<(), DfsError> {
         if self.store == wanted {
@@ -106,10 +116,9 @@ impl DataDir {
     ) -> Result<Self, DfsError> {
         fs::create_dir_all(path).map_err(|e| io_error(path, e))?;
         let lock = lock(path)?;
-        let (identity, formatted) = match Identity::read(path)? {
+        let (identity, formatted) = match identity_of(path, node)? {
             Some(identity) => (identity, true),
             None => {
-                must_be_empty(path)?;
                 let incarnation = Incarnation::generate(clock, entropy);
                 (
                     Identity { node: node.clone(), incarnation, store: StoreKind::default(), cluster: None },
@@ -117,19 +126,23 @@ impl DataDir {
                 )
             }
         };
-        if identity.node != *node {
-            return Err(refusal(format!(
-                "{} belongs to node {}, not to {node}: start it with --id {1}, or give {node} its own directory",
-                path.display(),
-                identity.node
-            )));
-        }
-        let founding = match read(&path.join(FOUNDING)) {
-            Ok(bytes) => Some(String::from_utf8_lossy(&bytes).trim().parse()?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(io_error(&path.join(FOUNDING), error)),
-        };
+        let founding = read_founding(path)?;
         Ok(Self { path: path.to_owned(), identity, founding, formatted, lock: Arc::new(lock) })
+    }
+
+    /// What [`DataDir::open`] would find, without the lock and without a change. None: it is missing or empty.
+    ///
+    /// # Errors
+    /// Those of [`DataDir::open`], but another process may hold it.
+    pub fn check(path: &Path, node: &NodeId) -> Result<Option<Identity>, DfsError> {
+        let lock = path.join(LOCK);
+        match server_kit::preflight::writable(&lock) {
+            // A server starts on such a disk, and serves reads.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem && lock.exists() => {}
+            writable => writable.map_err(|error| io_error(&lock, error))?,
+        }
+        read_founding(path)?;
+        if path.exists() { identity_of(path, node) } else { Ok(None) }
     }
 
     /// Says which store [`DataDir::format`] gives the directory.
@@ -232,6 +245,27 @@ impl DataDir {
             self.founding = Some(founding);
         }
         Ok(())
+    }
+}
+
+/// None: the directory is empty. Refuses that of another node, and one with other files.
+fn identity_of(path: &Path, node: &NodeId) -> Result<Option<Identity>, DfsError> {
+    let Some(identity) = Identity::read(path)? else { return must_be_empty(path).map(|()| None) };
+    if identity.node != *node {
+        return Err(refusal(format!(
+            "{} belongs to node {}, not to {node}: start it with --id {1}, or give {node} its own directory",
+            path.display(),
+            identity.node
+        )));
+    }
+    Ok(Some(identity))
+}
+
+fn read_founding(path: &Path) -> Result<Option<RealmId>, DfsError> {
+    match read(&path.join(FOUNDING)) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).trim().parse()?)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(io_error(&path.join(FOUNDING), error)),
     }
 }
 

@@ -18,6 +18,7 @@ pub mod http_metrics;
 pub mod log_file;
 pub mod logging;
 pub mod metrics;
+pub mod preflight;
 pub mod probe;
 pub mod problem;
 pub mod program;

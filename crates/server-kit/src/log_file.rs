@@ -26,7 +26,7 @@ impl LogFile {
             return Err(io::ErrorKind::IsADirectory.into());
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        Ok(rustix::fs::access(if path.exists() { path } else { folder }, Access::WRITE_OK)?)
+        Ok(rustix::fs::access(if path.try_exists()? { path } else { folder }, Access::WRITE_OK)?)
     }
 
     /// Lines go to the file that has the name now. If that fails, they go on to the old one, and the log says so.

@@ -47,7 +47,7 @@ pub trait ServerSettings:
     }
 
     /// All that can be found wrong without the network, and without changing the data directory: values,
-    /// files of keys and certificates.
+    /// files of keys and certificates, addresses to listen on, and whose the data directory is.
     fn check(&self) -> Result<(), DfsError>;
 
     /// Asks the server that runs with these settings: the status and body of its answer to `GET path`.
@@ -156,6 +156,9 @@ fn check<S: ServerSettings>(settings: &S) -> ExitCode {
     let logs = settings.logs();
     let usable =
         logging::check(&logs).map_err(|error| DfsError::new(ErrorCode::InvalidArgument, error.to_string()));
+    // Channels need a runtime to be made. This one never runs, so none of them connects.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let _context = runtime.as_ref().map(tokio::runtime::Runtime::enter);
     match usable.and_then(|()| settings.check()) {
         Ok(()) => print(&format!("{} would start with these settings\n", logs.server)),
         Err(error) => {

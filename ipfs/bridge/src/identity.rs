@@ -18,10 +18,28 @@ use tempfile::NamedTempFile;
 /// `io`, and `failed_precondition` if others may read the file, or it has something else.
 pub fn load_or_make(path: &Path) -> Result<Keypair, DfsError> {
     if !path.exists() {
-        make(path).map_err(|error| {
-            DfsError::new(ErrorCode::Io, format!("identity: making {}: {error}", path.display()))
-        })?;
+        make(path).map_err(|error| not_made(path, &error))?;
     }
+    load(path)
+}
+
+/// Makes nothing.
+///
+/// # Errors
+/// Those of [`load_or_make`].
+pub fn check(path: &Path) -> Result<(), DfsError> {
+    if path.exists() {
+        load(path).map(drop)
+    } else {
+        server_kit::preflight::writable(path).map_err(|error| not_made(path, &error))
+    }
+}
+
+fn not_made(path: &Path, error: &std::io::Error) -> DfsError {
+    DfsError::new(ErrorCode::Io, format!("identity: making {}: {error}", path.display()))
+}
+
+fn load(path: &Path) -> Result<Keypair, DfsError> {
     let text = secret_file::read_text(path)?;
     let bytes = BASE64_STANDARD.decode(text.as_bytes()).ok();
     bytes.and_then(|bytes| Keypair::from_protobuf_encoding(&bytes).ok()).ok_or_else(|| {

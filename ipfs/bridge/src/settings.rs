@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use server_kit::config::basics::{ServerBasics, listen_address};
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{LogSettings, ServerSettings};
+use server_kit::{LogSettings, ServerSettings, preflight};
 use transport::{Role, Tls};
 
 use crate::addresses::{PeerList, Reach, is_public, peer_of};
@@ -192,6 +192,12 @@ impl ServerSettings for Settings {
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
         setup.denylist.as_deref().map(Denylist::load).transpose()?;
+        crate::identity::check(&setup.identity)?;
+        preflight::ports(&[
+            ("gateway_listen", Some(&setup.gateway_listen)),
+            ("listen", self.listen.as_deref()),
+            ("metrics_listen", setup.metrics_listen.as_deref()),
+        ])?;
         Ok(self.load_tls()?.must_be(Role::Gateway, setup.id.as_str())?)
     }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use server_kit::certificates::CertificateFiles;
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings};
+use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings, preflight};
 use transport::{Role, Tls};
 
 pub use self::setup::Setup;
@@ -287,6 +287,11 @@ impl ServerSettings for Settings {
         let setup = self.setup()?;
         let (tls, keyring) = self.load_keys()?;
         tls.must_be(Role::MetadataServer, setup.name.as_str())?;
+        preflight::ports(&[
+            ("listen", Some(&setup.listen)),
+            ("metrics_listen", setup.metrics_listen.as_deref()),
+        ])?;
+        setup.check_data_dir(tls.cluster())?;
         if let Some(warning) = needed_keys::check(&setup.data_dir, &keyring)? {
             eprintln!("warning: {warning}");
         }

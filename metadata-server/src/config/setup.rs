@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use dfs_types::{DfsError, ErrorCode, NodeId, limits};
+use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId, limits};
 use server_kit::config::required;
 
 use super::Settings;
@@ -54,6 +54,28 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// Whether this member could open its data directory, and make the cluster if that is new. Changes nothing.
+    pub(super) fn check_data_dir(&self, cluster: ClusterId) -> Result<(), DfsError> {
+        // What a start as root has left behind is not writable, although the directory is.
+        for path in ["", "LOCK", "log", "state"].map(|part| self.data_dir.join(part)) {
+            server_kit::preflight::writable(&path)
+                .map_err(|error| wrong(format!("data_dir: {}: {error}", path.display())))?;
+        }
+        let is_formatted = crate::raft::check_directory(&self.data_dir, self.name.as_str(), cluster)
+            .map_err(|error| wrong(error.to_string()))?;
+        if !is_formatted
+            && !self.initial_members.is_empty()
+            && let Err(error) = crate::bootstrap::admin_key(self.admin_key_file.as_ref())
+        {
+            if self.initial_members.len() == 1 {
+                return Err(error);
+            }
+            // The others may have made the cluster long ago.
+            eprintln!("warning: this member cannot make a new cluster: {error}");
+        }
+        Ok(())
+    }
+
     /// Port 0 stands for the one the system picked: in the advertised address, and among the initial
     /// members for this server.
     pub fn use_port(&mut self, address: SocketAddr) {

@@ -10,6 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use dfs_types::ClusterId;
 use openraft::LogIdOptionExt;
 use tokio::sync::mpsc;
 
@@ -118,16 +119,7 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
     let fresh = !PARTS.iter().any(|part| dir.join(part).exists());
     let found = match Identity::read(dir) {
         Ok(Some(identity)) => {
-            if identity.name != settings.name {
-                return Err(OpenError::Foreign {
-                    dir: dir.to_owned(),
-                    found: identity.name,
-                    wanted: settings.name.clone(),
-                });
-            }
-            if identity.cluster != *settings.cluster.as_bytes() {
-                return Err(OpenError::ForeignCluster(dir.to_owned()));
-            }
+            must_be_own(dir, &identity, &settings.name, settings.cluster)?;
             open_parts(dir, &options, settings, &identity, Arc::clone(&machine), Arc::clone(&lock))
                 .map(|parts| Some((identity, parts)))
         }
@@ -158,6 +150,32 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
         })?,
     };
     Ok(Opened { identity, log, state, options, closed })
+}
+
+/// Refuses a directory whose identity a start would refuse. It changes nothing and needs no lock. False: it was never formatted.
+pub fn check_directory(dir: &Path, name: &str, cluster: ClusterId) -> Result<bool, OpenError> {
+    match Identity::read(dir) {
+        Ok(Some(identity)) => must_be_own(dir, &identity, name, cluster).map(|()| true),
+        // The member starts blank.
+        Ok(None) | Err(IdentityError::Damaged) => {
+            Ok(dir.join("state").exists() || dir.join(DAMAGED).exists())
+        }
+        Err(error) => Err(OpenError::Identity(dir.to_owned(), error)),
+    }
+}
+
+fn must_be_own(dir: &Path, identity: &Identity, name: &str, cluster: ClusterId) -> Result<(), OpenError> {
+    if identity.name != name {
+        return Err(OpenError::Foreign {
+            dir: dir.to_owned(),
+            found: identity.name.clone(),
+            wanted: name.to_owned(),
+        });
+    }
+    if identity.cluster != *cluster.as_bytes() {
+        return Err(OpenError::ForeignCluster(dir.to_owned()));
+    }
+    Ok(())
 }
 
 type Parts = (LogStore, Arc<StateStore>);
