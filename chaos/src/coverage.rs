@@ -161,7 +161,7 @@ pub const COVERAGE: &[Coverage] = &[
         scenarios: &[CONTAINERS],
     },
     Coverage {
-        paths: &["scripts/dist", "scripts/deb/", "dfsctl/src/pki/", "docs/systemd"],
+        paths: &["scripts/dist", "scripts/deb", "dfsctl/src/pki/", "docs/systemd"],
         scenarios: &[&["packages"]],
     },
     // Scenarios run the commands that these documents print.

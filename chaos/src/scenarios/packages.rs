@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
+use crate::faults::needs;
 
 pub const PACKAGES: Scenario = Scenario {
     name: "packages",
@@ -59,7 +60,9 @@ fn run(_: &Context) -> Result<()> {
         dfsctl(&["cat", "dfs://files/gateway"])? == fs::read(programs.join("gateway"))?,
         "other bytes came back"
     );
-    Ok(())
+    needs::root()?;
+    shell(&folder, concat!("'", env!("CARGO_MANIFEST_DIR"), "/../scripts/deb-test.sh' distribute_*.deb"))
+        .map(drop)
 }
 
 fn shell(folder: &Path, line: &str) -> Result<Vec<u8>> {
