@@ -1,7 +1,7 @@
 # Distribute. `make` alone lists the targets. Each of them runs a script in scripts/.
 
 .DEFAULT_GOAL := help
-.PHONY: help dist docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
+.PHONY: help dist images docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
 	test-integration test-abuse test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak
 
 help: ## this list
@@ -28,6 +28,9 @@ build: doctor ## metadata-server, chunk-server, gateway and dfsctl into ./bin/
 
 dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb and their checksums into ./dist/ (IPFS=1: with the bridge)
 	@scripts/dist.sh
+
+images: $(if $(DFS_BIN_DIR),,build) ## container images with the same programs as the packages of make dist
+	@PREBUILT=1 scripts/docker.sh build
 
 build-metadata: doctor ## only metadata-server into ./bin/
 	@scripts/build.sh metadata-server

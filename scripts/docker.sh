@@ -43,7 +43,8 @@ build() {
     local name
     for name in "${programs[@]}"; do
       [ -x "$bin/$name" ] || die "$bin/$name is missing: make build, with IPFS=1 for the bridge"
-      strip --strip-debug -o "$context/$name" "$bin/$name" 2>/dev/null || cp "$bin/$name" "$context/$name"
+      # As in dist.sh, so that images and packages have the same bytes.
+      install -s -m 755 "$bin/$name" "$context/" 2>/dev/null || cp "$bin/$name" "$context/$name"
     done
   fi
   if [ "$context" = . ]; then
