@@ -12,6 +12,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "common",
         "access",
         "audit",
+        "backup",
         "link",
         "published",
         "metadata",
@@ -47,6 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Messages that carry key material must not be printable.
         .skip_debug([
             "dfs.v1.ChunkSecret",
+            "dfs.v1.BackupKey",
             "dfs.v1.PageChunk",
             "dfs.v1.DeferredContent",
             "dfs.v1.ReadChunk",

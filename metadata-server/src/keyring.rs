@@ -256,6 +256,28 @@ impl Keyring {
         secrets.into_iter()
     }
 
+    /// The key of content backups under this master key, or without an id under the one that wraps.
+    pub fn backup_key(&self, master_key_id: &[u8]) -> Result<v1::BackupKey, DfsError> {
+        let known = self.known();
+        let master = if master_key_id.is_empty() {
+            Some(known.wrapping())
+        } else {
+            known.masters.with_id(master_key_id)
+        };
+        let master = master.ok_or_else(|| {
+            let message = format!(
+                "the master key file of this server lacks the key {}, which the backup needs: add its line from your \
+                 copy of the file (`dfsctl key ls FILE` shows the ids)",
+                hex(&master_key_id[..master_key_id.len().min(16)])
+            );
+            DfsError::new(ErrorCode::FailedPrecondition, message)
+        })?;
+        Ok(v1::BackupKey {
+            master_key_id: master.id().to_vec().into(),
+            secret: master.backup_key().expose().to_vec().into(),
+        })
+    }
+
     /// The same key, wrapped by the generation that wraps now.
     ///
     /// # Errors

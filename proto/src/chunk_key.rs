@@ -7,3 +7,11 @@ impl From<ChunkKey> for v1::ChunkKey {
         Self { realm_id: key.realm.to_vec().into(), chunk_id: key.chunk.to_vec().into() }
     }
 }
+
+impl TryFrom<&v1::ChunkKey> for ChunkKey {
+    type Error = dfs_types::DfsError;
+
+    fn try_from(key: &v1::ChunkKey) -> Result<Self, Self::Error> {
+        Self::from_slices(&key.realm_id, &key.chunk_id)
+    }
+}

@@ -104,6 +104,14 @@ cases! {
     remove_member: RemoveMemberRequest, Admin, |t| { mutation: mutation(), name: "m9".into() };
     raise_feature_level: RaiseFeatureLevelRequest, Admin, |t| { mutation: mutation(), level: 99 };
     end_recovery: EndRecoveryRequest, Admin, |t| { mutation: mutation(), position: 1 };
+    set_backup_lease: SetBackupLeaseRequest, Admin, |t| {
+        mutation: mutation(), target_id: vec![1; 16].into(), release: true
+    };
+    get_backup_key: GetBackupKeyRequest, Admin, |t| {};
+    list_chunks: ListChunksRequest, Admin, |t| {};
+    open_sealed_chunk: OpenSealedChunkRequest, Admin, |t| {};
+    plan_chunk_restore: PlanChunkRestoreRequest, Admin, |t| {};
+    commit_chunk_restore: CommitChunkRestoreRequest, Admin, |t| {};
     get_master_key: GetMasterKeyRequest, Whole, |t| {};
     rotate_master_key: RotateMasterKeyRequest, Admin, |t| {
         mutation: mutation(), generation: 9, key_id: vec![9; 16].into()

@@ -68,6 +68,11 @@ impl Master {
     pub fn id(&self) -> [u8; 16] {
         *expand::<16>(&self.secret, &[b"dfs master v1 id\0"]).expose()
     }
+
+    /// Encrypts the metadata in content backups. It is derived, so that new servers have it before they have the state.
+    pub fn backup_key(&self) -> Secret<32> {
+        expand(&self.secret, &[b"dfs master v1 backup\0"])
+    }
 }
 
 /// The secret of a new API key. It follows from the request that made the key, so that a repeated request gets the same

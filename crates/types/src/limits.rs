@@ -184,6 +184,8 @@ pub const MAX_STATE_FILES: usize = 1 << 24;
 pub const MAX_BACKUP_HASHES: usize = 65_536;
 pub const MAX_BACKUP_PREFIXES: usize = 500_000;
 pub const BACKUP_PREFIX_BYTES: usize = 8;
+/// The lease of a content backup lapses after so much cluster time without a renewal.
+pub const BACKUP_LEASE_MS: u64 = 60_000;
 /// The block cache of a metadata server: its default and its bounds.
 pub const BLOCK_CACHE_BYTES: u64 = 128 * MIB;
 pub const MIN_BLOCK_CACHE_BYTES: u64 = 8 * MIB;

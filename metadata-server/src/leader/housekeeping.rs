@@ -57,7 +57,9 @@ pub async fn purge_trash(operations: &Operations, timing: Timing) -> Result<Next
     let Some(before) = query::clock(&view)?.cluster_ms.checked_sub(timing.trash_period_ms) else {
         return Ok(timing.pause());
     };
-    let chunks = query::trash_due(&view, before, BATCH)?;
+    let mut chunks = query::trash_due(&view, before, BATCH)?;
+    let held_from = query::trash_held_from(&view, query::clock(&view)?.cluster_ms)?;
+    chunks.retain(|trashed| trashed.since < held_from);
     if chunks.is_empty() {
         return Ok(timing.pause());
     }

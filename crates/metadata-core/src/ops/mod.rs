@@ -64,6 +64,7 @@ mod rewrap_keys;
 mod rotate_master_key;
 mod scrub_state;
 mod set_aside;
+mod set_backup_lease;
 mod set_bucket;
 mod set_bucket_access;
 mod set_bucket_tags;
@@ -246,6 +247,7 @@ operations! {
     BeginDeferred => begin_deferred,
     DropForms => drop_forms,
     HashRows => hash_rows,
+    SetBackupLease => set_backup_lease,
     SettleChunks => settle_chunks,
     PauseRebalancing => pause_rebalancing,
     PauseWorker => pause_worker,

@@ -1,10 +1,11 @@
 //! PurgeChunks: removes chunks in trash from the state, and orders their nodes to delete them. A chunk that was
 //! used again since the leader looked is left alone, even if it is in trash again. While a recovery is open,
-//! all are left alone (`begin_recovery.rs`).
+//! all are left alone (`begin_recovery.rs`). So are those that a content backup may need (`set_backup_lease.rs`).
 
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
+use crate::query;
 use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::trash::Trash;
@@ -25,7 +26,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeChunks) -> OpResult {
         return Ok(v1::CommandResult::default());
     }
     let mut count = 0;
-    for trashed in &c.chunks {
+    let held_from = query::trash_held_from(ctx.kv(), ctx.clock.cluster_ms)?;
+    for trashed in c.chunks.iter().filter(|trashed| trashed.since < held_from) {
         let key = key_of(trashed.chunk.as_ref().expect("checked"))?;
         ctx.work_off::<Trash>(&(trashed.since, key));
         let unchanged = |row: &v1::ChunkRow| {
@@ -45,7 +47,6 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeChunks) -> OpResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::query;
     use crate::testing::{CLUSTER, World, delete};
     use dfs_proto::v1::command::Kind;
 

@@ -5,6 +5,7 @@
 //! Questions about a bucket or a file take an [`Authorized`](crate::authz::Authorized). The exceptions are in [`system`].
 
 mod audit;
+mod backup;
 mod bucket_settings;
 mod bucket_versions;
 mod buckets;
@@ -51,6 +52,8 @@ pub use audit::{
     audit_end, change_rows, changes_end, changes_to_forget, is_audited, key_networks, read_changes,
     verify_changes,
 };
+pub(crate) use backup::backup_leases;
+pub use backup::{ChunkPage, chunk_page, trash_held_from};
 pub use bucket_settings::{bucket_tags, cors, cors_by_name};
 pub use bucket_versions::{ListedVersion, VersionsPage};
 pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};

@@ -5,6 +5,7 @@
 //! for another one.
 
 pub mod audit_ends;
+pub mod backup_leases;
 pub mod bucket_access;
 pub mod bucket_tags;
 pub mod buckets;

@@ -5,6 +5,7 @@ pub mod needed_keys;
 pub mod recovery;
 
 pub(crate) mod certificates;
+pub(crate) mod content_backup;
 pub(crate) mod workers;
 
 mod master_key;

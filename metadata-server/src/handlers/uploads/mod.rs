@@ -12,3 +12,4 @@ mod listed_copies;
 mod multipart;
 mod pages;
 mod realms;
+mod restore;

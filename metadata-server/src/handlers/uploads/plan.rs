@@ -26,7 +26,7 @@ use crate::raft::StateView;
 const MAX_EXCLUDED: usize = 64;
 /// For chunks that are placed before they are sealed, which are small and many. A node keeps each grant until it expires, and
 /// only so many of one user, so the lifetime bounds the rate of such puts.
-const SHORT_GRANT_LIFETIME_MS: u64 = 3 * MAX_TICK_MS;
+pub(super) const SHORT_GRANT_LIFETIME_MS: u64 = 3 * MAX_TICK_MS;
 
 /// Where one chunk is to be stored.
 struct Chosen {
@@ -333,7 +333,7 @@ fn with_stand_in_ids(
     unsealed.iter().map(with_id).collect()
 }
 
-fn excluded(names: &[String]) -> Result<BTreeSet<NodeId>, DfsError> {
+pub(super) fn excluded(names: &[String]) -> Result<BTreeSet<NodeId>, DfsError> {
     if names.len() > MAX_EXCLUDED {
         return Err(DfsError::new(
             ErrorCode::LimitExceeded,
