@@ -63,7 +63,7 @@ pub use chunk_format::customer_key::{self, CustomerKey};
 pub use client::Client;
 pub use config::Config;
 pub use dfs_proto::v1;
-pub use dfs_types::{DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, UploadId};
+pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, UploadId};
 pub use get::{ChunkCache, ReadRange, ReadStream};
 pub use options::{
     ApiKeyOptions, BucketOptions, Condition, CopyOptions, FileRef, LinkOptions, ListPage, Listing, Policy,

@@ -28,7 +28,7 @@ use crate::{Client, Result};
 
 impl Client {
     /// Makes a call that changes nothing, within the operation deadline.
-    async fn ask<Q: Question>(&self, request: Q) -> Result<Q::Answer> {
+    pub(crate) async fn ask<Q: Question>(&self, request: Q) -> Result<Q::Answer> {
         self.inner.rpc.read(&self.inner.dials, self.operation(), request).await
     }
 

@@ -32,7 +32,7 @@ const SLOW_BYTES_PER_SECOND: u32 = 16 << 20;
 const MAX_ASKED: usize = 2;
 /// How often the locations of a chunk are asked for again when no node gave it, within the client's patience. Nodes
 /// that have too much to do are asked until it ends.
-const MAX_REFRESHES: u32 = 2;
+pub(super) const MAX_REFRESHES: u32 = 2;
 /// So many sealed bytes are checked and opened without a thread of their own, because waking one would cost about as much. Any
 /// range of one group's length fits, with the tags.
 const OPEN_IN_TASK_BYTES: u64 = 3 * GROUP_BYTES;
@@ -133,7 +133,7 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
 }
 
 /// The nodes in the order of the plan, but those that failed lately come last.
-fn preferred(nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::PlannedNode> {
+pub(super) fn preferred(nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::PlannedNode> {
     let (mut good, mut bad) = (VecDeque::new(), Vec::new());
     for node in nodes {
         let name = name_of(&node);

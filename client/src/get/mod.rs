@@ -5,6 +5,7 @@ mod cache;
 mod fetch;
 pub(crate) mod pace;
 mod receive;
+mod sealed;
 mod shards;
 mod sharing;
 mod short;

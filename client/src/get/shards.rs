@@ -11,7 +11,7 @@ use chunk_format::erasure::{ShardRange, ShardRequest, ShardRows, Stripe};
 use chunk_format::error::FormatError;
 use chunk_format::tree::proof_from_bytes;
 use dfs_proto::v1;
-use dfs_types::{ChunkId, DfsError, ErrorCode};
+use dfs_types::{ChunkId, ChunkKey, DfsError, ErrorCode, Secret};
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
@@ -28,7 +28,7 @@ use crate::put::blocking;
 /// What the gets for one chunk share.
 struct StripeRead<'a> {
     client: &'a Client,
-    wanted: &'a Wanted,
+    key: ChunkKey,
     stripe: Stripe,
     ids: Vec<ChunkId>,
     places: &'a [v1::ReadShard],
@@ -56,24 +56,34 @@ pub(super) async fn read_stripe(
     (offset, length): (u64, u64),
     deadline: &Deadline,
 ) -> Result<Bytes, Nobody> {
-    let (code, ids) = plan.shape.clone().unwrap_or_default().parse()?;
-    let stripe = Stripe::new(wanted.key.chunk, wanted.size, code).map_err(DfsError::from)?;
-    let read = StripeRead { client, wanted, stripe, ids, places: &plan.shards, deadline };
-    client.inner.pace.chunk_asked();
+    let read = StripeRead::new(client, wanted.key, wanted.size, plan, deadline)?;
+    let stripe = read.stripe;
     if length == wanted.size {
-        let requests = (0..code.shards()).filter_map(|index| stripe.request(index).ok()).collect();
         let secret = wanted.secret.clone();
-        let goal = Goal { requests, needed: code.data_shards(), enough_alone: None };
-        return read.gather(goal, Arc::new(move |rows| stripe.open(&secret, rows))).await;
+        return read.whole(Arc::new(move |rows| stripe.open(&secret, rows))).await;
     }
     let ranges = stripe.plan_range(offset, length).map_err(DfsError::from)?;
-    let mut parts = try_join_all(ranges.into_iter().map(|range| read.range(range))).await?;
+    let mut parts =
+        try_join_all(ranges.into_iter().map(|range| read.range(range, wanted.secret.clone()))).await?;
     if parts.len() == 1 {
         return Ok(parts.remove(0));
     }
     let mut joined = BytesMut::with_capacity(length as usize);
     parts.iter().for_each(|part| joined.extend_from_slice(part));
     Ok(joined.freeze())
+}
+
+/// The verified sealed bytes of a chunk with `size` bytes of plaintext.
+pub(super) async fn read_sealed_stripe(
+    client: &Client,
+    key: ChunkKey,
+    size: u64,
+    plan: &v1::ReadStripe,
+    deadline: &Deadline,
+) -> Result<Bytes, Nobody> {
+    let read = StripeRead::new(client, key, size, plan, deadline)?;
+    let stripe = read.stripe;
+    read.whole(Arc::new(move |rows| Ok(stripe.rebuild_chunk(rows)?.bytes))).await
 }
 
 /// Which responses give the result.
@@ -93,12 +103,30 @@ impl Goal {
 
 type Opener = Arc<dyn Fn(&[ShardRows]) -> Result<Bytes, FormatError> + Send + Sync>;
 
-impl StripeRead<'_> {
-    async fn range(&self, range: ShardRange) -> Result<Bytes, Nobody> {
+impl<'a> StripeRead<'a> {
+    fn new(
+        client: &'a Client,
+        key: ChunkKey,
+        size: u64,
+        plan: &'a v1::ReadStripe,
+        deadline: &'a Deadline,
+    ) -> Result<Self, DfsError> {
+        let (code, ids) = plan.shape.clone().unwrap_or_default().parse()?;
+        let stripe = Stripe::new(key.chunk, size, code)?;
+        client.inner.pace.chunk_asked();
+        Ok(Self { client, key, stripe, ids, places: &plan.shards, deadline })
+    }
+
+    async fn whole(&self, open: Opener) -> Result<Bytes, Nobody> {
+        let code = self.stripe.code();
+        let requests = (0..code.shards()).filter_map(|index| self.stripe.request(index).ok()).collect();
+        self.gather(Goal { requests, needed: code.data_shards(), enough_alone: None }, open).await
+    }
+
+    async fn range(&self, range: ShardRange, secret: Secret<32>) -> Result<Bytes, Nobody> {
         let (mut requests, needed) = range.degraded_requests();
         requests.insert(0, range.request());
         let goal = Goal { requests, needed, enough_alone: Some(range.request().index()) };
-        let secret = self.wanted.secret.clone();
         // With the rows of its own shard among the sources, this decodes nothing.
         self.gather(goal, Arc::new(move |rows| range.open_degraded(&secret, rows))).await
     }
@@ -193,7 +221,7 @@ impl StripeRead<'_> {
         meter: &Meter,
     ) -> (usize, Result<Received, Failed>) {
         let (index, name) = (request.index(), name_of(&node).to_owned());
-        let key = self.wanted.key.across_stripe(self.ids[index]);
+        let key = self.key.across_stripe(self.ids[index]);
         let getting = async {
             let asked = Asked {
                 key,
@@ -212,7 +240,7 @@ impl StripeRead<'_> {
     }
 
     fn blame(&self, index: usize, node: &str, failed: Failed) -> Failed {
-        report(self.client, self.wanted.key.across_stripe(self.ids[index]), node, &failed);
+        report(self.client, self.key.across_stripe(self.ids[index]), node, &failed);
         Failed { error: failed.error.context(format!("shard {index} on chunk server {node}")), ..failed }
     }
 

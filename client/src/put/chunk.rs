@@ -189,7 +189,10 @@ pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
             }
             Ok(plan) if plan.data_shards > 0 && stripe_tries > 0 => {
                 let chunk = wish.to_stripe.expect("there are no tries without it");
-                if let Some(stripe) = write_stripe(upload, chunk, plan, &deadline).await? {
+                if let Some(stripe) =
+                    write_stripe(&upload.client, &upload.realm, &upload.progress, chunk, plan, &deadline)
+                        .await?
+                {
                     return Ok(Durability { receipts: Vec::new(), stripe: Some(stripe) });
                 }
                 stripe_tries -= 1;

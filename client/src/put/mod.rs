@@ -16,6 +16,7 @@ mod pages;
 mod part;
 mod pipeline;
 mod planner;
+mod restore;
 mod resume;
 mod send;
 mod single;

@@ -3,17 +3,17 @@
 
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use chunk_format::erasure::{ShardSet, self_test};
 use chunk_format::error::FormatError;
 use chunk_format::seal::SealedChunk;
 use dfs_proto::v1;
 use dfs_types::{ErasureCode, ErrorCode};
 
-use super::chunk::Upload;
 use super::send::{Parcel, SendError, send};
 use super::source::blocking;
-use crate::Result;
 use crate::awake::Deadline;
+use crate::{Client, Progress, Result};
 
 /// Chunks from this index on, about 2 TiB into a file, are written as replicas and converted later. Pages with stripes are
 /// short, and a file has only so many pages.
@@ -21,7 +21,9 @@ pub(super) const STRIPES_BELOW: u32 = 32_768;
 
 /// None: the stripe was not stored whole. Its shards are then left to the cluster's garbage collection.
 pub(super) async fn write_stripe(
-    upload: &Upload,
+    client: &Client,
+    realm: &Bytes,
+    progress: &Progress,
     chunk: &SealedChunk,
     plan: v1::ChunkPlan,
     deadline: &Deadline,
@@ -45,11 +47,10 @@ pub(super) async fn write_stripe(
     let (data_shards, parity_shards) = code.numbers();
     let stripe = Some(v1::StripePut { data_shards, parity_shards, digest: digest.to_vec().into(), targets });
     let nodes = plan.nodes.get(..1).unwrap_or_default();
-    let parcel =
-        Parcel { realm: &upload.realm, id: chunk.id, bytes: &chunk.bytes, nodes, known: false, stripe };
+    let parcel = Parcel { realm, id: chunk.id, bytes: &chunk.bytes, nodes, known: false, stripe };
     let mut sent = 0;
-    let response = send(&upload.client, parcel, deadline, &mut sent).await;
-    upload.progress.add_sent(sent);
+    let response = send(client, parcel, deadline, &mut sent).await;
+    progress.add_sent(sent);
     let response = match response {
         Ok(response) => response,
         Err(SendError::Grant(error) | SendError::Busy(error) | SendError::Node(error)) => {
@@ -63,7 +64,7 @@ pub(super) async fn write_stripe(
         if failure.code != ErrorCode::Overloaded as u32
             && let Some(node) = nodes.find(|node| node.node_id == failure.node_id)
         {
-            upload.client.inner.dials.node_failed(node, false);
+            client.inner.dials.node_failed(node, false);
         }
     }
     let v1::PutResponse { receipts, witness, .. } = response;
