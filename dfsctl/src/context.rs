@@ -37,6 +37,11 @@ impl Context {
         Self { output, config, name, timeout, on_interrupt, known_servers }
     }
 
+    /// The same output and time-out for another cluster.
+    pub fn of_cluster(&self, config: Option<PathBuf>, name: Option<String>) -> Self {
+        Self::new(config, name, self.timeout, self.output)
+    }
+
     /// The configuration file in use.
     pub fn config_file(&self) -> Result<PathBuf, CliError> {
         match (&self.config, &self.name) {

@@ -25,6 +25,8 @@ mod known_servers;
 mod lifecycle;
 mod link;
 mod login;
+mod merge_join;
+mod mirror;
 mod moment;
 mod node;
 mod output;
@@ -128,6 +130,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     Mv(mv::MvArgs),
     Cp(cp::CpArgs),
+    Mirror(mirror::MirrorArgs),
     Tag(tag::TagArgs),
     Lock(lock::LockArgs),
     Share(link::ShareArgs),
@@ -261,6 +264,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Restore(args) => restore::run(args, &context).await,
         Command::Mv(args) => mv::run(args, &context).await,
         Command::Cp(args) => cp::run(args, &context).await,
+        Command::Mirror(args) => mirror::run(args, &context).await,
         Command::Tag(args) => tag::run(args, &context).await,
         Command::Lock(args) => lock::run(args, &context).await,
         Command::Share(args) => link::run(args, &context).await,

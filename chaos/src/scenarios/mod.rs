@@ -16,6 +16,7 @@ mod clocks;
 mod combined;
 mod command_line;
 mod containers;
+mod content_backup;
 mod copies;
 mod damaged;
 mod diverged;
@@ -48,6 +49,7 @@ mod memory;
 mod metadata_disk;
 mod metadata_rot;
 mod metrics;
+mod mirror;
 mod nodes;
 mod object_store;
 mod older_disks;
@@ -212,6 +214,9 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,
+    content_backup::TOTAL_LOSS,
+    content_backup::UPKEEP,
+    mirror::MIRROR,
     released::DATA,
     released::INTERFACE,
     released::MULTIPART,

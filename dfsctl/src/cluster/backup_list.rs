@@ -49,6 +49,12 @@ impl Backup {
         self.cluster_id == last.cluster_id && same_founding && self.position >= last.position
     }
 
+    /// Whether this recovery began with the restore of this backup.
+    pub fn is_source_of(&self, recovery: &v1::OpenRecovery) -> bool {
+        recovery.from_backup
+            && Position(self.position).log_index() == Position(recovery.from_position).log_index()
+    }
+
     /// Whether this backup has changes that a recovered cluster lacks, because it goes on from an older state.
     pub fn has_more_than(&self, recovery: &v1::OpenRecovery) -> bool {
         let entry = |position| Position(position).log_index();

@@ -1,6 +1,8 @@
 //! `dfsctl cluster`.
 
 mod backup;
+mod backup_content;
+mod backup_fetch;
 mod backup_folder;
 mod backup_list;
 mod balance;
@@ -10,6 +12,7 @@ mod fsck;
 pub(crate) mod join;
 mod recover;
 mod restore;
+mod restore_source;
 mod status;
 mod workers;
 

@@ -1,29 +1,30 @@
 //! `dfsctl cluster restore`: brings a backup of the metadata into new metadata servers. As always, these form an empty
 //! cluster first. Then all but the leader are removed, the leader takes the backup, and adds the others again.
+//! From a content backup, the lost chunks follow.
 //!
 //! Two sets of API keys count: before the restore only the key with which the new servers were started, afterwards only
 //! those of the backup. So the end of the restore is observed at `/ready`, which needs no key.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use dfs_client::{Client, Config, DfsError, Progress, v1};
-use dfs_proto::v1::snapshot_part::Part;
-use dfs_types::limits::DATA_MESSAGE_BYTES;
-use futures::Stream;
 use futures::future::join_all;
+use serde::Serialize;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::{Dialer, Expect, Role, Tls};
 
+use super::backup_content::{
+    OpenSnapshot, Repository, await_chunk_servers, is_s3_url, list_snapshots, restore_chunks,
+};
 use super::backup_folder::BackupFolder;
-use super::backup_list::Backup;
 use super::join;
 use super::recover::is_denied;
+use super::restore_source::StateSource;
 use crate::progress::Bar;
+use crate::s3_remote::S3Flags;
 use crate::{CliError, Context, Exit, format};
 
 /// Messages between the disk and the network.
@@ -32,25 +33,121 @@ const PARTS_IN_FLIGHT: usize = 8;
 const READY_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-/// Restore a backup of the metadata into new metadata servers, after all of them were lost
+const EXAMPLES: &str = "\
+Examples:
+  dfsctl cluster restore /mnt/backup/dfs
+  dfsctl cluster restore s3://backups/dfs --s3-credentials offsite.env --list
+  dfsctl cluster restore s3://backups/dfs --s3-credentials offsite.env --replace-nodes    (every disk is lost)
+  dfsctl cluster restore s3://backups/dfs --s3-credentials offsite.env --chunks-only      (the metadata is whole)";
+
+/// Restore a backup into new metadata servers, after all of them were lost
 ///
 /// Start new metadata servers with empty data directories first, with the old master key file and certificates of the
 /// old authority, and wait until they are ready. Chunk servers find them by themselves and keep everything that
-/// was written after the backup, until `dfsctl cluster end-recovery`.
+/// was written after the backup, until `dfsctl cluster end-recovery`. From a content backup, they also get the
+/// chunks that they lack.
 #[derive(clap::Args, Debug)]
-#[command(after_help = "Example: dfsctl cluster restore /mnt/backup/dfs")]
+#[command(after_help = EXAMPLES)]
 pub(crate) struct RestoreArgs {
-    /// Folder of the backup
+    /// Folder of the backup, or s3://BUCKET[/PREFIX] of a content backup
+    #[arg(value_name = "BACKUP")]
     dir: PathBuf,
     /// The admin key with which the new metadata servers were started, if your own API key is another one
     #[arg(long, value_name = "FILE")]
     admin_key_file: Option<PathBuf>,
+    /// Only list the snapshots of a content backup
+    #[arg(long, conflicts_with_all = ["snapshot", "replace_nodes", "chunks_only"])]
+    list: bool,
+    /// The snapshot of a content backup to restore [default: the newest]
+    #[arg(long, value_name = "NAME")]
+    snapshot: Option<String>,
+    /// Give up the old disks of chunk servers that wait with new ones, as `dfsctl node replace` does
+    #[arg(long)]
+    replace_nodes: bool,
+    /// Leave the metadata as it is, and put back the chunks that a running cluster has lost
+    #[arg(long, conflicts_with_all = ["snapshot", "replace_nodes"])]
+    chunks_only: bool,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+#[derive(Serialize)]
+struct RestoredState {
+    taken: String,
+    files: u64,
+    position: u64,
+    members: usize,
+    /// What to say if the restored cluster refuses the caller's API key.
+    #[serde(skip)]
+    keys: &'static str,
+}
+
+impl RestoredState {
+    fn sentence(&self) -> String {
+        let Self { taken, files, members, keys, .. } = self;
+        format!(
+            "the cluster is as it was at {taken}, with {files} files and {members} metadata servers. It also has the API keys of that time.{keys}"
+        )
+    }
 }
 
 pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliError> {
     let own = context.client().await?;
+    context.set_interrupt_message("interrupted; run the same command again, it goes on where it stopped");
+    if is_s3_url(&args.dir.to_string_lossy())
+        || args.list
+        || args.chunks_only
+        || args.replace_nodes
+        || args.snapshot.is_some()
+    {
+        return restore_content(&args, &own, context).await;
+    }
     let (folder, backup) = BackupFolder::whole(&args.dir)?;
     let (client, status) = admitted(&own, args.admin_key_file.as_deref(), context).await?;
+    let restored = restore_state(&StateSource::Folder(folder, backup), &own, client, status, context).await?;
+    context.output.result(&restored, || {
+        format!(
+            "{}\n\n\
+             Chunk servers are being looked through; `dfsctl cluster status` says on how many that is done. Then\n\
+             `dfsctl cluster fsck` lists files whose content was deleted after the backup. What was written after it is\n\
+             kept on the chunk servers until you say `dfsctl cluster end-recovery`: wait with that while a newer backup may turn up.",
+            restored.sentence(),
+        )
+    })
+}
+
+async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) -> Result<(), CliError> {
+    let repository = &Repository::open(&args.dir.to_string_lossy(), &args.s3).await?;
+    if args.list {
+        return list_snapshots(repository, context.output).await;
+    }
+    if args.chunks_only {
+        return restore_chunks(repository, own, json!({}), "", context.output).await;
+    }
+    let (client, status) = admitted(own, args.admin_key_file.as_deref(), context).await?;
+    let source = StateSource::S3(OpenSnapshot::open(repository, args.snapshot.as_deref(), &client).await?);
+    let restored = restore_state(&source, own, client, status, context).await?;
+    if !restored.keys.is_empty() {
+        return Err(CliError { exit: Exit::Denied, ..CliError::failed(restored.sentence()) }
+            .with_hint("then repeat the command: the chunks are not restored yet"));
+    }
+    await_chunk_servers(own, args.replace_nodes, context.output).await?;
+    let text = format!(
+        "\n{}\nCheck it with `dfsctl cluster fsck`, then run `dfsctl cluster end-recovery`.",
+        restored.sentence()
+    );
+    restore_chunks(repository, own, json!(restored), &text, context.output).await
+}
+
+/// `client` and `status` are from [`admitted`]; `own` has the caller's key.
+async fn restore_state(
+    source: &StateSource<'_>,
+    own: &Client,
+    client: Client,
+    status: v1::ClusterStatusResponse,
+    context: &Context,
+) -> Result<RestoredState, CliError> {
+    let backup = source.backup();
     let cluster = format::id(&status.cluster_id);
     if cluster != backup.cluster_id {
         let message = format!("the backup is of cluster {}, the servers are of {cluster}", backup.cluster_id);
@@ -61,26 +158,26 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let outside = outside(client.config(), &status).await?;
     let is_empty = client.buckets().await?.is_empty();
     let from_backup = status.recovery.is_some_and(|open| open.from_backup);
-    let is_interrupted = from_backup && !outside.is_empty();
+    let may_lack_chunks = matches!(source, StateSource::S3(_))
+        && status.recovery.is_some_and(|open| backup.is_source_of(&open));
+    let is_interrupted = may_lack_chunks || (from_backup && !outside.is_empty());
     if !is_empty && !is_interrupted {
         let message = "this cluster has buckets: a backup is restored into new metadata servers only";
-        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
+        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
+            .with_hint("from a content backup, --chunks-only puts back the chunks that it has lost"));
     }
-    context.set_interrupt_message("interrupted; run the same command again, it goes on where it stopped");
     let members: Vec<Server> = status.members.iter().filter(|member| !member.leader).map(server).collect();
     let (position, others) = if is_empty {
         for (name, _) in &members {
             client.remove_member(name).await?;
         }
         let others = [members, outside].concat();
-        (fill(&client, &status.leader, &others, folder, &backup, context).await?, others)
+        (fill(&client, &status.leader, &others, source, context).await?, others)
     } else {
-        context
-            .output
-            .note("an earlier run has restored the backup; now the other metadata servers are added");
+        context.output.note("an earlier run has restored the metadata; going on from there");
         (status.position, outside)
     };
-    let (files, members, keys) = match add_missing(&own, &others, context).await {
+    let (files, members, keys) = match add_missing(own, &others, context).await {
         Ok(now) => (now.files, now.members.len(), ""),
         Err(error) if error.exit == Exit::Denied => {
             for (name, address) in &others {
@@ -91,21 +188,7 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
         }
         Err(error) => return Err(error),
     };
-    let value = json!({
-        "taken": backup.taken,
-        "files": files,
-        "position": position,
-        "members": members,
-    });
-    context.output.result(&value, || {
-        format!(
-            "the cluster is as it was at {}, with {files} files and {members} metadata servers. It also has the API keys of that time.{keys}\n\n\
-             Chunk servers are being looked through; `dfsctl cluster status` says on how many that is done. Then\n\
-             `dfsctl cluster fsck` lists files whose content was deleted after the backup. What was written after it is\n\
-             kept on the chunk servers until you say `dfsctl cluster end-recovery`: wait with that while a newer backup may turn up.",
-            backup.taken,
-        )
-    })
+    Ok(RestoredState { taken: backup.taken.clone(), files, position, members, keys })
 }
 
 /// A client that the servers accept as they are now, and their status.
@@ -204,20 +287,26 @@ async fn fill(
     client: &Client,
     leader: &str,
     others: &[Server],
-    folder: BackupFolder,
-    backup: &Backup,
+    source: &StateSource<'_>,
     context: &Context,
 ) -> Result<u64, CliError> {
     let address = address_of(client, leader).await?;
-    let progress = Progress::with_total(backup.bytes());
+    let bytes = source.backup().bytes();
+    let progress = Progress::with_total(bytes);
     let bar = Bar::follow(context.output, &progress, None);
-    let parts = parts(folder, backup, others, progress.clone());
-    let restored = client.restore(&address, backup.bytes(), parts).await.map_err(|error| match others {
-        [] => CliError::from(error),
-        _ => CliError::from(error).with_hint(format!(
+    let (sender, parts) = mpsc::channel(PARTS_IN_FLIGHT);
+    let rejoin =
+        others.iter().cloned().map(|(name, address)| v1::RejoiningMember { name, address }).collect();
+    let call = async { Ok(client.restore(&address, bytes, ReceiverStream::new(parts)).await?) };
+    let ((), restored) =
+        futures::try_join!(source.send(rejoin, &progress, sender), call).map_err(|error| {
+            match others {
+[] => error,
+_ => error.with_hint(format!(
             "{leader} is the only member for now: repeat the command, which also adds the other servers again"
         )),
-    })?;
+    }
+        })?;
     drop(bar);
     until_ready(client.config(), leader, &address, context).await?;
     Ok(restored.position)
@@ -231,56 +320,4 @@ async fn address_of(client: &Client, name: &str) -> Result<String, CliError> {
         CliError::failed(format!("{name} leads, and none of the configured addresses is its own"))
             .with_hint("add its address to `metadata` in dfsctl.toml")
     })
-}
-
-/// The backup as the server takes it, read while it is sent.
-fn parts(
-    folder: BackupFolder,
-    backup: &Backup,
-    others: &[Server],
-    progress: Progress,
-) -> impl Stream<Item = v1::SnapshotPart> + Send + 'static {
-    let (sender, receiver) = mpsc::channel(PARTS_IN_FLIGHT);
-    let rejoin =
-        others.iter().cloned().map(|(name, address)| v1::RejoiningMember { name, address }).collect();
-    let head = v1::SnapshotHead { total_bytes: backup.bytes(), rejoin, ..Default::default() };
-    let backup = backup.clone();
-    tokio::task::spawn_blocking(move || {
-        // If a file cannot be read, the stream ends early, and the server refuses the incomplete backup.
-        if let Err(error) = read_parts(head, &folder, &backup, &progress, &sender) {
-            tracing::error!(%error, "reading the backup");
-        }
-    });
-    ReceiverStream::new(receiver)
-}
-
-fn read_parts(
-    head: v1::SnapshotHead,
-    folder: &BackupFolder,
-    backup: &Backup,
-    progress: &Progress,
-    parts: &mpsc::Sender<v1::SnapshotPart>,
-) -> io::Result<()> {
-    let send = |part| {
-        let gone = |_| io::Error::other("the server takes no more");
-        parts.blocking_send(v1::SnapshotPart { part: Some(part) }).map_err(gone)
-    };
-    send(Part::Head(head))?;
-    for file in &backup.files {
-        let blake3 = blake3::Hash::from_hex(&file.blake3).map_err(io::Error::other)?;
-        send(Part::File(v1::SnapshotFile {
-            name: file.name.clone(),
-            length: file.length,
-            blake3: blake3.as_bytes().to_vec().into(),
-        }))?;
-        let (mut open, mut left) = (File::open(folder.path_of(file))?, file.length);
-        while left > 0 {
-            let mut data = vec![0; left.min(DATA_MESSAGE_BYTES as u64) as usize];
-            open.read_exact(&mut data)?;
-            left -= data.len() as u64;
-            progress.add_done(data.len() as u64);
-            send(Part::Data(data.into()))?;
-        }
-    }
-    Ok(())
 }

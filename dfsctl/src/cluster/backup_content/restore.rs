@@ -1,0 +1,133 @@
+//! Reads a content backup: its snapshots, the state of one of them, and the chunks that the cluster has lost.
+
+use bytes::Bytes;
+use dfs_client::Client;
+use dfs_types::ids::from_hex;
+use futures::stream::{self, LocalBoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::{Value, json};
+
+use super::repository::{ObjectName as _, Repository, integrity};
+use super::snapshot::{BackupKey, Snapshot, SnapshotName};
+use super::state::read_piece;
+use super::transfer::{CONCURRENT_REQUESTS, ChunkOutcome, transfer};
+use crate::cluster::backup_list::StateFile;
+use crate::{CliError, Exit, Output, format, table};
+
+/// A snapshot whose MAC is checked, with its key.
+pub(in crate::cluster) struct OpenSnapshot<'a> {
+    repository: &'a Repository,
+    key: BackupKey,
+    pub snapshot: Snapshot,
+}
+
+impl<'a> OpenSnapshot<'a> {
+    /// The one with this name, or the newest.
+    pub async fn open(
+        repository: &'a Repository,
+        name: Option<&str>,
+        client: &Client,
+    ) -> Result<Self, CliError> {
+        let names = existing_snapshots(repository).await?;
+        let found = names
+            .iter()
+            .rfind(|known| name.is_none_or(|name| name.trim() == known.name()))
+            .ok_or_else(|| {
+                not_found(format!("{} has no snapshot {:?}", repository.url(), name.unwrap_or_default()))
+                    .with_hint("--list shows the snapshots")
+            })?;
+        let key = BackupKey::fetch(client, from_hex(&repository.snapshot(found, None).await?.key_id)).await?;
+        let snapshot = repository.snapshot(found, Some(&key)).await?;
+        if snapshot.key_id != key.id {
+            return Err(repository.damaged(found));
+        }
+        Ok(Self { repository, key, snapshot })
+    }
+
+    pub fn read(&self, file: &StateFile) -> LocalBoxStream<'_, Result<Bytes, CliError>> {
+        let pieces = stream::iter(self.snapshot.pieces.get(&file.blake3).into_iter().flatten());
+        pieces.map(|piece| read_piece(self.repository, &self.key, *piece)).buffered(2).boxed_local()
+    }
+}
+
+fn not_found(message: String) -> CliError {
+    CliError { exit: Exit::NotFound, ..CliError::failed(message) }
+}
+
+async fn existing_snapshots(repository: &Repository) -> Result<Vec<SnapshotName>, CliError> {
+    let names = repository.snapshots().await?;
+    if names.is_empty() {
+        return Err(not_found(format!("{} holds no backup", repository.url()))
+            .with_hint("name the same bucket and prefix as for the backup"));
+    }
+    Ok(names)
+}
+
+pub(crate) async fn list_snapshots(repository: &Repository, output: Output) -> Result<(), CliError> {
+    let names = existing_snapshots(repository).await?;
+    let mut snapshots =
+        stream::iter(&names).map(|name| repository.snapshot(name, None)).buffered(CONCURRENT_REQUESTS);
+    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    while let Some(snapshot) = snapshots.next().await {
+        let snapshot = match snapshot {
+            Err(error) if error.exit == Exit::Integrity => {
+                output.warning(error.message);
+                continue;
+            }
+            snapshot => snapshot?,
+        };
+        let name = snapshot.name().name();
+        let Snapshot { state, key_id, chunks, chunk_bytes, missing_chunks, .. } = snapshot;
+        values.push(json!({
+            "name": name,
+            "taken": state.taken,
+            "files": state.user_files,
+            "chunks": chunks,
+            "chunk_bytes": chunk_bytes,
+            "missing_chunks": missing_chunks,
+            "master_key_id": key_id,
+        }));
+        rows.push([
+            name,
+            state.user_files.to_string(),
+            format::size(chunk_bytes),
+            missing_chunks.to_string(),
+            format::printable(&key_id),
+        ]);
+    }
+    let header = ["SNAPSHOT", "FILES", "CONTENT", "MISSING CHUNKS", "MASTER KEY"];
+    output.result(&json!({ "snapshots": values }), || table::table(header, &["MASTER KEY"], rows))
+}
+
+/// Puts back every chunk that the cluster has lost. Prints the result, added to `value` and before `text`.
+pub(crate) async fn restore_chunks(
+    repository: &Repository,
+    client: &Client,
+    mut value: Value,
+    text: &str,
+    output: Output,
+) -> Result<(), CliError> {
+    existing_snapshots(repository).await?;
+    let restore = async |key| {
+        let Some(sealed) = repository.get(&key).await? else {
+            return Ok(ChunkOutcome::Missing(repository.damaged(&key).message));
+        };
+        client.restore_chunk(key, sealed).await?;
+        Ok(ChunkOutcome::Copied)
+    };
+    let restored = transfer(client.lost_chunks().err_into(), 0, output, restore).await?;
+    value["restored_chunks"] = restored.chunks.into();
+    value["restored_bytes"] = restored.bytes.into();
+    value["missing_chunks"] = restored.missing.into();
+    output.result(&value, || {
+        format!("restored {} chunks ({}){text}", restored.chunks, format::size(restored.bytes))
+    })?;
+    if restored.missing > 0 {
+        let message = format!(
+            "{} lost chunks are missing or damaged in the backup; all others are restored",
+            restored.missing
+        );
+        return Err(integrity(message).with_hint("`dfsctl cluster fsck` names their files. If you have another backup, restore from it with --chunks-only"));
+    }
+    Ok(())
+}

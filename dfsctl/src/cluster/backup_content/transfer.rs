@@ -1,0 +1,62 @@
+//! Moves many chunks at once within a memory budget, for backups and restores.
+
+use dfs_client::Progress;
+use futures::{Stream, TryStreamExt as _};
+use tokio::sync::Semaphore;
+
+use crate::progress::Bar;
+use crate::{CliError, Output};
+
+pub(super) const CONCURRENT_REQUESTS: usize = 16;
+const BYTES_IN_FLIGHT: u32 = 128 << 20;
+/// Further missing chunks are only counted.
+const MAX_WARNINGS: u64 = 10;
+
+pub(super) enum ChunkOutcome {
+    Present,
+    Copied,
+    /// The source cannot give it, and why. That does not stop the others.
+    Missing(String),
+}
+
+#[derive(Default)]
+pub(super) struct TransferTotals {
+    pub chunks: u64,
+    pub bytes: u64,
+    pub missing: u64,
+}
+
+/// Runs `copy` on each job, which comes with its size. `expected_bytes` is for the progress bar; 0 if unknown.
+pub(super) async fn transfer<J>(
+    jobs: impl Stream<Item = Result<(J, u64), CliError>>,
+    expected_bytes: u64,
+    output: Output,
+    copy: impl AsyncFn(J) -> Result<ChunkOutcome, CliError>,
+) -> Result<TransferTotals, CliError> {
+    let progress = Progress::with_total(expected_bytes);
+    let _bar = Bar::follow(output, &progress, None);
+    let (memory, copy) = (&Semaphore::new(BYTES_IN_FLIGHT as usize), &copy);
+    let copies = jobs.map_ok(|(job, bytes)| async move {
+        let _permit = memory.acquire_many(bytes.min(BYTES_IN_FLIGHT.into()) as u32).await;
+        Ok((copy(job).await?, bytes))
+    });
+    let mut copies = std::pin::pin!(copies.try_buffer_unordered(CONCURRENT_REQUESTS));
+    let mut totals = TransferTotals::default();
+    while let Some((outcome, bytes)) = copies.try_next().await? {
+        progress.add_done(bytes);
+        match outcome {
+            ChunkOutcome::Present => {}
+            ChunkOutcome::Copied => {
+                totals.chunks += 1;
+                totals.bytes += bytes;
+            }
+            ChunkOutcome::Missing(why) => {
+                totals.missing += 1;
+                if totals.missing <= MAX_WARNINGS {
+                    output.warning(why);
+                }
+            }
+        }
+    }
+    Ok(totals)
+}

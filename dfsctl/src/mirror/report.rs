@@ -1,0 +1,136 @@
+//! What one pass of a mirror did, and how far the destination is behind.
+
+use dfs_client::v1::FileInfo;
+use serde::Serialize;
+
+use super::plan::Action;
+use crate::file::batch::{Failure, files};
+use crate::{CliError, Exit, Output, format};
+
+/// Further failures are only counted.
+const MAX_FAILURES: usize = 20;
+
+#[derive(Default, Serialize)]
+pub(super) struct PassReport {
+    copied: u64,
+    tagged: u64,
+    deleted: u64,
+    unchanged: u64,
+    bytes: u64,
+    /// Of chunks that the destination did not have.
+    pub sent_bytes: u64,
+    failures: u64,
+    failed: Vec<Failure>,
+    synced_as_of: Option<String>,
+    lag_seconds: Option<f64>,
+    dry_run: bool,
+    /// When the oldest file was written that the destination still lacks.
+    #[serde(skip)]
+    oldest_pending_ms: Option<u64>,
+}
+
+impl PassReport {
+    pub fn new(dry_run: bool) -> Self {
+        Self { dry_run, ..Self::default() }
+    }
+
+    pub fn count(
+        &mut self,
+        path: &str,
+        source: Option<&FileInfo>,
+        outcome: Result<Option<Action>, CliError>,
+    ) {
+        if outcome.is_err() || (self.dry_run && matches!(outcome, Ok(Some(Action::Copy)))) {
+            let written = source.map(|file| file.updated_unix_ms);
+            self.oldest_pending_ms = self.oldest_pending_ms.into_iter().chain(written).min();
+        }
+        match outcome {
+            Ok(None | Some(Action::Conflict)) => self.unchanged += u64::from(source.is_some()),
+            Ok(Some(Action::SetTags)) => self.tagged += 1,
+            Ok(Some(Action::Delete)) => self.deleted += 1,
+            Ok(Some(Action::Copy)) => {
+                self.copied += 1;
+                self.bytes += source.map_or(0, |file| file.size);
+            }
+            Err(error) => self.fail(path, error),
+        }
+    }
+
+    pub fn fail(&mut self, path: &str, error: CliError) {
+        self.failures += 1;
+        if self.failed.len() < MAX_FAILURES {
+            self.failed.push(Failure::new(format!("dfs:/{path}"), error));
+        }
+    }
+
+    fn changes(&self) -> u64 {
+        self.copied + self.tagged + self.deleted
+    }
+
+    /// Whether the destination has every change from before this pass.
+    pub fn is_synced(&self) -> bool {
+        self.failures == 0 && (!self.dry_run || self.changes() == 0)
+    }
+
+    /// `synced_ms`: when the last pass began that [`Self::is_synced`].
+    pub fn set_lag(&mut self, synced_ms: Option<u64>, now_ms: u64) {
+        self.synced_as_of = synced_ms.map(format::time);
+        self.lag_seconds =
+            synced_ms.or(self.oldest_pending_ms).map(|since| now_ms.saturating_sub(since) as f64 / 1000.0);
+    }
+
+    pub fn print(&self, output: Output) -> Result<(), CliError> {
+        for failure in self.failed.iter().filter(|_| !output.is_json()) {
+            eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
+        }
+        output.result(self, || {
+            let Self { tagged, deleted, unchanged, failures, .. } = self;
+            let (copied, size) = (files(self.copied), format::size(self.bytes));
+            let changes = match self.dry_run {
+                true => format!("would copy {copied} ({size}), tag {tagged}, delete {deleted}"),
+                false => format!(
+                    "copied {copied} ({size}, {} of new chunks), tagged {tagged}, deleted {deleted}",
+                    format::size(self.sent_bytes)
+                ),
+            };
+            let lag =
+                self.lag_seconds.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds:.1} s"));
+            let synced =
+                self.synced_as_of.as_ref().map(|time| format!(", in sync as of {time}")).unwrap_or_default();
+            format!("{changes}; {unchanged} unchanged, {failures} failed; lag {lag}{synced}")
+        })
+    }
+
+    /// Exit code 1 if a part was done, else that of the common cause.
+    pub fn outcome(&self) -> Result<(), CliError> {
+        let Some(first) = self.failed.first() else { return Ok(()) };
+        let alike = self.changes() == 0 && self.failed.iter().all(|failure| failure.exit == first.exit);
+        let (exit, code) = if alike { (first.exit, first.code) } else { (Exit::Failed, "partial") };
+        Err(CliError {
+            exit,
+            code,
+            message: format!("the mirror is incomplete: {} failed", self.failures),
+            hint: first.hint.clone(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lag_counts_from_the_last_clean_pass_or_the_oldest_missing_file() {
+        let written = |updated_unix_ms| FileInfo { updated_unix_ms, ..FileInfo::default() };
+        let mut report = PassReport::new(false);
+        report.count("/b/a", Some(&written(1_000)), Ok(Some(Action::Copy)));
+        assert!(report.is_synced());
+        for time in [7_000, 6_000, 8_000] {
+            report.count("/b/b", Some(&written(time)), Err(CliError::failed("no space")));
+        }
+        report.set_lag(None, 10_000);
+        assert_eq!((report.is_synced(), report.lag_seconds), (false, Some(4.0)));
+        report.set_lag(Some(500), 10_000);
+        assert_eq!(report.lag_seconds, Some(9.5));
+    }
+}
