@@ -124,7 +124,8 @@ fn documented(command: &str, result: &Value) -> Result<()> {
 }
 
 fn total_loss(context: &Context) -> Result<()> {
-    let sites = Sites::start(context, 3, true)?;
+    // With one member the restore meets a leader that has heard no node yet. It once took them all for ready.
+    let sites = Sites::start(context, 1, true)?;
     let cluster = &sites.cluster;
     cluster.dfsctl(["bucket", "create", "confidential", "--versioning", "on"])?;
     cluster.dfsctl(["bucket", "create", "coded", "--erasure", "2+1"])?;
@@ -161,7 +162,7 @@ fn total_loss(context: &Context) -> Result<()> {
     sites.run("backup --content --keep-last 1", 4)?;
     let refused = sites.run("restore", 4)?;
     ensure!(String::from_utf8_lossy(&refused.stderr).contains("--replace-nodes"), "{refused:?}");
-    let restored = sites.expect("restore --replace-nodes", 0, &[("restored_chunks", 6), ("members", 3)])?;
+    let restored = sites.expect("restore --replace-nodes", 0, &[("restored_chunks", 6)])?;
     documented("cluster restore s3://BUCKET", &restored)?;
     files.iter().try_for_each(|file| sites.check(file))?;
     // Nothing is converted during a recovery, so the shards were restored as shards.
@@ -174,7 +175,7 @@ fn total_loss(context: &Context) -> Result<()> {
 }
 
 fn upkeep(context: &Context) -> Result<()> {
-    let sites = Sites::start(context, 1, false)?;
+    let sites = Sites::start(context, 3, false)?;
     let cluster = &sites.cluster;
     sites.run("backup", 2)?;
     sites.run("restore", 3)?;
@@ -229,7 +230,7 @@ fn upkeep(context: &Context) -> Result<()> {
     sites.run(&restore, 7)?;
     pieces.iter().zip(good).try_for_each(|(piece, good)| sites.overwrite(piece, &good))?;
     let good = sites.damage(&chunk)?;
-    sites.expect(&restore, 7, &[("missing_chunks", 1), ("restored_chunks", 0)])?;
+    sites.expect(&restore, 7, &[("missing_chunks", 1), ("restored_chunks", 0), ("members", 3)])?;
     sites.overwrite(&chunk, &good)?;
     documented(
         "cluster restore --chunks-only",

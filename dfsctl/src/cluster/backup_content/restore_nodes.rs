@@ -25,7 +25,10 @@ pub(crate) async fn await_chunk_servers(
     let (began, mut replaced) = (Instant::now(), BTreeSet::new());
     loop {
         let mut absent = client.nodes().await?.nodes;
-        absent.retain(|node| !node.is_alive && node.state() != v1::NodeState::Removed);
+        // A new leader calls nodes alive that it has not heard yet. Only a heartbeat tells their free space.
+        let is_ready =
+            |node: &v1::NodeInfo| node.is_alive && node.last_heartbeat_unix_ms > 0 && node.free.is_some();
+        absent.retain(|node| !is_ready(node) && node.state() != v1::NodeState::Removed);
         for node in absent.iter().filter(|node| !node.waits_for.is_empty() && !node.incarnation.is_empty()) {
             let name = &node.node_id;
             if !replace {
