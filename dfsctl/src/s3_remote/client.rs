@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const POOL_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_IDLE_CONNECTIONS: usize = 64;
 /// A request gets a second more for so many bytes of its body.
-const SLOWEST_BYTES_PER_SECOND: u64 = 32 << 10;
+const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 32 << 10;
 const RETRIES: u32 = 6;
 /// Doubles with each retry.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -107,7 +107,7 @@ impl S3Client {
         let request = self.signed(call, &payload).ok_or_else(|| {
             S3Error::permanent(&name, "the bucket, region, access key or a header has an invalid character")
         })?;
-        let limit = IDLE_TIMEOUT + Duration::from_secs(call.body.len() as u64 / SLOWEST_BYTES_PER_SECOND);
+        let limit = IDLE_TIMEOUT + Duration::from_secs(call.body.len() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
         let response = tokio::time::timeout(limit, self.pool.request(request)).await;
         let response = response.map_err(|_| S3Error::timed_out(&name))?;
         let (head, body) = response.map_err(|error| S3Error::connection(&name, &error))?.into_parts();
