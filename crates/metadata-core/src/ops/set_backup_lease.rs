@@ -53,6 +53,7 @@ mod tests {
     use dfs_types::limits::MAX_TICK_MS;
 
     use super::*;
+    use crate::rules::features::RELEASE_0_9;
     use crate::testing::{CLUSTER, World, delete};
 
     fn set(target: u8, lease: u64, release: bool) -> Kind {
@@ -61,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_lease_keeps_and_lists_what_is_deleted_after_it_until_it_lapses() {
-        let (mut world, ann, bucket) = World::with_nodes(&["a", "b"], 2);
+        let (mut world, ann, bucket) = World::at_level(RELEASE_0_9).and_nodes(&["a", "b"], 2);
         world.file(ann, &bucket, "before", &[1], &["n1", "n2"]);
         world.file(ann, &bucket, "after", &[2], &["n1", "n2"]);
         world.ok(ann, delete(&bucket, "before"));
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_target_has_one_lease_until_a_release_or_a_recovery() {
-        let mut world = World::new();
+        let mut world = World::at_level(RELEASE_0_9);
         let admin = world.admin;
         let old = world.ok(admin, set(0, 0, false)).position;
         world.ok(admin, set(0, old, true));
