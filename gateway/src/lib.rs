@@ -13,7 +13,6 @@
 pub mod bridge;
 pub mod content;
 pub mod cors;
-pub mod etag;
 pub mod fault;
 pub mod plain_http;
 pub mod program;
@@ -28,6 +27,7 @@ pub mod web;
 
 use dfs_types::percent;
 use s3_protocol::dates;
+pub use s3_protocol::etag;
 use std::sync::Arc;
 
 use dfs_client::{Client, Memory};

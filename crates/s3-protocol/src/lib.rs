@@ -5,10 +5,13 @@
 //! - [`canonical`]: the signed text of an HTTP request. [`sigv4`], [`sigv2`]: what that text says, and whether a secret has
 //!   signed it. [`validity`]: for how long it is good.
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
+//! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 
 pub mod bucket_policy;
 pub mod canonical;
 pub mod dates;
+pub mod encoded_words;
+pub mod etag;
 pub mod operation;
 pub mod post_policy;
 pub mod request;
@@ -16,6 +19,7 @@ pub mod route;
 pub mod scope;
 pub mod sigv2;
 pub mod sigv4;
+pub mod stored_headers;
 pub mod validity;
 
 pub use operation::{Operation, Target};

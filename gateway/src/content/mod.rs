@@ -12,10 +12,11 @@ pub mod claims;
 pub mod conditions;
 pub mod cut;
 pub mod digests;
-pub mod headers;
 pub mod ranges;
 pub mod read;
 pub mod store;
+
+pub use s3_protocol::stored_headers as headers;
 
 use std::sync::LazyLock;
 use std::time::Duration;

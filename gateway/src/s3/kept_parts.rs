@@ -7,15 +7,15 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use dfs_client::v1::{Checksum, FileInfo, PartInfo};
 use dfs_types::limits::MAX_PARTS;
+use s3_protocol::stored_headers::{MAX_PART_LIST_BYTES, PART_SIZES as SIZES, part_sizes};
 
 use crate::content::checksums::{OfObject, common_kind};
 
-const SIZES: &str = ":part-sizes";
 const CHECKSUMS: &str = ":part-checksums";
 /// Both names under which it is kept.
 pub const NAMES: [&str; 2] = [SIZES, CHECKSUMS];
 /// Of each of the two.
-pub const MAX_KEPT_BYTES: usize = 1536;
+pub const MAX_KEPT_BYTES: usize = MAX_PART_LIST_BYTES;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct KeptPart {
@@ -29,11 +29,7 @@ pub fn keep(parts: &[PartInfo]) -> Vec<(String, String)> {
     let common = common_kind(parts).is_some();
     // Nobody can ask for the bytes of an empty part. Only the last one can be empty.
     let parts: Vec<&PartInfo> = parts.iter().filter(|part| part.size > 0).collect();
-    let runs = parts.chunk_by(|a, b| a.size == b.size).map(|run| match run {
-        [one] => one.size.to_string(),
-        more => format!("{}*{}", more[0].size, more.len()),
-    });
-    let sizes = runs.collect::<Vec<_>>().join(",");
+    let sizes = part_sizes(&parts.iter().map(|part| part.size).collect::<Vec<_>>());
     let known = parts.iter().filter_map(|part| part.checksum.as_ref().filter(|_| common));
     let values: Vec<u8> = known.flat_map(|checksum| checksum.value.to_vec()).collect();
     let checksums = STANDARD.encode(values);

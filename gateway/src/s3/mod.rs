@@ -25,7 +25,6 @@ pub mod copy;
 pub mod cors;
 mod customer_key;
 pub mod delete_many;
-mod encoded_words;
 pub mod error;
 mod health;
 pub mod kept_parts;

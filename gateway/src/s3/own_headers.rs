@@ -1,46 +1,31 @@
 //! What users say of their objects in headers, such as `x-amz-meta-colour`. It is kept with the file, beside the headers that
-//! `content/headers.rs` keeps.
+//! `s3_protocol::stored_headers` keeps.
 
 use std::collections::BTreeMap;
 
 use dfs_client::v1::FileInfo;
 use dfs_types::limits::MAX_USER_METADATA_BYTES;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use s3_protocol::encoded_words;
+use s3_protocol::stored_headers::OWN;
 
-use super::encoded_words;
 use super::error::S3Error;
 use super::kept_parts::MAX_KEPT_BYTES;
 use crate::content::headers;
-use crate::signed;
 
 /// What a user can say of one object in headers of its own, as in S3.
 const MAX_OWN_BYTES: usize = 2 * 1024;
 /// All that is kept of headers. The rest of a file's metadata is for what is remembered of parts.
 const MAX_ALL_BYTES: usize = MAX_USER_METADATA_BYTES - 2 * MAX_KEPT_BYTES - 256;
-const OWN: &str = "x-amz-meta-";
 
 /// The content type and the metadata to keep with an object, from the headers of the request that brings it.
 ///
 /// # Errors
 /// `MetadataTooLarge`.
 pub fn kept(given: &HeaderMap) -> Result<(String, BTreeMap<String, String>), S3Error> {
-    let (content_type, mut kept) = headers::keep(given);
-    if let Some(codings) = kept.remove(":content-encoding") {
-        // This one only says how the body was sent.
-        let real = codings.split(',').map(str::trim).filter(|coding| !["", "aws-chunked"].contains(coding));
-        let real = real.collect::<Vec<_>>().join(", ");
-        if !real.is_empty() {
-            kept.insert(":content-encoding".to_owned(), real);
-        }
-    }
-    let mut bytes = 0;
-    for name in given.keys() {
-        let Some(own) = name.as_str().strip_prefix(OWN).filter(|own| !own.is_empty()) else { continue };
-        let values = given.get_all(name).iter().map(|value| encoded_words::decode(&signed::text(value)));
-        let value = values.collect::<Vec<_>>().join(",");
-        bytes += own.len() + value.len();
-        kept.insert(headers::own(own), value);
-    }
+    let (content_type, kept) = headers::of_object(given);
+    let bytes: usize =
+        kept.iter().filter_map(|(name, value)| Some(headers::shown(name)?.len() + value.len())).sum();
     let all: usize = kept.iter().map(|(name, value)| name.len() + value.len()).sum();
     if bytes > MAX_OWN_BYTES || all > MAX_ALL_BYTES {
         let message = format!(

@@ -1,6 +1,6 @@
 //! ETags: each names the content of a version. Caches and S3 clients compare them.
 
-use dfs_client::v1::{EntityTag, FileInfo};
+use dfs_proto::v1::{EntityTag, FileInfo};
 use dfs_types::ids::{from_hex, hex};
 
 /// As in headers and lists, with its quotes.

@@ -4,21 +4,57 @@
 
 use std::collections::BTreeMap;
 
-use dfs_client::v1::FileInfo;
+use dfs_proto::v1::FileInfo;
 use http::{HeaderMap, HeaderValue};
 
-use crate::signed;
+use crate::canonical::text;
+use crate::encoded_words;
 
+/// Headers with user metadata begin with this.
+pub const OWN: &str = "x-amz-meta-";
+/// The name under which [`part_sizes`] is kept.
+pub const PART_SIZES: &str = ":part-sizes";
+/// The most that is kept of the sizes of parts, and of their checksums.
+pub const MAX_PART_LIST_BYTES: usize = 1536;
 const CONTENT_TYPE: &str = "content-type";
 const KEPT: &[&str] =
     &["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
 
 /// The content type and the headers to keep.
 pub fn keep(headers: &HeaderMap) -> (String, BTreeMap<String, String>) {
-    let all = |name: &str| headers.get_all(name).iter().map(signed::text).collect::<Vec<_>>().join(", ");
+    let all = |name: &str| headers.get_all(name).iter().map(text).collect::<Vec<_>>().join(", ");
     let given = KEPT.iter().filter(|name| headers.contains_key(**name));
     let kept = given.map(|name| (format!(":{name}"), all(name)));
-    (headers.get(CONTENT_TYPE).map(signed::text).unwrap_or_default(), kept.collect())
+    (headers.get(CONTENT_TYPE).map(text).unwrap_or_default(), kept.collect())
+}
+
+/// The same with the user metadata of S3.
+pub fn of_object(given: &HeaderMap) -> (String, BTreeMap<String, String>) {
+    let (content_type, mut kept) = keep(given);
+    if let Some(codings) = kept.remove(":content-encoding") {
+        // This one only says how the body was sent.
+        let real = codings.split(',').map(str::trim).filter(|coding| !["", "aws-chunked"].contains(coding));
+        let real = real.collect::<Vec<_>>().join(", ");
+        if !real.is_empty() {
+            kept.insert(":content-encoding".to_owned(), real);
+        }
+    }
+    for name in given.keys() {
+        let Some(own) = name.as_str().strip_prefix(OWN).filter(|own| !own.is_empty()) else { continue };
+        let values = given.get_all(name).iter().map(|value| encoded_words::decode(&text(value)));
+        let value = values.collect::<Vec<_>>().join(",");
+        kept.insert(self::own(own), value);
+    }
+    (content_type, kept)
+}
+
+/// The sizes of an object's parts as they are kept: `5242880*12,1048576`. Empty parts are left out.
+pub fn part_sizes(sizes: &[u64]) -> String {
+    let runs = sizes.chunk_by(|a, b| a == b).filter(|run| run[0] > 0).map(|run| match run {
+        [one] => one.to_string(),
+        more => format!("{}*{}", more[0], more.len()),
+    });
+    runs.collect::<Vec<_>>().join(",")
 }
 
 /// Puts the content type and the headers that were kept into an answer.
