@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "access",
         "audit",
         "link",
+        "import",
         "published",
         "metadata",
         "login",
@@ -108,6 +109,11 @@ const SHOWN: &[&str] = &[
     "lock",
     "retention",
     "legal_hold",
+    "origin",
+    "import_source",
+    "take_over",
+    "imported_access_key",
+    "key_prefix",
     "bypass_retention",
     "purge",
     "everywhere",
@@ -210,11 +216,12 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
 }
 
 /// Passwords of users, which no fast hash may cover. `current` is a proof and no argument.
-const NOT_ARGUMENTS: [(&str, &str); 4] = [
+const NOT_ARGUMENTS: [(&str, &str); 5] = [
     ("SetPasswordRequest", "password"),
     ("SetPasswordRequest", "current"),
     ("CreateApiKeyRequest", "current"),
     ("CreateS3KeyRequest", "current"),
+    ("CreateS3KeyRequest", "imported_secret_key"),
 ];
 
 /// Implements `Arguments` (`src/arguments.rs`) for all requests.

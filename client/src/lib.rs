@@ -67,7 +67,7 @@ pub use dfs_types::{DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, Upl
 pub use get::{ChunkCache, ReadRange, ReadStream};
 pub use options::{
     ApiKeyOptions, BucketOptions, Condition, CopyOptions, FileRef, LinkOptions, ListPage, Listing, Policy,
-    PutOptions,
+    PutOptions, S3KeyOptions,
 };
 pub use progress::{Progress, ProgressSnapshot};
 pub use put::{Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};

@@ -158,6 +158,15 @@ pub struct ApiKeyOptions {
     pub actions: u32,
 }
 
+/// What only an S3 key can have. Both need feature level 9.
+#[derive(Clone, Default)]
+pub struct S3KeyOptions {
+    /// Only for files whose keys begin with this, and for no setting of a bucket.
+    pub key_prefix: String,
+    /// Admin: an access key and a secret key that another server has issued. None: the cluster makes a pair.
+    pub pair: Option<(String, Zeroizing<String>)>,
+}
+
 /// How far a share link goes.
 #[derive(Clone, Default)]
 pub struct LinkOptions {
@@ -188,6 +197,9 @@ pub struct PutOptions {
     pub tags: Tags,
     /// Keeps the version from being deleted, in a bucket with object lock.
     pub lock: Option<v1::Lock>,
+    /// What the version was on another server. It needs [`Client::open_import`](crate::Client::open_import), and an
+    /// `if_version` that names the key's newest version or delete marker.
+    pub origin: Option<v1::Origin>,
     /// Counts what was sent and acknowledged.
     pub progress: Option<Progress>,
     /// Only for sources that are files. The put notes here what it has sent, so that the same put can go on after an

@@ -299,6 +299,7 @@ impl Clients {
         upload[..6].copy_from_slice(&request.0[..6]);
         let sealed = Entry { chunk: ChunkId::default(), plain: FILE_BYTES }.sealed_length();
         let put = v1::PutInline {
+            origin: None,
             bucket_id: id(BUCKET),
             key: format!("growth/00000000/{:02x}/{n:08}", n % FOLDERS),
             file_id: id(FileId::generate(self, self).0),

@@ -13,7 +13,7 @@ pub(crate) fn e_tag(version: u64) -> String {
 }
 
 pub(crate) fn object_meta(location: Path, info: &FileInfo) -> Result<ObjectMeta> {
-    let unix_ms = i64::try_from(info.updated_unix_ms).ok().and_then(DateTime::from_timestamp_millis);
+    let unix_ms = i64::try_from(info.last_modified_ms()).ok().and_then(DateTime::from_timestamp_millis);
     Ok(ObjectMeta {
         location,
         last_modified: unix_ms.ok_or_else(|| generic("the file's time is not a valid date"))?,

@@ -169,6 +169,14 @@ impl Shown for Option<v1::Lock> {
     }
 }
 
+impl Shown for Option<v1::Origin> {
+    fn show(&self, _: &str, about: &mut About) {
+        let Some(origin) = self else { return };
+        origin.version_id.show("origin_version_id", about);
+        Some(origin.unix_ms).show("origin_unix_ms", about);
+    }
+}
+
 impl Shown for Option<v1::ObjectLock> {
     fn show(&self, name: &str, about: &mut About) {
         let Some(rule) = self else { return };

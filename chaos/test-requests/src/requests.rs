@@ -36,6 +36,8 @@ cases! {
     list_buckets: ListBucketsRequest, Anything, |t| {};
     set_bucket: SetBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone(), keep_ms: Some(5) };
     delete_bucket: DeleteBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone() };
+    open_import: OpenImportRequest, Admin, |t| { mutation: mutation(), bucket: t.bucket.clone() };
+    finish_import: FinishImportRequest, Admin, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     init_upload: InitUploadRequest, Write, |t| { mutation: mutation(), path: format!("/{}/y", t.bucket) };
     plan_chunks: PlanChunksRequest, OwnUpload, |t| { upload_id: t.upload.clone() };
     append_page: AppendPageRequest, OwnUpload, |t| {

@@ -111,7 +111,7 @@ fn with_its_code(bucket: v1::Bucket, options: &BucketOptions) -> Result<v1::Buck
     }
 }
 
-fn older_servers(what: &str) -> DfsError {
+pub(super) fn older_servers(what: &str) -> DfsError {
     let message = format!(
         "{what}, because its metadata servers are of an older release: upgrade them all, then `dfsctl cluster feature-level raise`"
     );

@@ -7,6 +7,7 @@ mod buckets;
 mod cluster;
 mod cors;
 mod files;
+mod import;
 mod lifecycle;
 mod links;
 mod locks;

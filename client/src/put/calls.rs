@@ -110,6 +110,7 @@ pub(crate) async fn commit(
         etag: options.etag.clone(),
         tags: options.tags.clone().into_iter().collect(),
         lock: options.lock,
+        origin: options.origin.clone(),
         deferred: deferred.clone(),
     };
     let inner = &client.inner;

@@ -198,6 +198,7 @@ impl Client {
             etag: options.etag.clone(),
             tags: options.tags.clone().into_iter().collect(),
             lock: options.lock,
+            origin: options.origin.clone(),
         };
         self.inner.rpc.mutate(&self.inner.dials, self.patience(), build).await
     }

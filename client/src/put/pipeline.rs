@@ -72,6 +72,10 @@ impl Transfer<'_> {
     /// Fails early if the condition does not hold already. The commit checks it again and decides.
     pub async fn check_condition(&self) -> Result<()> {
         let Some(wanted) = self.options.if_version else { return Ok(()) };
+        // An imported version may follow a delete marker, which only the commit compares.
+        if self.options.origin.is_some() {
+            return Ok(());
+        }
         let current = match self.client.stat(FileRef::from(self.path)).await {
             Ok(info) if !info.deleted => info.version,
             Ok(_) => 0,

@@ -20,6 +20,7 @@ pub mod range;
 pub mod receipt;
 pub mod record;
 pub mod root;
+pub mod s3_secret;
 pub mod seal;
 pub mod tags;
 pub mod tree;

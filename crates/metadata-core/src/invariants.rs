@@ -23,7 +23,7 @@ use crate::rows::changes::Changes;
 use crate::rows::chunks::Chunks;
 use crate::rows::conversions::ManifestConversions;
 use crate::rows::cors::Cors;
-use crate::rows::credentials::{Credentials, CredentialsByPrincipal};
+use crate::rows::credentials::{Credentials, CredentialsByPrincipal, ImportedAccessKeys};
 use crate::rows::deficits::Deficits;
 use crate::rows::dropping::Dropping;
 use crate::rows::expiry::Expiries;
@@ -183,6 +183,8 @@ fn credentials(kv: &dyn KvRead) -> Found {
         let owner = PrincipalId::from_slice(&row.principal_id).map_err(|error| error.to_string())?;
         let index = one::<CredentialsByPrincipal>(kv, &(owner, id))?;
         hold(index.is_some() && here(&owner)?, || format!("credential {id} belongs to nobody"))?;
+        let is_recorded = one::<ImportedAccessKeys>(kv, &id)?.is_some();
+        hold(is_recorded == row.imported.is_some(), || format!("the record of imported key {id}"))?;
     }
     let links = all::<Links>(kv)?;
     hold(all::<LinksByOwner>(kv)?.len() == links.len(), || "links of users".into())?;

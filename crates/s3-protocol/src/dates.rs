@@ -32,6 +32,11 @@ pub fn last_modified(unix_ms: u64) -> String {
     iso(unix_ms / 1000 * 1000)
 }
 
+/// The time of a version in a list. An imported one keeps the precision with which its source listed it.
+pub fn listed(info: &dfs_proto::v1::FileInfo) -> String {
+    info.origin.as_ref().map_or_else(|| last_modified(info.updated_unix_ms), |origin| iso(origin.unix_ms))
+}
+
 /// `20260102T030405Z`
 pub fn basic(unix_ms: u64) -> String {
     at(unix_ms).format(BASIC).to_string()

@@ -43,7 +43,7 @@ pub fn names(list: &str, info: &FileInfo) -> bool {
 fn changed_after(headers: &HeaderMap, name: &str, info: &FileInfo) -> Option<bool> {
     let date = text(headers, name).and_then(dates::read_http)?;
     // Dates in headers have whole seconds.
-    Some(info.updated_unix_ms / 1000 > date / 1000)
+    Some(info.last_modified_ms() / 1000 > date / 1000)
 }
 
 /// Whether this is the version that the caller expects, by its ETag or else by a date.
@@ -72,7 +72,9 @@ pub fn allow_part(headers: &HeaderMap, info: &FileInfo) -> bool {
     match text(headers, "if-range") {
         None => true,
         Some(tag) if tag.starts_with('"') => etag::read(tag) == Some(etag::of(info)),
-        Some(date) => dates::read_http(date).is_some_and(|date| date / 1000 == info.updated_unix_ms / 1000),
+        Some(date) => {
+            dates::read_http(date).is_some_and(|date| date / 1000 == info.last_modified_ms() / 1000)
+        }
     }
 }
 

@@ -158,7 +158,7 @@ fn respond(asked: &HeaderMap, info: &FileInfo, wanted: Wanted, body: Body) -> Re
         }
     };
     put(ETAG, etag::quoted(&etag::of(info)));
-    put(LAST_MODIFIED, dates::http(info.updated_unix_ms));
+    put(LAST_MODIFIED, dates::http(info.last_modified_ms()));
     let size = info.size;
     let status = match wanted {
         Wanted::Bytes { offset, length, part: true } => {

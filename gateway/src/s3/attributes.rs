@@ -49,7 +49,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     }
     document.close("GetObjectAttributesResponse");
     let mut answer = document.into_response();
-    if let Ok(value) = HeaderValue::from_str(&dates::http(info.updated_unix_ms)) {
+    if let Ok(value) = HeaderValue::from_str(&dates::http(info.last_modified_ms())) {
         answer.headers_mut().insert(LAST_MODIFIED, value);
     }
     versions::show(&info.version_id, answer.headers_mut());

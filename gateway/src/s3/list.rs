@@ -118,7 +118,7 @@ impl<'r> Asked<'r> {
     /// What is listed of an object.
     pub fn file(&self, document: &mut Writer, info: &FileInfo, owner: bool) {
         self.key(document, "Key", key_of(&info.path));
-        document.text("LastModified", &dates::last_modified(info.updated_unix_ms));
+        document.text("LastModified", &dates::listed(info));
         document.text("ETag", &etag::quoted(&etag::of(info)));
         document.text("Size", &info.size.to_string());
         document.text("StorageClass", "STANDARD");

@@ -94,7 +94,7 @@ fn write(asked: &Asked<'_>, document: &mut Writer, info: &FileInfo) {
     document.text("IsLatest", if info.current { "true" } else { "false" });
     if info.deleted {
         asked.key(document, "Key", key_of(&info.path));
-        document.text("LastModified", &dates::last_modified(info.updated_unix_ms));
+        document.text("LastModified", &dates::listed(info));
         document.person("Owner", &hex(&info.owner), &info.owner_name);
     } else {
         asked.file(document, info, true);

@@ -235,7 +235,7 @@ impl Expected {
     pub fn check(&self, info: &FileInfo) -> Result<(), S3Error> {
         let (etag, time, size) = (self.etag.as_deref(), self.time.as_deref(), self.size.as_deref());
         let fits = etag.is_none_or(|list| conditions::names(list, info))
-            && time.is_none_or(|text| dates::read_http(text) == Some(info.updated_unix_ms / 1000 * 1000))
+            && time.is_none_or(|text| dates::read_http(text) == Some(info.last_modified_ms() / 1000 * 1000))
             && size.is_none_or(|text| text.trim().parse() == Ok(info.size));
         let message = "the object is not the one that the request wants to delete";
         if fits { Ok(()) } else { Err(S3Error::new("PreconditionFailed", message)) }

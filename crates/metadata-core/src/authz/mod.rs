@@ -4,7 +4,7 @@
 //! The order of the decision:
 //! 1. A principal that is disabled, and a credential that was revoked or has expired, may do nothing. [`Viewer::load`]
 //!    checks that, and there is no other way to get a [`Viewer`].
-//! 2. The role (`rights.rs`) and the restriction of the credential are upper bounds.
+//! 2. The role (`rights.rs`) and the restriction of the credential are upper bounds. So is an open import (`confinement.rs`).
 //! 3. What the policy of a bucket forbids, no caller may do.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
 //! 5. Others need a permission: their own, one of a group of theirs, or one of all users (`permissions.rs`). Or an ACL or
@@ -15,6 +15,7 @@
 //! An allowed request yields an [`Authorized`], which the queries about buckets and files require. `lookup.rs` turns the
 //! name or id in a request into one.
 
+mod confinement;
 pub(crate) mod given;
 pub(crate) mod lists;
 pub(crate) mod lookup;
@@ -77,6 +78,11 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
         }
         AccessRequest::Scope(_) => Decision::ALLOW,
     };
+    if decision.is_allowed()
+        && let Some(error) = confinement::refusal(viewer, request)
+    {
+        return Ok(Decision::Deny(error));
+    }
     Ok(match scope::refusal(viewer, request) {
         Some(why) if decision.is_allowed() => Decision::OutOfScope(denied(why)),
         _ => decision,

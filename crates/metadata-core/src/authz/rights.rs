@@ -44,6 +44,8 @@ operations! {
     ListBuckets: Read,
     SetBucket: Write,
     DeleteBucket: Write,
+    OpenImport: Administer,
+    FinishImport: Administer,
     InitUpload: Write,
     PlanChunks: Write,
     AppendPage: Write,

@@ -236,6 +236,7 @@ fn a_restricted_key_does_what_it_is_for() {
     let other = world.ok(ann, bucket("other", 3, 0)).created_id;
     let key = fresh();
     let only = v1::Restriction {
+        key_prefix: String::new(),
         actions: Actions::READ.bits() | Action::Write as u32,
         buckets: vec![photos.clone()],
     };
@@ -276,7 +277,10 @@ fn what_others_have_stored_is_not_said() {
     world.file(ann, &photos, "b", &[2], &["n1", "n2"]);
 
     let key = fresh();
-    world.ok(ann, put_key(ann, &key, Some(v1::Restriction { actions: 0, buckets: vec![common] })));
+    world.ok(
+        ann,
+        put_key(ann, &key, Some(v1::Restriction { actions: 0, buckets: vec![common], ..Default::default() })),
+    );
     let restricted = Viewer::load(&world.kv, ann, CredentialId::from_slice(&key).unwrap()).unwrap();
     let knows =
         |viewer: &Viewer, chunk| query::own_chunk(&world.kv, viewer, chunk_id(chunk)).unwrap().is_some();

@@ -10,13 +10,14 @@ use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rules::forms::{self, Check};
 use crate::rules::manifests::change_versions;
-use crate::rules::versions::{Target, install, policy_for};
-use crate::rules::{access_lists, buckets, features, locks, tags, uploads, versioning};
+use crate::rules::versions::{Target, install_with_origin, policy_for};
+use crate::rules::{access_lists, buckets, features, imports, locks, tags, uploads, versioning};
 
 pub(super) fn check(c: &v1::CommitUpload) -> Check {
     forms::id(&c.upload_id, "upload id")?;
     forms::sealed_label(&c.sealed_etag)?;
     locks::check(c.lock.as_ref())?;
+    imports::check(c.origin.as_ref(), c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
     if !c.parts_hash.is_empty() {
         forms::hash(&c.parts_hash, "hash of the list of parts")?;
@@ -78,7 +79,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         spare_id: FileId(id.0),
         if_version: c.if_version,
     };
-    let file_id = install(ctx, &target, &row)?;
+    let file_id = install_with_origin(ctx, &target, &row, c.origin.clone())?;
     let wanted = policy.unwrap_or_default().target;
     if !empty {
         let mut manifest = v1::ManifestRow {

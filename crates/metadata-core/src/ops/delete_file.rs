@@ -14,16 +14,18 @@ use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Tail};
 use crate::rules::features::RELEASE_0_5;
-use crate::rules::forms::{self, Check};
+use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
-use crate::rules::versions::{
-    self, check_version, current_version, drop_version, file_of, head_for, kept_as,
-};
-use crate::rules::{buckets, locks, lower, versioning};
+use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
+use crate::rules::{buckets, imports, locks, lower, versioning};
 
 pub(super) fn check(c: &v1::DeleteFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
     forms::key(&c.key)?;
+    imports::check(c.origin.as_ref(), None)?;
+    if c.origin.is_some() && (c.purge || c.version.is_some()) {
+        return Err(invalid("only a delete that leaves a delete marker can have an origin"));
+    }
     if c.file_id.is_empty() { Ok(()) } else { forms::id(&c.file_id, "file id") }
 }
 
@@ -42,7 +44,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
     if head.as_ref().is_none_or(|head| !named(head)) && !(marks_all && head.is_none()) {
         return refuse(ErrorCode::NotFound, "there is no such file");
     }
-    check_version(head.as_ref(), c.if_version)?;
+    imports::check_write(ctx, &bucket, head.as_ref(), c.if_version, c.origin.as_ref())?;
+    if c.origin.is_some() && !versioning::has_versions(&bucket) {
+        return refuse(
+            ErrorCode::FailedPrecondition,
+            "an imported delete marker needs a bucket with versioning",
+        );
+    }
     // Where no versions stay, this deletes the file too. A policy that forbids that would mean nothing otherwise.
     let current = Some(current_version(head.as_ref())).filter(|version| *version != 0);
     let takes_file = c.purge || (one == current && !versioning::has_versions(&bucket));
@@ -64,7 +72,14 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
             return refuse(ErrorCode::NotFound, "the file is deleted already");
         }
         (head, _) => {
-            let file_id = versioning::delete(ctx, bucket_id, &bucket, &c.key, head.as_ref())?;
+            let file_id = versioning::delete_with_origin(
+                ctx,
+                bucket_id,
+                &bucket,
+                &c.key,
+                head.as_ref(),
+                c.origin.clone(),
+            )?;
             (file_id, ctx.position)
         }
     };

@@ -39,6 +39,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ExpireObjects) -> OpResult {
     let (Some(bucket), Some(rules)) = (ctx.get::<Buckets>(&id)?, ctx.get::<Lifecycles>(&id)?) else {
         return Ok(v1::CommandResult::default());
     };
+    if bucket.open_import().is_some() {
+        return Ok(v1::CommandResult::default());
+    }
     let due = Due::new(&rules, ctx.clock, lifecycle_day_ms(ctx.kv())?);
     let same_rules = rules.position == c.rules_position;
     let mut count = 0;

@@ -29,7 +29,7 @@ fn world(versioning: Versioning) -> (World, PrincipalId, Bytes) {
 }
 
 /// Moves both clocks on. Ticks would take very many steps.
-fn pass(world: &mut World, millis: u64) {
+pub(super) fn pass(world: &mut World, millis: u64) {
     move_clocks(world, millis, millis);
 }
 
@@ -83,7 +83,7 @@ fn drafts_of(team: &str) -> Vec<v1::RuleTag> {
 }
 
 /// Goes over the bucket once, as the leader does. Returns how much was deleted.
-fn expire(world: &mut World, bucket: &[u8]) -> u64 {
+pub(super) fn expire(world: &mut World, bucket: &[u8]) -> u64 {
     let id = BucketId::from_slice(bucket).unwrap();
     let Some(mut walk) = LifecycleWalk::new(&world.kv, id).unwrap() else { return 0 };
     let mut count = 0;

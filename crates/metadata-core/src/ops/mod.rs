@@ -28,10 +28,14 @@ mod end_sessions;
 mod end_upload;
 mod entry;
 mod expire_objects;
+mod finish_import;
 mod forbid_strangers;
 mod forget_changes;
 mod forget_results;
 mod hash_rows;
+#[cfg(test)]
+mod import_tests;
+mod open_import;
 mod pause_rebalancing;
 mod pause_worker;
 mod publish;
@@ -246,6 +250,8 @@ operations! {
     BeginDeferred => begin_deferred,
     DropForms => drop_forms,
     HashRows => hash_rows,
+    OpenImport => open_import,
+    FinishImport => finish_import,
     SettleChunks => settle_chunks,
     PauseRebalancing => pause_rebalancing,
     PauseWorker => pause_worker,

@@ -12,8 +12,8 @@ use crate::rows::manifests::Manifests;
 use crate::rows::pages::Entry;
 use crate::rows::uploads::Uploads;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::versions::{Target, install};
-use crate::rules::{access_lists, buckets, features, locks, tags, versioning};
+use crate::rules::versions::{Target, install_with_origin};
+use crate::rules::{access_lists, buckets, features, imports, locks, tags, versioning};
 
 /// Room for one secret, nonce and tag.
 const MAX_SEALED_PAGE: usize = 128;
@@ -26,6 +26,7 @@ pub(super) fn check(c: &v1::PutInline) -> Check {
     forms::root(&c.sealed_root)?;
     forms::sealed_label(&c.sealed_etag)?;
     locks::check(c.lock.as_ref())?;
+    imports::check(c.origin.as_ref(), c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
     forms::wrapped(&c.wrapped_version_key, "wrapped version key")?;
     forms::complete_policy(c.policy.as_ref())?;
@@ -88,7 +89,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
         spare_id: FileId(id.0),
         if_version: c.if_version,
     };
-    let file_id = install(ctx, &target, &row)?;
+    let file_id = install_with_origin(ctx, &target, &row, c.origin.clone())?;
     if !empty {
         let manifest = v1::ManifestRow {
             refs: 1,

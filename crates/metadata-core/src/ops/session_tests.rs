@@ -245,7 +245,7 @@ fn the_last_way_in_that_does_not_end_stays() {
     let first = revoke(admin.as_bytes());
     assert_eq!(world.by(admin, &key, first.clone()), Err(ErrorCode::FailedPrecondition));
     world.by(admin, &key, revoke(&other)).unwrap();
-    let restricted = Some(v1::Restriction { actions: 3, buckets: Vec::new() });
+    let restricted = Some(v1::Restriction { actions: 3, ..Default::default() });
     world.ok(admin, put_key(admin, &fresh(), restricted));
     assert_eq!(world.by(admin, &key, first.clone()), Err(ErrorCode::FailedPrecondition));
     // Who has none that does not end can revoke the others all the same.

@@ -153,9 +153,12 @@ enum Place {
 }
 
 impl LifecycleWalk {
-    /// None: the bucket has no rules that could be read.
+    /// None: the bucket has no rules that could be read, or they wait for the end of its import.
     pub fn new(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<Self>, DfsError> {
         let Some(row) = lifecycle(kv, Authorized::system(bucket))? else { return Ok(None) };
+        if rows::get::<Buckets>(kv, &bucket)?.is_some_and(|row| row.open_import().is_some()) {
+            return Ok(None);
+        }
         let mut all: Vec<_> =
             row.rules.iter().filter(|rule| !rule.disabled).map(|rule| &rule.prefix).collect();
         all.sort();

@@ -10,6 +10,9 @@ row!(Credentials: Credential, CredentialId => v1::CredentialRow);
 row!(
     /// (principal, credential).
     CredentialsByPrincipal: CredentialByPrincipal, (PrincipalId, CredentialId) => ());
+row!(
+    /// Every S3 key pair that was ever imported. The row outlives its credential, so a revoked pair cannot come back.
+    ImportedAccessKeys: ImportedAccessKey, CredentialId => ());
 
 #[cfg(test)]
 mod tests {
@@ -31,6 +34,7 @@ mod tests {
             "1301010101010101010101010101010101",
             "011210020202020202020202020202020202021801320263694005",
         );
+        golden::<ImportedAccessKeys>(CredentialId([1; 16]), (), "c801010101010101010101010101010101", "01");
         golden::<CredentialsByPrincipal>(
             (PrincipalId([2; 16]), CredentialId([1; 16])),
             (),

@@ -142,6 +142,7 @@ kinds! {
     PublicationByFile = 0xb3,
     PublicationByKey = 0xb4,
     ToPublish = 0xb5,
+    ImportedAccessKey = 0xc8,
 }
 
 impl Kind {

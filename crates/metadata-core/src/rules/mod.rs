@@ -12,6 +12,7 @@ pub(crate) mod credentials;
 pub(crate) mod features;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
+pub(crate) mod imports;
 pub(crate) mod inconsistencies;
 pub(crate) mod lifecycle;
 pub(crate) mod links;

@@ -143,6 +143,18 @@ pub(crate) fn delete(
     key: &str,
     head: Option<&v1::HeadRow>,
 ) -> Result<FileId, Fault> {
+    delete_with_origin(ctx, bucket_id, bucket, key, head, None)
+}
+
+/// The same for a delete marker that may be imported.
+pub(crate) fn delete_with_origin(
+    ctx: &mut Ctx<'_>,
+    bucket_id: BucketId,
+    bucket: &v1::BucketRow,
+    key: &str,
+    head: Option<&v1::HeadRow>,
+    origin: Option<v1::Origin>,
+) -> Result<FileId, Fault> {
     if let Some(head) = head.filter(|_| !has_versions(bucket)) {
         let file_id = file_of(head)?;
         versions::mark(ctx, bucket_id, key, head);
@@ -166,6 +178,7 @@ pub(crate) fn delete(
     };
     let row = v1::VersionRow {
         marker: true,
+        origin,
         own_id: gives_ids(bucket),
         owner: ctx.caller.to_vec().into(),
         unix_ms: ctx.unix_ms,

@@ -11,7 +11,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION, PrincipalId
 use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
-use super::{locks, lower, published, versioning};
+use super::{imports, locks, lower, published, versioning};
 use crate::authz::Action;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
@@ -120,6 +120,7 @@ pub(crate) fn head_for(
         sealed_etag: row.sealed_etag.clone(),
         marker: row.marker,
         own_id: row.own_id,
+        origin: row.origin.clone(),
     }
 }
 
@@ -158,9 +159,19 @@ pub(crate) struct Target<'c> {
 
 /// Makes `row` the current version of a name. Its number is the command's position. Returns the id of the file.
 pub(crate) fn install(ctx: &mut Ctx<'_>, target: &Target<'_>, row: &v1::VersionRow) -> Result<FileId, Fault> {
+    install_with_origin(ctx, target, row, None)
+}
+
+/// The same for a version that may be imported. The origin in `row` never counts, so a copy does not inherit one.
+pub(crate) fn install_with_origin(
+    ctx: &mut Ctx<'_>,
+    target: &Target<'_>,
+    row: &v1::VersionRow,
+    origin: Option<v1::Origin>,
+) -> Result<FileId, Fault> {
     let name = (target.bucket_id, Tail(target.key.to_owned()));
     let old = ctx.get::<Heads>(&name)?;
-    check_version(old.as_ref(), target.if_version)?;
+    imports::check_write(ctx, target.bucket, old.as_ref(), target.if_version, origin.as_ref())?;
     let (file_id, mut file) = match &old {
         Some(old) => {
             let file_id = file_of(old)?;
@@ -192,8 +203,14 @@ pub(crate) fn install(ctx: &mut Ctx<'_>, target: &Target<'_>, row: &v1::VersionR
     let written_ms = written_ms(ctx)?;
     // Only a bucket that publishes all it gets does this, and there is none below feature level 6.
     let is_published = target.bucket.publish != 0;
-    let mut row =
-        v1::VersionRow { own_id, past_since: None, written_ms, published: is_published, ..row.clone() };
+    let mut row = v1::VersionRow {
+        own_id,
+        past_since: None,
+        written_ms,
+        published: is_published,
+        origin,
+        ..row.clone()
+    };
     locks::begin(ctx, target.bucket, &mut row)?;
     file.versions += 1;
     ctx.put::<Files>(&file_id, &file);

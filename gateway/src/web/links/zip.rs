@@ -148,7 +148,7 @@ impl Folder {
             }
             Err(error) => return Err(error),
         };
-        let (mut entry, head) = archive.begin(name, content.info.size, content.info.updated_unix_ms);
+        let (mut entry, head) = archive.begin(name, content.info.size, content.info.last_modified_ms());
         written::send(out, head).await?;
         while let Some(bytes) = content.next().await {
             for block in entry.blocks(bytes?) {

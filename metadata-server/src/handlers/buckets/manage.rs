@@ -43,6 +43,7 @@ fn message(
             .map(|row| v1::BucketConversion { files: row.files, files_done: row.files_done }),
         owner_name: if viewer.is_stranger() { String::new() } else { name_of(kv, &row.owner)? },
         permissions: Vec::new(),
+        import: row.import.clone().filter(|_| managed.is_some()),
         usage: managed.map_or(Ok(None), |id| query::bucket_usage(kv, id))?,
         versioning: match row.versioning() {
             v1::Versioning::Unspecified => v1::Versioning::Off.into(),

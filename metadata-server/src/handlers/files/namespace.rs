@@ -94,6 +94,7 @@ impl Session {
                     size: head.size,
                     created_unix_ms: head.created_unix_ms,
                     updated_unix_ms: head.unix_ms,
+                    origin: head.origin,
                     owner: head.owner,
                     chunks: head.chunks,
                     inline: head.inline,
@@ -192,6 +193,7 @@ impl Session {
             purge: request.purge,
             mark_missing: request.mark_missing,
             only_kept: request.only_kept,
+            origin: self.permitted_origin(request.origin)?,
             bypass_retention: request.bypass_retention,
         });
         let result = self.propose(&request.mutation, kind).await?;

@@ -45,6 +45,7 @@ pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
         size: row.map_or(0, |row| row.size),
         created_unix_ms: found.file.created_unix_ms,
         updated_unix_ms: row.map(|row| row.unix_ms).or(marker.map(|marker| marker.unix_ms)).unwrap_or(0),
+        origin: row.map(|row| &row.origin).or(marker.map(|marker| &marker.origin)).cloned().flatten(),
         owner: owner.unwrap_or(&found.bucket.owner).clone(),
         chunks: row.map_or(0, |row| row.chunks),
         policy: row.and_then(|row| if row.inline { found.bucket.policy } else { row.policy }),

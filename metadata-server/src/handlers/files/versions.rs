@@ -55,6 +55,7 @@ impl Session {
                         version,
                         size: row.size,
                         updated_unix_ms: row.unix_ms,
+                        origin: row.origin,
                         owner_name: names.of(&row.owner)?,
                         owner: row.owner,
                         chunks: row.chunks,

@@ -1,6 +1,7 @@
 //! Decides whether a request gets a ticket, with a signature or without one.
 
 use bytes::Bytes;
+use chunk_format::s3_secret::open_secret_key;
 use dfs_proto::v1;
 use dfs_proto::v1::AdmitRefusal;
 use dfs_proto::v1::admit_request::Shown;
@@ -48,7 +49,11 @@ impl From<DfsError> for NoTicket {
 /// The secret as its user has it, and as it signs.
 pub fn secret_of(keyring: &Keyring, key: &v1::CredentialRow) -> Result<Zeroizing<String>, DfsError> {
     let id = CredentialId::from_slice(&key.credential_id)?;
-    Ok(Zeroizing::new(hex(keyring.s3_secret(&id, &key.wrapped_secret)?.expose())))
+    let secret = keyring.s3_secret(&id, &key.wrapped_secret)?;
+    let Some(pair) = &key.imported else { return Ok(Zeroizing::new(hex(secret.expose()))) };
+    open_secret_key(&secret, &pair.access_key, &pair.sealed_secret_key).ok_or_else(|| {
+        DfsError::new(dfs_types::ErrorCode::Internal, "the secret of an imported S3 key cannot be opened")
+    })
 }
 
 /// Decides about a request that names this S3 key. The time comes first, because no key makes an old request good.

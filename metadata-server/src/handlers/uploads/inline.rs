@@ -92,6 +92,7 @@ impl Session {
             policy: Some(wanted),
             sealed_etag: seal_etag(&kek, request.etag.as_ref(), keyring.entropy())?,
             lock: request.lock,
+            origin: self.permitted_origin(request.origin)?,
             sealed_tags: self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
         });
         let result = self.propose(&request.mutation, kind).await?;

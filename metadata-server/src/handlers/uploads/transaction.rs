@@ -350,6 +350,7 @@ impl Session {
         let commit = v1::CommitUpload {
             upload_id: id.to_vec().into(),
             if_version: request.if_version,
+            origin: self.permitted_origin(request.origin)?,
             lock: request.lock,
             ..commit
         };
@@ -430,6 +431,7 @@ impl Session {
             sealed_tags: bytes::Bytes::new(),
             parts_hash: bytes::Bytes::new(),
             parts_replaced: 0,
+            origin: None,
         })
     }
 

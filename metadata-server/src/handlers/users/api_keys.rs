@@ -128,7 +128,7 @@ impl Session {
             buckets.push(bucket.into_inner().bucket_id);
         }
         let restricted = !buckets.is_empty() || actions != 0;
-        Ok(restricted.then_some(v1::Restriction { actions, buckets }))
+        Ok(restricted.then_some(v1::Restriction { actions, buckets, ..Default::default() }))
     }
 
     /// Makes an API key. As for a user's first key, its secret is computed from the master key and the request's id, so

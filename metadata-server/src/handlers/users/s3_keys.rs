@@ -1,10 +1,14 @@
 //! S3 keys, with which users sign requests to gateways. Each has a label, and perhaps an end and a restriction, as the API
 //! keys in `api_keys.rs`.
 
+use std::ops::RangeInclusive;
+
+use chunk_format::s3_secret::seal_secret_key;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
+use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use zeroize::Zeroizing;
@@ -14,6 +18,9 @@ use crate::pipeline::session::Session;
 
 /// The public half of an S3 key is this and the id of the credential, so nothing has to be looked up by another name.
 const PREFIX: &str = "DFS";
+/// Lengths of the halves of an imported pair.
+const ACCESS_KEY_BYTES: RangeInclusive<usize> = 3..=128;
+const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
 
 fn access_key(id: &[u8]) -> String {
     format!("{PREFIX}{}", hex(id).to_uppercase())
@@ -21,8 +28,39 @@ fn access_key(id: &[u8]) -> String {
 
 /// The credential that a request names. None: no S3 key of any cluster looks like this.
 pub fn credential_id(access_key: &str) -> Option<CredentialId> {
+    issued_id(access_key).or_else(|| imported_id(access_key))
+}
+
+fn issued_id(access_key: &str) -> Option<CredentialId> {
     let digits = access_key.strip_prefix(PREFIX)?;
     from_hex(digits).map(CredentialId)
+}
+
+/// The id of an imported key is a hash of its access key. None: the header of a signature cannot carry it.
+fn imported_id(access_key: &str) -> Option<CredentialId> {
+    let fits = |byte: u8| byte.is_ascii_graphic() && !b"/:,=".contains(&byte);
+    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(fits) {
+        return None;
+    }
+    let hash = blake3::derive_key("dfs id of an imported s3 key v1", access_key.as_bytes());
+    hash.first_chunk().copied().map(CredentialId)
+}
+
+/// The id for a pair that can be imported.
+fn check_pair(access_key: &str, secret_key: &str) -> Result<CredentialId, DfsError> {
+    let invalid = |message| DfsError::new(ErrorCode::InvalidArgument, message);
+    // Revoked keys of this form leave no record, so this could be one.
+    if issued_id(access_key).is_some() {
+        return Err(invalid(
+            "an access key that a Distribute cluster has issued cannot be imported: make a new key",
+        ));
+    }
+    if !SECRET_KEY_BYTES.contains(&secret_key.len()) || secret_key.contains(char::is_control) {
+        return Err(invalid("a secret key has 8 to 128 bytes, without control characters"));
+    }
+    imported_id(access_key).ok_or_else(|| {
+        invalid("an access key has 3 to 128 ASCII characters, without spaces and without / : , =")
+    })
 }
 
 fn info(
@@ -34,7 +72,10 @@ fn info(
     let only = row.restriction.clone().unwrap_or_default();
     Ok(v1::S3KeyInfo {
         credential_id: row.credential_id.clone(),
-        access_key: access_key(&row.credential_id),
+        access_key: row
+            .imported
+            .as_ref()
+            .map_or_else(|| access_key(&row.credential_id), |pair| pair.access_key.clone()),
         secret_key: String::new(),
         user: user.to_owned(),
         label: row.label.clone(),
@@ -44,6 +85,7 @@ fn info(
         actions: only.actions,
         position,
         restricted: row.restriction.is_some(),
+        key_prefix: only.key_prefix,
     })
 }
 
@@ -55,15 +97,33 @@ impl Session {
         mut request: v1::CreateS3KeyRequest,
     ) -> Result<v1::S3KeyInfo, DfsError> {
         let current = Zeroizing::new(std::mem::take(&mut request.current));
-        // Older releases used another text here and recorded the id. So the ids in older audit logs lead to no key.
-        let id = CredentialId(self.id_of_mutation(&request.mutation, "s3 key v2")?);
-        let NewKey { owner, restriction, password_id } =
+        let secret_key = Zeroizing::new(std::mem::take(&mut request.imported_secret_key));
+        let access_key = request.imported_access_key;
+        let imports = !access_key.is_empty() || !secret_key.is_empty();
+        let id = match imports {
+            true => check_pair(&access_key, &secret_key)?,
+            // Older releases used another text here and recorded the id. So the ids in older audit logs lead to no key.
+            false => CredentialId(self.id_of_mutation(&request.mutation, "s3 key v2")?),
+        };
+        let NewKey { owner, mut restriction, password_id } =
             self.new_key(&request.user, &request.buckets, request.actions, &current).await?;
+        if imports || !request.key_prefix.is_empty() {
+            require_level(&self.local()?, RELEASE_0_9)?;
+        }
+        if !request.key_prefix.is_empty() {
+            restriction.get_or_insert_default().key_prefix = request.key_prefix;
+        }
         let keyring = &self.parts().keyring;
+        let secret = keyring.draw();
+        let imported = imports.then(|| v1::ImportedKeyPair {
+            sealed_secret_key: seal_secret_key(&secret, &access_key, &secret_key, keyring.entropy()).into(),
+            access_key,
+        });
         let kind = Kind::PutS3Key(v1::PutS3Key {
             credential_id: id.to_vec().into(),
             principal_id: owner.principal_id,
-            wrapped_secret: keyring.wrap_s3_secret(&id, &keyring.draw()).into(),
+            wrapped_secret: keyring.wrap_s3_secret(&id, &secret).into(),
+            imported,
             restriction,
             label: request.label,
             lifetime_ms: request.lifetime_ms,
@@ -73,9 +133,12 @@ impl Session {
         let view = self.local()?;
         let row = query::credential(&view, id)?
             .ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the S3 key was revoked again"))?;
+        let info = info(&view, &row, &owner.name, result.position)?;
+        if imports {
+            return Ok(info);
+        }
         // If this is a repeated request, the state has the secret of the first try.
         let secret = keyring.s3_secret(&id, &row.wrapped_secret)?;
-        let info = info(&view, &row, &owner.name, result.position)?;
         Ok(v1::S3KeyInfo { secret_key: hex(secret.expose()), ..info })
     }
 
@@ -101,11 +164,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_imported_pair_must_be_usable_and_not_one_of_ours() {
+        assert_eq!(check_pair("minio-app", "12345678").ok(), credential_id("minio-app"));
+        assert_ne!(credential_id("minio-app"), credential_id("Minio-app"));
+        for other in ["", "ab", "a/b", "a:b", "a b", "äpp", &"a".repeat(129), &access_key(&[7; 16])] {
+            assert!(check_pair(other, "12345678").is_err(), "{other}");
+        }
+        assert!(check_pair("app", "1234567").is_err() && check_pair("app", "12345678\r").is_err());
+    }
+
+    #[test]
     fn an_access_key_names_its_credential() {
         let id = CredentialId([0xab; 16]);
         assert_eq!(credential_id(&access_key(id.as_bytes())), Some(id));
         for other in ["", "DFS", "DFSAB", "AKIAIOSFODNN7EXAMPLE"] {
-            assert_eq!(credential_id(other), None, "{other}");
+            assert_eq!(issued_id(other), None, "{other}");
         }
     }
 }

@@ -1,0 +1,38 @@
+//! Two bounds that no role, permission or policy lifts: an open import reserves the files of its bucket for one credential,
+//! and a credential with a key prefix reaches nothing outside of it.
+
+use dfs_types::DfsError;
+
+use super::{AccessRequest, Viewer, denied};
+
+/// Why a request is refused that is otherwise allowed.
+pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
+    by_import(viewer, request).or_else(|| by_prefix(viewer, request))
+}
+
+fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
+    let AccessRequest::Target(target, called) = request else { return None };
+    let import = target.bucket.open_import()?;
+    let is_importer = import.credential_id.as_ref() == viewer.credential().as_bytes() && !viewer.has_ticket();
+    (called.is_of_file() && !called.reads() && !is_importer).then(|| {
+        let name = &target.bucket.name;
+        denied(format!("bucket {name:?} is being imported, and is read-only until `dfsctl import finish`"))
+    })
+}
+
+fn by_prefix(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
+    let prefix = &viewer.restriction.as_ref()?.key_prefix;
+    let key = match request {
+        // The row of a committed upload has no key any more, and only answers a repeated commit.
+        AccessRequest::Target(target, _) if target.goes_on && target.key.is_empty() => return None,
+        AccessRequest::Target(target, _) => target.key,
+        AccessRequest::Publication(_, row, _) => &row.key,
+        AccessRequest::Bucket(..) | AccessRequest::Permission(_, super::Action::Manage) => "",
+        AccessRequest::Operation(_)
+        | AccessRequest::SeeBucket(_)
+        | AccessRequest::Permission(..)
+        | AccessRequest::Scope(_) => return None,
+    };
+    (!key.starts_with(prefix))
+        .then(|| denied(format!("this S3 key is only for keys that begin with {prefix:?}")))
+}

@@ -1,0 +1,61 @@
+//! OpenImport: reserves an empty bucket for the caller's credential, which may then write versions with an origin
+//! (`rules/imports.rs`). Repeating it changes nothing.
+
+use dfs_proto::v1;
+use dfs_types::ErrorCode;
+
+use super::ctx::{Ctx, OpResult, refuse};
+use crate::authz::Action;
+use crate::rights::Operation;
+use crate::rows;
+use crate::rows::buckets::Buckets;
+use crate::rows::heads::Heads;
+use crate::rules::buckets;
+use crate::rules::forms::{self, Check};
+
+const MAX_SOURCE_BYTES: usize = 1024;
+
+pub(super) fn check(c: &v1::OpenImport) -> Check {
+    forms::bucket_name(&c.name)?;
+    forms::at_most(c.source.as_bytes(), MAX_SOURCE_BYTES, "source of the import")
+}
+
+pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
+    ctx.require(Operation::OpenImport)?;
+    let (id, mut bucket) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let credential_id = ctx.credential().unwrap_or_default().to_vec().into();
+    let opened_unix_ms = match &bucket.import {
+        None if rows::first::<Heads>(ctx.kv(), &id)?.is_some() => {
+            let message =
+                format!("bucket {:?} has files, or keeps deleted ones: import into a new bucket", c.name);
+            return refuse(ErrorCode::FailedPrecondition, message);
+        }
+        None => ctx.unix_ms,
+        Some(import) if import.finished => {
+            let message =
+                format!("the import into bucket {:?} is finished, and cannot be opened again", c.name);
+            return refuse(ErrorCode::FailedPrecondition, message);
+        }
+        Some(import) if c.take_over => import.opened_unix_ms,
+        Some(import) if import.source != c.source => {
+            let message = format!(
+                "bucket {:?} is being imported from {:?}: if only the address has changed, continue with --take-over",
+                c.name, import.source
+            );
+            return refuse(ErrorCode::FailedPrecondition, message);
+        }
+        Some(import) if import.credential_id != credential_id => {
+            let message = format!(
+                "the import into bucket {:?} belongs to another API key or session: continue with --take-over",
+                c.name
+            );
+            return refuse(ErrorCode::FailedPrecondition, message);
+        }
+        Some(_) => return Ok(v1::CommandResult::default()),
+    };
+    let source = c.source.clone();
+    bucket.import = Some(v1::BucketImport { credential_id, source, opened_unix_ms, ..Default::default() });
+    bucket.position = ctx.position;
+    ctx.put::<Buckets>(&id, &bucket);
+    Ok(v1::CommandResult::default())
+}
