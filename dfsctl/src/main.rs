@@ -34,6 +34,7 @@ mod private_file;
 mod progress;
 mod quota;
 mod rest_connection;
+mod s3_remote;
 mod s3key;
 mod safe_write;
 mod shell;

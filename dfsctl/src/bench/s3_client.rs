@@ -8,12 +8,11 @@ use std::iter::empty;
 use std::path::Path;
 use std::sync::Arc;
 
-use aws_lc_rs::{digest, hmac};
 use bytes::Bytes;
 use dfs_client::DfsError;
-use dfs_types::ids::hex;
+use dfs_types::percent;
 use dfs_types::{Clock as _, SystemClock};
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
+use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -23,14 +22,13 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use tokio_rustls::rustls::pki_types::ServerName;
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
+use crate::CliError;
+use crate::s3_remote::{Signer, tls_config};
 use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
-use crate::{CliError, format};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
 type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
@@ -40,7 +38,6 @@ const MOST_TEXT: usize = 1000;
 /// Without a buffer, rustls asks the kernel for a few KiB at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
 const HTTP1: &[u8] = b"http/1.1";
-const HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// An S3 server, and a key for it.
@@ -54,9 +51,7 @@ pub(super) struct Server {
     pub bucket: Option<String>,
     /// The line `BENCH_OVERHEAD`: how many bytes the server stores for a byte of content.
     pub overhead: Option<f64>,
-    region: String,
-    access_key: String,
-    secret_key: Zeroizing<String>,
+    signer: Signer,
 }
 
 impl Server {
@@ -76,9 +71,9 @@ impl Server {
             "https" => {
                 let ca = needed(CA)?;
                 let pem = std::fs::read(&ca).map_err(|error| CliError::io(format!("reading {ca}"), error))?;
-                let tls =
-                    connector(&pem).ok_or_else(|| CliError::usage(format!("{ca} has no CA certificate")))?;
-                (Some(tls), Tls::client(&pem, None).ok().map(Dialer::new))
+                let mut config = tls_config(Some(Path::new(&ca)))?;
+                config.alpn_protocols = vec![HTTP1.to_vec()];
+                (Some(TlsConnector::from(Arc::new(config))), Tls::client(&pem, None).ok().map(Dialer::new))
             }
             _ => return Err(CliError::usage(format!("{endpoint:?} is no URL of a server"))),
         };
@@ -96,9 +91,12 @@ impl Server {
             dialer,
             bucket: value(&text, "BENCH_BUCKET"),
             overhead: overhead.transpose()?,
-            region: needed(REGION)?,
-            access_key: needed(ACCESS_KEY)?,
-            secret_key: Zeroizing::new(needed(SECRET_KEY)?),
+            signer: Signer {
+                region: needed(REGION)?,
+                access_key: needed(ACCESS_KEY)?,
+                secret_key: Zeroizing::new(needed(SECRET_KEY)?),
+                session_token: None,
+            },
         })
     }
 
@@ -127,41 +125,6 @@ impl Server {
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
         begin(tls.connect(name, BufReader::with_capacity(READ_AHEAD_BYTES, stream)).await?).await
     }
-
-    /// The value of the header `authorization`. `target` is a path and a query, both already in their canonical form.
-    fn sign(&self, method: &Method, target: &str, time: &str) -> String {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let Self { address, region, access_key, .. } = self;
-        let scope = format!("{}/{region}/s3/aws4_request", &time[..8]);
-        let request = format!(
-            "{method}\n{path}\n{query}\nhost:{address}\nx-amz-content-sha256:{UNSIGNED}\nx-amz-date:{time}\n\n\
-             {HEADERS}\n{UNSIGNED}"
-        );
-        let request = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
-        let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{request}");
-        let secret = Zeroizing::new(format!("AWS4{}", *self.secret_key));
-        let mut key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        for step in scope.split('/') {
-            key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, step.as_bytes()).as_ref());
-        }
-        let signature = hex(hmac::sign(&key, text.as_bytes()).as_ref());
-        format!(
-            "AWS4-HMAC-SHA256 Credential={access_key}/{scope},SignedHeaders={HEADERS},Signature={signature}"
-        )
-    }
-}
-
-fn connector(ca_pem: &[u8]) -> Option<TlsConnector> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca_pem).flatten());
-    if roots.is_empty() {
-        return None;
-    }
-    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().ok()?;
-    let mut config = builder.with_root_certificates(roots).with_no_client_auth();
-    config.alpn_protocols = vec![HTTP1.to_vec()];
-    Some(TlsConnector::from(Arc::new(config)))
 }
 
 async fn begin(
@@ -213,14 +176,15 @@ impl Connection {
     pub async fn count_keys(&mut self, bucket: &str, prefix: &str, most: usize) -> Result<usize, CliError> {
         let (mut keys, mut continuation) = (0, String::new());
         loop {
-            let target = format!("/{bucket}?{continuation}list-type=2&prefix={}", uri_encode(prefix));
+            let target =
+                format!("/{bucket}?{continuation}list-type=2&prefix={}", percent::encode(prefix, true));
             let mut page = Vec::new();
             self.get_into(&target, &mut |piece| page.extend_from_slice(piece)).await?;
             let (found, token) = parse_page(&String::from_utf8_lossy(&page));
             keys += found;
             match token {
                 Some(token) if found > 0 && keys <= most => {
-                    continuation = format!("continuation-token={}&", uri_encode(&token));
+                    continuation = format!("continuation-token={}&", percent::encode(&token, true));
                 }
                 _ => return Ok(keys),
             }
@@ -237,18 +201,13 @@ impl Connection {
     ) -> Result<Answer, CliError> {
         let address = self.server.address.clone();
         let failed = |error: &dyn Display| CliError::failed(format!("{address} did not answer: {error}"));
-        let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
         let pieces = futures::stream::iter(content.map(|piece| Ok(Frame::data(piece))));
-        let request = Request::builder()
-            .uri(path)
-            .header(HOST, &address)
-            .header(AUTHORIZATION, self.server.sign(&method, path, &time))
-            .header("x-amz-content-sha256", UNSIGNED)
-            .header("x-amz-date", time)
-            .header(CONTENT_LENGTH, length)
-            .method(method)
-            .body(StreamBody::new(pieces).boxed_unsync())
-            .map_err(|error| failed(&error))?;
+        let request = Request::builder().method(method).uri(path).header(HOST, &address).body(());
+        let (mut head, ()) = request.map_err(|error| failed(&error))?.into_parts();
+        let signed = self.server.signer.sign(&mut head, UNSIGNED, SystemClock::new().unix_millis());
+        signed.ok_or_else(|| CliError::usage("the region or the access key has an invalid character"))?;
+        head.headers.insert(CONTENT_LENGTH, length.into());
+        let request = Request::from_parts(head, StreamBody::new(pieces).boxed_unsync());
         self.sender.ready().await.map_err(|error| failed(&error))?;
         let answer = self.sender.send_request(request).await.map_err(|error| failed(&error))?;
         let content_length =
@@ -274,15 +233,6 @@ fn parse_page(xml: &str) -> (usize, Option<String>) {
     let token = xml.split_once("<NextContinuationToken>").and_then(|(_, rest)| rest.split_once('<'));
     let token = token.map(|(token, _)| token.replace("&amp;", "&")).filter(|token| !token.is_empty());
     (xml.matches("<Key>").count(), token)
-}
-
-/// As SigV4 wants the values of a query.
-fn uri_encode(text: &str) -> String {
-    let encoded = text.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    });
-    encoded.collect()
 }
 
 struct Answer {
@@ -314,12 +264,11 @@ mod tests {
         let with =
             |token| parse_page(&format!("<NextContinuationToken>{token}</NextContinuationToken>{keys}"));
         assert_eq!(with(""), (2, None));
-        assert_eq!(uri_encode(&with("a/b+c=").1.unwrap()), "a%2Fb%2Bc%3D");
+        assert_eq!(with("a/b+c=").1.unwrap(), "a/b+c=");
     }
 
-    /// The expected value was computed by another program.
     #[test]
-    fn requests_are_signed() {
+    fn a_server_needs_an_endpoint() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("other.env");
         let lines = "export AWS_ACCESS_KEY_ID=AKIAIOSFODNN7EXAMPLE\n\
@@ -328,12 +277,6 @@ mod tests {
         std::fs::write(&file, lines).unwrap();
         assert!(Server::load(&file).err().unwrap().message.contains(ENDPOINT));
         std::fs::write(&file, format!("{lines}export AWS_ENDPOINT_URL=http://127.0.0.1:9000/\n")).unwrap();
-        let server = Server::load(&file).unwrap();
-        assert_eq!(
-            server.sign(&Method::PUT, "/bench/a", "20130524T000000Z"),
-            "AWS4-HMAC-SHA256 Credential=AKIAIOSFODNN7EXAMPLE/20130524/us-east-1/s3/aws4_request,\
-             SignedHeaders=host;x-amz-content-sha256;x-amz-date,\
-             Signature=06f3fa53c7a7262548d5929e2fcd8b9ad2c4839864c938b9f2443a95de1448fd"
-        );
+        assert_eq!(Server::load(&file).unwrap().address, "127.0.0.1:9000");
     }
 }

@@ -101,6 +101,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "ipfs-format",
+            "s3-protocol",
             "transport",
             "traces",
             "dfs-client",

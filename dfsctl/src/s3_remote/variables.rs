@@ -1,0 +1,50 @@
+//! The `AWS_*` variables, from the environment or from a file.
+
+use std::collections::BTreeMap;
+
+use zeroize::Zeroizing;
+
+/// A file replaces the environment as a whole, so that one server's key is never sent to another one's endpoint.
+pub(super) enum Variables {
+    Environment,
+    File(BTreeMap<String, Zeroizing<String>>),
+}
+
+impl Variables {
+    /// Reads `NAME=VALUE` lines, with or without `export` and quotes. In a file with sections, such as
+    /// `~/.aws/credentials`, only those of `profile` count.
+    pub fn parse(text: &str, profile: &str) -> Self {
+        let (mut values, mut selected) = (BTreeMap::new(), true);
+        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
+            if let Some(section) = enclosed(line, '[', ']') {
+                selected = section.trim_start_matches("profile ").trim() == profile;
+            } else if selected && let Some((name, value)) = line.trim_start_matches("export ").split_once('=')
+            {
+                let name = name.trim().to_ascii_uppercase();
+                let name = format!("AWS_{}", name.trim_start_matches("AWS_"));
+                values.insert(name, Zeroizing::new(unquoted(value.trim())));
+            }
+        }
+        Self::File(values)
+    }
+
+    /// An empty value counts as none.
+    pub fn get(&self, name: &str) -> Option<String> {
+        let value = match self {
+            Self::Environment => Zeroizing::new(std::env::var(name).ok()?),
+            Self::File(values) => values.get(name)?.clone(),
+        };
+        Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+    }
+}
+
+fn unquoted(value: &str) -> String {
+    match enclosed(value, '\'', '\'') {
+        Some(inner) => inner.replace("'\\''", "'"),
+        None => enclosed(value, '"', '"').unwrap_or(value).to_owned(),
+    }
+}
+
+fn enclosed(text: &str, open: char, close: char) -> Option<&str> {
+    text.strip_prefix(open)?.strip_suffix(close)
+}
