@@ -29,6 +29,7 @@ mod intruders;
 pub mod ledger;
 pub mod load;
 pub mod membership;
+pub mod minio;
 mod needles;
 pub mod net;
 mod peers;
