@@ -85,6 +85,7 @@ const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "res
 const S3: &[&str] = &[
     "delta-lake",
     "gateway-operation",
+    "import-from-minio",
     "plain-gateway",
     "s3",
     "s3-real-clients",
@@ -134,7 +135,7 @@ pub const COVERAGE: &[Coverage] = &[
             ACCESS,
             IPFS,
             CONTAINERS,
-            &["gateway-operation", "share-links"],
+            &["gateway-operation", "import-from-minio", "share-links"],
         ],
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },

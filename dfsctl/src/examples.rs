@@ -81,7 +81,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["apikey", "revoke"], "dfsctl apikey revoke backup"),
     (
         &["s3key", "create"],
-        "dfsctl s3key create restic --bucket backups --write\n  eval \"$(dfsctl s3key create laptop --env)\"",
+        "dfsctl s3key create restic --bucket backups --write\n  dfsctl s3key create app --user ann --from-file old.env --bucket photos --prefix app/\n  eval \"$(dfsctl s3key create laptop --env)\"",
     ),
     (&["s3key", "ls"], "dfsctl s3key ls\n  dfsctl s3key ls --user ann"),
     (&["s3key", "revoke"], "dfsctl s3key revoke restic"),

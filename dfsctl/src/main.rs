@@ -18,9 +18,11 @@ mod examples;
 mod explain;
 mod file;
 mod format;
+mod import;
 mod ipfs;
 mod key;
 mod key_file;
+mod key_pair;
 mod known_servers;
 mod lifecycle;
 mod link;
@@ -132,6 +134,7 @@ enum Command {
     Lock(lock::LockArgs),
     Share(link::ShareArgs),
     Upload(upload::UploadArgs),
+    Import(import::ImportArgs),
     Add(add::AddArgs),
     Publish(publish::PublishArgs),
     Unpublish(publish::UnpublishArgs),
@@ -265,6 +268,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Lock(args) => lock::run(args, &context).await,
         Command::Share(args) => link::run(args, &context).await,
         Command::Upload(args) => upload::run(args, &context).await,
+        Command::Import(args) => import::run(args, &context).await,
         Command::Add(args) => add::run(args, &context).await,
         Command::Publish(args) => publish::publish(args, &context).await,
         Command::Unpublish(args) => publish::unpublish(args, &context).await,

@@ -1,15 +1,15 @@
 //! `dfsctl s3key`: keys with which S3 tools sign their requests to a gateway. All else is as in `apikey.rs`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use dfs_client::v1;
+use dfs_client::{S3KeyOptions, v1};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::apikey::{Wanted, end, file_for, find, key_json, revoke, scope, until};
 use crate::key_file::KeyFile;
-use crate::{CliError, Context, format, table};
+use crate::{CliError, Context, blocking, format, key_pair, table, text_file};
 
 /// Variables that S3 tools know.
 pub(crate) const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
@@ -42,6 +42,18 @@ enum S3KeyCommand {
         /// Where the gateway is [default: as in the s3.env beside dfsctl.toml, which `dfsctl dev up` writes]
         #[arg(long, value_name = "URL")]
         endpoint: Option<String>,
+        /// The CA that tools need for the gateway [default: the cluster's]
+        #[arg(long, value_name = "FILE")]
+        ca: Option<PathBuf>,
+        /// Name no CA, for a gateway with a publicly trusted certificate
+        #[arg(long, conflicts_with = "ca")]
+        no_ca: bool,
+        /// Only for keys that begin with this, such as app/, and for no setting of a bucket
+        #[arg(long, value_name = "PREFIX", value_parser = parse_prefix)]
+        prefix: Option<String>,
+        /// Take over the pair in this file, which has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (administrators only)
+        #[arg(long, value_name = "FILE")]
+        from_file: Option<PathBuf>,
     },
     /// List S3 keys
     Ls {
@@ -62,19 +74,33 @@ enum S3KeyCommand {
 pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     match args.command {
-        S3KeyCommand::Create { wanted, key_file, env, endpoint } => {
+        S3KeyCommand::Create { wanted, key_file, env, endpoint, ca, no_ca, prefix, from_file } => {
+            let config = context.config_file()?;
+            let (endpoint, ca) = blocking(move || gateway(&config, endpoint, ca)).await??;
+            let pair = blocking(move || from_file.as_deref().map(key_pair::read).transpose()).await??;
+            let s3 = S3KeyOptions { key_prefix: prefix.unwrap_or_default(), pair };
             let path = key_file.unwrap_or_else(|| file_for(&wanted.label, "s3.env"));
             let file = if env { None } else { Some(KeyFile::create(path)?) };
             let (options, current) = wanted.options(&client).await?;
-            let key = client.create_s3_key(&options, &current).await?;
-            let secret_key = Zeroizing::new(key.secret_key.clone());
-            let beside = context.config_file()?.with_file_name("s3.env");
-            let beside = Zeroizing::new(std::fs::read_to_string(beside).unwrap_or_default());
+            let key = client.create_s3_key_with(&options, &s3, &current).await?;
+            let secret_key =
+                s3.pair.map_or_else(|| Zeroizing::new(key.secret_key.clone()), |(_, secret)| secret);
+            if endpoint.is_none() {
+                context.output.warning(format!(
+                    "no gateway is known, so tools would go to AWS: set {ENDPOINT} too, or pass --endpoint"
+                ));
+            }
+            if !key.key_prefix.is_empty() && !key.key_prefix.ends_with('/') {
+                context.output.warning(format!(
+                    "the prefix has no slash at its end, so it also covers {}-other/",
+                    key.key_prefix
+                ));
+            }
             let environment = Environment {
                 access_key: &key.access_key,
                 secret_key: &secret_key,
-                endpoint: endpoint.or_else(|| value(&beside, ENDPOINT)),
-                ca: value(&beside, CA),
+                endpoint,
+                ca: ca.filter(|_| !no_ca),
             };
             let lines = environment.lines();
             let path = file.map(|file| file.write(lines.trim_end())).transpose()?;
@@ -96,7 +122,10 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
                         key.access_key.clone(),
                         key.user.clone(),
                         key.label.clone(),
-                        scope(&common(key)),
+                        match key.key_prefix.as_str() {
+                            "" => scope(&common(key)),
+                            prefix => format!("{}, below {}", scope(&common(key)), format::printable(prefix)),
+                        },
                         format::time(key.created_unix_ms),
                         end(&common(key)),
                     ]
@@ -111,6 +140,40 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
             revoke(&found, &client, context).await
         }
     }
+}
+
+/// Policies write `app/*`, and paths `/app/`. Both mean `app/`.
+fn parse_prefix(text: &str) -> Result<String, &'static str> {
+    match text.trim_start_matches('/').trim_end_matches('*') {
+        "" => Err("leave --prefix out for a key that reaches all files"),
+        prefix if prefix.contains('*') || prefix.contains("://") => {
+            Err("write the beginning of the keys, such as app/, and name the bucket with --bucket")
+        }
+        prefix => Ok(prefix.to_owned()),
+    }
+}
+
+/// The endpoint and the CA for a key's file: as given, else as in the s3.env beside the configuration, else the cluster's CA.
+fn gateway(
+    config: &Path,
+    endpoint: Option<String>,
+    ca: Option<PathBuf>,
+) -> Result<(Option<String>, Option<String>), CliError> {
+    let beside = text_file::read(&config.with_file_name("s3.env")).unwrap_or_default();
+    let endpoint =
+        endpoint.or_else(|| value(&beside, ENDPOINT)).map(|url| match url.trim().trim_end_matches('/') {
+            url if url.contains("://") => url.to_owned(),
+            host => format!("https://{host}"),
+        });
+    if let Some(ca) = &ca {
+        text_file::read(ca)?;
+    }
+    let of_cluster = || {
+        let settings: toml::Table = toml::from_str(&text_file::read(config).ok()?).ok()?;
+        Some(config.parent()?.join(settings.get("ca")?.as_str()?))
+    };
+    let ca = ca.or_else(|| value(&beside, CA).map(PathBuf::from)).or_else(of_cluster);
+    Ok((endpoint, ca.map(|ca| std::path::absolute(&ca).unwrap_or(ca).display().to_string())))
 }
 
 /// What an S3 key has in common with an API key.
@@ -131,6 +194,7 @@ fn common(key: &v1::S3KeyInfo) -> v1::ApiKeyInfo {
 fn json_of(key: &v1::S3KeyInfo) -> Value {
     let mut json = key_json(&common(key));
     json["access_key"] = json!(key.access_key);
+    json["prefix"] = json!(Some(&key.key_prefix).filter(|prefix| !prefix.is_empty()));
     json
 }
 
@@ -174,16 +238,42 @@ fn quoted(value: &str) -> String {
 
 /// The value of a variable in such lines.
 pub(crate) fn value(lines: &str, name: &str) -> Option<String> {
-    let line =
-        |line: &str| line.strip_prefix("export ")?.strip_prefix(name)?.strip_prefix('=').map(str::to_owned);
-    let value = lines.lines().find_map(line)?;
-    let inner = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
-    Some(inner.map_or_else(|| value.clone(), |inner| inner.replace("'\\''", "'")))
+    values(lines, name).next()
+}
+
+/// All its values, also in lines that people have written: without `export`, in lower case, with spaces or double quotes.
+pub(crate) fn values(lines: &str, name: &str) -> impl Iterator<Item = String> {
+    lines.split(['\n', '\r']).filter_map(move |line| {
+        let (found, value) = line.trim().trim_start_matches("export ").split_once('=')?;
+        let value = found.trim().eq_ignore_ascii_case(name).then(|| value.trim())?;
+        let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
+        Some(
+            inside('\'')
+                .map_or_else(|| inside('"').unwrap_or(value).to_owned(), |inner| inner.replace("'\\''", "'")),
+        )
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_file_names_the_ca_of_the_configuration() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = folder.path().join("dfsctl.toml");
+        std::fs::write(&config, "ca = 'tls/ca.pem'").unwrap();
+        let (endpoint, ca) = gateway(&config, Some("s3.invalid:9000/".into()), None).unwrap();
+        assert_eq!(endpoint.as_deref(), Some("https://s3.invalid:9000"));
+        assert_eq!(ca.map(PathBuf::from), Some(folder.path().join("tls/ca.pem")));
+        assert!(gateway(&config, None, Some(folder.path().join("absent.pem"))).is_err());
+    }
+
+    #[test]
+    fn a_prefix_is_read_as_in_a_policy() {
+        assert_eq!(parse_prefix("/app/*").as_deref(), Ok("app/"));
+        assert!(["", "*", "a*/b", "dfs://b/app/"].iter().all(|text| parse_prefix(text).is_err()));
+    }
 
     #[test]
     fn a_shell_reads_what_is_written() {

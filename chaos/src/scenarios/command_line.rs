@@ -143,7 +143,7 @@ const SHOWN: &[(&str, &str)] = &[
 
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
-/// one. `gateway-operation` runs `cluster check`.
+/// one. `gateway-operation` runs `cluster check`, and `import-from-minio` the imports.
 const NOT_SHOWN: &[&str] = &[
     "bench s3",
     "bench cid",
@@ -151,6 +151,8 @@ const NOT_SHOWN: &[&str] = &[
     "cluster fsck",
     "cluster recover",
     "cluster restore",
+    "import",
+    "import finish",
     "node remove",
     "get ipfs://CID",
     "get ipfs://FOLDER",

@@ -30,6 +30,7 @@ mod greedy_user;
 mod growth;
 mod http_clients;
 mod identical;
+mod import;
 mod index;
 mod interrupted;
 mod ipfs_gateway;
@@ -226,6 +227,7 @@ pub const SCENARIOS: &[Scenario] = &[
     printed::PRINTED_COMMANDS,
     s3::S3,
     s3::REAL_CLIENTS,
+    import::IMPORT,
     s3_tools::S3_TOOLS,
     s3_tools::DELTA_LAKE,
     sdk::EXAMPLES,

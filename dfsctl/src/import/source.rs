@@ -1,0 +1,211 @@
+//! The source bucket: its settings, and the tags, locks and ACLs of its versions. It is only ever read.
+//!
+//! Each of these has a request of its own. The headers of a GET would be cheaper, but S3 silently leaves them out for a key
+//! that may not see them.
+
+use dfs_client::Tags;
+use dfs_client::v1::{self, ListedRight, LockMode, Versioning};
+use dfs_types::PrincipalId;
+use http::{Method, StatusCode};
+use s3_protocol::dates;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use super::listing::SourceVersion;
+use crate::CliError;
+use crate::s3_remote::{S3Call, S3Client, S3Error, S3Response};
+
+const MAX_SETTING_BYTES: usize = 1 << 20;
+
+pub(super) struct SourceBucket {
+    pub s3: S3Client,
+    pub name: String,
+    pub versioning: Versioning,
+}
+
+/// Declares elements of S3's XML, of which any child may be absent.
+macro_rules! elements {
+    ($($name:ident { $($(#[$attribute:meta])* $field:ident: $kind:ty),* })*) => {$(
+        #[derive(Deserialize, Default)]
+        #[serde(default, rename_all = "PascalCase")]
+        struct $name { $($(#[$attribute])* $field: $kind),* }
+    )*};
+}
+
+elements! {
+    StatusDocument { status: String }
+    Tagging { tag_set: TagSet }
+    TagSet { tag: Vec<Tag> }
+    Tag { key: String, value: String }
+    ObjectLockConfiguration { object_lock_enabled: String, rule: LockRule }
+    LockRule { default_retention: Retention }
+    Retention { mode: String, retain_until_date: String, days: u32, years: u32 }
+    AccessControlPolicy { access_control_list: AccessControlList }
+    AccessControlList { grant: Vec<Grant> }
+    Grant { grantee: Grantee, permission: String }
+    Grantee { #[serde(rename = "URI")] uri: String }
+}
+
+impl SourceBucket {
+    pub async fn open(s3: S3Client, name: String) -> Result<Self, CliError> {
+        let source = Self { s3, name, versioning: Versioning::Off };
+        let versioning = match source.document::<StatusDocument>(None, "versioning").await?.status.trim() {
+            "Enabled" => Versioning::On,
+            "Suspended" => Versioning::Suspended,
+            "" | "Disabled" => Versioning::Off,
+            other => return Err(unreadable("versioning status", other)),
+        };
+        Ok(Self { versioning, ..source })
+    }
+
+    pub fn url(&self) -> String {
+        format!("{}/{}", self.s3.endpoint(), self.name)
+    }
+
+    pub fn has_versions(&self) -> bool {
+        self.versioning != Versioning::Off
+    }
+
+    /// The content of a version from this byte on.
+    pub async fn get(&self, version: &SourceVersion, offset: u64) -> Result<S3Response, S3Error> {
+        let range = format!("bytes={offset}-");
+        let headers = Vec::from_iter((offset > 0).then_some(("range", range.as_str())));
+        let query = self.query(Some(version), None);
+        self.s3.request(&S3Call { headers: &headers, ..self.call(Some(version), &query) }).await
+    }
+
+    /// None: the source does not say.
+    pub async fn part_size(&self, version: &SourceVersion, number: u32) -> Result<Option<u64>, S3Error> {
+        let number = number.to_string();
+        let query = self.query(Some(version), Some(("partNumber", &number)));
+        match self.s3.request(&S3Call { method: Method::HEAD, ..self.call(Some(version), &query) }).await {
+            Ok(response) => Ok(response.header("content-length").and_then(|text| text.parse().ok())),
+            Err(error) if error.retryable => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Of a version, or of the bucket.
+    pub async fn tags(&self, version: Option<&SourceVersion>) -> Result<Tags, CliError> {
+        let tagging: Tagging = self.document(version, "tagging").await?;
+        Ok(tagging.tag_set.tag.into_iter().map(|tag| (tag.key, tag.value)).collect())
+    }
+
+    pub async fn object_lock(&self) -> Result<Option<v1::ObjectLock>, CliError> {
+        let configuration: ObjectLockConfiguration = self.document(None, "object-lock").await?;
+        let Retention { mode, days, years, .. } = configuration.rule.default_retention;
+        let rule = v1::ObjectLock { mode: lock_mode(&mode)?.into(), days, years };
+        Ok((configuration.object_lock_enabled.trim() == "Enabled").then_some(rule))
+    }
+
+    pub async fn lock(&self, version: &SourceVersion) -> Result<v1::Lock, CliError> {
+        let Retention { mode, retain_until_date: date, .. } =
+            self.document(Some(version), "retention").await?;
+        let retention = match lock_mode(&mode)? {
+            LockMode::Unspecified => None,
+            mode => Some(v1::Retention {
+                mode: mode.into(),
+                until_unix_ms: dates::read_iso(date.trim())
+                    .ok_or_else(|| unreadable("end of a retention", &date))?,
+                ..Default::default()
+            }),
+        };
+        let hold: StatusDocument = self.document(Some(version), "legal-hold").await?;
+        Ok(v1::Lock { retention, legal_hold: hold.status.trim().eq_ignore_ascii_case("ON") })
+    }
+
+    /// What an ACL grants to everyone and to all users. Single accounts of the source mean nothing here.
+    pub async fn group_grants(
+        &self,
+        version: Option<&SourceVersion>,
+    ) -> Result<Vec<v1::ListedGrant>, CliError> {
+        let acl: AccessControlPolicy = match self.document(version, "acl").await {
+            // MinIO has no ACLs. It ignores the version, and looks for the current object.
+            Err(error) if error.code == "NoSuchKey" => return Ok(Vec::new()),
+            acl => acl?,
+        };
+        let convert = |grant: &Grant| {
+            let grantee = match grant.grantee.uri.trim().rsplit('/').next()? {
+                "AllUsers" => PrincipalId::EVERYONE,
+                "AuthenticatedUsers" => PrincipalId::ALL_USERS,
+                _ => return None,
+            };
+            let right = match grant.permission.trim() {
+                "READ" => ListedRight::Read,
+                "WRITE" => ListedRight::Write,
+                "READ_ACP" => ListedRight::ReadList,
+                "WRITE_ACP" => ListedRight::WriteList,
+                "FULL_CONTROL" => ListedRight::All,
+                _ => return None,
+            };
+            Some(v1::ListedGrant {
+                grantee: grantee.to_vec().into(),
+                right: right.into(),
+                ..Default::default()
+            })
+        };
+        Ok(acl.access_control_list.grant.iter().filter_map(convert).collect())
+    }
+
+    /// A setting of the bucket as the source writes it; empty if there is none.
+    pub async fn setting(&self, name: &str) -> Result<String, S3Error> {
+        let body = or_unset(self.s3.bytes(&self.call(None, &[(name, "")]), MAX_SETTING_BYTES).await)?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
+    async fn document<T: DeserializeOwned + Default>(
+        &self,
+        version: Option<&SourceVersion>,
+        name: &str,
+    ) -> Result<T, S3Error> {
+        or_unset(self.s3.xml(&self.call(version, &self.query(version, Some((name, ""))))).await)
+    }
+
+    pub fn call<'a>(
+        &'a self,
+        version: Option<&'a SourceVersion>,
+        query: &'a [(&'a str, &'a str)],
+    ) -> S3Call<'a> {
+        S3Call {
+            bucket: &self.name,
+            key: version.map_or("", |version| &version.key),
+            query,
+            ..Default::default()
+        }
+    }
+
+    fn query<'a>(
+        &self,
+        version: Option<&'a SourceVersion>,
+        first: Option<(&'a str, &'a str)>,
+    ) -> Vec<(&'a str, &'a str)> {
+        let id = version.filter(|_| self.has_versions()).map(|version| ("versionId", version.id.as_str()));
+        first.into_iter().chain(id).collect()
+    }
+}
+
+/// A setting that is not set, or that the server does not have, is empty. A refusal or a missing object stays an error.
+fn or_unset<T: Default>(outcome: Result<T, S3Error>) -> Result<T, S3Error> {
+    outcome.or_else(|error| {
+        let is_unset = match error.code.as_str() {
+            "NoSuchKey" | "NoSuchVersion" => false,
+            // MinIO sends it with status 400.
+            "NoSuchObjectLockConfiguration" => true,
+            _ => error.is_not_found() || error.status == Some(StatusCode::NOT_IMPLEMENTED),
+        };
+        if is_unset { Ok(T::default()) } else { Err(error) }
+    })
+}
+
+fn lock_mode(text: &str) -> Result<LockMode, CliError> {
+    match text.trim().to_ascii_uppercase().as_str() {
+        "" => Ok(LockMode::Unspecified),
+        "GOVERNANCE" => Ok(LockMode::Governance),
+        "COMPLIANCE" => Ok(LockMode::Compliance),
+        _ => Err(unreadable("lock mode", text)),
+    }
+}
+
+pub(super) fn unreadable(what: &str, text: &str) -> CliError {
+    CliError::failed(format!("the source sent an invalid {what}: {text:.200}"))
+}
