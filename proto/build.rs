@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "audit",
         "backup",
         "link",
+        "import",
         "published",
         "restore",
         "metadata",
@@ -112,6 +113,11 @@ const SHOWN: &[&str] = &[
     "lock",
     "retention",
     "legal_hold",
+    "origin",
+    "import_source",
+    "take_over",
+    "imported_access_key",
+    "key_prefix",
     "bypass_retention",
     "purge",
     "everywhere",
@@ -214,11 +220,12 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
 }
 
 /// Passwords of users, which no fast hash may cover. `current` is a proof and no argument.
-const NOT_ARGUMENTS: [(&str, &str); 4] = [
+const NOT_ARGUMENTS: [(&str, &str); 5] = [
     ("SetPasswordRequest", "password"),
     ("SetPasswordRequest", "current"),
     ("CreateApiKeyRequest", "current"),
     ("CreateS3KeyRequest", "current"),
+    ("CreateS3KeyRequest", "imported_secret_key"),
 ];
 
 /// Implements `Arguments` (`src/arguments.rs`) for all requests.

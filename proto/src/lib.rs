@@ -19,6 +19,7 @@ mod gateway_state;
 pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
+mod import;
 pub mod members;
 #[cfg(feature = "grpc")]
 mod pieces;
