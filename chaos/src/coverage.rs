@@ -75,6 +75,7 @@ const ACCESS: &[&str] = &[
     "abuse-starts",
     "audit-joins",
     "greedy-user",
+    "join",
     "key-rotation",
     "login",
     "nothing-in-the-clear",
@@ -154,8 +155,9 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage {
         paths: &["scripts/dist", "scripts/deb/", "dfsctl/src/pki/", "docs/systemd"],
-        scenarios: &[&["packages"]],
+        scenarios: &[&["packages", "join"]],
     },
+    Coverage { paths: &["docs/operations/joining.md"], scenarios: &[&["join"]] },
     // Scenarios run the commands that these documents print.
     Coverage { paths: &["README.md", "docs/reference/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
     Coverage {

@@ -28,6 +28,7 @@ pub mod history;
 mod intruders;
 pub mod ledger;
 pub mod load;
+pub mod machines;
 pub mod membership;
 mod needles;
 pub mod net;

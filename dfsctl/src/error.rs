@@ -112,6 +112,12 @@ impl From<DfsError> for CliError {
     }
 }
 
+impl From<transport::TransportError> for CliError {
+    fn from(error: transport::TransportError) -> Self {
+        DfsError::from(error).into()
+    }
+}
+
 /// What a person can do about an error, if its message does not say so.
 fn hint(error: &DfsError) -> Option<String> {
     if error.has_advice {

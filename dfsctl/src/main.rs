@@ -19,12 +19,14 @@ mod explain;
 mod file;
 mod format;
 mod ipfs;
+mod join_token;
 mod key;
 mod key_file;
 mod known_servers;
 mod lifecycle;
 mod link;
 mod login;
+mod machine;
 mod moment;
 mod node;
 mod output;
@@ -144,6 +146,7 @@ enum Command {
     Bucket(bucket::BucketArgs),
     Node(node::NodeArgs),
     Cluster(cluster::ClusterArgs),
+    Join(machine::join::JoinArgs),
     Chunk(chunk::ChunkArgs),
     User(user::UserArgs),
     Group(user::GroupArgs),
@@ -276,6 +279,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Bucket(args) => bucket::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
         Command::Cluster(args) => cluster::run(args, &context).await,
+        Command::Join(args) => machine::join::run(args, &context).await,
         Command::Chunk(args) => chunk::run(args, &context).await,
         Command::User(args) => user::run(args, &context).await,
         Command::Group(args) => user::run_group(args, &context).await,

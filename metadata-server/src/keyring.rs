@@ -88,6 +88,7 @@ fn wrap_kind(of: KeyOf) -> (WrapKind, &'static str) {
         KeyOf::Realm => (WrapKind::RealmSecret, "the secret of a realm"),
         KeyOf::Node => (WrapKind::NodeSecret, "the secret of a chunk server"),
         KeyOf::Upload => (WrapKind::UploadSecret, "the secret of an upload"),
+        KeyOf::Issuer => (WrapKind::IssuerKey, "the key of the issuing CA"),
         KeyOf::Signing => (WrapKind::SigningSecret, "the secret of a signing key"),
         KeyOf::S3Key => (WrapKind::S3Secret, "the secret of an S3 key"),
     }
@@ -354,6 +355,19 @@ impl Keyring {
 
     pub fn node_secret(&self, incarnation: &Incarnation, record: &[u8]) -> Result<Secret<32>, DfsError> {
         self.unwrap(WrapKind::NodeSecret, "the node's secret", incarnation.as_bytes(), record)
+    }
+
+    pub fn wrap_issuer_key(&self, id: &[u8; 16], key: &Secret<32>) -> Vec<u8> {
+        self.wrap(WrapKind::IssuerKey, id, key)
+    }
+
+    pub fn issuer_key(&self, id: &[u8; 16], record: &[u8]) -> Result<Secret<32>, DfsError> {
+        self.unwrap(WrapKind::IssuerKey, "the key of the issuing CA", id, record)
+    }
+
+    /// Only by the generation that wraps: an older one may have been replaced because it got out.
+    pub fn approval_mac(&self, transcript: &[u8]) -> [u8; 32] {
+        chunk_format::join::approval_mac(self.known().wrapping(), transcript)
     }
 
     pub fn wrap_signing_secret(&self, key: &SigningKeyId, secret: &Secret<32>) -> Vec<u8> {

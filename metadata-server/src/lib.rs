@@ -24,6 +24,7 @@ mod password_forms;
 pub mod pipeline;
 pub mod program;
 pub mod rest;
+mod self_renewal;
 pub mod server;
 pub mod start_again;
 pub mod telemetry;

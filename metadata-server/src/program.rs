@@ -6,10 +6,14 @@ use dfs_types::DfsError;
 use server_kit::ProgramSignals;
 
 use crate::config::Settings;
+use crate::self_renewal;
 use crate::server::{Doors, Server};
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
+    if std::env::args_os().nth(1).is_some_and(|first| first == self_renewal::COMMAND) {
+        return self_renewal::run();
+    }
     server_kit::program::run(serve)
 }
 

@@ -119,6 +119,17 @@ impl Shown for Option<v1::ServerCertificate> {
     }
 }
 
+impl Shown for Option<v1::JoinOffer> {
+    fn show(&self, _: &str, about: &mut About) {
+        let Some(offer) = self else { return };
+        offer.machine.show("machine", about);
+        offer.host.show("host", about);
+        offer.metadata_port.show("metadata_port", about);
+        offer.gateway.show("gateway", about);
+        offer.disks.show("disks", about);
+    }
+}
+
 impl Shown for v1::Role {
     fn show(&self, name: &str, about: &mut About) {
         let word = match self {

@@ -18,6 +18,7 @@ mod frames;
 pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
+pub mod join;
 pub mod members;
 #[cfg(feature = "grpc")]
 mod pieces;

@@ -14,4 +14,4 @@ macro_rules! redacted {
     )*};
 }
 
-redacted!(DeferredContent, PlanChunksRequest, PlanChunksResponse);
+redacted!(DeferredContent, JoinRequest, PlanChunksRequest, PlanChunksResponse);

@@ -69,6 +69,8 @@ async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
             done.push((Who::Nobody, good_login(world, method).await?, OK));
             vec![(Who::Nobody, UNKNOWN)]
         }
+        // Only a join token or the key of a server counts, in the message. The scenario `join` has those.
+        "Enrollment" => vec![(Who::Nobody, UNKNOWN), (Who::Admin, UNKNOWN)],
         // For servers, by their certificates.
         "Cluster" | "Gateway" | "Raft" => Who::ALL.map(|who| (who, UNKNOWN)).into(),
         "ChunkControl" => {

@@ -223,6 +223,7 @@ fn opens_any(bytes: &[u8], generation: u32, masters: &Masters, ids: &[OldKey]) -
                 KeyOf::Node => WrapKind::NodeSecret,
                 KeyOf::Upload => WrapKind::UploadSecret,
                 KeyOf::Signing => WrapKind::SigningSecret,
+                KeyOf::Issuer => WrapKind::IssuerKey,
                 KeyOf::S3Key => WrapKind::S3Secret,
             };
             let id: Result<[u8; 16], _> = key.id.as_ref().try_into();

@@ -38,6 +38,7 @@ mod ipfs_peers;
 mod ipfs_sizes;
 mod ipfs_strangers;
 mod ipfs_unpublished;
+mod join;
 mod key_rotation;
 mod kills;
 mod large_packets;
@@ -148,6 +149,7 @@ pub const SCENARIOS: &[Scenario] = &[
     folders::RESTORE,
     gateway_operation::GATEWAY_OPERATION,
     packages::PACKAGES,
+    join::JOIN,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,

@@ -98,6 +98,11 @@ cases! {
     accept_certificate: AcceptCertificateRequest, Admin, |t| {
         mutation: mutation(), fingerprint: a_certificate().fingerprint
     };
+    get_enrollment: GetEnrollmentRequest, Admin, |t| {};
+    create_join_token: CreateJoinTokenRequest, Admin, |t| { mutation: mutation(), secret_hash: vec![1; 32].into() };
+    remove_join_token: RemoveJoinTokenRequest, Admin, |t| { mutation: mutation() };
+    approve_join: ApproveJoinRequest, Admin, |t| { mutation: mutation(), fingerprint: vec![1; 16].into() };
+    set_issuer: SetIssuerRequest, Admin, |t| { mutation: mutation() };
     cluster_status: ClusterStatusRequest, Whole, |t| {};
     list_members: ListMembersRequest, Whole, |t| {};
     add_member: AddMemberRequest, Admin, |t| { mutation: mutation() };

@@ -6,6 +6,7 @@ mod backup;
 mod buckets;
 mod cluster;
 mod cors;
+mod enrollment;
 mod files;
 mod lifecycle;
 mod links;

@@ -39,6 +39,8 @@ pub enum WrapKind {
     SigningSecret = 6,
     /// The secret of an S3 key, under the master key; its id is the credential's.
     S3Secret = 7,
+    /// The private key of the issuing CA, under the master key; its id is the beginning of its fingerprint.
+    IssuerKey = 8,
 }
 
 impl WrapKind {
@@ -51,6 +53,7 @@ impl WrapKind {
             WrapKind::UploadSecret => "upload-secret",
             WrapKind::SigningSecret => "signing-secret",
             WrapKind::S3Secret => "s3-secret",
+            WrapKind::IssuerKey => "issuer-key",
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod customer_key;
 pub mod erasure;
 pub mod error;
 pub mod grant;
+pub mod join;
 pub mod keys;
 pub mod label;
 pub mod link;

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
-use dfs_types::{Clock, ClusterId};
+use dfs_types::{Clock, ClusterId, Entropy as _, OsEntropy};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -14,6 +14,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::error::{TransportError, credentials};
 use crate::identity::{Identity, authority_uri};
+use crate::server_key::{PublicKey, ServerKey};
 use crate::tls::{certificates, clusters_of_authorities};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -39,10 +40,8 @@ impl Authority {
     /// A new authority, valid for ten years from a day before `clock`'s now.
     pub fn create(cluster: ClusterId, clock: &dyn Clock) -> Result<Self, TransportError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| credentials("CA key", e))?;
-        let mut params = authority_params(cluster)?;
-        (params.not_before, params.not_after) = validity(clock, AUTHORITY_DAYS);
-        let cert = params.self_signed(&key).map_err(|e| credentials("CA certificate", e))?;
-        Ok(Self { cluster, cert_pem: cert.pem(), issuer: Issuer::new(params, key) })
+        let cert_pem = self_signed(cluster, &key, clock)?;
+        Ok(Self { cluster, cert_pem, issuer: Issuer::new(authority_params(cluster)?, key) })
     }
 
     /// The authority kept as `cert_pem` and `key_pem`, as [`Authority::create`] made them.
@@ -82,25 +81,72 @@ impl Authority {
         names: &[String],
         clock: &dyn Clock,
     ) -> Result<Issued, TransportError> {
+        let key = ServerKey::generate()?;
+        Ok(Issued { cert_pem: self.sign(identity, names, &key.public(), clock)?, key_pem: key.pem() })
+    }
+
+    /// The same for a key that was made elsewhere.
+    pub fn sign(
+        &self,
+        identity: &Identity,
+        names: &[String],
+        key: &PublicKey,
+        clock: &dyn Clock,
+    ) -> Result<String, TransportError> {
         if identity.cluster != self.cluster {
             return Err(TransportError::Credentials(format!(
                 "this CA is for cluster {}, not {}",
                 self.cluster, identity.cluster
             )));
         }
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, format!("{} {}", identity.role, identity.id));
-        params.subject_alt_names = alternative_names(identity, names)?;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages =
-            vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) = validity(clock, SERVER_DAYS);
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|e| credentials("key", e))?;
-        let cert = params.signed_by(&key, &self.issuer).map_err(|e| credentials("certificate", e))?;
-        Ok(Issued { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
+        let mut params = server_params(identity, names)?;
+        set_validity(&mut params, clock.unix_millis(), SERVER_DAYS);
+        self.certify(&params, key)
     }
+
+    /// This CA's own certificate for another ten years. Key and subject stay, so all that it has signed stays valid.
+    pub fn renewed_cert_pem(&self, clock: &dyn Clock) -> Result<String, TransportError> {
+        self_signed(self.cluster, self.issuer.key(), clock)
+    }
+
+    pub(crate) fn certify(
+        &self,
+        params: &CertificateParams,
+        key: &PublicKey,
+    ) -> Result<String, TransportError> {
+        Ok(params.signed_by(key, &self.issuer).map_err(|e| credentials("certificate", e))?.pem())
+    }
+}
+
+/// Stands in for `ca.pem` on a machine that knows only the root's public key. A trust anchor is a subject and a key, and its
+/// own signature is never verified, so the usual verifier enforces the pin.
+pub fn pinned_root(cluster: ClusterId, key: &PublicKey) -> Result<String, TransportError> {
+    let signer = Issuer::new(authority_params(cluster)?, ServerKey::generate()?.0);
+    Ok(authority_params(cluster)?
+        .signed_by(key, &signer)
+        .map_err(|e| credentials("CA certificate", e))?
+        .pem())
+}
+
+fn self_signed(cluster: ClusterId, key: &KeyPair, clock: &dyn Clock) -> Result<String, TransportError> {
+    let mut params = authority_params(cluster)?;
+    set_validity(&mut params, clock.unix_millis(), AUTHORITY_DAYS);
+    Ok(params.self_signed(key).map_err(|e| credentials("CA certificate", e))?.pem())
+}
+
+pub(crate) fn server_params(
+    identity: &Identity,
+    names: &[String],
+) -> Result<CertificateParams, TransportError> {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, format!("{} {}", identity.role, identity.id));
+    params.subject_alt_names = alternative_names(identity, names)?;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    params.use_authority_key_identifier_extension = true;
+    Ok(params)
 }
 
 /// The `names` with which [`Authority::issue`] made this certificate, without those that every certificate has.
@@ -128,7 +174,7 @@ fn authority_params(cluster: ClusterId) -> Result<CertificateParams, TransportEr
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, format!("dfs cluster {cluster}"));
     params.subject_alt_names = vec![uri(&authority_uri(cluster))?];
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)
 }
@@ -157,7 +203,9 @@ fn uri(text: &str) -> Result<SanType, TransportError> {
 }
 
 /// From a day ago, so that a machine whose clock is a little behind accepts it, for `days`.
-fn validity<T: From<std::time::SystemTime>>(clock: &dyn Clock, days: u32) -> (T, T) {
-    let now = UNIX_EPOCH + Duration::from_millis(clock.unix_millis());
-    ((now - DAY).into(), (now + DAY * days).into())
+pub(crate) fn set_validity(params: &mut CertificateParams, now_ms: u64, days: u32) {
+    let now = UNIX_EPOCH + Duration::from_millis(now_ms);
+    (params.not_before, params.not_after) = ((now - DAY).into(), (now + DAY * days).into());
+    // rcgen would derive it from the key, which a renewal keeps. RFC 5280 wants it unique.
+    params.serial_number = Some(OsEntropy.array::<16>().to_vec().into());
 }

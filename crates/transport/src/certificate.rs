@@ -63,16 +63,24 @@ impl Revoked {
         })
     }
 
-    pub fn has(&self, certificate: &CertificateDer<'_>) -> bool {
+    /// A revoked issuer takes all that it has signed with it.
+    pub fn has(&self, certificate: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> bool {
         let all = self.all.borrow();
-        !all.is_empty() && Certificate::of(certificate).is_none_or(|found| all.contains(&found.fingerprint))
+        let is_revoked = |der: &CertificateDer<'_>| {
+            Certificate::of(der).is_none_or(|found| all.contains(&found.fingerprint))
+        };
+        !all.is_empty() && (is_revoked(certificate) || issuers.iter().any(is_revoked))
     }
 
-    /// Returns when this certificate is revoked. Never, if there is none.
+    /// Returns when a certificate of this chain is revoked. Never, if it is empty.
     #[cfg(feature = "server")]
-    pub async fn revokes(&self, certificate: Option<Certificate>) {
-        let Some(Certificate { fingerprint, .. }) = certificate else { return std::future::pending().await };
+    pub async fn revokes(&self, chain: Vec<Certificate>) {
+        if chain.is_empty() {
+            return std::future::pending().await;
+        }
         // It fails only without a sender, and that is here.
-        drop(self.all.subscribe().wait_for(|all| all.contains(&fingerprint)).await);
+        drop(
+            self.all.subscribe().wait_for(|all| chain.iter().any(|one| all.contains(&one.fingerprint))).await,
+        );
     }
 }

@@ -4,8 +4,8 @@
 //!
 //! - [`identity`]: who a server is, as a SAN URI of its certificate. [`certificate`]: which of its certificates it
 //!   showed, and whether that is revoked.
-//! - `ca`: makes an authority for one cluster and certificates for its servers. Only with the feature `authority`, which
-//!   `dfsctl` and tests turn on.
+//! - `ca`: makes an authority for one cluster and certificates for its servers. `issuer`: the CA below it, with which
+//!   the cluster signs for a `server_key`. `envelope`: a secret for a machine that joins. All need the feature `authority`.
 //! - [`tls`]: the loaded certificates of this process, replaceable while it runs. `public`: what a gateway's clients get instead.
 //! - [`listen`], [`serve`](mod@serve): accepting connections and serving REST and gRPC on them. `unread`: what becomes of a
 //!   body that no handler has read. `expectation`: the same for a client that waits for `100 Continue`.
@@ -33,12 +33,16 @@ pub mod certificate;
 #[cfg(feature = "server")]
 mod connections;
 pub mod dial;
+#[cfg(feature = "authority")]
+pub mod envelope;
 pub mod error;
 #[cfg(feature = "server")]
 mod expectation;
 #[cfg(feature = "server")]
 mod heads;
 pub mod identity;
+#[cfg(feature = "authority")]
+mod issuer;
 #[cfg(feature = "server")]
 pub mod listen;
 pub mod pool;
@@ -48,6 +52,8 @@ mod proxy;
 mod public;
 #[cfg(feature = "server")]
 pub mod serve;
+#[cfg(feature = "authority")]
+mod server_key;
 pub mod silence;
 #[cfg(feature = "server")]
 mod socket;
@@ -70,6 +76,8 @@ pub use connections::{Caller, RequestUser, admit, admit_user, serve_for};
 pub use dial::{Dialer, Expect};
 pub use error::TransportError;
 pub use identity::{Identity, PeerIdentity, Role, require_peer};
+#[cfg(feature = "authority")]
+pub use issuer::{ChainSummary, IssuingCa};
 #[cfg(feature = "server")]
 pub use listen::{ListenLimits, TlsListener};
 pub use pool::ChannelPool;
@@ -78,6 +86,8 @@ pub use probe::probe;
 pub use public::PublicCertificate;
 #[cfg(feature = "server")]
 pub use serve::{ServeOptions, serve};
+#[cfg(feature = "authority")]
+pub use server_key::{PublicKey, ServerKey};
 pub use silence::Silence;
 #[cfg(feature = "server")]
 pub use stream::{PeerInfo, PeerStream};

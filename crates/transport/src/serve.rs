@@ -170,7 +170,7 @@ async fn connection(
     on_refusal: OnRefusal,
 ) {
     let info = stream.info().clone();
-    let (remote, certificate) = (info.remote, info.certificate);
+    let (remote, chain) = (info.remote, stream.peer_chain());
     let connection = Arc::clone(stream.connection());
     if let Some(most) = options.answer_stall {
         stream.limit_stall(most);
@@ -196,7 +196,7 @@ async fn connection(
     };
     let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let mut look = pin!(sleep(options.stranger_idle.min(options.client_idle)));
-    let mut revoked = pin!(revoked.revokes(certificate));
+    let mut revoked = pin!(revoked.revokes(chain));
     let mut closing = false;
     loop {
         tokio::select! {

@@ -42,6 +42,18 @@ impl Socket {
         (PeerIdentity(shown.and_then(identity_of)), shown.and_then(Certificate::of))
     }
 
+    pub fn peer_chain(&self) -> Vec<Certificate> {
+        let Self::Tls(stream, _) = self else { return Vec::new() };
+        stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .unwrap_or_default()
+            .iter()
+            .filter_map(Certificate::of)
+            .collect()
+    }
+
     pub fn is_http2(&self) -> bool {
         matches!(self, Self::Tls(stream, _) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
     }

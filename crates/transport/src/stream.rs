@@ -63,6 +63,10 @@ impl PeerStream {
         &self.info
     }
 
+    pub(crate) fn peer_chain(&self) -> Vec<Certificate> {
+        self.socket.peer_chain()
+    }
+
     pub(crate) fn connection(&self) -> &Arc<Connection> {
         &self.connection
     }

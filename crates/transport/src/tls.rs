@@ -140,6 +140,15 @@ impl Tls {
         self.changes.load(Ordering::Acquire)
     }
 
+    /// The server of this PEM chain, if a handshake would accept it now.
+    pub fn verify_chain(&self, pem: &[u8]) -> Result<Identity, TransportError> {
+        let (loaded, chain) = (self.current(), certificates(pem)?);
+        let (roots, provider) = (Arc::clone(&loaded.roots), Arc::clone(&loaded.provider));
+        ClientIdentityVerifier::new(roots, provider, loaded.cluster, self.revoked.clone())?
+            .check_own(&chain)?;
+        Ok(Certificate::read(pem)?.0)
+    }
+
     /// Fails unless the certificate is of this server.
     pub fn must_be(&self, role: Role, id: &str) -> Result<(), TransportError> {
         match self.identity() {

@@ -70,7 +70,7 @@ impl ClientCertVerifier for ClientIdentityVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
         match identity_of(end_entity) {
-            Some(_) if self.revoked.has(end_entity) => Err(revoked()),
+            Some(_) if self.revoked.has(end_entity, intermediates) => Err(revoked()),
             Some(identity) if identity.cluster == self.cluster => Ok(verified),
             _ => Err(not_meant()),
         }
@@ -134,7 +134,7 @@ impl ServerCertVerifier for ServerIdentityVerifier {
         let algorithms = self.provider.signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)?;
         match identity_of(end_entity) {
-            Some(_) if self.revoked.has(end_entity) => Err(revoked()),
+            Some(_) if self.revoked.has(end_entity, intermediates) => Err(revoked()),
             Some(identity) if identity.cluster == self.cluster && self.expect.admits(&identity) => {
                 Ok(ServerCertVerified::assertion())
             }

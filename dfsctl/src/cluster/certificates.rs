@@ -15,7 +15,7 @@ const LEAST_DIGITS: usize = 8;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum CertificatesCommand {
-    /// List the certificates that servers have shown to the leader, and those that are revoked
+    /// List the certificates that servers have shown to the leader, enrolled keys, issuing CAs, and what is revoked
     Ls,
     /// Revoke a certificate that somebody else may have. No server accepts it any more
     ///

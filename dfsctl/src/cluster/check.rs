@@ -34,6 +34,9 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
     problems.of_cluster(&status);
     problems.of_certificates(&certificates.certificates, SystemClock::new().unix_millis());
     problems.of_workers(&workers);
+    for (code, message, remedy) in super::check_enrollment::findings(client).await? {
+        problems.add(code, message, remedy);
+    }
     if !key.trouble.is_empty() {
         let message = format!("the rotation of the master key cannot go on: {}", key.trouble);
         problems.add("rotation_stuck", message, "`dfsctl key status` shows which server lacks which key");

@@ -1,16 +1,19 @@
 //! `dfsctl cluster`.
 
+pub(crate) mod approve;
 mod backup;
 mod backup_folder;
 mod backup_list;
 mod balance;
 mod certificates;
 mod check;
+mod check_enrollment;
 mod fsck;
 pub(crate) mod join;
 mod recover;
 mod restore;
 mod status;
+pub(crate) mod token;
 mod workers;
 
 use clap::Subcommand;
@@ -19,7 +22,7 @@ use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
 
-/// Look at the cluster, and change who its metadata servers are
+/// Make a cluster, look at it, and change its machines
 #[derive(clap::Args, Debug)]
 pub(crate) struct ClusterArgs {
     #[command(subcommand)]
@@ -28,6 +31,13 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Subcommand, Debug)]
 enum ClusterCommand {
+    Init(crate::machine::init::InitArgs),
+    /// Make, list and remove the tokens with which machines join
+    Token {
+        #[command(subcommand)]
+        command: token::TokenCommand,
+    },
+    Approve(approve::ApproveArgs),
     /// Leader, members, nodes, and what is stored
     Status,
     /// List what needs an operator, each with its remedy. The exit code is 1 if anything does
@@ -115,8 +125,14 @@ enum MembersCommand {
 }
 
 pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
+    if let ClusterCommand::Init(args) = args.command {
+        return crate::machine::init::run(args, context).await;
+    }
     let client = context.client().await?;
     match args.command {
+        ClusterCommand::Init(_) => unreachable!("it has no cluster to connect to, and ran above"),
+        ClusterCommand::Token { command } => token::run(command, &client, context).await,
+        ClusterCommand::Approve(args) => approve::run(args, &client, context).await,
         ClusterCommand::Fsck(args) => fsck::run(args, context).await,
         ClusterCommand::Balance(args) => balance::run(args, &client, context).await,
         ClusterCommand::Workers(args) => workers::run(args, &client, context).await,

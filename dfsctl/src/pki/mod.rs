@@ -2,9 +2,10 @@
 //! authority, a certificate for each server, the master key, and the key of the first admin.
 //!
 //! Each server gets a folder with only what it may know (see [`folder`]). Only `issue --renew` replaces
-//! certificates, and an outdated copy of the master key is replaced whenever its server is named. No server is asked.
+//! certificates, and an outdated copy of the master key is replaced whenever its server is named. `init` and `issue` ask no server.
 
 mod folder;
+pub(crate) mod kit;
 mod make;
 mod master_key;
 mod names;
@@ -16,9 +17,11 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::{CliError, Context};
+use crate::cluster::approve::approve;
 use folder::Folder;
 pub(super) use make::Secrets;
 use names::ServerName;
+pub(crate) use names::split as split_address;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -49,6 +52,36 @@ enum PkiCommand {
     /// Make certificates for more servers of a cluster whose authority is in DIR
     #[command(after_help = EXAMPLES)]
     Issue(IssueArgs),
+    /// Renew the certificates of this machine's servers that are due, and reload their units
+    ///
+    /// dfs-renew.timer runs this every five minutes. It also works after a certificate has expired. Needs root.
+    #[command(after_help = "Example: dfsctl pki renew")]
+    Renew,
+    /// Give the cluster a new issuing CA, or its first one. With it the cluster signs joins and renewals
+    #[command(
+        after_help = "Example: dfsctl --config recovery-kit/client/dfsctl.toml pki rotate-issuer recovery-kit"
+    )]
+    RotateIssuer {
+        /// The recovery kit, or the folder of `dfsctl pki init`
+        dir: PathBuf,
+    },
+    /// Write a ca.pem for another ten years. The key stays, so all certificates stay valid
+    #[command(after_help = "Example: dfsctl pki renew-root recovery-kit")]
+    RenewRoot {
+        /// The recovery kit, or the folder of `dfsctl pki init`
+        dir: PathBuf,
+    },
+    /// Approve joins in a cluster without an issuing CA: the root signs their certificates, for five years
+    #[command(
+        after_help = "Example: dfsctl --config secrets/client/dfsctl.toml pki sign secrets FINGERPRINT"
+    )]
+    Sign {
+        /// The folder of `dfsctl pki init`
+        dir: PathBuf,
+        /// As `dfsctl join` prints them
+        #[arg(required = true, value_name = "FINGERPRINT", value_delimiter = ',')]
+        fingerprints: Vec<String>,
+    },
 }
 
 #[derive(clap::Args, Debug)]
@@ -132,6 +165,13 @@ pub async fn run(args: PkiArgs, context: &Context) -> Result<(), CliError> {
     let report = match args.command {
         PkiCommand::Init(args) => init(args)?,
         PkiCommand::Issue(args) => issue(args)?,
+        PkiCommand::Renew => return crate::machine::renew::run(context).await,
+        PkiCommand::RotateIssuer { dir } => return kit::rotate_issuer(&dir, context).await,
+        PkiCommand::RenewRoot { dir } => return kit::renew_root(&dir, context),
+        PkiCommand::Sign { dir, fingerprints } => {
+            let (kit, client) = (kit::RecoveryKit::open(&dir)?, context.client().await?);
+            return approve(&fingerprints, &kit.master_key_file(), Some(&kit.root), &client, context).await;
+        }
     };
     context.output.result(&report, || text(&report))
 }

@@ -67,7 +67,7 @@ fn one(role: Role, text: &str) -> Result<ServerName, CliError> {
 }
 
 /// `host`, `host:port`, `[v6]`, `[v6]:port`, a bare IPv6 address.
-fn split(place: &str) -> Option<(String, u16)> {
+pub(crate) fn split(place: &str) -> Option<(String, u16)> {
     let (host, port) = if let Some(rest) = place.strip_prefix('[') {
         let (host, rest) = rest.split_once(']')?;
         (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':')?) })

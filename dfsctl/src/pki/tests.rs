@@ -31,6 +31,7 @@ impl Pki {
         match Line::parse_from(words).command {
             PkiCommand::Init(args) => init(args).map(drop),
             PkiCommand::Issue(args) => issue(args).map(drop),
+            other => panic!("{other:?} writes no folder of a server"),
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub mod buckets;
 pub mod cluster;
+pub mod enrollment;
 pub mod files;
 pub mod gateway;
 pub mod nodes;

@@ -44,6 +44,9 @@ impl ShownCertificates {
         let (at, unix_ms) = now;
         if let Some(known) = all.get_mut(&certificate.fingerprint[..]) {
             (known.at, known.unix_ms) = (at, unix_ms);
+            // A renewal keeps the key, and connections from before it still show the old certificate.
+            known.certificate.expires_unix_ms =
+                known.certificate.expires_unix_ms.max(certificate.expires_unix_ms);
             return;
         }
         if all.len() >= MAX_SHOWN {

@@ -73,6 +73,7 @@ impl Operations {
             | Method::FindPassword
             | Method::FindS3Key
             | Method::AskPublished
+            | Method::Enroll
             | Method::ReadIndex => {
                 let (id, payload) = (&request.principal_id, &request.payload);
                 let answer = auth::answer(self, method, id, payload, Instant::now() + limit).await;

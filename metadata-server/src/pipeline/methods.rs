@@ -50,6 +50,8 @@ macro_rules! method_enum {
             FindS3Key,
             /// A gateway asks a member about published files, and the leader answers.
             AskPublished,
+            /// A machine asks a member to join or to renew a certificate, and the leader answers.
+            Enroll,
             /// A follower has a batch of reads, and asks the leader how far it must have applied the log.
             ReadIndex,
             /// Members alone, for somebody who has shown a password.
@@ -67,6 +69,7 @@ macro_rules! method_enum {
                 Method::FindPassword,
                 Method::FindS3Key,
                 Method::AskPublished,
+                Method::Enroll,
                 Method::ReadIndex,
                 Method::BeginSession,
                 Method::RenewSession,
@@ -82,6 +85,7 @@ macro_rules! method_enum {
                     Method::FindPassword => "FindPassword",
                     Method::FindS3Key => "FindS3Key",
                     Method::AskPublished => "AskPublished",
+                    Method::Enroll => "Enroll",
                     Method::ReadIndex => "ReadIndex",
                     Method::BeginSession => "BeginSession",
                     Method::RenewSession => "RenewSession",
@@ -100,6 +104,7 @@ macro_rules! method_enum {
                     | Method::FindPassword
                     | Method::FindS3Key
                     | Method::AskPublished
+                    | Method::Enroll
                     | Method::ReadIndex => None,
                 }
             }

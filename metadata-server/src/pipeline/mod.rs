@@ -41,6 +41,7 @@ use transport::ChannelPool;
 
 use crate::audit::Audit;
 use crate::handlers::cluster::AdminParts;
+use crate::handlers::enrollment::Envelopes;
 use crate::handlers::nodes::NodeParts;
 use crate::handlers::sharing::SharingParts;
 use crate::handlers::users::UserParts;
@@ -83,6 +84,7 @@ pub struct Parts {
     pub users: UserParts,
     pub sharing: SharingParts,
     pub admin: AdminParts,
+    pub envelopes: Envelopes,
 }
 
 pub struct PipelineParts {

@@ -105,6 +105,7 @@ macro_rules! decoders {
                 | Method::FindPassword
                 | Method::FindS3Key
                 | Method::AskPublished
+                | Method::Enroll
                 | Method::ReadIndex
                 | Method::BeginSession
                 | Method::RenewSession => None,

@@ -150,6 +150,7 @@ impl Server {
             users: Default::default(),
             sharing: Default::default(),
             admin: Default::default(),
+            envelopes: Default::default(),
         });
         operations.follow_revoked_certificates();
         let health = Health::new(

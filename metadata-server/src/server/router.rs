@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use dfs_proto::v1::cluster_server::ClusterServer;
+use dfs_proto::v1::enrollment_server::EnrollmentServer;
 use dfs_proto::v1::gateway_server::GatewayServer;
 use dfs_proto::v1::login_server::LoginServer;
 use dfs_types::DfsError;
@@ -17,6 +18,7 @@ use transport::{BodyLimits, Role};
 use super::CLUSTER;
 use crate::audit::origin;
 use crate::handlers::cluster::recovery::RecoveryService;
+use crate::handlers::enrollment::service::EnrollmentService;
 use crate::handlers::gateway::GatewayService;
 use crate::pipeline::grpc::{ClusterService, LoginService, metadata_routes};
 use crate::pipeline::grpc_guard::{bounded, bounded_by_role, for_servers, with_key};
@@ -30,6 +32,7 @@ use crate::start_again::StartAgain;
 const SERVICES: &[ServiceHealth] = &[
     ServiceHealth { name: "dfs.v1.Metadata", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Login", needs: &[CLUSTER] },
+    ServiceHealth { name: "dfs.v1.Enrollment", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Cluster", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Gateway", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Raft", needs: &[] },
@@ -38,8 +41,8 @@ const SERVICES: &[ServiceHealth] = &[
 /// Room that a call needs around it when it is passed on to the leader.
 const FORWARD_OVERHEAD_BYTES: usize = 16 * 1024;
 
-/// REST and gRPC on one port. Every service is behind the check of who may call it; only health and logins are open to all. The
-/// request id is around everything. `body_bytes`: the size of each room for requests that come in.
+/// REST and gRPC on one port. Every service is behind the check of who may call it; only health, logins and enrollment are
+/// open to all. The request id is around everything. `body_bytes`: the size of each room for requests that come in.
 pub(super) fn router(
     operations: &Operations,
     health: &Health,
@@ -72,7 +75,10 @@ pub(super) fn router(
     let for_gateways = bounded(for_gateways, &BodyLimits::with_room(body_bytes), operations);
     let for_members = grpc().add_service(raft).into_axum_router();
     let login = LoginServer::new(LoginService(operations.clone())).max_decoding_message_size(MAX_LOGIN_BYTES);
-    let for_all = grpc().add_service(health_service).add_service(login).into_axum_router();
+    let enrollment = EnrollmentServer::new(EnrollmentService(operations.clone()))
+        .max_decoding_message_size(MAX_LOGIN_BYTES);
+    let for_all =
+        grpc().add_service(health_service).add_service(login).add_service(enrollment).into_axum_router();
     let grpc = with_key(for_clients, operations)
         .merge(for_servers(for_nodes, Role::ChunkServer, operations))
         .merge(for_servers(for_gateways, Role::Gateway, operations))

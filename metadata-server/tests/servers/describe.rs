@@ -72,6 +72,7 @@ async fn reflection_describes_the_services_to_callers_with_a_key() {
         names,
         [
             "dfs.v1.Cluster",
+            "dfs.v1.Enrollment",
             "dfs.v1.Gateway",
             "dfs.v1.Login",
             "dfs.v1.Metadata",

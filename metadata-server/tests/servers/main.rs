@@ -10,6 +10,7 @@ mod certificates;
 mod deferred;
 mod describe;
 mod disks;
+mod enrollment;
 mod erasure;
 mod follower_reads;
 mod gateway;

@@ -27,6 +27,7 @@ use crate::rows;
 use crate::rows::audit_ends::AuditEnds;
 use crate::rows::meta::{AppliedMeta, Clock, Field};
 use crate::rows::recovery::Recovery;
+use crate::rules::enrollment;
 use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::Check;
 
@@ -57,6 +58,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginRecovery) -> OpResult {
             ctx.delete::<AuditEnds>(&member);
         }
     }
+    enrollment::void_tokens(ctx)?;
     ctx.clock.epoch_floor = ctx.position;
     let clock = ctx.clock;
     ctx.put::<Clock>(&Field, &clock);

@@ -7,6 +7,7 @@ mod add_published;
 mod add_stripes;
 mod allow_node;
 mod append_page;
+mod approve_join;
 mod begin_deferred;
 mod begin_recovery;
 mod begin_session;
@@ -22,10 +23,12 @@ mod delete_file;
 mod doubt_locations;
 mod drop_bucket;
 mod drop_forms;
+mod drop_join_token;
 mod drop_node;
 mod end_recovery;
 mod end_sessions;
 mod end_upload;
+mod enroll_server;
 mod entry;
 mod expire_objects;
 mod forbid_strangers;
@@ -43,6 +46,8 @@ mod put_bucket;
 mod put_credential;
 mod put_group;
 mod put_inline;
+mod put_issuer;
+mod put_join_token;
 mod put_link;
 mod put_part;
 mod put_principal;
@@ -79,6 +84,7 @@ mod set_principal;
 mod set_quota;
 mod set_tags;
 mod settle_chunks;
+mod spend_join_token;
 mod strike_locations;
 mod tick;
 mod trim_locations;
@@ -91,6 +97,8 @@ mod access_list_tests;
 mod access_tests;
 #[cfg(test)]
 mod allowance_tests;
+#[cfg(test)]
+mod enrollment_tests;
 #[cfg(test)]
 mod erasure_model;
 #[cfg(test)]
@@ -242,6 +250,12 @@ operations! {
     Unpublish => unpublish,
   }
   level 9 {
+    ApproveJoin => approve_join,
+    DropJoinToken => drop_join_token,
+    EnrollServer => enroll_server,
+    PutIssuer => put_issuer,
+    PutJoinToken => put_join_token,
+    SpendJoinToken => spend_join_token,
     AddStripes => add_stripes,
     BeginDeferred => begin_deferred,
     DropForms => drop_forms,

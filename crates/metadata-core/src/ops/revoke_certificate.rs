@@ -6,9 +6,12 @@ use dfs_types::limits::MAX_REVOKED_CERTIFICATES;
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
+use crate::rows::enrollment::EnrolledServers;
 use crate::rows::meta::Field;
 use crate::rows::revoked_certificates::RevokedCertificates;
+use crate::rules::enrollment::MAX_ENROLLED_SERVERS;
 use crate::rules::forms::{self, Check, invalid};
+use crate::{query, rows};
 
 /// A certificate makes room when it has expired for so long that no clock of a server can be so wrong.
 const EXPIRED_FOR_MS: u64 = 7 * 86_400_000;
@@ -21,7 +24,22 @@ pub(super) fn check(c: &v1::RevokeCertificate) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCertificate) -> OpResult {
     ctx.require(Operation::RevokeCertificate)?;
-    let certificate = c.certificate.clone().unwrap_or_default();
+    let mut certificate = c.certificate.clone().unwrap_or_default();
+    let issuer = query::issuer(ctx.kv())?.and_then(|row| row.current);
+    if issuer.is_some_and(|issuer| issuer.fingerprint == certificate.fingerprint) {
+        let message =
+            "the cluster signs with this issuing CA: replace it first, with `dfsctl pki rotate-issuer`";
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
+    // An enrolled key can renew after any expiry, so its revocation must never be evicted. If a row cannot be read, that is
+    // assumed too.
+    let enrolled = rows::scan_each::<EnrolledServers>(ctx.kv(), &(), None, MAX_ENROLLED_SERVERS)?;
+    if enrolled
+        .iter()
+        .any(|(_, row)| !row.as_ref().is_ok_and(|row| row.fingerprint != certificate.fingerprint))
+    {
+        certificate.expires_unix_ms = 0;
+    }
     let mut row = ctx.get::<RevokedCertificates>(&Field)?.unwrap_or_default();
     if row.certificates.iter().any(|old| names(old, &certificate.fingerprint)) {
         return Ok(v1::CommandResult::default());

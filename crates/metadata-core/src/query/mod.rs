@@ -13,6 +13,7 @@ mod chunks;
 mod cluster;
 mod conversions;
 mod copies;
+mod enrollment;
 mod files;
 mod inconsistencies;
 mod lifecycle;
@@ -70,6 +71,9 @@ pub use conversions::{
 };
 pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
+};
+pub use enrollment::{
+    enrolled_server, enrolled_servers, is_revoked, issuer, join_token, join_tokens, must_be_certifiable,
 };
 pub(crate) use files::file_view;
 pub use files::{FileFacts, FileView, history, version_id};

@@ -17,6 +17,7 @@ pub mod cors;
 pub mod credentials;
 pub mod deficits;
 pub mod dropping;
+pub mod enrollment;
 pub mod expiry;
 pub mod files;
 pub mod heads;
@@ -142,6 +143,9 @@ kinds! {
     PublicationByFile = 0xb3,
     PublicationByKey = 0xb4,
     ToPublish = 0xb5,
+    Issuer = 0xc0,
+    JoinToken = 0xc1,
+    EnrolledServer = 0xc2,
 }
 
 impl Kind {

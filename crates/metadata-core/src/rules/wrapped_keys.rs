@@ -12,6 +12,7 @@ use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::buckets::Buckets;
 use crate::rows::credentials::Credentials;
+use crate::rows::enrollment::Issuer;
 use crate::rows::master_key::MasterKeys;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::nodes::Nodes;
@@ -28,6 +29,7 @@ pub enum KeyOf {
     Node,
     Upload,
     Signing,
+    Issuer,
     S3Key,
 }
 
@@ -95,6 +97,7 @@ places! {
     5 Uploads under (), Upload |id, _| id.to_vec().into(), wrapped_realm_secret;
     6 SigningKeys under (), Signing |id, _| id.to_vec().into(), wrapped_secret;
     7 Credentials under (), S3Key |id, _| id.to_vec().into(), wrapped_secret;
+    8 Issuer under (), Issuer |_, row| row.current.iter().flat_map(|ca| ca.fingerprint.clone()).take(16).collect(), wrapped_key;
 }
 
 /// The wrapped key that a command brings into the state.
@@ -105,6 +108,7 @@ fn given(kind: &Kind) -> Option<&Bytes> {
         Kind::BeginUpload(c) => Some(&c.wrapped_realm_secret),
         Kind::BeginDeferred(c) => c.begin.as_ref().map(|begin| &begin.wrapped_realm_secret),
         Kind::RegisterNode(c) => Some(&c.wrapped_secret),
+        Kind::PutIssuer(c) => Some(&c.wrapped_key),
         Kind::PutSigningKey(c) => Some(&c.wrapped_secret),
         Kind::PutS3Key(c) => Some(&c.wrapped_secret),
         _ => None,

@@ -3,4 +3,5 @@
 mod bench;
 mod handshake;
 mod http1;
+mod issuing;
 mod serving;

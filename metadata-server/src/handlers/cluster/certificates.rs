@@ -11,6 +11,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::query;
 use transport::{Certificate, Identity, PeerIdentity, Role};
 
+use crate::handlers::enrollment::issuer::list_enrolled;
 use crate::handlers::users::principals::name_of;
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
@@ -105,6 +106,7 @@ impl Session {
     ) -> Result<v1::ListCertificatesResponse, DfsError> {
         let view = self.view().await?;
         let mut certificates = self.certificates_in_use();
+        list_enrolled(&view, &mut certificates)?;
         for revoked in query::revoked_certificates(&view)?.certificates {
             let fingerprint = |certificate: &Option<v1::ServerCertificate>| {
                 certificate.as_ref().map(|certificate| certificate.fingerprint.clone())
@@ -150,6 +152,7 @@ impl Session {
                 ),
             ));
         }
+        self.must_not_be_needed_issuer(&self.view().await?, &certificate.fingerprint)?;
         let server = certificate.server.clone();
         let kind = Kind::RevokeCertificate(v1::RevokeCertificate { certificate: Some(certificate) });
         let result = self.propose(&request.mutation, kind).await?;

@@ -27,7 +27,7 @@ pub struct TestServer {
     pub(super) clock: Arc<dyn Clock>,
     /// The server's own certificate and key.
     pub own_tls: Tls,
-    pub(super) authority: Arc<Authority>,
+    pub authority: Arc<Authority>,
     running: JoinHandle<Result<(), DfsError>>,
     pub(super) beating: Vec<JoinHandle<()>>,
     /// Asks for the end. It is dropped before the folder, which waits for that.

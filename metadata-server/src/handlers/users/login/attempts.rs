@@ -46,6 +46,11 @@ impl Subject {
         ]
     }
 
+    /// A machine at this address that shows a join token, or the key of a server.
+    pub fn enrollment(address: IpAddr) -> [Self; 1] {
+        [Self::new(FREE_FOR_ADDRESS, &[b"enrollment", transport::network_of(address).to_string().as_bytes()])]
+    }
+
     /// A user who calls with another credential, and shows the password too. All credentials of the user count
     /// together, because one can make others.
     pub fn known(user: PrincipalId) -> [Self; 1] {

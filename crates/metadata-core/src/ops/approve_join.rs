@@ -1,0 +1,45 @@
+//! ApproveJoin: enrolls the servers of a join that waits. The leader has checked that the operator has the master key.
+
+use dfs_proto::v1;
+use dfs_types::ErrorCode;
+
+use super::ctx::{Ctx, OpResult, refuse};
+use crate::query;
+use crate::rights::Operation;
+use crate::rows::enrollment::JoinTokens;
+use crate::rules::enrollment::{self, token_id};
+use crate::rules::forms::{Check, invalid};
+
+pub(super) fn check(c: &v1::ApproveJoin) -> Check {
+    token_id(&c.token_id)?;
+    enrollment::check_claim(c.claim.as_ref())?;
+    if !c.certificates.is_empty() && c.claim.iter().any(|claim| claim.servers.len() != c.certificates.len()) {
+        return Err(invalid("an approval has a certificate for each server, or none"));
+    }
+    c.certificates.iter().try_for_each(|pem| enrollment::check_pem(pem))
+}
+
+pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ApproveJoin) -> OpResult {
+    ctx.require(Operation::ApproveJoin)?;
+    let id = token_id(&c.token_id)?;
+    let Some(mut token) = ctx.get::<JoinTokens>(&id)?.filter(|token| token.claim == c.claim) else {
+        return refuse(ErrorCode::NotFound, "no join with this fingerprint waits");
+    };
+    // The new member would get a file that is about to be replaced.
+    if query::master_key(ctx.kv())?.is_some_and(|rotation| rotation.done_position == 0) {
+        let message = "the master key is being rotated: approve the join when `dfsctl key status` says that this is done";
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
+    if token.admitted {
+        return Ok(v1::CommandResult::default());
+    }
+    if c.certificates.is_empty() && query::issuer(ctx.kv())?.is_none() {
+        let message =
+            "the cluster has no issuing CA: answer the join with `dfsctl pki sign`, where the root's key is";
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
+    token.certificates.clone_from(&c.certificates);
+    enrollment::admit(ctx, &mut token)?;
+    ctx.put::<JoinTokens>(&id, &token);
+    Ok(v1::CommandResult { count: 1, ..Default::default() })
+}

@@ -1,0 +1,68 @@
+//! The servers that are set up on this machine, by joining or by hand: one for each settings file that a unit reads.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::SETTINGS_DIR;
+use crate::{CliError, text_file};
+
+pub(super) const METADATA_UNIT: &str = "dfs-metadata-server.service";
+
+/// What the commands of this machine need of a settings file.
+#[derive(Deserialize, Clone)]
+pub(crate) struct InstalledServer {
+    #[serde(skip)]
+    pub file: PathBuf,
+    #[serde(skip)]
+    pub unit: String,
+    pub ca: PathBuf,
+    pub cert: PathBuf,
+    pub key: PathBuf,
+    pub data_dir: Option<PathBuf>,
+    pub master_key_file: Option<PathBuf>,
+    pub listen: Option<String>,
+    pub advertise: Option<String>,
+    pub s3_listen: Option<String>,
+    pub web_listen: Option<String>,
+    #[serde(default)]
+    pub metadata: Vec<String>,
+}
+
+impl InstalledServer {
+    pub fn read(file: &Path) -> Result<Self, CliError> {
+        let read: Self = toml::from_str(&text_file::read(file)?)
+            .map_err(|error| CliError::failed(format!("{}: {}", file.display(), error.message())))?;
+        Ok(Self { file: file.to_owned(), unit: unit_of(file).unwrap_or_default(), ..read })
+    }
+
+    /// The last one answers probes.
+    pub fn ports(&self) -> Vec<u16> {
+        let addresses = [&self.listen, &self.s3_listen, &self.web_listen].into_iter().flatten();
+        addresses.filter_map(|address| address.rsplit_once(':')?.1.parse().ok()).collect()
+    }
+}
+
+pub(crate) fn metadata_settings() -> PathBuf {
+    Path::new(SETTINGS_DIR).join("metadata-server.toml")
+}
+
+/// That of the metadata server first, because the others depend on it.
+pub(super) fn settings_files() -> Result<Vec<PathBuf>, CliError> {
+    let listed =
+        std::fs::read_dir(SETTINGS_DIR).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> =
+        listed.map_err(|error| CliError::io(format!("reading {SETTINGS_DIR}"), error))?;
+    files.retain(|file| unit_of(file).is_some());
+    files.sort_by_key(|file| (*file != metadata_settings(), file.clone()));
+    Ok(files)
+}
+
+pub(super) fn unit_of(settings: &Path) -> Option<String> {
+    match settings.file_name()?.to_str()?.strip_suffix(".toml")? {
+        program @ ("metadata-server" | "chunk-server" | "gateway" | "ipfs-bridge") => {
+            Some(format!("dfs-{program}.service"))
+        }
+        other => Some(format!("dfs-chunk-server@{}.service", other.strip_prefix("chunk-server-")?)),
+    }
+}

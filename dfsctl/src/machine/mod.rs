@@ -1,0 +1,29 @@
+//! Commands that root runs on a machine of a cluster: `cluster init`, `join` and `pki renew` (docs/operations/joining.md).
+//!
+//! ```text
+//! /etc/dfs/
+//!   metadata-server.toml  gateway.toml  chunk-server-NAME.toml     each written last, when its server is complete
+//!   NAME/          ca.pem cert.pem key.pem, and master.key         root's; the group dfs reads
+//!   setup/ID/      the keys of a set-up that is under way, so that the same command goes on after an interruption
+//!   admin/         dfsctl.toml ca.pem api.key s3.env               on the first machine
+//!   recovery-kit/  as `dfsctl pki init` makes it                   on the first machine, until the operator moves it
+//! ```
+
+pub(crate) mod init;
+pub(crate) mod installed;
+pub(crate) mod join;
+pub(crate) mod renew;
+
+mod admin;
+mod disks;
+mod enrollment;
+mod install;
+mod network;
+mod plan;
+mod staging;
+mod system;
+
+const SETTINGS_DIR: &str = "/etc/dfs";
+pub(crate) const RECOVERY_KIT: &str = "/etc/dfs/recovery-kit";
+/// The unit's `StateDirectory`.
+const METADATA_DIR: &str = "/var/lib/dfs/metadata-server";

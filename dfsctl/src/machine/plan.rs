@@ -1,0 +1,186 @@
+//! Which servers a set-up adds to this machine, with their keys, disks and ports. All that can be wrong with the machine is
+//! found here, before a token is spent or a cluster is made.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use dfs_client::v1::{self, ServerRole};
+use dfs_proto::join::MAX_DISKS;
+use dfs_types::ClusterId;
+use transport::{Certificate, ServerKey};
+
+use super::installed::{self, InstalledServer};
+use super::network::PortAllocator;
+use super::staging::StagedKeys;
+use super::system::ServiceUser;
+use super::{METADATA_DIR, disks};
+use crate::{CliError, Exit, text_file};
+
+#[derive(clap::Args, Debug)]
+pub(super) struct MachineArgs {
+    /// An empty directory for chunks, usually the mount point of a disk. Give it once for each disk
+    #[arg(long = "disk", value_name = "DIR")]
+    pub disks: Vec<PathBuf>,
+    /// The gateway's port for S3
+    #[arg(long, value_name = "PORT", default_value_t = 9000)]
+    s3_port: u16,
+    /// The gateway's port for browsers and share links
+    #[arg(long, value_name = "PORT", default_value_t = 9001)]
+    web_port: u16,
+}
+
+pub(super) struct PlannedServer {
+    pub role: ServerRole,
+    pub key: ServerKey,
+    pub data_dir: Option<PathBuf>,
+    /// Two for a gateway: S3 and web. The last one answers probes.
+    pub ports: Vec<u16>,
+    /// An earlier run of the same command has written its files.
+    pub is_installed: bool,
+}
+
+pub(super) struct MachinePlan {
+    pub user: ServiceUser,
+    pub listen_ip: IpAddr,
+    pub servers: Vec<PlannedServer>,
+}
+
+fn conflict(message: String, hint: &str) -> CliError {
+    CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(hint)
+}
+
+impl MachineArgs {
+    /// Role and data directory of each server, the metadata server first.
+    fn wanted(&self, roles: &[ServerRole]) -> Result<Vec<(ServerRole, Option<PathBuf>)>, CliError> {
+        if roles.contains(&ServerRole::Chunk) && self.disks.is_empty() {
+            let hint = "add --disk DIR for each disk, or leave the role out with --roles";
+            return Err(CliError::usage("a chunk server needs a disk").with_hint(hint));
+        }
+        if !roles.contains(&ServerRole::Chunk) && !self.disks.is_empty() {
+            return Err(CliError::usage(
+                "--disk needs the role chunk-server, which the token or --roles leaves out",
+            ));
+        }
+        if self.disks.len() > MAX_DISKS as usize {
+            return Err(CliError::usage(format!(
+                "one command takes at most {MAX_DISKS} disks: add the others with a second token"
+            )));
+        }
+        let mut wanted = vec![(ServerRole::Metadata, Some(METADATA_DIR.into())), (ServerRole::Gateway, None)];
+        wanted.retain(|(role, _)| roles.contains(role));
+        for disk in &self.disks {
+            wanted.push((ServerRole::Chunk, Some(disks::resolve(disk)?)));
+        }
+        Ok(wanted)
+    }
+
+    /// `cluster` is None if it does not exist yet.
+    pub async fn plan(
+        &self,
+        user: ServiceUser,
+        staged: &StagedKeys,
+        cluster: Option<ClusterId>,
+        offer: &v1::JoinOffer,
+        roles: &[ServerRole],
+    ) -> Result<MachinePlan, CliError> {
+        let present = servers_of(cluster)?;
+        let mut allocator =
+            PortAllocator::new(&offer.host, present.iter().flat_map(|(server, _)| server.ports()).collect())
+                .await?;
+        let mut dirs: Vec<PathBuf> =
+            present.iter().filter_map(|(server, _)| server.data_dir.clone()).collect();
+        let mut servers: Vec<PlannedServer> = Vec::new();
+        for (role, data_dir) in self.wanted(roles)? {
+            let number = servers.iter().filter(|server| server.role == role).count();
+            let key = staged.server_key(&format!("{}-{number}", role.word()))?;
+            let earlier =
+                present.iter().find(|(_, certificate)| certificate.fingerprint == key.public().fingerprint());
+            let ports = match earlier {
+                Some((server, _)) if server.data_dir == data_dir && !server.ports().is_empty() => {
+                    server.ports()
+                }
+                Some((server, _)) => {
+                    let message =
+                        format!("an earlier run has written {} for another disk", server.file.display());
+                    return Err(conflict(message, "name the same disks in the same order"));
+                }
+                None => {
+                    must_be_first(role)?;
+                    if let Some(dir) = &data_dir {
+                        disks::must_be_vacant(dir, &dirs)?;
+                        if role == ServerRole::Chunk {
+                            disks::must_be_reachable(dir, user)?;
+                        }
+                        dirs.push(dir.clone());
+                    }
+                    self.ports(role, offer, &mut allocator)?
+                }
+            };
+            servers.push(PlannedServer { role, key, data_dir, ports, is_installed: earlier.is_some() });
+        }
+        if let Some(port) =
+            servers.iter().filter(|server| !server.is_installed).find_map(|server| server.ports.first())
+        {
+            allocator.must_be_reached_at(&offer.host, *port).await?;
+        }
+        Ok(MachinePlan { user, listen_ip: allocator.listen_ip, servers })
+    }
+
+    fn ports(
+        &self,
+        role: ServerRole,
+        offer: &v1::JoinOffer,
+        allocator: &mut PortAllocator,
+    ) -> Result<Vec<u16>, CliError> {
+        Ok(match role {
+            // The cluster refuses this join, and records that.
+            ServerRole::Metadata if offer.metadata_port == 0 => Vec::new(),
+            ServerRole::Metadata => vec![
+                allocator.take(offer.metadata_port as u16, "where the machine is named: NAME=HOST:PORT")?,
+            ],
+            ServerRole::Gateway => vec![
+                allocator.take(self.s3_port, "with --s3-port")?,
+                allocator.take(self.web_port, "with --web-port")?,
+            ],
+            ServerRole::Chunk | ServerRole::Unspecified => vec![allocator.take_for_chunk_server()?],
+        })
+    }
+}
+
+/// The servers that this machine has. All must be of this cluster.
+fn servers_of(cluster: Option<ClusterId>) -> Result<Vec<(InstalledServer, Certificate)>, CliError> {
+    let mut all = Vec::new();
+    for file in installed::settings_files()? {
+        let leftover =
+            |error: CliError| error.with_hint(format!("if {} is left over, remove it", file.display()));
+        let server = InstalledServer::read(&file).map_err(leftover)?;
+        let (identity, certificate) =
+            Certificate::read(text_file::read(&server.cert).map_err(leftover)?.as_bytes())?;
+        if Some(identity.cluster) != cluster {
+            let message = format!(
+                "this machine belongs to cluster {} already: it has {}",
+                identity.cluster,
+                file.display()
+            );
+            return Err(conflict(
+                message,
+                "`dfsctl cluster token create` adds machines or disks to that cluster",
+            ));
+        }
+        all.push((server, certificate));
+    }
+    Ok(all)
+}
+
+/// A machine has one unit for a metadata server, and one for a gateway.
+fn must_be_first(role: ServerRole) -> Result<(), CliError> {
+    let file = Path::new(super::SETTINGS_DIR).join(format!("{}.toml", role.word()));
+    if role != ServerRole::Chunk && file.exists() {
+        let message = format!("this machine has a {} already: {}", role.word(), file.display());
+        return Err(conflict(
+            message,
+            "`dfsctl cluster status` shows whether it has joined; --roles leaves a role out",
+        ));
+    }
+    Ok(())
+}

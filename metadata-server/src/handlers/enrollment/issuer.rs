@@ -1,0 +1,125 @@
+//! The cluster's issuing CA: installing one, signing with it, and when a former one may be revoked.
+
+use std::collections::BTreeSet;
+
+use chunk_format::join::issuer_key_id;
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId};
+use metadata_core::kv::KvRead;
+use metadata_core::query;
+use transport::{ChainSummary, Identity, IssuingCa, PublicKey, Role, ServerKey, Tls};
+
+use crate::keyring::Keyring;
+use crate::pipeline::Operations;
+use crate::pipeline::session::{Session, cluster_row};
+
+/// The next certificate of an enrolled server, as a PEM chain.
+pub(crate) fn certify(
+    kv: &dyn KvRead,
+    keyring: &Keyring,
+    server: &v1::EnrolledServer,
+    now_ms: u64,
+) -> Result<String, DfsError> {
+    query::must_be_certifiable(kv, &query::revoked_certificates(kv)?, server)?;
+    let row = query::issuer(kv)?.ok_or_else(|| {
+        DfsError::new(
+            ErrorCode::FailedPrecondition,
+            "the cluster has no issuing CA: use `dfsctl pki issue --renew`",
+        )
+    })?;
+    let key =
+        keyring.issuer_key(&issuer_key_id(&row.current.unwrap_or_default().fingerprint), &row.wrapped_key)?;
+    let cluster = ClusterId::from_slice(&cluster_row(kv)?.cluster_id)?;
+    let identity = Identity::new(cluster, server.role().word().parse()?, NodeId::new(server.name.as_str())?);
+    let public = PublicKey::from_slice(&server.public_key)?;
+    Ok(IssuingCa::load(&row.certificate_pem, &key)?.sign(&identity, &server.hosts, &public, now_ms)?)
+}
+
+/// Adds the issuing CAs and the enrolled keys that no server has shown to this leader, so that each can be revoked.
+pub(crate) fn list_enrolled(kv: &dyn KvRead, listed: &mut Vec<v1::CertificateInfo>) -> Result<(), DfsError> {
+    let shown: BTreeSet<_> =
+        listed.iter().flat_map(|info| &info.certificate).map(|one| one.fingerprint.clone()).collect();
+    let servers = query::enrolled_servers(kv)?.into_iter().map(|server| v1::ServerCertificate {
+        server: format!("{}/{}", server.role().word(), server.name),
+        expires_unix_ms: server.report.map_or(0, |report| report.expires_unix_ms),
+        fingerprint: server.fingerprint,
+    });
+    let issuer = query::issuer(kv)?.unwrap_or_default();
+    let former = issuer
+        .former
+        .into_iter()
+        .map(|one| v1::ServerCertificate { server: "former issuing CA".to_owned(), ..one });
+    let others = servers.chain(issuer.current).chain(former).filter(|one| !shown.contains(&one.fingerprint));
+    listed.extend(others.map(|one| v1::CertificateInfo { certificate: Some(one), ..Default::default() }));
+    Ok(())
+}
+
+impl Operations {
+    pub(super) fn tls(&self) -> &Tls {
+        self.parts.pipeline.members.dialer().tls()
+    }
+}
+
+impl Session {
+    pub(crate) async fn set_issuer(
+        &self,
+        request: v1::SetIssuerRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        let v1::SetIssuerRequest { mutation, certificate_pem, wrapped_key, root_pem } = request;
+        let (summary, keyring) = (ChainSummary::read(&certificate_pem)?, &self.parts().keyring);
+        let fingerprint = summary.key.fingerprint();
+        let id = issuer_key_id(&fingerprint.0);
+        let key = keyring.issuer_key(&id, &wrapped_key).map_err(|_| {
+            DfsError::new(
+                ErrorCode::PermissionDenied,
+                "the issuing key is not wrapped by this cluster's master key",
+            )
+        })?;
+        self.try_issuer(&IssuingCa::load(&certificate_pem, &key)?, &root_pem)?;
+        let issuer = Some(v1::ServerCertificate {
+            fingerprint: fingerprint.to_vec().into(),
+            server: "issuing CA".to_owned(),
+            expires_unix_ms: summary.expires_unix_ms,
+        });
+        let wrapped_key = keyring.wrap_issuer_key(&id, &key).into();
+        let kind = Kind::PutIssuer(v1::PutIssuer { issuer, certificate_pem, wrapped_key, root_pem });
+        Ok(v1::CommitPosition { position: self.propose(&mutation, kind).await?.position })
+    }
+
+    /// Signs for a key that is thrown away. The result must be valid here, and under the root that joiners will get.
+    fn try_issuer(&self, issuer: &IssuingCa, root_pem: &str) -> Result<(), DfsError> {
+        let key = ServerKey::generate()?;
+        let identity = Identity::new(self.parts().cluster, Role::ChunkServer, NodeId::new("trial")?);
+        let chain = issuer.sign(&identity, &[], &key.public(), self.operations.unix_millis())?;
+        self.operations.tls().verify_chain(chain.as_bytes())?;
+        Tls::server(root_pem.as_bytes(), chain.as_bytes(), key.pem().as_bytes())?;
+        Ok(())
+    }
+
+    /// Refuses to revoke an issuing CA on which a member depends: without a quorum, that could not be taken back. Other servers
+    /// get over it with their next renewal.
+    pub(crate) fn must_not_be_needed_issuer(
+        &self,
+        kv: &dyn KvRead,
+        fingerprint: &[u8],
+    ) -> Result<(), DfsError> {
+        let issuer = query::issuer(kv)?.unwrap_or_default();
+        if !issuer.former.iter().any(|former| former.fingerprint == fingerprint) {
+            return Ok(());
+        }
+        let depends = |server: &v1::EnrolledServer| {
+            self.parts().consensus.has_member(&server.name)
+                && server.report.as_ref().is_none_or(|report| report.issuer == fingerprint)
+        };
+        let Some(v1::EnrolledServer { name, .. }) = query::enrolled_servers(kv)?.into_iter().find(depends)
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "metadata server {name} still has a certificate of this issuing CA: run `dfsctl pki renew` on its machine, or take it \
+             out with `dfsctl cluster members remove {name}`"
+        );
+        Err(DfsError::new(ErrorCode::FailedPrecondition, message))
+    }
+}
