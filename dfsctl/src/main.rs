@@ -20,6 +20,7 @@ mod file;
 mod format;
 mod import;
 mod ipfs;
+mod join_token;
 mod key;
 mod key_file;
 mod key_pair;
@@ -29,6 +30,7 @@ mod link;
 mod login;
 mod merge_join;
 mod mirror;
+mod machine;
 mod moment;
 mod node;
 mod output;
@@ -151,6 +153,7 @@ enum Command {
     Bucket(bucket::BucketArgs),
     Node(node::NodeArgs),
     Cluster(cluster::ClusterArgs),
+    Join(machine::join::JoinArgs),
     Chunk(chunk::ChunkArgs),
     User(user::UserArgs),
     Group(user::GroupArgs),
@@ -285,6 +288,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Bucket(args) => bucket::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
         Command::Cluster(args) => cluster::run(args, &context).await,
+        Command::Join(args) => machine::join::run(args, &context).await,
         Command::Chunk(args) => chunk::run(args, &context).await,
         Command::User(args) => user::run(args, &context).await,
         Command::Group(args) => user::run_group(args, &context).await,

@@ -20,6 +20,7 @@ pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
 mod import;
+pub mod join;
 pub mod members;
 #[cfg(feature = "grpc")]
 mod pieces;

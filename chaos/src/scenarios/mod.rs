@@ -41,6 +41,7 @@ mod ipfs_peers;
 mod ipfs_sizes;
 mod ipfs_strangers;
 mod ipfs_unpublished;
+mod join;
 mod key_rotation;
 mod kills;
 mod large_packets;
@@ -153,6 +154,7 @@ pub const SCENARIOS: &[Scenario] = &[
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,
     packages::PACKAGES,
+    join::JOIN,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,

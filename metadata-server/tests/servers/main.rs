@@ -11,6 +11,7 @@ mod copy_batch;
 mod deferred;
 mod describe;
 mod disks;
+mod enrollment;
 mod erasure;
 mod follower_reads;
 mod gateway;

@@ -18,6 +18,7 @@ pub mod cors;
 pub mod credentials;
 pub mod deficits;
 pub mod dropping;
+pub mod enrollment;
 pub mod expiry;
 pub mod files;
 pub mod heads;
@@ -144,6 +145,9 @@ kinds! {
     PublicationByKey = 0xb4,
     ToPublish = 0xb5,
     ImportedAccessKey = 0xc8,
+    Issuer = 0xc0,
+    JoinToken = 0xc1,
+    EnrolledServer = 0xc2,
 }
 
 impl Kind {
