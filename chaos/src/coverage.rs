@@ -166,8 +166,6 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage {
         paths: &["scripts/dist", "scripts/deb", "dfsctl/src/pki/", "docs/systemd"],
-        scenarios: &[&["packages"]],
-        paths: &["scripts/dist", "scripts/deb/", "dfsctl/src/pki/", "docs/systemd"],
         scenarios: &[&["packages", "join"]],
     },
     Coverage { paths: &["docs/operations/joining.md"], scenarios: &[&["join"]] },

@@ -143,8 +143,7 @@ const SHOWN: &[(&str, &str)] = &[
 
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
-/// one. `gateway-operation` runs `cluster check`, and `import-from-minio` the imports.
-/// one. `gateway-operation` runs `cluster check`, and `join` the commands that set machines up.
+/// one. `gateway-operation` runs `cluster check`, `import-from-minio` the imports, and `join` the commands that set machines up.
 const NOT_SHOWN: &[&str] = &[
     "bench s3",
     "bench cid",

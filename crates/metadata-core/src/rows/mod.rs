@@ -144,10 +144,10 @@ kinds! {
     PublicationByFile = 0xb3,
     PublicationByKey = 0xb4,
     ToPublish = 0xb5,
-    ImportedAccessKey = 0xc8,
     Issuer = 0xc0,
     JoinToken = 0xc1,
     EnrolledServer = 0xc2,
+    ImportedAccessKey = 0xc8,
 }
 
 impl Kind {
