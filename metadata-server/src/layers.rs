@@ -7,7 +7,7 @@ const ORDER: &[&[&str]] = &[
     &["telemetry", "keyring", "node_registry", "password_forms", "start_again", "workers"],
     &["audit"],
     &["pipeline", "handlers"],
-    &["gauges", "bootstrap"],
+    &["gauges", "bootstrap", "self_renewal"],
     &["leader", "rest"],
     &["config"],
     &["server"],

@@ -77,7 +77,7 @@ fn enroll(server: v1::EnrolledServer) -> Kind {
 }
 
 fn with_token(all_roles: bool) -> World {
-    let mut world = World::new();
+    let mut world = World::at_level(9);
     world.ok(world.admin, issuer(200));
     world.ok(world.admin, token(1, all_roles, HOUR_MS));
     world
@@ -161,7 +161,7 @@ fn no_join_is_approved_during_a_rotation_of_the_master_key() {
 
 #[test]
 fn without_an_issuing_ca_every_join_waits_for_the_root() {
-    let mut world = World::new();
+    let mut world = World::at_level(9);
     world.ok(world.admin, token(1, false, HOUR_MS));
     world.ok(CLUSTER, spend(1, 10, &[Chunk]));
     world.fails(world.admin, approve(&world, 1), FailedPrecondition);
