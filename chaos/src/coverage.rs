@@ -168,7 +168,7 @@ pub const COVERAGE: &[Coverage] = &[
         paths: &["scripts/dist", "scripts/deb", "dfsctl/src/pki/", "docs/systemd"],
         scenarios: &[&["packages", "join"]],
     },
-    Coverage { paths: &["docs/operations/joining.md"], scenarios: &[&["join"]] },
+    Coverage { paths: &["docs/operations/joining.md", "chaos/src/joining/"], scenarios: &[&["join"]] },
     // Scenarios run the commands that these documents print.
     Coverage { paths: &["README.md", "docs/reference/dfsctl.md", "scripts/run"], scenarios: &[COMMANDS] },
     Coverage {

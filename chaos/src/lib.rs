@@ -26,6 +26,7 @@ pub mod faults;
 mod greedy;
 pub mod history;
 mod intruders;
+mod joining;
 pub mod ledger;
 pub mod load;
 pub mod machines;

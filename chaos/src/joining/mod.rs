@@ -11,25 +11,17 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
 
-use super::{Context, Scenario};
 use crate::content;
 use crate::machines::{Machine, Site};
 use crate::shapes::Shapes;
 use crate::wait::{ended, until};
 
-pub const JOIN: Scenario = Scenario {
-    name: "join",
-    about: "Three machines reach their first S3 put with the six commands of the manual. Bad tokens are refused and audited. \
-            Certificates renew under a new CA and after 400 days without power. A cluster that was set up by hand opts in.",
-    run,
-};
-
-const MANUAL: &str = include_str!("../../../../docs/operations/joining.md");
+const MANUAL: &str = include_str!("../../../docs/operations/joining.md");
 const PATIENCE: Duration = Duration::from_secs(60);
 
-fn run(context: &Context) -> Result<()> {
+pub fn walk(seed: u64) -> Result<()> {
     let site = Site::build()?;
-    content::write_file(&site.folder().join("holiday.jpg"), context.seed, "holiday", 1_000_000)?;
+    content::write_file(&site.folder().join("holiday.jpg"), seed, "holiday", 1_000_000)?;
     let mut machines = [site.boot("a")?, site.boot("b")?, site.boot("c")?];
     six_commands(&machines)?;
     check_installation(&machines)?;
