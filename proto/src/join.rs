@@ -4,6 +4,7 @@ use crate::v1::{self, ServerRole};
 
 /// Chunk servers of one token. A request with as many keys is still within the size of a login.
 pub const MAX_DISKS: u32 = 48;
+pub const MAX_TOKEN_LIFETIME_MS: u64 = 7 * 24 * 3_600_000;
 
 /// Each part behind its length, so that no two lists give the same bytes.
 fn framed<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {

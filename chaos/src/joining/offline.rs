@@ -44,6 +44,8 @@ fn interrupted_init(site: &Site) -> Result<()> {
     let g = site.boot("g")?;
     let arguments = "g.example f.example --disk /mnt/disk1 --s3-port 9100";
     g.refuses("dfsctl cluster init g.example --disk /mnt/disk1 --s3-port 8080", "port 8080 is in use")?;
+    g.refuses(&format!("dfsctl cluster init {arguments} --expires 8d"), "at most 7 days")?;
+    g.run("test ! -e /etc/dfs/recovery-kit")?;
     // The cluster is founded, and then the gateway's unit fails.
     g.run("chmod 644 /usr/bin/gateway")?;
     g.refuses(&format!("dfsctl cluster init {arguments}"), "the same command again")?;

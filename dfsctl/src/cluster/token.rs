@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use chunk_format::keys::random_secret;
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
-use dfs_proto::join::MAX_DISKS;
+use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS};
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{NodeId, OsEntropy};
 use serde::Serialize;
@@ -60,8 +60,16 @@ pub(crate) struct OfferArgs {
     #[arg(long, value_name = "NAME")]
     zone: Option<String>,
     /// How long a token can be used, at most 7d
-    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms, default_value = "1h")]
+    #[arg(long, value_name = "TIME", value_parser = parse_lifetime, default_value = "1h")]
     pub expires: u64,
+}
+
+/// `cluster init` makes its tokens last, so the cluster's own refusal would come after the whole set-up.
+fn parse_lifetime(text: &str) -> Result<u64, String> {
+    match format::parse_duration_ms(text)? {
+        lifetime_ms @ 1..=MAX_TOKEN_LIFETIME_MS => Ok(lifetime_ms),
+        _ => Err("a join token lasts more than 0 seconds, and at most 7 days".to_owned()),
+    }
 }
 
 pub(crate) fn parse_role(text: &str) -> Result<ServerRole, String> {

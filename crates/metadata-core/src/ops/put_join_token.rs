@@ -1,6 +1,6 @@
 //! PutJoinToken: an administrator lets one machine join. The cluster learns only the hash of the secret.
 
-use dfs_proto::join::{MAX_DISKS, token_id};
+use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS, token_id};
 use dfs_proto::v1::{self, ServerRole};
 use dfs_types::ErrorCode;
 
@@ -8,15 +8,12 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows::enrollment::JoinTokens;
-use crate::rules::clocks::DAY_MS;
 use crate::rules::enrollment::{self, MAX_JOIN_TOKENS};
 use crate::rules::forms::{self, Check, invalid};
 
-const MAX_LIFETIME_MS: u64 = 7 * DAY_MS;
-
 pub(super) fn check(c: &v1::PutJoinToken) -> Check {
     forms::hash(&c.secret_hash, "hash of the secret")?;
-    if !(1..=MAX_LIFETIME_MS).contains(&c.lifetime_ms) {
+    if !(1..=MAX_TOKEN_LIFETIME_MS).contains(&c.lifetime_ms) {
         return Err(invalid("a join token lasts more than 0 seconds, and at most 7 days"));
     }
     let offer = c.offer.as_ref().ok_or_else(|| invalid("the token names no machine"))?;
