@@ -4,6 +4,8 @@
 set -euo pipefail
 folder=$1 name=$2
 mount -t tmpfs -o mode=755 run /run
+# libfaketime names its semaphores by process id, and all machines have the same ids.
+mount -t tmpfs -o mode=1777 shm /dev/shm
 mkdir -p /run/layers/{etc,usr,var}/{upper,work} "$folder/$name"/{state,mnt/disk1,"mnt/disk 2"}
 for dir in etc usr var; do
   lower=/$dir
