@@ -13,6 +13,7 @@ for server in m1:metadata-server n1:chunk-server g1:gateway; do
   name=${server%:*} program=${server#*:}
   install -D -o dfs -g dfs -m 600 -t /etc/dfs/$name secrets/$name/*
   sed 's/, "m2.*]/]/; s/[mn]1.example/e.example/' /usr/share/distribute/$program.toml >/etc/dfs/$program.toml
+  [ $program = gateway ] || install -d -o dfs -g dfs -m 700 /var/lib/dfs/$program
   runuser -u dfs -- $program --config /etc/dfs/$program.toml --check-config
   systemctl enable --now dfs-$program
 done
