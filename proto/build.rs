@@ -13,6 +13,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "access",
         "audit",
         "backup",
+        "changes",
         "link",
         "import",
         "published",

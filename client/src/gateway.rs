@@ -71,6 +71,9 @@ impl Client {
         let batcher = rpc.batcher.clone();
         let mut rpc = Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone());
         (rpc.plain_http, rpc.batcher) = (plain_http, batcher);
+        if rpc.is_of_gateway() {
+            rpc.hints = Arc::clone(&self.inner.rpc.hints);
+        }
         let inner = Inner {
             config: Arc::clone(config),
             rpc,

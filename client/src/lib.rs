@@ -56,6 +56,7 @@ mod rpc;
 mod servers;
 pub mod session;
 mod signed;
+mod watch;
 
 pub use allocator::keep_freed_memory;
 pub use calls::{NewLink, QuotaOf};
@@ -72,6 +73,7 @@ pub use options::{
 pub use progress::{Progress, ProgressSnapshot};
 pub use put::{Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};
 pub use session::Session;
+pub use watch::Watcher;
 
 /// The result of every method of the SDK.
 pub type Result<T> = std::result::Result<T, DfsError>;

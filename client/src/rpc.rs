@@ -26,6 +26,7 @@ use crate::read_batch::{ReadBatcher, Route};
 use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, is_answer, judge};
 use crate::servers::Servers;
 use crate::signed::Signed;
+use crate::watch::ChangeHints;
 
 /// What became of one try.
 struct Ended {
@@ -43,6 +44,8 @@ pub(crate) struct Rpc {
     pub plain_http: bool,
     /// Only of a gateway.
     pub batcher: Option<Arc<ReadBatcher>>,
+    /// All clients of a gateway share them.
+    pub hints: Arc<ChangeHints>,
     credential: Credential,
     longest: Longest,
     awake: Awake,
@@ -50,7 +53,11 @@ pub(crate) struct Rpc {
 
 impl Rpc {
     pub fn new(servers: Arc<Servers>, credential: Credential, longest: Longest, awake: Awake) -> Self {
-        Self { servers, plain_http: false, batcher: None, credential, longest, awake }
+        Self { servers, plain_http: false, batcher: None, hints: Arc::default(), credential, longest, awake }
+    }
+
+    pub fn is_of_gateway(&self) -> bool {
+        self.batcher.is_some()
     }
 
     /// What calls show now. A session is renewed if it must be.

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::access_level::{Share, actions_name};
 use crate::cors::{self, CorsArgs};
 use crate::file::lock;
+use crate::notifications::{self, NotifyArgs};
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
 use crate::{CliError, Context, bucket_conversion, format, quota, table};
@@ -95,6 +96,7 @@ enum BucketCommand {
     },
     Lifecycle(LifecycleArgs),
     Cors(CorsArgs),
+    Notify(NotifyArgs),
     /// Remove an empty bucket
     Rm {
         name: String,
@@ -264,6 +266,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         }
         BucketCommand::Lifecycle(args) => lifecycle::run(args, context).await,
         BucketCommand::Cors(args) => cors::run(args, context).await,
+        BucketCommand::Notify(args) => notifications::run(args, context).await,
         BucketCommand::Rm { name } => {
             let done = match client.delete_bucket(&name).await {
                 Err(error) if error.code == ErrorCode::BucketNotEmpty => {

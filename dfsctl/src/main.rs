@@ -33,6 +33,7 @@ mod merge_join;
 mod mirror;
 mod moment;
 mod node;
+mod notifications;
 mod output;
 mod password;
 mod pki;
@@ -64,7 +65,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 
 use context::Context;
 use error::{CliError, Exit};
-use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, sync, tag};
+use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, sync, tag, watch};
 use ipfs::{add, peers, pin, publications, publish, status};
 use output::{Colour, Format, Output};
 
@@ -129,6 +130,7 @@ enum Command {
     Cat(cat::CatArgs),
     Ls(ls::LsArgs),
     Du(du::DuArgs),
+    Watch(watch::WatchArgs),
     Stat(stat::StatArgs),
     Rm(rm::RmArgs),
     Restore(restore::RestoreArgs),
@@ -265,6 +267,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Cat(args) => cat::run(args, &context).await,
         Command::Ls(args) => ls::run(args, &context).await,
         Command::Du(args) => du::run(args, &context).await,
+        Command::Watch(args) => watch::run(args, &context).await,
         Command::Stat(args) => stat::run(args, &context).await,
         Command::Rm(args) => rm::run(args, &context).await,
         Command::Restore(args) => restore::run(args, &context).await,

@@ -5,7 +5,7 @@
 //! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
-//! - [`cors`]: which web pages may use a bucket in a browser.
+//! - [`cors`]: which web pages may use a bucket in a browser. [`watchers`]: callers who follow a change feed.
 //! - [`fault`]: why a request fails. [`etag`]: what both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
 //! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
@@ -23,6 +23,7 @@ pub mod settings;
 pub mod signed;
 pub mod telemetry;
 pub mod virtual_host;
+pub mod watchers;
 pub mod web;
 
 use dfs_types::percent;
@@ -46,6 +47,7 @@ pub struct Gateway {
     pub unproven: Arc<Semaphore>,
     pub behaviour: Arc<Behaviour>,
     pub cors: cors::Remembered,
+    pub watchers: Arc<watchers::Watchers>,
 }
 
 impl Gateway {

@@ -41,6 +41,7 @@ use crate::content::DOCUMENTS_BYTES;
 use crate::cors::Remembered;
 use crate::publishing::Publisher;
 use crate::s3::error::S3Error;
+use crate::watchers::Watchers;
 use crate::web::ipfs::{self, Ipfs};
 use crate::{Behaviour, Gateway, s3, telemetry, web};
 
@@ -137,6 +138,7 @@ impl Server {
             unproven: Arc::new(Semaphore::new(MAX_UNPROVEN_REQUESTS)),
             behaviour: Arc::new(setup.behaviour),
             cors: Remembered::default(),
+            watchers: Watchers::new(shutdown.clone()),
         };
 
         let strangers = web::strangers::SharedMemory::default();

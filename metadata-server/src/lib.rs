@@ -20,6 +20,7 @@ pub mod keyring;
 mod layers;
 pub mod leader;
 pub mod node_registry;
+mod http_client;
 mod password_forms;
 pub mod pipeline;
 pub mod program;

@@ -262,6 +262,12 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Security events that the webhook did not take, after several tries",
     ),
+    Metric::new(
+        "fs_notifications_total",
+        Counter,
+        &["target", "outcome"],
+        "Leader: requests with bucket notifications that were `delivered`, have `failed` and wait for a retry, or reported a `gap`",
+    ),
     Metric::new("fs_nodes", Gauge, &["state"], "Leader: chunk servers by state"),
 ];
 

@@ -27,6 +27,7 @@ pub(crate) fn error(error: DfsError, path: impl Into<String>) -> Error {
         ErrorCode::Unimplemented => Error::NotSupported { source },
         ErrorCode::InvalidArgument
         | ErrorCode::AccessListsOff
+        | ErrorCode::CursorExpired
         | ErrorCode::InvalidName
         | ErrorCode::LimitExceeded
         | ErrorCode::BucketNotEmpty

@@ -34,6 +34,7 @@ pub fn grpc_code(code: ErrorCode) -> Code {
         | E::RequestTooOld
         | E::NodeConflict
         | E::AccessListsOff
+        | E::CursorExpired
         | E::FailedPrecondition => Code::FailedPrecondition,
         E::NotEnoughNodes | E::Unavailable => Code::Unavailable,
         E::Integrity | E::Inconsistent => Code::DataLoss,

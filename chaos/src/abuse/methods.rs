@@ -60,6 +60,11 @@ async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
             // What else a restricted key may do depends on the message.
             all_but(may).filter(|(who, _)| *who != Who::Restricted || may == [Who::Admin]).collect()
         }
+        // Which feeds a caller hears of depends on the message.
+        "Watch" => {
+            done.push((Who::Reader, ask.clone(), ADMITTED));
+            all_but(&[Who::Eve, Who::Reader, Who::Restricted, Who::Ann, Who::Admin]).collect()
+        }
         "Recovery" => {
             done.push((Who::Admin, ask.clone(), ADMITTED));
             all_but(&[Who::Admin]).collect()

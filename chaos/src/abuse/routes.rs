@@ -51,6 +51,7 @@ const ROUTES: &[Route] = &[
         OWNERS,
     ),
     ("PUT /buckets/{name}/quota", "/buckets/photos/quota", r#"{"max_files":100000}"#, ADMIN),
+    ("GET /changes", "/changes?prefix=/photos/", "", READERS),
     ("GET /chunks/{id}/locations", "/chunks/<chunk>/locations?path=/photos/large", "", READERS),
     (
         "PUT /chunks/{id}/locations",

@@ -56,6 +56,7 @@ cases! {
     stat: StatRequest, Read, |t| { file: t.x() };
     open_read: OpenReadRequest, History, |t| { file: t.old() };
     list: ListRequest, List, |t| { bucket: t.bucket.clone() };
+    list_changes: ListChangesRequest, List, |t| { bucket: t.bucket.clone() };
     list_versions: ListVersionsRequest, History, |t| { file: t.x() };
     list_bucket_versions: ListBucketVersionsRequest, List, |t| { bucket: t.bucket.clone() };
     check_copies: CheckCopiesRequest, History, |t| { buckets: vec![t.bucket.clone()] };
@@ -83,6 +84,8 @@ cases! {
     set_bucket_tags: SetBucketTagsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     get_cors: GetCorsRequest, Manage, |t| { bucket: t.bucket.clone() };
     set_cors: SetCorsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
+    get_notifications: GetNotificationsRequest, Manage, |t| { bucket: t.bucket.clone() };
+    set_notifications: SetNotificationsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     report_replica: ReportReplicaRequest, Anything, |t| {
         realm_id: vec![1; 16].into(), chunk_id: vec![1; 32].into(), node_id: "n1".into(), problem: 1
     };

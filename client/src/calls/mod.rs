@@ -13,6 +13,7 @@ mod lifecycle;
 mod links;
 mod locks;
 mod login;
+mod notifications;
 mod parts;
 mod published;
 mod quotas;

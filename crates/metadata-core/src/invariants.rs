@@ -1,6 +1,7 @@
 //! What must hold after every entry. Tests check it after every step, and the chaos scenarios check the states
 //! of stopped servers. It reads the whole state, so a server at work must not call it.
 
+mod feed;
 mod published;
 mod stripes;
 
@@ -80,6 +81,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     same("inconsistent rows", count.rows, noted.map_err(|error| error.to_string())?.len())?;
     wrapped_keys(kv)?;
     changes(kv)?;
+    feed::feeds(kv)?;
     indices(kv, &counters)
 }
 

@@ -14,11 +14,14 @@ pub fn quoted(tag: &EntityTag) -> String {
 /// The ETag of a version. Files that did not come through a gateway have none of their own, and get one that follows from
 /// their id and version. It has the form of a multipart upload, so nobody takes it for an MD5 hash.
 pub fn of(info: &FileInfo) -> EntityTag {
-    info.etag.clone().unwrap_or_else(|| {
-        let mut digest = info.version.to_be_bytes().to_vec();
-        digest.extend(info.file_id.iter().rev().take(8));
-        EntityTag { digest: digest.into(), parts: 1 }
-    })
+    info.etag.clone().unwrap_or_else(|| derived(&info.file_id, info.version))
+}
+
+/// That of a version without one of its own.
+pub fn derived(file_id: &[u8], version: u64) -> EntityTag {
+    let mut digest = version.to_be_bytes().to_vec();
+    digest.extend(file_id.iter().rev().take(8));
+    EntityTag { digest: digest.into(), parts: 1 }
 }
 
 /// An ETag as a caller writes it, with or without quotes.

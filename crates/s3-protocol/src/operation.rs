@@ -113,6 +113,11 @@ operations! {
     GetBucketLifecycleConfiguration: GET Bucket ["lifecycle"], [] => LIST;
     PutBucketLifecycleConfiguration: PUT Bucket ["lifecycle"], [] => MANAGE, "lifecycle";
     DeleteBucketLifecycle: DELETE Bucket ["lifecycle"], [] => MANAGE, "lifecycle";
+    GetBucketNotificationConfiguration: GET Bucket ["notification"], [] => LIST;
+    // Notifications tell the names of objects, so their author must be able to list them.
+    PutBucketNotificationConfiguration: PUT Bucket ["notification"], [] => MANAGE | LIST, "notification";
+    // MinIO's extension. Without the history, each change of the bucket's policy would end it.
+    ListenBucketNotification: GET Bucket ["events"], ["prefix", "suffix", "ping"] => LIST | HISTORY;
 
     // Settings that are the same for all buckets. Many tools read them before they begin.
     GetBucketAccelerateConfiguration: GET Bucket ["accelerate"], [] => LIST;
@@ -120,7 +125,6 @@ operations! {
     PutBucketEncryption: PUT Bucket ["encryption"], [] => MANAGE, "encryption";
     DeleteBucketEncryption: DELETE Bucket ["encryption"], [] => MANAGE, "encryption";
     GetBucketLogging: GET Bucket ["logging"], [] => LIST;
-    GetBucketNotificationConfiguration: GET Bucket ["notification"], [] => LIST;
     GetBucketReplication: GET Bucket ["replication"], [] => LIST;
     DeleteBucketReplication: DELETE Bucket ["replication"], [] => MANAGE, "replication";
     GetBucketRequestPayment: GET Bucket ["requestPayment"], [] => LIST;

@@ -56,7 +56,7 @@ pub(crate) fn is_read(method: &str) -> bool {
 }
 
 fn is_not_implemented(target: Target, name: &str) -> bool {
-    // With this one MinIO's client listens for changes.
+    // With this one MinIO's client listens for changes, which works only for one bucket.
     (name == "events" && target != Target::Object) || NOT_IMPLEMENTED.contains(&name)
 }
 
@@ -64,7 +64,9 @@ fn is_not_implemented(target: Target, name: &str) -> bool {
 fn changes_read(target: Target, name: &str) -> bool {
     // A client that lists a bucket by its host name would take the list of buckets for an empty bucket.
     let lists_objects = target == Target::Service && (OF_LIST.contains(&name) || OF_LIST_V2.contains(&name));
-    lists_objects || is_not_implemented(target, name) || ROWS.iter().any(|row| row.selectors.contains(&name))
+    // No subresource of S3 has this name, so the URL of an object may have it for a purpose of its own.
+    let is_subresource = name != "events" && ROWS.iter().any(|row| row.selectors.contains(&name));
+    lists_objects || is_not_implemented(target, name) || is_subresource
 }
 
 /// Whether this name belongs to a presigned URL, or is a program's own. S3 ignores names that begin with `x-`.
@@ -173,7 +175,7 @@ mod tests {
             ("POST /photos/a?select&select-type=2", "NotImplemented"),
             ("GET /photos/a?torrent", "NotImplemented"),
             ("POST /photos", "RequestIsNotMultiPartContent"),
-            ("GET /photos?events=s3:ObjectCreated:*&ping=10", "NotImplemented"),
+            ("GET /?events=s3:ObjectCreated:*&ping=10", "NotImplemented"),
             ("GET /photos?inventory&id=1", "NotImplemented"),
             ("GET /photos?acl&policy", "InvalidArgument"),
             ("GET /?list-type=2", "InvalidArgument"),

@@ -9,6 +9,7 @@
 //! - [`tls`]: the loaded certificates of this process, replaceable while it runs. `public`: what a gateway's clients get instead.
 //! - [`listen`], [`serve`](mod@serve): accepting connections and serving REST and gRPC on them. `unread`: what becomes of a
 //!   body that no handler has read. `expectation`: the same for a client that waits for `100 Continue`.
+//!   `upgrade`: connections that go on as a WebSocket.
 //! - [`body_limits`]: what all request bodies together may take of memory, and each of time. `answers`: the same for answers
 //!   that nobody takes. [`body`]: a look at the frames of a body on its way.
 //! - [`buffers`]: a few large buffers for the connections that move much content.
@@ -62,6 +63,8 @@ pub mod stream;
 pub mod tls;
 #[cfg(feature = "server")]
 mod unread;
+#[cfg(feature = "server")]
+mod upgrade;
 mod verify;
 
 #[cfg(feature = "server")]
@@ -92,3 +95,5 @@ pub use silence::Silence;
 #[cfg(feature = "server")]
 pub use stream::{PeerInfo, PeerStream};
 pub use tls::Tls;
+#[cfg(feature = "server")]
+pub use upgrade::Upgrade;

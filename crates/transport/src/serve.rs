@@ -14,12 +14,13 @@ use axum::extract::ConnectInfo;
 use axum::response::Response;
 use dfs_types::limits;
 use futures::FutureExt;
-use http::header::{CONNECTION, HOST};
+use http::header::{CONNECTION, HOST, UPGRADE};
 use http::{HeaderValue, Request, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Bytes, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use hyper::server::conn::{http1, http2};
+use futures::future::Either;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -33,6 +34,7 @@ use crate::expectation::Expectation;
 use crate::listen::{OnRefusal, TlsListener};
 use crate::stream::PeerStream;
 use crate::unread::Shared;
+use crate::upgrade::UpgradeSlot;
 
 /// A connection that has shown no credential is closed after this time without a request.
 const STRANGER_IDLE_MS: u64 = 60_000;
@@ -103,10 +105,6 @@ async fn serve_until(
 ) {
     // Puts the layers around all handlers now. Otherwise axum does it again for each request.
     let router: axum::Router = router.with_state(());
-    // The handshake has decided which protocol it is. The first bytes are not used for that, because a stranger chooses
-    // them.
-    let http1 = Arc::new(tuned_builder(&options).http1_only());
-    let http2 = Arc::new(tuned_builder(&options).http2_only());
     let (stop, stopped) = watch::channel(false);
     let mut connections = JoinSet::new();
     loop {
@@ -114,11 +112,9 @@ async fn serve_until(
             () = &mut shutdown => break,
             accepted = listener.accept() => match accepted {
                 Some(stream) => {
-                    let builder = if stream.is_http2() { &http2 } else { &http1 };
                     connections.spawn(connection(
                         stream,
                         router.clone(),
-                        Arc::clone(builder),
                         stopped.clone(),
                         options.clone(),
                         listener.revoked.clone(),
@@ -140,15 +136,18 @@ async fn serve_until(
     }
 }
 
-fn tuned_builder(options: &ServeOptions) -> auto::Builder<TokioExecutor> {
-    let mut builder = auto::Builder::new(TokioExecutor::new());
+fn tuned_http1(options: &ServeOptions) -> http1::Builder {
+    let mut builder = http1::Builder::new();
     builder
-        .http1()
         .timer(TokioTimer::new())
         .header_read_timeout(Duration::from_millis(limits::HEADER_READ_DEADLINE_MS))
         .max_buf_size(options.http1_buffer);
     builder
-        .http2()
+}
+
+fn tuned_http2(options: &ServeOptions) -> http2::Builder<TokioExecutor> {
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
         .timer(TokioTimer::new())
         .initial_stream_window_size(limits::HTTP2_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits::HTTP2_CONNECTION_WINDOW_BYTES)
@@ -163,7 +162,6 @@ fn tuned_builder(options: &ServeOptions) -> auto::Builder<TokioExecutor> {
 async fn connection(
     mut stream: PeerStream,
     router: axum::Router,
-    builder: Arc<auto::Builder<TokioExecutor>>,
     mut stopped: watch::Receiver<bool>,
     options: ServeOptions,
     revoked: Revoked,
@@ -178,7 +176,9 @@ async fn connection(
     if let Some(most) = options.refused_body.filter(|_| !stream.is_http2()) {
         stream.listen_after_the_end(most);
     }
+    let upgrade = UpgradeSlot::default();
     let service = {
+        let upgrade = upgrade.clone();
         let (connection, on_refusal) = (Arc::clone(&connection), on_refusal.clone());
         service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(info.identity.clone());
@@ -187,6 +187,9 @@ async fn connection(
                 request.extensions_mut().insert(certificate);
             }
             request.extensions_mut().insert(Arc::clone(&connection));
+            if request.headers().contains_key(UPGRADE) {
+                request.extensions_mut().insert(upgrade.clone());
+            }
             let is_refused = !has_one_host(&request);
             if is_refused {
                 on_refusal.call(remote);
@@ -194,7 +197,12 @@ async fn connection(
             answer(router.clone(), request, connection.begin_request(), is_refused)
         })
     };
-    let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    // The handshake has decided which protocol it is. The first bytes are not used for that, because a stranger chooses
+    // them.
+    let mut serving = pin!(match stream.is_http2() {
+        false => Either::Left(tuned_http1(&options).serve_connection(TokioIo::new(stream), service).with_upgrades()),
+        true => Either::Right(tuned_http2(&options).serve_connection(TokioIo::new(stream), service)),
+    });
     let mut look = pin!(sleep(options.stranger_idle.min(options.client_idle)));
     let mut revoked = pin!(revoked.revokes(chain));
     let mut closing = false;
@@ -202,12 +210,13 @@ async fn connection(
         tokio::select! {
             ended = serving.as_mut() => {
                 if let Err(error) = ended {
-                    tracing::debug!(%remote, error, "connection ended with an error");
-                    if error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_parse) {
+                    tracing::debug!(%remote, %error, "connection ended with an error");
+                    if error.is_parse() {
                         on_refusal.call(remote);
                     }
+                    return;
                 }
-                return;
+                break;
             }
             () = connection.has_to_leave() => {
                 tracing::debug!(%remote, "closed: another connection needs the place, or an answer was not taken");
@@ -223,20 +232,28 @@ async fn connection(
                 let ends = connection.idle_since().map_or(now + most, |since| since + most);
                 if ends > now {
                     look.as_mut().reset(ends);
+                    continue;
                 } else if connection.is_stranger() {
                     tracing::debug!(%remote, "closed: it has shown no credential and sent no request");
                     return;
-                } else {
-                    // A request that is on its way is still answered.
-                    closing = true;
-                    serving.as_mut().graceful_shutdown();
                 }
             }
             // An error means that `serve` itself has ended. Then this stops as well.
-            _ = stopped.wait_for(|stop| *stop), if !closing => {
-                closing = true;
-                serving.as_mut().graceful_shutdown();
-            }
+            _ = stopped.wait_for(|stop| *stop), if !closing => {}
+        }
+        // A request that is on its way is still answered.
+        closing = true;
+        match serving.as_mut().as_pin_mut() {
+            Either::Left(http1) => http1.graceful_shutdown(),
+            Either::Right(http2) => http2.graceful_shutdown(),
+        }
+    }
+    if let Some(upgraded) = upgrade.take() {
+        let _open = connection.begin_request();
+        tokio::select! {
+            () = upgraded => {}
+            () = connection.has_to_leave() => {}
+            () = revoked => {}
         }
     }
 }

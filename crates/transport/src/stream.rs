@@ -55,6 +55,11 @@ impl PeerStream {
         Self { socket, info, http2, heads, spoiled: None, connection, farewell: Farewell::None }
     }
 
+    /// After an upgrade. What follows has no lines, and a bare LF is an ordinary byte.
+    pub(crate) fn leave_http1(&mut self) {
+        self.heads = Heads::new(true);
+    }
+
     pub fn identity(&self) -> Option<&Identity> {
         self.info.identity.0.as_ref()
     }

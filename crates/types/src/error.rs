@@ -115,6 +115,8 @@ codes! {
     QuotaExceeded = 40, "quota_exceeded", 403, 5;
     /// The owner of the bucket has switched access lists off.
     AccessListsOff = 180, "access_lists_off", 400, 2;
+    /// The change feed cannot go on from this cursor without a gap.
+    CursorExpired = 300, "cursor_expired", 410, 4;
 }
 
 impl ErrorCode {

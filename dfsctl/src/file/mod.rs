@@ -20,3 +20,4 @@ pub(crate) mod rm;
 pub(crate) mod stat;
 pub(crate) mod sync;
 pub(crate) mod tag;
+pub(crate) mod watch;

@@ -11,6 +11,7 @@
 //! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers that ask for such things.
 //! - [`versioning`]: whether a bucket keeps all versions. [`list_versions`]: lists them. [`versions`]: how they are named.
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
+//! - `notifications`: which changes go to webhooks. `listen`: MinIO's API for watching a bucket.
 //! - [`own_headers`]: what users say of their objects, in `encoded_words` if it is not ASCII.
 //! - [`attributes`]: what is known of an object. `health`: MinIO's health paths.
 //! - [`error`]: what goes wrong, in the words of S3. [`xml`]: its documents, in and out.
@@ -32,6 +33,8 @@ pub mod lifecycle;
 pub mod list;
 pub mod list_multiparts;
 pub mod list_versions;
+mod listen;
+mod notifications;
 pub mod locks;
 pub mod multipart;
 pub mod objects;
@@ -213,9 +216,9 @@ async fn run(operation: Operation, request: &Request, body: Body) -> Result<Resp
             absent::get(request, "AccelerateConfiguration", "").await
         }
         Operation::GetBucketLogging => absent::get(request, "BucketLoggingStatus", "").await,
-        Operation::GetBucketNotificationConfiguration => {
-            absent::get(request, "NotificationConfiguration", "").await
-        }
+        Operation::GetBucketNotificationConfiguration => notifications::get(request).await,
+        Operation::PutBucketNotificationConfiguration => notifications::put(request, body).await,
+        Operation::ListenBucketNotification => listen::listen(request).await,
         Operation::GetBucketRequestPayment => {
             absent::get(request, "RequestPaymentConfiguration", absent::PAYER).await
         }

@@ -37,6 +37,10 @@ use crate::telemetry::{self, Timer};
 /// How long a request waits for a place.
 pub const PATIENCE: Duration = Duration::from_millis(3 * RECALL_AFTER_MS);
 
+/// An extension of a response that lasts for hours. It has a slot of another kind, and gives back that of its request.
+#[derive(Clone, Copy)]
+pub struct OwnSlot;
+
 /// What the requests of one port need.
 #[derive(Clone)]
 pub struct Requests {
@@ -172,6 +176,7 @@ pub async fn middleware(State(requests): State<Requests>, mut request: Request, 
         }
     };
     let (response, place) = requests.run(user, work).await;
+    let place = place.filter(|_| response.extensions().get::<OwnSlot>().is_none());
     let timer = Timer::answered(begun, name, &response);
     let response = until_sent(response, place, timer);
     match entry {

@@ -14,7 +14,7 @@ use crate::{Gateway, percent};
 /// Middleware (`axum::middleware::from_fn_with_state`).
 pub async fn middleware(State(gateway): State<Gateway>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
-    let asked = Page::of(&head).zip(bucket(&head));
+    let asked = Page::of(&head).zip(bucket(&head).or_else(|| super::events::bucket(&head)));
     if let Some((page, bucket)) = &asked
         && page.asks
     {

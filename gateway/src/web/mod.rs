@@ -5,6 +5,7 @@
 //! - By name: `GET|HEAD|PUT|DELETE /b/BUCKET/KEY`, and `POST /files/upload` ([`posted`]).
 //! - An older version becomes the current one again: `POST /b/BUCKET/KEY?restore=VERSION`.
 //! - By id: `GET|HEAD /files/ID`, and `GET /files/metadata/ID`.
+//! - Changes as they happen: `GET /events/BUCKET` ([`events`], [`websocket`]).
 //! - With a share link, without a credential: `GET /s/SECRET` ([`links`]).
 //! - Published files, also without one: `GET /ipfs/CID` ([`ipfs`]).
 //! - Other peers of IPFS: `GET /ipfs-bridge/peers` and others ([`peers`]).
@@ -15,6 +16,8 @@
 
 mod caller;
 mod cors;
+mod events;
+mod websocket;
 mod foreign;
 mod html;
 pub mod ipfs;
@@ -65,6 +68,8 @@ pub fn router(gateway: Gateway, bridge: Option<Bridge>) -> Router {
         .route("/files/upload", post(upload_to))
         .route("/files/{id}", get(download_by_id))
         .route("/files/metadata/{id}", get(metadata_by_id))
+        .route("/events/{bucket}", get(events::follow))
+        .route("/events/{bucket}/", get(events::follow))
         .route("/metrics", get(metrics_for_callers))
         .route("/ipfs-bridge/peers", get(peers::list))
         .route("/ipfs-bridge/providers/{cid}", get(peers::providers))

@@ -98,6 +98,9 @@ pub struct Settings {
     /// refused_logins=30,mass_delete=1000,mass_overwrite=1000,unusual_reads=5000]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub alarms: Vec<String>,
+    /// TOML file with the webhooks to which buckets may send notifications; nobody else may read it
+    #[arg(long, value_name = "FILE")]
+    pub notification_targets_file: Option<PathBuf>,
     /// Send security events to this https:// address, as JSON. It must be on the public internet, or in the next list
     #[arg(long, value_name = "URL")]
     pub webhook: Option<String>,
@@ -208,6 +211,7 @@ impl Default for Settings {
             read_lease: Some(false),
             audit_bytes: None,
             alarms: Vec::new(),
+            notification_targets_file: None,
             webhook: None,
             webhook_internal_hosts: Vec::new(),
             webhook_ca: None,

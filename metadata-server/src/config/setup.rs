@@ -11,6 +11,7 @@ use server_kit::config::required;
 use super::Settings;
 use crate::audit::AuditSettings;
 use crate::audit::webhook::Webhook;
+use crate::handlers::changes::targets::NotificationTargets;
 use crate::kv::Compression;
 use crate::leader::{STATE_SCRUB_INTERVAL_MS, Timing};
 use crate::node_registry::heartbeats::LivenessTimes;
@@ -34,6 +35,7 @@ pub struct Setup {
     pub metrics_listen: Option<String>,
     pub strangers_per_address: usize,
     pub space: SpaceSettings,
+    pub notification_targets: NotificationTargets,
     pub audit: AuditSettings,
     pub compression: Compression,
     pub block_cache_bytes: usize,
@@ -191,6 +193,7 @@ impl Settings {
             rejoin: Vec::new(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
+            notification_targets: self.notification_targets_file.as_deref().map(NotificationTargets::load).transpose()?.unwrap_or_default(),
             audit: self.audit()?,
             space: SpaceSettings { reserve_bytes: self.reserve_bytes, ballast_bytes: self.ballast_bytes },
             compression: self.compression()?,

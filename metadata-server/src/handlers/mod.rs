@@ -2,6 +2,7 @@
 //! runs only for a caller that the pipeline has admitted. `pipeline/OVERVIEW.md` lists the files.
 
 pub mod buckets;
+pub mod changes;
 pub mod cluster;
 pub mod enrollment;
 pub mod files;

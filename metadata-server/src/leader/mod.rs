@@ -18,6 +18,8 @@ pub mod lifecycle;
 pub mod liveness;
 pub mod lost_chunks;
 mod moving;
+mod feed_retention;
+mod notifications;
 mod rebalance;
 mod rebuild;
 mod recheck;
@@ -235,6 +237,8 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     workers.start("trim", trim::Trim::new(operations.clone(), timing));
     workers.start("convert", convert::Convert::new(operations.clone(), timing));
     workers.start("lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
+    workers.start("feeds", feed_retention::FeedTrimmer::new(operations.clone(), timing));
+    workers.start("notifications", notifications::Notifier::new(operations.clone()));
     workers.start("tickets", tickets::Tickets::new(operations.clone(), timing, term));
     workers.start("inventory", inventory::Inventory::new(operations.clone(), timing));
     if timing.auto_drain_ms > 0 {

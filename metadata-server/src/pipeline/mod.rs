@@ -42,6 +42,7 @@ use tokio::sync::Semaphore;
 use transport::ChannelPool;
 
 use crate::audit::Audit;
+use crate::handlers::changes::ChangeParts;
 use crate::handlers::cluster::AdminParts;
 use crate::handlers::enrollment::Envelopes;
 use crate::handlers::nodes::NodeParts;
@@ -87,6 +88,7 @@ pub struct Parts {
     pub sharing: SharingParts,
     pub admin: AdminParts,
     pub envelopes: Envelopes,
+    pub changes: ChangeParts,
 }
 
 pub struct PipelineParts {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admission::{FairLimiter, Permit};
 use dfs_types::limits::{BYTES_PER_USER_REQUEST, MAX_USER_REQUESTS, MAX_USER_REQUESTS_PASSED_ON};
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::Instant;
 
 use super::Operations;
@@ -53,6 +53,11 @@ impl Operations {
         self.parts.pipeline.permits.requests.try_acquire(call.takes_places_of(), amount_of(bytes)).ok()
     }
 
+    /// A permit for a thread that reads many rows.
+    pub(crate) async fn place_to_scan(&self, user: PrincipalId, deadline: Instant) -> Result<Permit, DfsError> {
+        self.parts.pipeline.permits.scans.acquire(user, 1, soon(deadline)).await
+    }
+
     /// A place for a call that is passed on to the leader.
     pub(super) async fn place_to_pass_on(&self, call: &Call) -> Result<Option<Permit>, DfsError> {
         take(&self.parts.pipeline.permits.passed_on, call, 1).await
@@ -94,7 +99,7 @@ impl Session {
     async fn scan_any(&self, look: Box<dyn FnOnce(&Session) -> Found + Send>) -> Result<Found, DfsError> {
         let viewer = self.viewer()?;
         let user = if viewer.has_link() { LINK_USERS } else { viewer.id() };
-        let place = self.parts().pipeline.permits.scans.acquire(user, 1, soon(self.deadline)).await?;
+        let place = self.operations.place_to_scan(user, self.deadline).await?;
         let session = self.clone();
         let looking = tokio::task::spawn_blocking(move || {
             // The thread is busy until the end, also if the caller does not wait for it.

@@ -13,7 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
-use super::{Rest, buckets, cluster, docs, files, guard, links, login, quotas, uploads, users, workers};
+use super::{Rest, buckets, changes, cluster, docs, files, guard, links, login, quotas, uploads, users, workers};
 
 const INTRODUCTION: &str = "\
 Metadata of a Distribute cluster over REST: names, versions, uploads, nodes. Content goes between clients and chunk servers, \
@@ -73,6 +73,7 @@ pub(super) fn parts() -> Parts {
         .routes(routes!(files::list_versions))
         .routes(routes!(files::rename_file))
         .routes(routes!(files::stat))
+        .routes(routes!(changes::list_changes))
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))
         .routes(routes!(buckets::get_bucket, buckets::set_bucket, buckets::delete_bucket))
         .routes(routes!(uploads::init_upload))

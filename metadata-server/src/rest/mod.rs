@@ -11,6 +11,7 @@
 mod api;
 mod asked;
 mod buckets;
+mod changes;
 mod cluster;
 mod conditional;
 mod docs;

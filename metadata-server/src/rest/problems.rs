@@ -110,6 +110,7 @@ sets! {
     OfLook: false, &[], [];
     /// Looks at a bucket.
     OfBucketLook: false, &[], [InvalidName, BucketNotFound];
+    OfChanges: false, &[], [InvalidName, BucketNotFound, FailedPrecondition, CursorExpired];
     /// Looks at a file.
     OfFileLook: false, &[], [InvalidName, NotFound, BucketNotFound, VersionMismatch];
     OfNodeLook: false, &[], [NodeNotFound];

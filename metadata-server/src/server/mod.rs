@@ -33,6 +33,7 @@ use crate::audit::refusals::Refusal;
 use crate::audit::webhook::{self, Webhook};
 use crate::bootstrap;
 use crate::config::Setup;
+use crate::handlers::changes::{ChangeParts, waiting};
 use crate::handlers::cluster::audit::AuditSync;
 use crate::handlers::cluster::needed_keys;
 use crate::handlers::nodes::NodeParts;
@@ -151,6 +152,7 @@ impl Server {
             sharing: Default::default(),
             admin: Default::default(),
             envelopes: Default::default(),
+            changes: ChangeParts::new(setup.notification_targets.clone(), shutdown.clone()),
         });
         operations.follow_revoked_certificates();
         let health = Health::new(
@@ -179,6 +181,7 @@ impl Server {
         tasks.spawn(watch_readiness(operations.clone(), health.clone(), shutdown.clone()));
         tasks.spawn(needed_keys::record(operations.clone(), setup.data_dir, shutdown.clone()));
         tasks.spawn(rejoining);
+        tasks.spawn(waiting::wake_waiters(operations.clone()));
         tasks.spawn(space::watch(space, shutdown.clone()));
         let workers = operations.parts.workers.member.clone();
         workers.start("audit-sync", AuditSync(operations.clone()));

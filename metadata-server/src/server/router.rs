@@ -8,6 +8,7 @@ use dfs_proto::v1::cluster_server::ClusterServer;
 use dfs_proto::v1::enrollment_server::EnrollmentServer;
 use dfs_proto::v1::gateway_server::GatewayServer;
 use dfs_proto::v1::login_server::LoginServer;
+use dfs_proto::v1::watch_server::WatchServer;
 use dfs_types::DfsError;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, MAX_LOGIN_BYTES};
 use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown};
@@ -17,6 +18,7 @@ use transport::{BodyLimits, Role};
 
 use super::CLUSTER;
 use crate::audit::origin;
+use crate::handlers::changes::waiting::WatchService;
 use crate::handlers::cluster::recovery::RecoveryService;
 use crate::handlers::enrollment::service::EnrollmentService;
 use crate::handlers::gateway::GatewayService;
@@ -37,6 +39,7 @@ const SERVICES: &[ServiceHealth] = &[
     ServiceHealth { name: "dfs.v1.Gateway", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Raft", needs: &[] },
     ServiceHealth { name: "dfs.v1.Recovery", needs: &[] },
+    ServiceHealth { name: "dfs.v1.Watch", needs: &[CLUSTER] },
 ];
 /// Room that a call needs around it when it is passed on to the leader.
 const FORWARD_OVERHEAD_BYTES: usize = 16 * 1024;
@@ -62,7 +65,10 @@ pub(super) fn router(
     let grpc = || Routes::from(Router::new());
     // Callers who take no answers keep their part of this room, so no other calls depend on it.
     let reflection = bounded(reflection, &BodyLimits::for_streams(body_bytes), operations);
-    let for_clients = bounded_by_role(metadata, &memory, operations).merge(reflection);
+    // The same holds for calls that wait for changes.
+    let watch = WatchServer::new(WatchService(operations.clone())).max_decoding_message_size(most);
+    let watch = bounded(grpc().add_service(watch).into_axum_router(), &BodyLimits::with_room(body_bytes), operations);
+    let for_clients = bounded_by_role(metadata, &memory, operations).merge(reflection).merge(watch);
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();
     // Only administrators get into this room, so users cannot keep them from a recovery.

@@ -16,6 +16,7 @@
 //! name or id in a request into one.
 
 mod confinement;
+pub(crate) mod feed;
 pub(crate) mod given;
 pub(crate) mod lists;
 pub(crate) mod lookup;

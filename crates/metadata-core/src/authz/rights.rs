@@ -60,6 +60,7 @@ operations! {
     Stat: Read,
     OpenRead: Read,
     List: Read,
+    ListChanges: Read,
     ListVersions: Read,
     ListBucketVersions: Read,
     CheckCopies: Read,
@@ -76,6 +77,8 @@ operations! {
     SetBucketTags: Write,
     GetCors: Read,
     SetCors: Write,
+    GetNotifications: Read,
+    SetNotifications: Write,
     ReportReplica: Read,
     GetChunkLocations: Read,
     PutChunkLocation: Administer,
@@ -204,6 +207,9 @@ impl Operation {
                 | SetBucketTags
                 | GetCors
                 | SetCors
+                | ListChanges
+                | GetNotifications
+                | SetNotifications
                 | ReportReplica
                 | WhoAmI
                 | GetBucketAccess

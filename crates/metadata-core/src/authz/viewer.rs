@@ -89,6 +89,18 @@ impl Viewer {
         }
     }
 
+    /// The same caller and request in a newer state. Errors: as [`load`](Self::load).
+    pub fn reloaded(&self, kv: &dyn KvRead) -> Result<Self, DfsError> {
+        let Self { scope, facts, tags, .. } = self.clone();
+        Ok(Self { scope, facts, tags, ..Self::load(kv, self.id, self.credential)? })
+    }
+
+    /// A user for whom the cluster does something that was ordered earlier. None: the user is removed or disabled.
+    pub(super) fn without_credential(kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, DfsError> {
+        let principal = rows::get::<Principals>(kv, &id)?.filter(|row| !row.removed && !row.disabled);
+        Ok(principal.map(|principal| Self::new(principal, id, CredentialId::default())))
+    }
+
     /// A stranger who reads what was published, if the credential says so.
     fn with_publication(self, kv: &dyn KvRead, credential: CredentialId) -> Result<Self, DfsError> {
         if credential == self.credential {

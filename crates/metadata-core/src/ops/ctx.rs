@@ -189,6 +189,11 @@ impl<'a> Ctx<'a> {
         Ok(self.get::<ClusterMeta>(&Field)?.map_or(0, |row| row.feature_level))
     }
 
+    /// What the command has written so far.
+    pub fn writes(&self) -> &WriteSet {
+        self.tx.writes()
+    }
+
     pub fn kv(&self) -> &dyn KvRead {
         &self.tx
     }

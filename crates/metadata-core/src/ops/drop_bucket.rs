@@ -11,6 +11,7 @@ use crate::rows::bucket_tags::BucketTags;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rows::conversions::Conversions;
 use crate::rows::cors::Cors;
+use crate::rows::feed::Notifications;
 use crate::rows::heads::Heads;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rows::master_key::DeletedKeys;
@@ -51,6 +52,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     }
     if ctx.get::<Cors>(&id)?.is_some() {
         ctx.delete::<Cors>(&id);
+    }
+    if rows::exists::<Notifications>(ctx.kv(), &id)? {
+        ctx.delete::<Notifications>(&id);
     }
     let is_published = rows::first::<PublicationsByKey>(ctx.kv(), &id)?.is_some();
     if is_published || rows::first::<Multiparts>(ctx.kv(), &id)?.is_some() {

@@ -11,7 +11,7 @@ use crate::kv::{KvRead, Overlay, Space, WriteSet};
 use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
-use crate::rules::{features, housekeeping, inconsistencies, requests, usage, wrapped_keys};
+use crate::rules::{features, feed, housekeeping, inconsistencies, requests, usage, wrapped_keys};
 
 impl From<RowError> for ApplyError {
     fn from(error: RowError) -> Self {
@@ -181,6 +181,7 @@ fn attempt(
     wrapped_keys::permit(tx, kind)?;
     let applied = super::apply_kind(&mut ctx, kind).and_then(|result| {
         usage::settle(&mut ctx)?;
+        feed::record(&mut ctx, tx, kind, &result)?;
         Ok(result)
     });
     let (mut writes, mut result) = match applied {

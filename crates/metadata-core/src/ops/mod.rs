@@ -92,6 +92,9 @@ mod settle_chunks;
 mod spend_join_token;
 mod strike_locations;
 mod tick;
+mod trim_feed;
+mod set_notifications;
+mod advance_notifications;
 mod trim_locations;
 mod unpublish;
 mod use_link;
@@ -108,6 +111,8 @@ mod enrollment_tests;
 mod erasure_model;
 #[cfg(test)]
 mod erasure_tests;
+#[cfg(test)]
+mod feed_tests;
 #[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
@@ -265,6 +270,9 @@ operations! {
     BeginDeferred => begin_deferred,
     DropForms => drop_forms,
     HashRows => hash_rows,
+    TrimFeed => trim_feed,
+    SetNotifications => set_notifications,
+    AdvanceNotifications => advance_notifications,
     SetBackupLease => set_backup_lease,
     OpenImport => open_import,
     FinishImport => finish_import,

@@ -9,7 +9,7 @@ use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, features, locks, usage, versioning};
+use crate::rules::{feed, access_lists, features, locks, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -62,6 +62,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
     versioning::set(ctx, id, &mut row, c.versioning())?;
     locks::set_rule(ctx, &mut row, c.object_lock)?;
     ctx.put::<Buckets>(&id, &row);
+    feed::begin(ctx, id)?;
     ctx.put::<BucketsByName>(&name, &v1::IdRow { id: c.bucket_id.clone() });
     access_lists::for_new_bucket(ctx, id, &row)?;
     usage::count_bucket(ctx, id)?;

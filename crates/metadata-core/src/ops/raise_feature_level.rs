@@ -38,6 +38,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RaiseFeatureLevel) -> OpResult {
     }
     if c.level == features::RELEASE_0_9 {
         row.buckets_counted_to = usage::first_bucket_to_count().into();
+        row.feeds_since = ctx.position;
     }
     ctx.put::<ClusterMeta>(&Field, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })

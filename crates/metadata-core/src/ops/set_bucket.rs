@@ -15,7 +15,7 @@ use crate::rows::conversions::Conversions;
 use crate::rows::principals::Principals;
 use crate::rules::features::{self, RELEASE_0_2, RELEASE_0_3};
 use crate::rules::forms::{self, Check};
-use crate::rules::{access_lists, buckets, locks, publishing, usage, versioning};
+use crate::rules::{feed, access_lists, buckets, locks, publishing, usage, versioning};
 
 pub(super) fn check(c: &v1::SetBucket) -> Check {
     forms::bucket_name(&c.name)?;
@@ -55,6 +55,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucket) -> OpResult {
     }
     if !c.owner.is_empty() && ctx.feature_level()? >= RELEASE_0_3 {
         change_owner(ctx, id, &mut bucket, &c.owner)?;
+        feed::access_changed(ctx, id)?;
     }
     versioning::set(ctx, id, &mut bucket, c.versioning())?;
     locks::set_rule(ctx, &mut bucket, c.object_lock)?;

@@ -15,6 +15,8 @@ mod cluster;
 mod conversions;
 mod copies;
 mod enrollment;
+mod feed;
+mod feed_retention;
 mod files;
 mod inconsistencies;
 mod lifecycle;
@@ -34,6 +36,7 @@ mod uploads;
 mod usage;
 mod work;
 
+pub use crate::authz::feed::{ChangeFeed, change_feed, notified_feed};
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
     Listing, UploadView, as_manager, bucket_for, bucket_for_key, bucket_for_setting, bucket_seen,
@@ -78,6 +81,10 @@ pub use copies::{
 pub use enrollment::{
     enrolled_server, enrolled_servers, is_revoked, issuer, join_token, join_tokens, must_be_certifiable,
 };
+pub use feed::{FeedPage, notification_cursors, notifications, oldest_cursor};
+#[cfg(test)]
+pub(crate) use feed_retention::FEED_RETENTION_MS;
+pub use feed_retention::{FeedRetention, MAX_FEED_BYTES};
 pub(crate) use files::file_view;
 pub use files::{FileFacts, FileView, history, version_id};
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
@@ -124,6 +131,7 @@ pub use work::{
 pub mod system {
     pub use super::bucket_versions::bucket_versions;
     pub use super::buckets::{bucket_by_id, bucket_by_name};
+    pub use super::feed::{feed, notifications_row};
     pub use super::files::{head, version, versions_page};
     pub use super::list::list;
     pub use super::uploads::{multiparts_page, part, upload};

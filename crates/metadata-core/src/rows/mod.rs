@@ -20,6 +20,7 @@ pub mod deficits;
 pub mod dropping;
 pub mod enrollment;
 pub mod expiry;
+pub mod feed;
 pub mod files;
 pub mod heads;
 pub mod incarnations;
@@ -148,6 +149,9 @@ kinds! {
     JoinToken = 0xc1,
     EnrolledServer = 0xc2,
     ImportedAccessKey = 0xc8,
+    Feed = 0xd0,
+    FeedEntry = 0xd1,
+    Notifications = 0xd2,
 }
 
 impl Kind {

@@ -14,6 +14,7 @@ use super::features::{RELEASE_0_5, RELEASE_0_7};
 use crate::authz::lists::{self, ListTarget};
 use crate::authz::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
+use crate::rules::feed;
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::buckets::Buckets;
 use crate::rows::meta::{ClusterMeta, Field};
@@ -32,6 +33,7 @@ pub(crate) fn put(ctx: &mut Ctx<'_>, id: BucketId, rules: &v1::BucketAccessRow) 
         ctx.put::<Buckets>(&id, &bucket);
     }
     ctx.put::<BucketAccess>(&id, rules);
+    feed::access_changed(ctx, id)?;
     Ok(())
 }
 

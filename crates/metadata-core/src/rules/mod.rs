@@ -11,6 +11,7 @@ pub(crate) mod clocks;
 pub(crate) mod credentials;
 pub(crate) mod enrollment;
 pub(crate) mod features;
+pub(crate) mod feed;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
 pub(crate) mod imports;

@@ -78,6 +78,7 @@ pub fn grows(kind: &Kind) -> bool {
             | Kind::SetTags(_)
             | Kind::SetBucketTags(_)
             | Kind::SetCors(_)
+            | Kind::SetNotifications(_)
             | Kind::Publish(_)
             | Kind::AddPublished(_)
     )

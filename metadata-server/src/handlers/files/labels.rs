@@ -8,6 +8,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::checksum::Kind;
 use dfs_types::{DfsError, Entropy, ErrorCode};
 
+use crate::keyring::Keyring;
 use crate::pipeline::session::Session;
 
 fn invalid(message: impl Into<String>) -> DfsError {
@@ -35,22 +36,26 @@ pub(crate) fn seal_etag(
 }
 
 /// Opens the ETags of the versions in a bucket. The key of the bucket is unwrapped for the first one, and only once.
-pub(super) struct Etags<'a> {
-    session: &'a Session,
+pub(crate) struct Etags<'a> {
+    keyring: &'a Keyring,
     bucket: &'a v1::BucketRow,
     kek: Option<Kek>,
 }
 
 impl<'a> Etags<'a> {
     pub fn of(session: &'a Session, bucket: &'a v1::BucketRow) -> Self {
-        Self { session, bucket, kek: None }
+        Self::with(&session.parts().keyring, bucket)
+    }
+
+    pub fn with(keyring: &'a Keyring, bucket: &'a v1::BucketRow) -> Self {
+        Self { keyring, bucket, kek: None }
     }
 
     /// The key of the bucket.
     pub fn kek(&mut self) -> Result<&Kek, DfsError> {
         Ok(match &mut self.kek {
             Some(kek) => kek,
-            none => none.insert(self.session.kek(self.bucket)?),
+            none => none.insert(self.keyring.kek_of(self.bucket)?),
         })
     }
 

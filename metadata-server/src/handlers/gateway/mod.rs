@@ -72,6 +72,11 @@ impl Gateway for GatewayService {
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
+    async fn await_change(&self, request: Request<v1::AwaitChangeRequest>) -> Result<Response<v1::AwaitChangeResponse>, Status> {
+        let answer = self.0.await_change(None, request.into_inner()).await;
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
     async fn open_link(
         &self,
         request: Request<v1::OpenLinkRequest>,

@@ -3,6 +3,7 @@
 //! read the comments on these types and fields.
 
 mod buckets;
+mod changes;
 mod cluster;
 mod files;
 mod links;
@@ -13,6 +14,7 @@ mod users;
 mod workers;
 
 pub use buckets::*;
+pub use changes::*;
 pub use cluster::*;
 pub use files::*;
 pub use links::*;

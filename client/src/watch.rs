@@ -1,0 +1,76 @@
+//! Follows the change feed of a bucket.
+
+mod hints;
+
+use std::time::Duration;
+
+use dfs_proto::v1;
+use tokio::time::{Instant, timeout_at};
+
+pub(crate) use self::hints::ChangeHints;
+use self::hints::Subscription;
+use crate::{Client, Result};
+
+/// A watcher reads at least this often. So it outlasts a lost hint, and notices that its rights have ended.
+const POLL_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The changes below a prefix, in order, each once and without a gap. It has no buffer: a slow caller only falls behind.
+pub struct Watcher {
+    client: Client,
+    request: v1::ListChangesRequest,
+    subscription: Option<Subscription>,
+    /// None: the next read is due now.
+    idle_until: Option<Instant>,
+}
+
+impl Client {
+    /// Follows the changes of the keys that begin with `prefix`, behind the cursor `after`, or from the first call of
+    /// [`Watcher::next`] on. To keep a copy, make that call, then list the files, then apply the changes.
+    pub fn watch(&self, bucket: &str, prefix: &str, after: Option<u64>) -> Watcher {
+        let request = v1::ListChangesRequest { bucket: bucket.to_owned(), prefix: prefix.to_owned(), after, limit: 0 };
+        Watcher { client: self.clone(), request, subscription: None, idle_until: None }
+    }
+}
+
+impl Watcher {
+    /// About so many changes in a page, at most 1,000, which is the default.
+    #[must_use]
+    pub fn with_limit(mut self, limit: u32) -> Self {
+        self.request.limit = limit;
+        self
+    }
+
+    /// The next page, which may be empty. The first call does not wait; later ones wait up to 15 s for a change. Nothing is lost
+    /// if it is canceled or fails: the next call goes on from the same cursor.
+    ///
+    /// # Errors
+    /// `cursor_expired`: changes are missing, so watch from now on and list again. `bucket_not_found` or `permission_denied`:
+    /// the caller may not list the prefix any more.
+    pub async fn next(&mut self) -> Result<v1::ListChangesResponse> {
+        self.wait().await;
+        self.read().await
+    }
+
+    /// The first half of [`next`](Self::next): waits until a read is due.
+    pub async fn wait(&mut self) {
+        if let (Some(until), Some(cursor), Some(subscription)) = (self.idle_until, self.request.after, &mut self.subscription) {
+            // Either way it is time to read.
+            let _ = timeout_at(until, subscription.changed_after(cursor)).await;
+        }
+    }
+
+    /// The second half: reads a page without waiting.
+    ///
+    /// # Errors
+    /// As [`next`](Self::next).
+    pub async fn read(&mut self) -> Result<v1::ListChangesResponse> {
+        self.idle_until = None;
+        let page = self.client.ask(self.request.clone()).await?;
+        self.request.after = Some(page.cursor);
+        if !page.more {
+            self.idle_until = Some(Instant::now() + POLL_INTERVAL);
+            self.subscription.get_or_insert_with(|| Subscription::new(&self.client, &page.bucket_id, &self.request.prefix));
+        }
+        Ok(page)
+    }
+}

@@ -1,0 +1,59 @@
+//! Who may read the change feed of a bucket, and how far back.
+//!
+//! The feed needs the right to list. But its past has the names of deleted files, which need the right to see the history. A caller
+//! without that one reads only what has happened since the last change of anything that lets it in.
+
+use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
+
+use super::lookup::{Listing, listing};
+use super::policies::DELIMITER;
+use super::{AccessRequest, Authorized, S3Action, Target, Viewer, authorize, denied};
+use crate::kv::KvRead;
+use crate::query;
+use crate::rows;
+use crate::rows::permissions::Permissions;
+use crate::rules::features::{RELEASE_0_9, require_level};
+
+/// The changes below a prefix.
+#[derive(Clone, Debug)]
+pub struct ChangeFeed {
+    pub listing: Listing,
+    /// The oldest cursor that the caller's rights cover.
+    pub(crate) visible_after: u64,
+}
+
+/// Errors: `bucket_not_found`, `permission_denied`, and `failed_precondition` below feature level 9.
+pub fn change_feed(kv: &dyn KvRead, viewer: &Viewer, bucket: &str, prefix: &str) -> Result<Authorized<ChangeFeed>, DfsError> {
+    // A feed has keys of any depth, so a policy that demands a delimiter does not allow it, whatever the request says.
+    let mut facts = viewer.facts().clone();
+    facts.headers.retain(|header| header.name != DELIMITER);
+    let viewer = viewer.clone().with_facts(facts);
+    let listed = listing(kv, &viewer, bucket, prefix, S3Action::ListBucket)?;
+    require_level(kv, RELEASE_0_9)?;
+    let history = AccessRequest::Target(Target::file(&listed.bucket, prefix), S3Action::ListBucketVersions);
+    let visible_after = if authorize(kv, &viewer, history)?.is_allowed() { 0 } else { rights_since(kv, &viewer, listed.bucket_id)? };
+    Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after }))
+}
+
+fn rights_since(kv: &dyn KvRead, viewer: &Viewer, bucket: BucketId) -> Result<u64, DfsError> {
+    let mut since = viewer.row().position.max(query::system::feed(kv, bucket)?.access_changed);
+    if viewer.restriction.is_some() {
+        since = since.max(query::credential(kv, viewer.credential())?.map_or(0, |row| row.position));
+    }
+    for subject in viewer.subjects() {
+        since = since.max(rows::get::<Permissions>(kv, &(bucket, subject))?.map_or(0, |row| row.position));
+    }
+    Ok(since)
+}
+
+/// The feed from which notifications are sent, while their author may list the bucket. Also gives that user.
+pub fn notified_feed(kv: &dyn KvRead, bucket: BucketId, author: PrincipalId) -> Result<(Authorized<ChangeFeed>, Viewer), DfsError> {
+    let paused = || denied("the user who set the rules may not list the bucket any more: set them again as one who may");
+    let author = Viewer::without_credential(kv, author)?.ok_or_else(paused)?;
+    let name = query::system::bucket_by_id(kv, bucket)?.ok_or_else(paused)?.name;
+    match listing(kv, &author, &name, "", S3Action::ListBucket) {
+        Ok(listed) => Ok((listed.of(ChangeFeed { listing: (*listed).clone(), visible_after: 0 }), author)),
+        Err(error) if matches!(error.code, ErrorCode::BucketNotFound | ErrorCode::PermissionDenied) => Err(paused()),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,141 @@
+//! Derives the change feed from what a command has written, into the same batch. No operation emits a change itself, so none can
+//! forget to.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use dfs_proto::v1::command::Kind;
+use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
+use dfs_types::{BucketId, FileId, UploadId};
+use prost::Message as _;
+
+use super::features::{self, RELEASE_0_9};
+use super::versions::bucket_of;
+use crate::kv::{KvRead, WriteSet};
+use crate::ops::ctx::{Ctx, Fault};
+use crate::rows::feed::{FeedEntries, Feeds};
+use crate::rows::files::Files;
+use crate::rows::heads::Heads;
+use crate::rows::uploads::Uploads;
+use crate::rows::{self, Row, RowError, Tail};
+
+/// The key of an entry, and the format byte of its value.
+const ENTRY_OVERHEAD_BYTES: u64 = 26;
+
+type ChangesByBucket = BTreeMap<BucketId, Vec<v1::HeadChange>>;
+
+/// `before` is the state without the command.
+pub(crate) fn record(ctx: &mut Ctx<'_>, before: &dyn KvRead, kind: &Kind, result: &v1::CommandResult) -> Result<(), Fault> {
+    let sets_attributes = matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_));
+    if (!sets_attributes && written_heads(ctx.writes()).next().is_none()) || features::level(before)? < RELEASE_0_9 {
+        return Ok(());
+    }
+    let changed = if sets_attributes { changed_attributes(ctx, result)? } else { changed_heads(ctx, before)? };
+    for (bucket, mut changes) in changed {
+        // Whoever replays a rename of `a` to `a/b` on a file system needs the delete first.
+        changes.sort_by_key(|change| change.kind() != FileChangeKind::Delete);
+        let entry = v1::FeedEntryRow {
+            changes,
+            cause: cause(before, kind)?.into(),
+            writer: ctx.credential().map_or_else(Bytes::new, |_| ctx.caller.to_vec().into()),
+            unix_ms: ctx.unix_ms,
+            cluster_ms: ctx.clock.cluster_ms,
+        };
+        let mut feed = load(ctx, bucket)?;
+        feed.newest = ctx.position;
+        feed.bytes += entry_bytes(&entry);
+        ctx.put::<FeedEntries>(&(bucket, feed.newest), &entry);
+        ctx.put::<Feeds>(&bucket, &feed);
+    }
+    Ok(())
+}
+
+/// For a new bucket. Cursors of an earlier one with the same name are expired for it.
+pub(crate) fn begin(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {
+    update(ctx, bucket, |feed, position| feed.start = position)
+}
+
+/// The bucket has another owner, ACL or policy (`authz/feed.rs`).
+pub(crate) fn access_changed(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {
+    update(ctx, bucket, |feed, position| feed.access_changed = position)
+}
+
+fn update(ctx: &mut Ctx<'_>, bucket: BucketId, change: fn(&mut v1::FeedRow, u64)) -> Result<(), RowError> {
+    if ctx.feature_level()? >= RELEASE_0_9 {
+        let mut feed = load(ctx, bucket)?;
+        change(&mut feed, ctx.position);
+        ctx.put::<Feeds>(&bucket, &feed);
+    }
+    Ok(())
+}
+
+/// A row that cannot be read must not stop writes to the bucket. The feed then starts again, and all its cursors expire.
+pub(crate) fn load(ctx: &Ctx<'_>, bucket: BucketId) -> Result<v1::FeedRow, RowError> {
+    match ctx.get::<Feeds>(&bucket) {
+        Err(RowError::Inconsistent { .. }) => Ok(v1::FeedRow { start: ctx.position, ..Default::default() }),
+        found => Ok(found?.unwrap_or_default()),
+    }
+}
+
+pub(crate) fn entry_bytes(entry: &v1::FeedEntryRow) -> u64 {
+    ENTRY_OVERHEAD_BYTES + entry.encoded_len() as u64
+}
+
+fn written_heads(writes: &WriteSet) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
+    let (from, to) = rows::prefix_range::<Heads>(&());
+    writes.map.range((Heads::SPACE, from)..(Heads::SPACE, to)).map(|((_, key), value)| (&key[..], value.as_ref()))
+}
+
+fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, RowError> {
+    let mut changed = ChangesByBucket::new();
+    for (key, value) in written_heads(ctx.writes()) {
+        let (name, new) = match value {
+            Some(value) => rows::decode::<Heads>(key, value)?,
+            None => (rows::decode_key::<Heads>(key)?, v1::HeadRow { deleted: true, ..Default::default() }),
+        };
+        // A version that this command has made was not there before, which saves every put a look-up.
+        let is_fresh = !new.deleted && new.version == ctx.position;
+        let old = if is_fresh { None } else { rows::get::<Heads>(before, &name)?.filter(|old| !old.deleted) };
+        let (kind, head) = match (old, new.deleted) {
+            (None, true) => continue,
+            (Some(old), true) => (FileChangeKind::Delete, v1::HeadRow { file_id: old.file_id, size: 0, sealed_etag: Bytes::new(), ..new }),
+            (Some(old), false) if (&old.file_id, old.version) == (&new.file_id, new.version) => continue,
+            (_, false) => (FileChangeKind::Put, new),
+        };
+        changed.entry(name.0).or_default().push(head_change(name.1, kind, head));
+    }
+    Ok(changed)
+}
+
+/// Only those of a current version count.
+fn changed_attributes(ctx: &Ctx<'_>, result: &v1::CommandResult) -> Result<ChangesByBucket, Fault> {
+    let file = ctx.must_get::<Files>(&FileId::from_slice(&result.file_id)?)?;
+    let name = (bucket_of(&file)?, Tail(file.key));
+    let is_changed = |head: &v1::HeadRow| !head.deleted && head.file_id == result.file_id && head.version == result.version;
+    let head = ctx.get::<Heads>(&name)?.filter(is_changed);
+    Ok(head.map(|head| (name.0, vec![head_change(name.1, FileChangeKind::Attributes, head)])).into_iter().collect())
+}
+
+fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow) -> v1::HeadChange {
+    let v1::HeadRow { file_id, version, size, sealed_etag, marker, own_id, .. } = head;
+    v1::HeadChange { key, kind: kind.into(), file_id, version, size, sealed_etag, marker, own_id }
+}
+
+fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {
+    Ok(match kind {
+        Kind::CommitUpload(commit) => match rows::get::<Uploads>(before, &UploadId::from_slice(&commit.upload_id)?)? {
+            Some(upload) if upload.multipart => FileChangeCause::Multipart,
+            _ => FileChangeCause::Write,
+        },
+        Kind::PutInline(_) | Kind::BeginDeferred(_) => FileChangeCause::Write,
+        Kind::CopyFile(_) => FileChangeCause::Copy,
+        Kind::RenameFile(_) => FileChangeCause::Rename,
+        Kind::DeleteFile(_) => FileChangeCause::Delete,
+        Kind::ExpireObjects(_) => FileChangeCause::Lifecycle,
+        Kind::SetTags(tags) if tags.sealed_tags.is_empty() => FileChangeCause::Untag,
+        Kind::SetTags(_) => FileChangeCause::Tag,
+        Kind::SetFileAccess(_) => FileChangeCause::Acl,
+        Kind::SetLock(_) => FileChangeCause::Lock,
+        _ => FileChangeCause::Unspecified,
+    })
+}
