@@ -11,7 +11,10 @@ use std::path::Path;
 
 use dfs_types::ids::hex;
 use dfs_types::{Entropy, OsEntropy};
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, fsync, mkdirat, open, openat, renameat, statat, unlinkat};
+use rustix::fs::{
+    AtFlags, FileType, Mode, OFlags, RenameFlags, fsync, mkdirat, open, openat, renameat, renameat_with,
+    statat, unlinkat,
+};
 use rustix::io::Errno;
 
 /// An open directory below which files are written.
@@ -72,21 +75,25 @@ impl Root {
         }
     }
 
-    /// Gives the file at `parts` another name in its directory.
+    /// Gives the file at `parts` another name in its directory. The name must be free.
     pub fn rename(&self, parts: &[&str], new_name: &str) -> io::Result<()> {
         check_plain(new_name)?;
         let (dir, name) = self.parent(parts)?;
-        Ok(renameat(&dir, name, &dir, new_name)?)
+        rename_new(&dir, name, new_name)
+    }
+
+    /// Removes the directory at `parts`, which must be empty.
+    pub fn remove_directory(&self, parts: &[&str]) -> io::Result<()> {
+        let (dir, name) = self.parent(parts)?;
+        Ok(unlinkat(&dir, name, AtFlags::REMOVEDIR)?)
     }
 
     /// Removes the file at `parts`, and the directories above it that are then empty.
     pub fn remove(&self, parts: &[&str]) -> io::Result<()> {
-        let unlink = |parts: &[&str], flags| {
-            self.parent(parts).and_then(|(dir, name)| Ok(unlinkat(&dir, name, flags)?))
-        };
-        unlink(parts, AtFlags::empty())?;
+        let (dir, name) = self.parent(parts)?;
+        unlinkat(&dir, name, AtFlags::empty())?;
         // This ends at the first one that has other entries.
-        let _ = (1..parts.len()).rev().try_for_each(|depth| unlink(&parts[..depth], AtFlags::REMOVEDIR));
+        let _ = (1..parts.len()).rev().try_for_each(|depth| self.remove_directory(&parts[..depth]));
         Ok(())
     }
 
@@ -120,6 +127,18 @@ impl Root {
 /// Whether this path is that of a file which is being written, or which a crash has left.
 pub(crate) fn is_unfinished(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.starts_with(".dfs-") && name.ends_with(".part"))
+}
+
+/// A rename that replaces nothing.
+fn rename_new(dir: &OwnedFd, from: &str, to: &str) -> io::Result<()> {
+    Ok(match renameat_with(dir, from, dir, to, RenameFlags::NOREPLACE) {
+        // NFS and many FUSE file systems take no flags.
+        Err(Errno::INVAL | Errno::NOSYS) => match statat(dir, to, AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => renameat(dir, from, dir, to),
+            found => found.and(Err(Errno::EXIST)),
+        },
+        renamed => renamed,
+    }?)
 }
 
 fn split_name<'a, 'p>(parts: &'a [&'p str]) -> io::Result<(&'p str, &'a [&'p str])> {
@@ -160,6 +179,29 @@ impl NewFile {
     pub fn keep(mut self) -> io::Result<()> {
         fsync(&self.file)?;
         renameat(&self.dir, self.temporary.as_str(), &self.dir, self.name.as_str())?;
+        self.kept = true;
+        Ok(())
+    }
+
+    /// The same, but it fails if the name is taken.
+    pub fn keep_new(mut self) -> io::Result<()> {
+        fsync(&self.file)?;
+        rename_new(&self.dir, &self.temporary, &self.name)?;
+        self.kept = true;
+        Ok(())
+    }
+
+    /// The same, and the file that has the name gets the name `backup`. It never has a temporary name, so a crash cannot hide it.
+    pub fn keep_with_backup(mut self, backup: &str) -> io::Result<()> {
+        check_plain(backup)?;
+        fsync(&self.file)?;
+        rename_new(&self.dir, &self.temporary, backup)?;
+        if renameat_with(&self.dir, backup, &self.dir, self.name.as_str(), RenameFlags::EXCHANGE).is_err() {
+            // Without an atomic exchange the name is missing for a moment.
+            rename_new(&self.dir, backup, &self.temporary)?;
+            rename_new(&self.dir, &self.name, backup)?;
+            rename_new(&self.dir, &self.temporary, &self.name)?;
+        }
         self.kept = true;
         Ok(())
     }

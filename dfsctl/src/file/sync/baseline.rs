@@ -1,10 +1,11 @@
 //! What both sides were when they were last found equal. With it a sync needs only the two listings, and knows which side
-//! was edited. It is one file in dfsctl's state directory for each pair of directories, whatever the direction.
+//! was edited. It is one file in dfsctl's state directory for each pair of directories, whatever the direction, and
+//! another one for `--watch`. [`super::journal`] has its format.
 //!
 //! A baseline that is lost or stale costs comparisons and perhaps a needless conflict copy. Without one, the source wins.
 
-use std::collections::BTreeMap;
-use std::fs::Metadata;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use dfs_client::{Client, config};
 use serde::{Deserialize, Serialize};
 
+use super::journal::{Journal, Record};
 use crate::Output;
 use crate::file::address::Address;
 
@@ -35,12 +37,39 @@ impl FileStamp {
             mode: meta.mode() & 0o777,
         }
     }
+
+    /// Equals the stamp of no file, so the next sync compares the content.
+    pub fn unverified(self) -> Self {
+        Self { ctime_ns: 0, ..self }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct BaselineEntry {
     pub version: u64,
     pub local: FileStamp,
+    /// The [`short_hash`] of the content, if the cluster has told it.
+    pub hash: Option<u128>,
+}
+
+/// The first half of a BLAKE3 hash. None if it is empty.
+pub(super) fn short_hash(hash: &[u8]) -> Option<u128> {
+    hash.first_chunk().copied().map(u128::from_be_bytes)
+}
+
+/// Tells a directory from another one at the same path. Device numbers are left out, because they change at a reboot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct FolderId {
+    pub inode: u64,
+    pub created_ns: Option<u128>,
+}
+
+/// The two sides of which the entries of `--watch` speak. While the cursor is valid, the cluster has lost nothing since.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    pub folder: FolderId,
+    pub bucket_id: String,
+    pub cursor: u64,
 }
 
 /// By key.
@@ -48,81 +77,141 @@ pub(super) type Entries = BTreeMap<String, BaselineEntry>;
 
 /// Is saved when it is dropped, so also after Ctrl-C.
 pub(super) struct Baseline {
+    state: Mutex<BaselineState>,
     /// None: it is not saved.
-    file: Option<PathBuf>,
-    /// None: these directories were never synced.
-    loaded: Option<Entries>,
-    entries: Mutex<Entries>,
+    journal: Option<Mutex<Journal>>,
+    local: PathBuf,
+    /// These directories were synced before.
+    pub was_stored: bool,
     output: Output,
 }
 
+#[derive(Default)]
+struct BaselineState {
+    entries: Entries,
+    checkpoint: Option<Checkpoint>,
+    unsaved: Vec<Record>,
+}
+
+impl BaselineState {
+    fn apply(&mut self, record: Record) {
+        match record {
+            Record::File(key, Some(entry)) => _ = self.entries.insert(key, entry),
+            Record::File(key, None) => _ = self.entries.remove(&key),
+            Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
+        }
+    }
+
+    fn record(&mut self, record: Record) {
+        self.unsaved.push(record.clone());
+        self.apply(record);
+    }
+
+    fn snapshot(&self) -> Vec<Record> {
+        let files = self.entries.iter().map(|(key, entry)| Record::File(key.clone(), Some(*entry)));
+        files.chain(self.checkpoint.clone().map(Record::Checkpoint)).collect()
+    }
+}
+
 impl Baseline {
-    /// `is_valid`: the local directory is the one of which a stored baseline is.
+    /// Blocks. `is_valid`: the local directory is the one of which a stored baseline is.
     pub fn load(
-        client: &Client,
+        file: Option<PathBuf>,
         local: &Path,
-        remote: &Address,
         output: Output,
         is_valid: bool,
         read_only: bool,
     ) -> Self {
-        let file = file_for(client, local, remote);
-        let stored = file.as_ref().filter(|_| is_valid).and_then(|file| std::fs::read(file).ok());
-        let loaded: Option<Entries> = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let entries = Mutex::new(loaded.clone().unwrap_or_default());
-        Self { file: file.filter(|_| !read_only), loaded, entries, output }
+        let stored = file.as_deref().filter(|_| is_valid).and_then(|file| {
+            Journal::read(file).unwrap_or_else(|error| {
+                output.warning(format!("syncing as for the first time: {}: {error}", file.display()));
+                None
+            })
+        });
+        let (mut state, was_stored) = (BaselineState::default(), stored.is_some());
+        stored.into_iter().flatten().for_each(|record| state.apply(record));
+        let journal = file.filter(|_| !read_only).map(|file| Mutex::new(Journal::new(file)));
+        Self { state: Mutex::new(state), journal, local: local.to_owned(), was_stored, output }
     }
 
-    /// As the last sync left it. None: there was none.
-    pub fn last(&self) -> Option<&Entries> {
-        self.loaded.as_ref()
+    pub fn read<T>(&self, read: impl FnOnce(&Entries) -> T) -> T {
+        read(&self.state().entries)
+    }
+
+    pub fn get(&self, key: &str) -> Option<BaselineEntry> {
+        self.state().entries.get(key).copied()
     }
 
     /// None: the file is gone from both sides.
     pub fn set(&self, key: &str, entry: Option<BaselineEntry>) {
-        match entry {
-            Some(entry) => self.entries().insert(key.to_owned(), entry),
-            None => self.entries().remove(key),
-        };
+        if self.get(key) != entry {
+            self.state().record(Record::File(key.to_owned(), entry));
+        }
     }
 
-    pub fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.entries().retain(|key, _| exists(key));
+    pub fn retain(&self, keeps: impl Fn(&str, &BaselineEntry) -> bool) {
+        let BaselineState { entries, unsaved, .. } = &mut *self.state();
+        let dropped = entries.extract_if(.., |key, entry| !keeps(key, entry));
+        unsaved.extend(dropped.map(|(key, _)| Record::File(key, None)));
     }
 
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        self.state().checkpoint.clone()
     }
 
-    fn save(&self, file: &Path) -> io::Result<()> {
-        let entries = self.entries();
-        if self.loaded.as_ref().map_or(entries.is_empty(), |loaded| *loaded == *entries) {
+    pub fn set_checkpoint(&self, checkpoint: Checkpoint) {
+        if self.checkpoint().as_ref() != Some(&checkpoint) {
+            self.state().record(Record::Checkpoint(checkpoint));
+        }
+    }
+
+    /// Blocks until the changes are durable.
+    pub fn save(&self) -> io::Result<()> {
+        let Some(journal) = &self.journal else { return Ok(()) };
+        let mut state = self.state();
+        if state.unsaved.is_empty() {
             return Ok(());
         }
-        std::fs::create_dir_all(file.parent().unwrap_or(file))?;
-        // Two syncs of one pair may end together.
-        let suffix = format!(".{}", std::process::id());
-        let options = atomic_file::Options { suffix: &suffix, mode: Some(0o600), sync_dir: false };
-        atomic_file::replace(file, &serde_json::to_vec(&*entries)?, options)
+        if state.checkpoint.is_some() {
+            self.sync_directories(&state.unsaved)?;
+        }
+        let mut journal = journal.lock().unwrap_or_else(PoisonError::into_inner);
+        journal.write(&state.unsaved, || state.snapshot())?;
+        state.unsaved = Vec::new();
+        Ok(())
+    }
+
+    /// If a power loss took a file's name and left its entry, `--watch` would take that for a deletion.
+    fn sync_directories(&self, records: &[Record]) -> io::Result<()> {
+        let mut directories = BTreeSet::new();
+        for record in records {
+            if let Record::File(key, Some(_)) = record {
+                directories.extend(Path::new(key).ancestors().skip(1));
+            }
+        }
+        // One that is gone has no names to keep, and some file systems cannot sync a directory.
+        let opened = directories.iter().filter_map(|path| File::open(self.local.join(path).join(".")).ok());
+        let mut errors = opened.filter_map(|directory| directory.sync_all().err());
+        errors.find(|error| error.kind() != io::ErrorKind::InvalidInput).map_or(Ok(()), Err)
+    }
+
+    fn state(&self) -> MutexGuard<'_, BaselineState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Baseline {
     fn drop(&mut self) {
-        if let Some(file) = &self.file
-            && let Err(error) = self.save(file)
-        {
-            let file = file.display();
-            self.output.warning(format!(
-                "the next sync cannot tell edits in DST, because {file} cannot be written: {error}"
-            ));
+        if let Err(error) = self.save() {
+            self.output.warning(format!("the next sync cannot tell which side was edited: {error}"));
         }
     }
 }
 
-fn file_for(client: &Client, local: &Path, remote: &Address) -> Option<PathBuf> {
+/// Where the baseline of these two directories is. `local` is canonical.
+pub(super) fn file_for(client: &Client, local: &Path, remote: &Address) -> Option<PathBuf> {
     let mut hash = blake3::Hasher::new();
-    hash.update(local.canonicalize().ok()?.as_os_str().as_encoded_bytes()).update(b"\0");
+    hash.update(local.as_os_str().as_encoded_bytes()).update(b"\0");
     hash.update(remote.folder().as_bytes()).update(b"\0").update(client.config().cluster_id.as_bytes());
-    Some(config::state_dir()?.join("sync").join(format!("{}.json", &hash.finalize().to_hex()[..32])))
+    Some(config::state_dir()?.join("sync").join(format!("{}.jsonl", &hash.finalize().to_hex()[..32])))
 }

@@ -2,13 +2,17 @@
 //!
 //! - [`plan`] decides from both listings and the [`baseline`] what each file needs. It does no I/O.
 //! - [`transfer`] does that. Every change is conditional on the state that was listed.
+//! - [`watch`] keeps both sides equal, with the same transfers. [`local_file`] guards local edits against them.
 //! - [`attributes`]: times and modes as user metadata. [`exclude`]: the patterns of `--exclude`.
 
 mod attributes;
 mod baseline;
 mod exclude;
+mod journal;
+mod local_file;
 mod plan;
 mod transfer;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -39,10 +43,14 @@ Examples:
   dfsctl sync dfs://photos/2026 photos              the other way round
   dfsctl sync --delete --dry-run site dfs://www/    also what is gone; show it first
   dfsctl sync --exclude .git/ --exclude '*.o' src dfs://code/src
+  dfsctl sync --watch --delete notes dfs://notes/   both directions, until Ctrl-C
 
 The content of SRC goes into DST, with or without a slash. Times and modes are kept, and an unchanged file makes no new
 version. A file that was edited in DST since the last sync is kept as NAME.conflict-TIME, and is not deleted. Links are
-not followed; they are named, and the exit code is 1 unless you exclude them.";
+not followed; they are named, and the exit code is 1 unless you exclude them.
+
+With --watch the order of SRC and DST does not matter. If both sides have changed a file, both get both contents. A
+deleted file is copied back, unless you give --delete.";
 
 /// Make a directory equal to another one, into the cluster or out of it
 #[derive(clap::Args, Debug)]
@@ -54,7 +62,11 @@ pub(crate) struct SyncArgs {
     /// The other of the two. It is made if it is missing
     #[arg(value_name = "DST")]
     destination: OsString,
-    /// Delete the files of DST that SRC does not have. Refused if that is over half of them
+    /// Keep running, and copy the changes of each side to the other
+    #[arg(long, short, conflicts_with_all = ["checksum", "dry_run"])]
+    watch: bool,
+    /// Delete the files of DST that SRC does not have; with --watch, those deleted on the other side. Refused if
+    /// that is over half of them
     #[arg(long)]
     delete: bool,
     /// With --delete: also if over half of the files would go
@@ -82,6 +94,9 @@ struct SyncReport {
 
 pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliError> {
     let (direction, local, remote) = sides(&args)?;
+    if args.watch {
+        return watch::run(args, &local, &remote, context).await;
+    }
     let exists = check_local(&local, direction)?;
     let client = context.client().await?;
     let excludes = Arc::new(args.exclude);
@@ -112,14 +127,15 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
 
     let opening = |error| CliError::io(format_args!("opening {}", local.display()), error);
     let root = (exists || !args.dry_run).then(|| Root::open(&local)).transpose().map_err(opening)?;
+    let file = local.canonicalize().ok().and_then(|local| baseline::file_for(&client, &local, &remote));
     // The baseline of a directory that is gone says nothing about the new one.
-    let baseline = Baseline::load(&client, &local, &remote, context.output, exists, args.dry_run);
+    let baseline = Baseline::load(file, &local, context.output, exists, args.dry_run);
     let rules = Rules { direction, delete: args.delete, checksum: args.checksum, unknown: &unknown };
-    let plan = Plan::of(&pairs, baseline.last(), &rules);
+    let plan = baseline.read(|entries| Plan::of(&pairs, baseline.was_stored.then_some(entries), &rules));
     if plan.deletes_over_half() && !args.force {
         return Err(too_many_deletes(&plan));
     }
-    baseline.retain(|key| pairs.contains_key(key) || excludes.iter().any(|exclude| exclude.covers(key)));
+    baseline.retain(|key, _| pairs.contains_key(key) || excludes.iter().any(|exclude| exclude.covers(key)));
 
     let is_large = plan.updates.iter().any(|task| task.bytes > LARGE_BYTES);
     let resumes = direction == Direction::Upload && is_large && !args.dry_run;
@@ -137,6 +153,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
         notes: resumes.then(|| notes_folder(context)).flatten(),
         progress: &progress,
         dry_run: args.dry_run,
+        is_two_way: false,
     };
     // Deletes come first, because a file may stand where a directory is to be.
     let deleted = run_all(plan.deletes, |_| 0, |task| transfers.run(task)).await;
@@ -200,14 +217,15 @@ async fn list(
     let mut listed = std::pin::pin!(files_under(client, remote, Deleted::Hidden));
     while let Some((key, info)) = listed.try_next().await.map_err(|error| of_bucket(error, &remote.bucket))? {
         let found = found.get_or_insert_with(Vec::new);
-        if !is_folder_marker(&info)
-            && !is_unfinished(&key)
-            && !excludes.iter().any(|exclude| exclude.covers(&key))
-        {
+        if !is_folder_marker(&info) && !is_excluded(excludes, &key) {
             found.push((key, RemoteFile { version: info.version, size: info.size }));
         }
     }
     Ok(found)
+}
+
+fn is_excluded(excludes: &[Exclude], key: &str) -> bool {
+    is_unfinished(key) || excludes.iter().any(|exclude| exclude.covers(key))
 }
 
 fn too_many_deletes(plan: &Plan) -> CliError {

@@ -106,7 +106,7 @@ impl Plan {
     }
 }
 
-fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
+pub(super) fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
     pair.local == Some(entry.local) && pair.remote.is_some_and(|file| file.version == entry.version)
 }
 
@@ -142,7 +142,8 @@ mod tests {
     ) -> Option<Step> {
         let pair =
             Pair { local: time.map(stamp), remote: version.map(|version| RemoteFile { version, size: 1 }) };
-        let baseline = Entries::from([("a/b".to_owned(), BaselineEntry { version: 1, local: stamp(1) })]);
+        let baseline =
+            Entries::from([("a/b".to_owned(), BaselineEntry { version: 1, local: stamp(1), hash: None })]);
         let rules = Rules { direction, delete: true, checksum: false, unknown };
         let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
         plan.deletes.iter().chain(&plan.updates).map(|task| task.step).next()

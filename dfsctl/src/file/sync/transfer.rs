@@ -2,26 +2,25 @@
 //! through [`Root`], after a look whether the file is still as it was scanned.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, PutOptions, ReadRange, Source, v1};
-use dfs_types::ids::hex;
-use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock, media_types};
+use dfs_types::media_types;
 use futures::TryStreamExt;
 use serde::Serialize;
 
 use super::attributes::Attributes;
-use super::baseline::{Baseline, BaselineEntry, FileStamp};
-use super::plan::{CONFLICT_MARK, Direction, RemoteFile, Step, Task};
+use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
+use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
+use super::plan::{Direction, RemoteFile, Step, Task};
 use crate::file::address::{Address, local_parts};
 use crate::file::batch::{Failure, LARGE_BYTES, share_memory};
 use crate::file::get::receive;
 use crate::file::put::resume_file;
 use crate::safe_write::Root;
-use crate::{CliError, blocking, format};
+use crate::{CliError, blocking};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -43,6 +42,7 @@ pub(super) struct SyncedFile {
     pub conflict_copy: Option<String>,
 }
 
+#[derive(Clone)]
 pub(super) struct Transfers<'a> {
     pub client: &'a Client,
     pub direction: Direction,
@@ -57,6 +57,8 @@ pub(super) struct Transfers<'a> {
     pub notes: Option<PathBuf>,
     pub progress: &'a Progress,
     pub dry_run: bool,
+    /// Part of `--watch`, which needs hashes in the baseline, and retries a file whose ctime has changed.
+    pub is_two_way: bool,
 }
 
 impl Transfers<'_> {
@@ -77,7 +79,7 @@ impl Transfers<'_> {
         })
     }
 
-    fn destination(&self, key: &str) -> String {
+    pub fn destination(&self, key: &str) -> String {
         match self.direction {
             Direction::Upload => self.remote.join(key).to_string(),
             Direction::Download => format!("{}/{key}", self.local.to_string_lossy().trim_end_matches('/')),
@@ -103,12 +105,16 @@ impl Transfers<'_> {
                 return Ok((self.align_attributes(key, local, info).await?, None));
             }
         }
-        let copy = keeps_edit.then(|| conflict_key(key));
+        let mut copy = keeps_edit.then(|| conflict_key(key));
         if !self.dry_run {
             let entry = match (self.direction, pair.local, pair.remote) {
-                (Direction::Upload, _, remote) => self.upload(key, remote, copy.as_deref()).await?,
+                (Direction::Upload, local, remote) => {
+                    self.upload(key, local, remote, copy.as_deref()).await?
+                }
                 (Direction::Download, local, Some(remote)) => {
-                    self.download(key, remote, local, copy.clone()).await?
+                    let entry;
+                    (entry, copy) = self.download(key, remote, local, keeps_edit).await?;
+                    entry
                 }
                 _ => unreachable!("invariant: an update has a source"),
             };
@@ -124,10 +130,7 @@ impl Transfers<'_> {
         remote: RemoteFile,
         info: &v1::FileInfo,
     ) -> Result<bool, CliError> {
-        let hash_file = move |root: &Root, parts: &[&str]| {
-            Ok(blake3::Hasher::new().update_reader(open_unchanged(root, parts, local)?)?.finalize())
-        };
-        let hash = self.locally(key, hash_file).await?;
+        let hash = self.locally(key, move |root, parts| local_file::hash(root, parts, local)).await?;
         if !info.content_hash.is_empty() {
             return Ok(info.content_hash == hash.as_bytes()[..]);
         }
@@ -153,7 +156,7 @@ impl Transfers<'_> {
         let differs = theirs.mode.is_some_and(|mode| mode != local.mode)
             || (self.direction == Direction::Download
                 && theirs.mtime_ns.is_some_and(|ns| ns != local.mtime_ns));
-        let mut entry = BaselineEntry { version: info.version, local };
+        let mut entry = BaselineEntry { version: info.version, local, hash: short_hash(&info.content_hash) };
         if differs && !self.dry_run && self.direction == Direction::Upload {
             let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local)).collect();
             let own = CopyOptions { metadata: Some((info.content_type, metadata)), ..CopyOptions::default() };
@@ -161,10 +164,13 @@ impl Transfers<'_> {
             let source = FileRef::from(&info.path).at_version(info.version);
             entry.version = self.client.copy_with(source, &info.path, condition, &own).await?.version;
         } else if differs && !self.dry_run {
+            let is_two_way = self.is_two_way;
             let set = move |root: &Root, parts: &[&str]| {
                 let file = open_unchanged(root, parts, local)?;
                 theirs.apply(&file)?;
-                Ok(FileStamp::of(&file.metadata()?))
+                let stamp = FileStamp::of(&file.metadata()?);
+                // The new time would hide an edit of this moment.
+                Ok(if is_two_way { stamp.unverified() } else { stamp })
             };
             entry.local = self.locally(key, set).await?;
         }
@@ -175,6 +181,7 @@ impl Transfers<'_> {
     async fn upload(
         &self,
         key: &str,
+        scanned: Option<FileStamp>,
         old: Option<RemoteFile>,
         copy: Option<&str>,
     ) -> Result<BaselineEntry, CliError> {
@@ -197,7 +204,13 @@ impl Transfers<'_> {
             ..PutOptions::default()
         };
         let version = client.put(&target.path(), Source::file(source), options).await?.version;
-        Ok(BaselineEntry { version, local })
+        // Without the hash, a touched file can become a needless conflict copy. That is no reason to fail.
+        let stored = if self.is_two_way { self.client.stat(target.path()).await.ok() } else { None };
+        let hash =
+            stored.filter(|info| info.version == version).and_then(|info| short_hash(&info.content_hash));
+        // A file that is being written can change again within one tick of the file system's clock.
+        let local = if scanned == Some(local) { local } else { local.unverified() };
+        Ok(BaselineEntry { version, local, hash })
     }
 
     async fn download(
@@ -205,8 +218,8 @@ impl Transfers<'_> {
         key: &str,
         remote: RemoteFile,
         old: Option<FileStamp>,
-        copy: Option<String>,
-    ) -> Result<BaselineEntry, CliError> {
+        keeps_edit: bool,
+    ) -> Result<(BaselineEntry, Option<String>), CliError> {
         let client = share_memory(self.client, remote.size);
         let mut stream = client.open_read(self.remote_file(key, remote), ReadRange::default()).await?;
         let mut attributes = Attributes::of(&stream.info);
@@ -218,19 +231,24 @@ impl Transfers<'_> {
             Ok(out)
         };
         let out = receive(&mut stream, self.locally(key, begin).await?, key, self.progress).await?;
+        let (copy, is_strict) = (conflict_key(key), self.is_two_way);
         let finish = move |root: &Root, parts: &[&str]| {
             let file = out.file().try_clone()?;
             attributes.apply(&file)?;
-            // The slow part of `keep` comes before the look, so that little time is left for an edit in between.
+            // The slow part comes before the look, so that an edit in between is rare.
             file.sync_all()?;
-            check_unchanged(root, parts, old)?;
-            if let Some(copy) = copy {
-                root.rename(parts, copy.rsplit('/').next().unwrap_or(&copy))?;
-            }
-            out.keep()?;
-            Ok(FileStamp::of(&file.metadata()?))
+            let written = FileStamp::of(&file.metadata()?);
+            check_unchanged(root, parts, old, is_strict)?;
+            let has_copy = local_file::replace(root, parts, out, old, &copy, keeps_edit)?;
+            // The rename has changed the ctime. Any other difference is an edit, which the baseline must not cover.
+            let ctime_ns = FileStamp::of(&file.metadata()?).ctime_ns;
+            Ok((FileStamp { ctime_ns, ..written }, has_copy.then_some(copy)))
         };
-        Ok(BaselineEntry { version: remote.version, local: self.locally(key, finish).await? })
+        let (local, copy) = self.locally(key, finish).await?;
+        Ok((
+            BaselineEntry { version: remote.version, local, hash: short_hash(&stream.info.content_hash) },
+            copy,
+        ))
     }
 
     async fn delete(&self, task: &Task) -> Result<(), CliError> {
@@ -242,9 +260,10 @@ impl Transfers<'_> {
             let condition = Condition { if_version: Some(remote.version), ..Condition::default() };
             self.client.delete(self.remote.join(key).path(), condition, false).await?;
         } else {
-            let old = pair.local;
+            let (old, copy, is_strict) = (pair.local, conflict_key(key), self.is_two_way);
             self.locally(key, move |root, parts| {
-                check_unchanged(root, parts, old).and_then(|()| root.remove(parts))
+                check_unchanged(root, parts, old, is_strict)?;
+                local_file::remove(root, parts, old, &copy)
             })
             .await?;
         }
@@ -258,7 +277,7 @@ impl Transfers<'_> {
     }
 
     /// Runs file I/O on the local file of this key.
-    async fn locally<T: Send + 'static>(
+    pub async fn locally<T: Send + 'static>(
         &self,
         key: &str,
         work: impl FnOnce(&Root, &[&str]) -> io::Result<T> + Send + 'static,
@@ -272,33 +291,4 @@ impl Transfers<'_> {
         })
         .await?
     }
-}
-
-fn changed_meanwhile() -> io::Error {
-    io::Error::other("it was changed during the sync, and is left as it is: sync again")
-}
-
-fn open_unchanged(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<File> {
-    let file = root.open_file(parts)?;
-    if FileStamp::of(&file.metadata()?) == scanned { Ok(file) } else { Err(changed_meanwhile()) }
-}
-
-/// `scanned` is None if no regular file was there.
-fn check_unchanged(root: &Root, parts: &[&str], scanned: Option<FileStamp>) -> io::Result<()> {
-    let now = root.metadata(parts)?.filter(std::fs::Metadata::is_file);
-    // Replacing one hard link of a file changes the ctime of the others.
-    let facts = |stamp: FileStamp| (stamp.size, stamp.mtime_ns);
-    if now.map(|meta| facts(FileStamp::of(&meta))) == scanned.map(facts) {
-        Ok(())
-    } else {
-        Err(changed_meanwhile())
-    }
-}
-
-/// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file.
-fn conflict_key(key: &str) -> String {
-    let name_start = key.rfind('/').map_or(0, |slash| slash + 1);
-    let (stem, extension) = key.split_at(key.rfind('.').filter(|dot| *dot > name_start).unwrap_or(key.len()));
-    let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
-    format!("{stem}{CONFLICT_MARK}{time}-{}{extension}", hex(&OsEntropy.array::<2>()))
 }

@@ -1,0 +1,182 @@
+//! Replaces and removes local files that another program may be editing. File systems have no conditional write, so the old file
+//! first gets the name of a conflict copy, and is removed only if it is then unchanged and no program has it open for writing.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+
+use dfs_types::ids::hex;
+use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock};
+
+use super::baseline::FileStamp;
+use super::plan::CONFLICT_MARK;
+use crate::format;
+use crate::safe_write::{NewFile, Root};
+
+const MAX_NAME_BYTES: usize = 255;
+const MAX_EXTENSION_BYTES: usize = 32;
+
+/// Gives `new` the name of the file `scanned`. Returns whether that one stays, under the key `copy`.
+pub(super) fn replace(
+    root: &Root,
+    parts: &[&str],
+    new: NewFile,
+    scanned: Option<FileStamp>,
+    copy: &str,
+    keeps_edit: bool,
+) -> io::Result<bool> {
+    if scanned.is_none() {
+        let is_special = root.metadata(parts)?.is_some_and(|meta| !meta.is_file());
+        return if is_special { new.keep() } else { new.keep_new() }.map(|()| false);
+    }
+    let copy: Vec<&str> = copy.split('/').collect();
+    new.keep_with_backup(name(&copy))?;
+    let stays = keeps_edit || check_idle(root, &copy, scanned).is_err();
+    if !stays {
+        root.remove(&copy)?;
+    }
+    Ok(stays)
+}
+
+/// Removes the file `scanned`. `copy` is a free key beside it.
+pub(super) fn remove(root: &Root, parts: &[&str], scanned: Option<FileStamp>, copy: &str) -> io::Result<()> {
+    let copy: Vec<&str> = copy.split('/').collect();
+    check_idle(root, parts, scanned)?;
+    root.rename(parts, name(&copy))?;
+    match check_idle(root, &copy, scanned) {
+        Ok(()) => root.remove(&copy),
+        Err(error) => root.rename(&copy, name(parts)).and(Err(error)),
+    }
+}
+
+pub(super) fn hash(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<blake3::Hash> {
+    Ok(blake3::Hasher::new().update_reader(open_unchanged(root, parts, scanned)?)?.finalize())
+}
+
+pub(super) fn open_unchanged(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<File> {
+    let file = root.open_file(parts)?;
+    if FileStamp::of(&file.metadata()?) == scanned { Ok(file) } else { Err(changed_meanwhile()) }
+}
+
+/// `scanned` is None if no regular file was there. `is_strict`: the ctime counts, which also changes when the file is renamed or
+/// another hard link of it is replaced.
+pub(super) fn check_unchanged(
+    root: &Root,
+    parts: &[&str],
+    scanned: Option<FileStamp>,
+    is_strict: bool,
+) -> io::Result<()> {
+    let now = root.metadata(parts)?.filter(std::fs::Metadata::is_file);
+    let facts = |stamp: FileStamp| (stamp.size, stamp.mtime_ns, is_strict.then_some(stamp.ctime_ns));
+    if now.map(|meta| facts(FileStamp::of(&meta))) == scanned.map(facts) {
+        Ok(())
+    } else {
+        Err(changed_meanwhile())
+    }
+}
+
+/// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file.
+pub(super) fn conflict_key(key: &str) -> String {
+    let (directory, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
+    let dot = name.rfind('.').filter(|dot| *dot > 0 && name.len() - dot <= MAX_EXTENSION_BYTES);
+    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+    let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
+    let end = format!("{CONFLICT_MARK}{time}-{}{extension}", hex(&OsEntropy.array::<2>()));
+    format!("{directory}{}{end}", &stem[..stem.floor_char_boundary(MAX_NAME_BYTES - end.len())])
+}
+
+fn name<'p>(parts: &[&'p str]) -> &'p str {
+    parts.last().copied().unwrap_or_default()
+}
+
+fn changed_meanwhile() -> io::Error {
+    io::Error::other("it was changed during the sync, and is left as it is: sync again")
+}
+
+fn check_idle(root: &Root, parts: &[&str], scanned: Option<FileStamp>) -> io::Result<()> {
+    if root.open_file(parts).is_ok_and(has_writer) {
+        return Err(io::Error::other("a program has it open for writing, so it is left as it is"));
+    }
+    check_unchanged(root, parts, scanned, false)
+}
+
+/// Linux refuses a read lease with EAGAIN while the file is open for writing. False if it cannot be told: for another user's file,
+/// and on network file systems, which refuse a lease for other reasons too.
+fn has_writer(file: File) -> bool {
+    const F_SETSIG: libc::c_int = 10;
+    const NFS_CIFS_SMB2: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
+    let fd = file.as_raw_fd();
+    // A program that opens the file before we close it breaks the lease. SIGIO would end this process; SIGURG is ignored.
+    // SAFETY: the descriptor is open, and both commands take an integer.
+    #[allow(unsafe_code)]
+    let is_refused = unsafe {
+        libc::fcntl(fd, F_SETSIG, libc::SIGURG) == 0 && libc::fcntl(fd, libc::F_SETLEASE, libc::F_RDLCK) != 0
+    };
+    is_refused
+        && io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock
+        && rustix::fs::fstatfs(&file).is_ok_and(|system| !NFS_CIFS_SMB2.contains(&(system.f_type as u32)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::io::Write as _;
+
+    use super::*;
+
+    /// A directory with the file `a` as it was scanned, and a finished download of it.
+    fn downloaded() -> (tempfile::TempDir, Root, NewFile, Option<FileStamp>) {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("a"), "old").unwrap();
+        let root = Root::open(dir.path()).unwrap();
+        let mut new = root.create(&["a"]).unwrap();
+        new.write(b"new").unwrap();
+        let scanned = root.metadata(&["a"]).unwrap().as_ref().map(FileStamp::of);
+        (dir, root, new, scanned)
+    }
+
+    fn contents(dir: &tempfile::TempDir) -> [String; 2] {
+        ["a", "copy"].map(|name| fs::read_to_string(dir.path().join(name)).unwrap_or_default())
+    }
+
+    #[test]
+    fn an_unchanged_file_leaves_no_copy() {
+        let (dir, root, new, scanned) = downloaded();
+        assert!(!replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        assert_eq!(contents(&dir), ["new", ""]);
+    }
+
+    #[test]
+    fn an_edit_after_the_last_check_is_kept() {
+        let (dir, root, new, scanned) = downloaded();
+        fs::write(dir.path().join("a"), "edited").unwrap();
+        assert!(remove(&root, &["a"], scanned, "copy").is_err());
+        assert!(replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        assert_eq!(contents(&dir), ["new", "edited"]);
+    }
+
+    #[test]
+    fn a_file_that_appeared_meanwhile_is_kept() {
+        let (dir, root, new, _) = downloaded();
+        assert!(replace(&root, &["a"], new, None, "copy", false).is_err());
+        assert_eq!(contents(&dir), ["old", ""]);
+    }
+
+    #[test]
+    fn a_later_write_to_an_open_file_is_kept() {
+        let (dir, root, new, scanned) = downloaded();
+        let mut writer = File::options().append(true).open(dir.path().join("a")).unwrap();
+        assert!(remove(&root, &["a"], scanned, "copy").is_err());
+        assert!(replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        writer.write_all(b"er").unwrap();
+        assert_eq!(contents(&dir), ["new", "older"]);
+    }
+
+    #[test]
+    fn the_longest_name_has_a_conflict_copy() {
+        for name in [format!("{}.txt", "ü".repeat(125)), format!("a.{}", "x".repeat(253))] {
+            let copy = conflict_key(&name);
+            assert!(copy.len() <= MAX_NAME_BYTES && copy.contains(CONFLICT_MARK), "{copy}");
+        }
+    }
+}

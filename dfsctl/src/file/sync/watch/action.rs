@@ -1,0 +1,95 @@
+//! Carries out one task of the merge and prints it. A bucket can have both `a` and `a/b`, and a folder cannot: the directory keeps
+//! the name, and the file becomes a conflict copy.
+
+use dfs_client::Condition;
+use serde::Serialize;
+
+use super::SyncSession;
+use super::merge::parents;
+use crate::file::batch::Failure;
+use crate::file::sync::local_file::conflict_key;
+use crate::file::sync::plan::{Direction, Step, Task};
+use crate::file::sync::transfer::{Action, SyncedFile, Transfers};
+use crate::{CliError, format};
+
+#[derive(Serialize)]
+struct ActionLine<'a> {
+    direction: &'static str,
+    #[serde(flatten)]
+    file: &'a SyncedFile,
+}
+
+impl SyncSession<'_> {
+    pub(super) async fn act(&self, transfers: Transfers<'_>, task: Task) -> Result<(), CliError> {
+        let key = task.key.clone();
+        match (transfers.direction, task.pair.local, task.pair.remote) {
+            // The copies before this delete may have taken long.
+            (Direction::Upload, ..) if task.step == Step::Delete => {
+                if !self.in_folder(move |folder| matches!(folder.stamp(&key), Ok(None))).await? {
+                    return Err(CliError::failed("it has come back, so it was not deleted"));
+                }
+            }
+            (Direction::Download, None, Some(remote)) => {
+                self.move_local_file_aside(&transfers, &key).await?;
+                let is_directory = self.in_folder(move |folder| {
+                    if folder.is_directory(&key) {
+                        folder.remove_if_empty(&key);
+                    }
+                    folder.is_directory(&key)
+                });
+                if is_directory.await? {
+                    let (from, to) =
+                        (transfers.remote.join(&task.key), transfers.remote.join(&conflict_key(&task.key)));
+                    let condition = Condition { if_version: Some(remote.version), if_to_version: Some(0) };
+                    transfers.client.rename(&from.path(), &to.path(), condition).await?;
+                    self.baseline.set(&task.key, None);
+                    return self
+                        .print(Direction::Upload, &moved(from.to_string(), to.to_string(), remote.size));
+                }
+            }
+            _ => {}
+        }
+        let file = transfers.run(task).await.map_err(Failure::into_error)?;
+        self.print(transfers.direction, &file)
+    }
+
+    /// If a file stands where `key` needs a directory.
+    async fn move_local_file_aside(&self, transfers: &Transfers<'_>, key: &str) -> Result<(), CliError> {
+        // Otherwise a second download could rename the directory that the first has just made.
+        let _alone = self.clash_lock.lock().await;
+        let key = key.to_owned();
+        let found = self.in_folder(move |folder| {
+            parents(&key).find_map(|parent| Some((parent.to_owned(), folder.stamp(parent).ok()??)))
+        });
+        let Some((parent, stamp)) = found.await? else { return Ok(()) };
+        let copy = conflict_key(&parent);
+        let line = moved(transfers.destination(&parent), transfers.destination(&copy), stamp.size);
+        transfers
+            .locally(&parent, move |root, parts| root.rename(parts, copy.rsplit('/').next().unwrap_or(&copy)))
+            .await?;
+        self.print(Direction::Download, &line)
+    }
+
+    fn print(&self, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
+        if file.action == Action::Unchanged {
+            return Ok(());
+        }
+        let (direction, path) =
+            (if direction == Direction::Upload { "upload" } else { "download" }, &file.path);
+        self.output.result(&ActionLine { direction, file }, || {
+            format::printable(&match (file.action, &file.conflict_copy) {
+                (Action::Keep, Some(copy)) => {
+                    format!("conflict  {path}: a directory has this name, so the file is kept as {copy}")
+                }
+                (_, Some(copy)) => format!("conflict  {path}: the local file is kept as {copy}"),
+                (Action::Copy, _) => format!("{direction:<9} {path} ({})", format::size(file.size)),
+                (Action::Delete, _) => format!("delete    {path}"),
+                _ => format!("touch     {path}"),
+            })
+        })
+    }
+}
+
+fn moved(path: String, copy: String, size: u64) -> SyncedFile {
+    SyncedFile { path, action: Action::Keep, size, conflict_copy: Some(copy) }
+}

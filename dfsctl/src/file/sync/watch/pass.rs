@@ -1,0 +1,193 @@
+//! One pass: reads both sides of the hinted keys, checks that the sides are still those of the baseline, and merges.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dfs_types::ErrorCode;
+use futures::StreamExt as _;
+
+use super::folder::age;
+use super::merge::{MergePlan, parents};
+use super::{SyncSession, refusal};
+use crate::error::BROKEN_PIPE;
+use crate::file::address::local_parts;
+use crate::file::batch::{Failure, LARGE_BYTES, run_all};
+use crate::file::sync::baseline::{BaselineEntry, Entries, short_hash};
+use crate::file::sync::local_file;
+use crate::file::sync::plan::{Direction, Pair, RemoteFile, Task};
+use crate::file::sync::transfer::Transfers;
+use crate::{CliError, Exit, format};
+
+const CONCURRENT_READS: usize = 32;
+/// After so many tasks the baseline is saved, and both sides are checked again.
+const BATCH: usize = 256;
+/// A file that changed more recently is probably still being written.
+const MIN_AGE: Duration = Duration::from_millis(200);
+/// Deletes count together until none has come for so long. `rm -r` of a large tree spans many passes.
+const DELETE_WINDOW: Duration = Duration::from_secs(60);
+const MAX_SKIP_WARNINGS: usize = 1000;
+
+pub(super) type RemoteListing = BTreeMap<String, RemoteFile>;
+
+impl SyncSession<'_> {
+    /// Merges `keys`, and what has changed below the local `paths`. Without a `listing`, the cluster is asked for each key.
+    pub(super) async fn pass(
+        &mut self,
+        paths: BTreeSet<String>,
+        mut keys: BTreeSet<String>,
+        listing: Option<&RemoteListing>,
+    ) -> Result<(), CliError> {
+        keys.extend(self.scan(paths).await?);
+        keys.extend(self.retries.due(Instant::now()));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let pairs = self.read_pairs(keys, listing).await?;
+        // Only now is it known that a missing file was deleted, and did not go with its folder or bucket.
+        self.check_sides().await?;
+        let mut settled: BTreeSet<String> = pairs.keys().cloned().collect();
+        let plan = self.baseline.read(|entries| MergePlan::of(pairs, entries, self.deletes));
+        self.guard_deletes(&plan)?;
+        plan.gone.iter().for_each(|key| self.baseline.set(key, None));
+        plan.phases.iter().flatten().for_each(|(_, task)| _ = settled.remove(&task.key));
+        settled.iter().for_each(|key| self.retries.done(key));
+        for mut tasks in plan.phases {
+            tasks.retain(|(_, task)| {
+                let is_fresh = task.pair.local.is_some_and(|stamp| age(&stamp) < MIN_AGE);
+                !(is_fresh && self.retries.postpone(&task.key, Instant::now()))
+            });
+            let mut tasks = tasks.into_iter();
+            while !tasks.as_slice().is_empty() {
+                self.run_batch(tasks.by_ref().take(BATCH).collect()).await?;
+                self.save().await?;
+                self.check_sides().await?;
+            }
+        }
+        self.save().await
+    }
+
+    async fn scan(&mut self, paths: BTreeSet<String>) -> Result<BTreeSet<String>, CliError> {
+        let baseline = Arc::clone(&self.baseline);
+        let scans = self.in_folder(move |folder| {
+            let is_covered =
+                |path: &str| !path.is_empty() && parents(path).chain([""]).any(|above| paths.contains(above));
+            let topmost = paths.iter().filter(|path| !is_covered(path));
+            let scans: Vec<_> =
+                topmost.map(|path| baseline.read(|entries| folder.changes(path, entries))).collect();
+            folder.check_present().map(|()| scans)
+        });
+        let (keys, skipped): (Vec<_>, Vec<_>) = scans.await??.into_iter().unzip();
+        for Failure { path, message, .. } in skipped.into_iter().flatten() {
+            if self.skipped.len() < MAX_SKIP_WARNINGS && self.skipped.insert(path.clone()) {
+                self.output.warning(format!("{path}: {message}"));
+            }
+        }
+        Ok(keys.into_iter().flatten().collect())
+    }
+
+    async fn read_pairs(
+        &mut self,
+        keys: BTreeSet<String>,
+        listing: Option<&RemoteListing>,
+    ) -> Result<BTreeMap<String, Pair>, CliError> {
+        let (mut pairs, mut failures, session) = (BTreeMap::new(), Vec::new(), &*self);
+        let mut reads = futures::stream::iter(keys)
+            .map(|key| async move { (session.read_pair(&key, listing).await, key) })
+            .buffer_unordered(CONCURRENT_READS);
+        while let Some((pair, key)) = reads.next().await {
+            match pair {
+                Ok(pair) => _ = pairs.insert(key, pair),
+                Err(error) if error.exit == Exit::Unavailable => return Err(error),
+                Err(error) => failures.push(Failure::new(key, error)),
+            }
+        }
+        drop(reads);
+        self.retry(failures)?;
+        Ok(pairs)
+    }
+
+    async fn read_pair(&self, key: &str, listing: Option<&RemoteListing>) -> Result<Pair, CliError> {
+        let remote = match listing {
+            Some(listing) => listing.get(key).copied(),
+            None => match self.transfers.client.stat(self.transfers.remote.join(key).path()).await {
+                Ok(info) => (!info.deleted).then_some(RemoteFile { version: info.version, size: info.size }),
+                Err(error) if error.code == ErrorCode::NotFound => None,
+                Err(error) => return Err(error.into()),
+            },
+        };
+        let owned = key.to_owned();
+        let local = match self.in_folder(move |folder| folder.stamp(&owned)).await? {
+            Ok(local) => local,
+            // A key that can be no local path needs no more retries once it is deleted.
+            Err(_) if remote.is_none() && local_parts(key).is_err() => None,
+            Err(error) => return Err(CliError::failed(error.to_string())),
+        };
+        // A file that was only touched is no side of a conflict.
+        if let (Some(local), Some(remote), Some(entry)) = (local, remote, self.baseline.get(key))
+            && (local != entry.local && remote.version != entry.version)
+            && (local.size == entry.local.size && entry.hash.is_some())
+        {
+            let hash =
+                self.transfers.locally(key, move |root, parts| local_file::hash(root, parts, local)).await?;
+            if short_hash(hash.as_bytes()) == entry.hash {
+                self.baseline.set(key, Some(BaselineEntry { local, ..entry }));
+            }
+        }
+        Ok(Pair { local, remote })
+    }
+
+    fn guard_deletes(&mut self, plan: &MergePlan) -> Result<(), CliError> {
+        let [early, _, late] = &plan.phases;
+        if self.force || (early.is_empty() && late.is_empty()) {
+            return Ok(());
+        }
+        let earlier = self.last_delete.filter(|(time, _)| time.elapsed() < DELETE_WINDOW);
+        let peak = self.baseline.read(Entries::len).max(earlier.map_or(0, |(_, peak)| peak));
+        self.last_delete = Some((Instant::now(), peak));
+        let Some((direction, lost)) = self.baseline.read(|entries| plan.mass_delete(entries, peak)) else {
+            return Ok(());
+        };
+        let side = match direction {
+            Direction::Upload => self.transfers.local.display().to_string(),
+            Direction::Download => self.transfers.remote.to_string(),
+        };
+        let message = format!("{lost} of {peak} files are gone from {side}, so the sync has stopped");
+        Err(refusal("too_many_deletes", message).with_hint(
+            "with --force the other side loses them too; without --delete, those that it has are copied back",
+        ))
+    }
+
+    async fn run_batch(&mut self, tasks: Vec<(Direction, Task)>) -> Result<(), CliError> {
+        let bytes: u64 = tasks.iter().map(|(_, task)| task.bytes).sum();
+        if bytes > LARGE_BYTES {
+            self.output.note(format!("syncing {}", format::size(bytes)));
+        }
+        let session = &*self;
+        let act = |(direction, task): (Direction, Task)| async move {
+            let key = task.key.clone();
+            match session.act(Transfers { direction, ..session.transfers.clone() }, task).await {
+                Ok(()) => Ok(key),
+                Err(error) => Err(Failure::new(key, error)),
+            }
+        };
+        let report = run_all(tasks, |(_, task)| task.bytes, act).await;
+        report.files.iter().for_each(|key| self.retries.done(key));
+        self.retry(report.failed)
+    }
+
+    /// The paths of these failures are keys.
+    fn retry(&mut self, failures: Vec<Failure>) -> Result<(), CliError> {
+        for failure in failures {
+            if failure.code == BROKEN_PIPE {
+                return Err(failure.into_error());
+            } else if self.retries.failed(&failure.path, Instant::now()) {
+                self.output.warning(format!(
+                    "{} is not synced, and will be retried: {}",
+                    failure.path, failure.message
+                ));
+            }
+        }
+        Ok(())
+    }
+}
