@@ -170,7 +170,7 @@ pub struct S3KeyOptions {
 /// How far a share link goes.
 #[derive(Clone, Default)]
 pub struct LinkOptions {
-    /// How long it is good, in milliseconds. 0: until it is taken back. It lasts no longer than the key or the session with
+    /// How long it is good, in milliseconds. 0: until it is taken back. It lasts no longer than the API key with
     /// which it is made.
     pub lifetime_ms: u64,
     /// What people must know beside the link; empty: nothing.

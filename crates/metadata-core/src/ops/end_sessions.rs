@@ -5,8 +5,8 @@ use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
-use crate::rules::credentials;
 use crate::rules::forms::Check;
+use crate::rules::{credentials, links};
 
 pub(super) fn check(_: &v1::EndSessions) -> Check {
     Ok(())
@@ -18,6 +18,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::EndSessions) -> OpResult {
     let own = ctx.credential().filter(|_| ctx.credential_kind() == Some(v1::CredentialKind::Session));
     let ended = match (c.all, own) {
         (true, _) => {
+            links::rebind(ctx, principal, None, |_| true)?;
             let live = credentials::live(ctx, principal)?;
             let is_session = |row: &v1::CredentialRow| row.kind() == v1::CredentialKind::Session;
             live.into_iter().filter(|(_, row)| is_session(row)).map(|(id, _)| id).collect()

@@ -1,5 +1,5 @@
 //! PutLink: makes a share link for one file, or for the files of one folder. Users can only share what they may
-//! read, and a link ends with the credential with which it is made.
+//! read, and a link ends with the key with which it is made. One made in a session ends with the user's login credential.
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CREDENTIAL_LIFETIME_MS, MAX_LINKS};
@@ -49,7 +49,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
     }
     let mut ends = v1::CredentialRow::default();
     credentials::extend(&mut ends, &ctx.clock, c.lifetime_ms);
-    credentials::end_with_caller(ctx, &mut ends)?;
+    let login = links::login_of_caller(ctx)?;
+    if login.is_none() {
+        credentials::end_with_caller(ctx, &mut ends)?;
+    }
     let knows_version = !c.file_id.is_empty() && ctx.feature_level()? >= RELEASE_0_8;
     let file = versions::head(ctx, BucketId::from_slice(&c.bucket_id)?, &c.key)?.filter(|_| knows_version);
     let row = v1::LinkRow {
@@ -64,6 +67,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
         position: ctx.position,
         password_hash: c.password_hash.clone(),
         max_uses: c.max_uses,
+        login_id: login.map(|id| id.to_vec().into()).unwrap_or_default(),
         credential_id: ctx.credential().map(|id| id.to_vec().into()).unwrap_or_default(),
         ..Default::default()
     };

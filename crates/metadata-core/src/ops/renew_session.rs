@@ -10,8 +10,8 @@ use dfs_types::limits::SESSION_MS;
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::credentials::Credentials;
-use crate::rules::credentials;
 use crate::rules::forms::{Check, invalid};
+use crate::rules::{credentials, links};
 
 pub(super) fn check(c: &v1::RenewSession) -> Check {
     if c.generation < u32::MAX { Ok(()) } else { Err(invalid("no session is renewed that often")) }
@@ -32,6 +32,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenewSession) -> OpResult {
         ctx.put::<Credentials>(&id, &row);
     } else if next < row.generation {
         credentials::delete(ctx, ctx.caller, id);
+        links::end_with(ctx, ctx.caller, id)?;
         return Ok(v1::CommandResult::default());
     }
     Ok(v1::CommandResult { count: next.into(), ..Default::default() })

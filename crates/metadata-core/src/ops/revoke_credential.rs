@@ -7,8 +7,8 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::credentials::Credentials;
 use crate::rows::principals::Principals;
-use crate::rules::credentials;
 use crate::rules::forms::{self, Check};
+use crate::rules::{credentials, links};
 
 pub(super) fn check(c: &v1::RevokeCredential) -> Check {
     forms::id(&c.credential_id, "credential id")
@@ -33,6 +33,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCredential) -> OpResult {
         credentials::revoke_first_key(ctx, owner)?;
     } else {
         credentials::delete(ctx, owner, id);
+        links::end_with(ctx, owner, id)?;
     }
     Ok(v1::CommandResult { count: 1, ..Default::default() })
 }

@@ -11,7 +11,7 @@ use crate::query;
 use crate::rights::Operation;
 use crate::testing::*;
 
-fn password(user: PrincipalId, id: &Bytes) -> Kind {
+pub(super) fn password(user: PrincipalId, id: &Bytes) -> Kind {
     let hash =
         v1::PasswordHash { memory_kib: 8, passes: 1, salt: vec![1; 16].into(), hash: vec![2; 32].into() };
     Kind::SetPassword(v1::SetPassword {
@@ -36,17 +36,17 @@ fn begin_session(id: &Bytes) -> Kind {
     Kind::BeginSession(v1::BeginSession { credential_id: id.clone(), label: "laptop".into() })
 }
 
-fn renew(generation: u32) -> Kind {
+pub(super) fn renew(generation: u32) -> Kind {
     Kind::RenewSession(v1::RenewSession { generation })
 }
 
-fn end(all: bool) -> Kind {
+pub(super) fn end(all: bool) -> Kind {
     Kind::EndSessions(v1::EndSessions { all })
 }
 
 impl World {
     /// A command with another credential than the first key.
-    fn by(
+    pub(super) fn by(
         &mut self,
         who: PrincipalId,
         credential: &Bytes,
@@ -64,7 +64,20 @@ impl World {
         }
     }
 
-    fn logs_in(&mut self, who: PrincipalId, password: &Bytes) -> Bytes {
+    /// Shares a new bucket by a link.
+    pub(super) fn shares(&mut self, who: PrincipalId, credential: &Bytes) -> Bytes {
+        let name = format!("shared-{}", self.position());
+        let bucket_id = self.by(who, credential, bucket(&name, 3, 0)).unwrap().created_id;
+        let link = v1::PutLink { link_id: fresh(), bucket_id, ..Default::default() };
+        self.by(who, credential, Kind::PutLink(link)).unwrap().created_id
+    }
+
+    /// Whether this credential or link is good now.
+    pub(super) fn accepts(&self, who: PrincipalId, credential: &Bytes) -> bool {
+        Viewer::load(&self.kv, who, CredentialId::from_slice(credential).unwrap()).is_ok()
+    }
+
+    pub(super) fn logs_in(&mut self, who: PrincipalId, password: &Bytes) -> Bytes {
         self.by(who, password, begin_session(&fresh())).unwrap().created_id
     }
 }
@@ -312,4 +325,37 @@ fn signing_keys_are_made_by_the_cluster() {
     assert_eq!(query::signing_keys(&world.kv).unwrap().len(), 2);
     let (used, _) = query::signing_key_in_use(&world.kv).unwrap().unwrap();
     assert_eq!(used.to_vec(), first);
+}
+
+#[test]
+fn from_level_9_on_a_link_outlives_its_session() {
+    for level in [8, 9] {
+        let mut world = World::at_level(level);
+        let (ann, secret) = (world.user("ann"), fresh());
+        world.ok(ann, password(ann, &secret));
+        let session = world.logs_in(ann, &secret);
+        let link = world.shares(ann, &session);
+        let row = query::link(&world.kv, CredentialId::from_slice(&link).unwrap()).unwrap().unwrap();
+        world.by(ann, &session, end(false)).unwrap();
+        assert_eq!((world.accepts(ann, &link), row.expires_ms == 0), (level == 9, level == 9));
+    }
+}
+
+#[test]
+fn links_of_sessions_end_when_the_account_may_be_compromised() {
+    for (event, others_stay) in [("logout", false), ("password", false), ("theft", true), ("revoke", true)] {
+        let mut world = World::at_level(9);
+        let (ann, secret) = (world.user("ann"), fresh());
+        world.ok(ann, password(ann, &secret));
+        let (session, other) = (world.logs_in(ann, &secret), world.logs_in(ann, &secret));
+        let links = [&session, &other, &Bytes::new()].map(|credential| world.shares(ann, credential));
+        world.by(ann, &other, end(false)).unwrap();
+        match event {
+            "logout" => drop(world.ok(ann, end(true))),
+            "password" => drop(world.ok(ann, password(ann, &fresh()))),
+            "theft" => drop([0, 1, 0].map(|generation| world.by(ann, &session, renew(generation)).unwrap())),
+            _ => drop(world.ok(ann, revoke(&session))),
+        }
+        assert_eq!(links.map(|link| world.accepts(ann, &link)), [false, others_stay, true], "{event}");
+    }
 }

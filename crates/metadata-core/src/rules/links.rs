@@ -6,7 +6,7 @@ use dfs_types::{BucketId, CredentialId, PrincipalId};
 
 use super::features::RELEASE_0_9;
 use super::forms::{self, Check, invalid};
-use super::usage;
+use super::{credentials, usage};
 use crate::authz::has_expired;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
@@ -21,15 +21,50 @@ pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
     has_expired(&v1::CredentialRow { expires_ms, expires_unix_ms, ..Default::default() }, clock)
 }
 
-/// Whether the credential with which the link was made is gone. Somebody who has stolen a key could otherwise leave links
+/// Whether the credential to which the link is bound is gone. Somebody who has stolen a key could otherwise leave links
 /// behind, and a key is revoked to end everything that it has opened.
 pub(crate) fn is_revoked(kv: &dyn KvRead, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
-    let Ok(id) = CredentialId::from_slice(&row.credential_id) else { return Ok(true) };
+    let bound_to = if row.login_id.is_empty() { &row.credential_id } else { &row.login_id };
+    let Ok(id) = CredentialId::from_slice(bound_to) else { return Ok(true) };
     // The id of a user stands for the user's first API key.
     if id.0 == owner.0 {
         return Ok(rows::get::<Principals>(kv, &owner)?.is_none_or(|user| user.key_hash.is_empty()));
     }
     Ok(rows::get::<Credentials>(kv, &id)?.is_none())
+}
+
+/// The credential with which the caller logs in, if the caller is in a session. Links are bound to it, so they outlive the session.
+pub(crate) fn login_of_caller(ctx: &mut Ctx<'_>) -> Result<Option<CredentialId>, RowError> {
+    if ctx.credential_kind() != Some(v1::CredentialKind::Session) || ctx.feature_level()? < RELEASE_0_9 {
+        return Ok(None);
+    }
+    let live = credentials::live(ctx, ctx.caller)?;
+    Ok(live.into_iter().find(|(_, row)| row.kind() == v1::CredentialKind::Password).map(|(id, _)| id))
+}
+
+/// Binds the `selected` links that were made in sessions to another login credential. None: each ends with its session.
+pub(crate) fn rebind(
+    ctx: &mut Ctx<'_>,
+    owner: PrincipalId,
+    login: Option<CredentialId>,
+    selected: impl Fn(&v1::LinkRow) -> bool,
+) -> Result<(), RowError> {
+    if ctx.feature_level()? < RELEASE_0_9 {
+        return Ok(());
+    }
+    for ((_, id), ()) in rows::scan::<LinksByOwner>(ctx.kv(), &owner, None, MAX_LINKS)? {
+        let row = ctx.must_get::<Links>(&id)?;
+        if !row.login_id.is_empty() && selected(&row) {
+            let login_id = login.map(|id| id.to_vec().into()).unwrap_or_default();
+            ctx.put::<Links>(&id, &v1::LinkRow { login_id, ..row });
+        }
+    }
+    Ok(())
+}
+
+/// For a session that was stolen or revoked: its links end with it.
+pub(crate) fn end_with(ctx: &mut Ctx<'_>, owner: PrincipalId, session: CredentialId) -> Result<(), RowError> {
+    rebind(ctx, owner, None, |link| link.credential_id.as_ref() == session.as_bytes())
 }
 
 /// Whether the link has a limit that is reached.

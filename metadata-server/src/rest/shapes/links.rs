@@ -66,7 +66,7 @@ pub const MAX_DOWNLOADS: u64 = 1_000_000_000;
 pub struct CreateLink {
     /// A file, or a folder with a slash at its end.
     pub path: String,
-    /// Absent: it does not expire. A link lasts no longer than the key or session with which you make it.
+    /// Absent: it does not expire. A link lasts no longer than the API key with which you make it.
     #[schema(minimum = 1)]
     pub lifetime_ms: Option<u64>,
     /// Absent: it needs none.
