@@ -27,7 +27,8 @@ impl Client {
     /// Follows the changes of the keys that begin with `prefix`, behind the cursor `after`, or from the first call of
     /// [`Watcher::next`] on. To keep a copy, make that call, then list the files, then apply the changes.
     pub fn watch(&self, bucket: &str, prefix: &str, after: Option<u64>) -> Watcher {
-        let request = v1::ListChangesRequest { bucket: bucket.to_owned(), prefix: prefix.to_owned(), after, limit: 0 };
+        let request =
+            v1::ListChangesRequest { bucket: bucket.to_owned(), prefix: prefix.to_owned(), after, limit: 0 };
         Watcher { client: self.clone(), request, subscription: None, idle_until: None }
     }
 }
@@ -53,7 +54,9 @@ impl Watcher {
 
     /// The first half of [`next`](Self::next): waits until a read is due.
     pub async fn wait(&mut self) {
-        if let (Some(until), Some(cursor), Some(subscription)) = (self.idle_until, self.request.after, &mut self.subscription) {
+        if let (Some(until), Some(cursor), Some(subscription)) =
+            (self.idle_until, self.request.after, &mut self.subscription)
+        {
             // Either way it is time to read.
             let _ = timeout_at(until, subscription.changed_after(cursor)).await;
         }
@@ -69,7 +72,9 @@ impl Watcher {
         self.request.after = Some(page.cursor);
         if !page.more {
             self.idle_until = Some(Instant::now() + POLL_INTERVAL);
-            self.subscription.get_or_insert_with(|| Subscription::new(&self.client, &page.bucket_id, &self.request.prefix));
+            self.subscription.get_or_insert_with(|| {
+                Subscription::new(&self.client, &page.bucket_id, &self.request.prefix)
+            });
         }
         Ok(page)
     }

@@ -76,7 +76,7 @@ impl Wanted {
         }
         let caller = client.who_am_i().await?;
         let is_own = self.user.as_ref().is_none_or(|user| *user == caller.name);
-        let current = match caller.by_login && is_own {
+        let current = match caller.by_login && is_own && caller.oidc_issuer.is_empty() {
             true => password::read(self.password_file.as_deref(), "--password-file", "your password").await?,
             false => Default::default(),
         };

@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use crate::access_level::{Share, actions_name};
 use crate::cors::{self, CorsArgs};
 use crate::file::lock;
-use crate::notifications::{self, NotifyArgs};
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
+use crate::notifications::{self, NotifyArgs};
 use crate::{CliError, Context, bucket_conversion, format, quota, table};
 
 /// Create, list, show, change, share and remove buckets

@@ -32,7 +32,13 @@ pub(crate) struct NotifyArgs {
     #[arg(long, value_name = "NAME", requires = "set")]
     target: Option<String>,
     /// put, delete, expire, tag, acl, or an event of S3 such as s3:ObjectCreated:Copy
-    #[arg(long, value_name = "LIST", value_delimiter = ',', default_value = "put,delete,expire", requires = "set")]
+    #[arg(
+        long,
+        value_name = "LIST",
+        value_delimiter = ',',
+        default_value = "put,delete,expire",
+        requires = "set"
+    )]
     event: Vec<String>,
     /// Only keys that begin with this
     #[arg(long, value_name = "TEXT", requires = "set")]
@@ -45,7 +51,10 @@ pub(crate) struct NotifyArgs {
 impl NotifyArgs {
     fn change(&self, rules: &mut Vec<NotificationRule>) -> Result<(), CliError> {
         if let Some(name) = self.remove.as_ref().filter(|name| rules.iter().all(|rule| rule.id != **name)) {
-            return Err(CliError::usage(format!("the bucket has no rule {name:?}: `dfsctl bucket notify {}` lists its rules", self.bucket)));
+            return Err(CliError::usage(format!(
+                "the bucket has no rule {name:?}: `dfsctl bucket notify {}` lists its rules",
+                self.bucket
+            )));
         }
         rules.retain(|rule| !self.clear && Some(&rule.id) != self.set.as_ref().or(self.remove.as_ref()));
         rules.extend(self.set.clone().map(|id| NotificationRule {
@@ -86,10 +95,17 @@ pub(crate) async fn run(args: NotifyArgs, context: &Context) -> Result<(), CliEr
     context.output.result(&json!({ "name": args.bucket, "rules": rules, "targets": found.targets }), || {
         if rules.is_empty() {
             let targets = if found.targets.is_empty() { "none".to_owned() } else { found.targets.join(", ") };
-            context.output.note(format!("{} has no notification rules; targets that you may use: {targets}", args.bucket));
+            context.output.note(format!(
+                "{} has no notification rules; targets that you may use: {targets}",
+                args.bucket
+            ));
             return String::new();
         }
-        table::table(["RULE", "TARGET", "KEYS", "EVENTS", "DELIVERY"], &["EVENTS", "DELIVERY"], rules.iter().map(ListedRule::row))
+        table::table(
+            ["RULE", "TARGET", "KEYS", "EVENTS", "DELIVERY"],
+            &["EVENTS", "DELIVERY"],
+            rules.iter().map(ListedRule::row),
+        )
     })
 }
 
@@ -108,14 +124,19 @@ impl<'a> ListedRule<'a> {
     fn new(rule: &'a NotificationRule, all: &'a BucketNotifications) -> Self {
         let NotificationRule { id, target, events, prefix, suffix, .. } = rule;
         let queue = all.queues.iter().find(|queue| queue.target == *target);
-        let pending_since = queue.map(|queue| queue.pending_since_unix_ms).filter(|since| *since > 0).map(format::time);
+        let pending_since =
+            queue.map(|queue| queue.pending_since_unix_ms).filter(|since| *since > 0).map(format::time);
         let error = queue.map(|queue| queue.error.as_str()).filter(|error| !error.is_empty());
         Self { id, target, events, prefix, suffix, pending_since, error }
     }
 
     fn row(&self) -> [String; 5] {
-        let mut delivery = self.pending_since.as_ref().map_or_else(|| "up to date".to_owned(), |since| format!("pending since {since}"));
+        let mut delivery = self
+            .pending_since
+            .as_ref()
+            .map_or_else(|| "up to date".to_owned(), |since| format!("pending since {since}"));
         delivery.extend(self.error.map(|error| format!(": {error}")));
-        [self.id, self.target, &format!("{}*{}", self.prefix, self.suffix), &self.events.join(" "), &delivery].map(format::printable)
+        [self.id, self.target, &format!("{}*{}", self.prefix, self.suffix), &self.events.join(" "), &delivery]
+            .map(format::printable)
     }
 }

@@ -55,6 +55,18 @@ enum UserCommand {
         #[arg(long, value_name = "FILE")]
         current_password_file: Option<PathBuf>,
     },
+    /// Let an existing user log in with single sign-on. The user's password and sessions end; files and keys stay
+    Link {
+        name: String,
+        /// The user's `sub` at the provider. A refused login shows it
+        #[arg(long, allow_hyphen_values = true)]
+        subject: String,
+        /// Which provider, if the cluster has several
+        #[arg(long, value_name = "NAME")]
+        provider: Option<String>,
+    },
+    /// End single sign-on for a user, with the sessions, groups and role that it gave
+    Unlink { name: String },
     /// Show who you are, and by which credential
     Whoami,
 }
@@ -127,6 +139,9 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
         UserCommand::Password { name, password_file, current_password_file } => {
             let caller = client.who_am_i().await?;
             let name = name.unwrap_or_else(|| caller.name.clone());
+            if caller.name == name && !caller.oidc_issuer.is_empty() {
+                return Err(CliError::usage("you use single sign-on: change your password at the provider"));
+            }
             let ends = caller.by_login || caller.credential_expires_unix_ms != 0;
             let file = current_password_file.as_deref();
             let current = match ends && caller.name == name {
@@ -140,6 +155,11 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
                 format!("{name} has a new password")
             })
         }
+        UserCommand::Link { name, subject, provider } => {
+            let user = client.link_identity(&name, &provider.unwrap_or_default(), subject.trim()).await?;
+            show(&client, &user, context).await
+        }
+        UserCommand::Unlink { name } => show(&client, &client.unlink_identity(&name).await?, context).await,
         UserCommand::Whoami => whoami(&client, context).await,
     }
 }
@@ -195,6 +215,10 @@ async fn show(client: &Client, user: &v1::PrincipalInfo, context: &Context) -> R
             ["created".to_owned(), format::time(user.created_unix_ms)],
             ["id".to_owned(), format::id(&user.principal_id)],
         ];
+        if !user.oidc_issuer.is_empty() {
+            let identity = format!("{} at {}", user.oidc_subject, user.oidc_issuer);
+            rows.push(["identity".to_owned(), format::printable(&identity)]);
+        }
         rows.extend(quota::fields(user.usage.as_ref()));
         table::fields(rows)
     })
@@ -214,12 +238,15 @@ fn state(user: &v1::PrincipalInfo) -> &'static str {
 }
 
 fn user_json(user: &v1::PrincipalInfo) -> Value {
+    let identity = (!user.oidc_issuer.is_empty())
+        .then(|| json!({ "issuer": user.oidc_issuer, "subject": user.oidc_subject }));
     json!({
         "principal_id": format::id(&user.principal_id),
         "name": user.name,
         "role": role(user),
         "disabled": user.disabled,
         "groups": user.groups,
+        "identity": identity,
         "created_at": format::time(user.created_unix_ms),
         "usage": user.usage.as_ref().map(quota::usage_json),
     })

@@ -52,7 +52,12 @@ impl Watchers {
 
     /// # Errors
     /// Those of the first page, which can still be the status of the response. `overloaded` if there is no slot.
-    pub async fn follow(self: &Arc<Self>, user: PrincipalId, watcher: Watcher, heartbeat: Duration) -> Result<PageStream, DfsError> {
+    pub async fn follow(
+        self: &Arc<Self>,
+        user: PrincipalId,
+        watcher: Watcher,
+        heartbeat: Duration,
+    ) -> Result<PageStream, DfsError> {
         let slot = self.slots.acquire(user, 1, Instant::now() + PATIENCE).await?;
         let mut watcher = watcher.with_limit(WATCHER_PAGE_CHANGES);
         let first = self.read(&mut watcher).await?;
@@ -63,19 +68,30 @@ impl Watchers {
             let next = timeout(heartbeat, async {
                 loop {
                     match pages.recv().await {
-                        Some(Ok(ListChangesResponse { changes, cursor: advanced, .. })) if changes.is_empty() => cursor = advanced,
+                        Some(Ok(ListChangesResponse { changes, cursor: advanced, .. }))
+                            if changes.is_empty() =>
+                        {
+                            cursor = advanced
+                        }
                         other => break other,
                     }
                 }
             });
-            let next = next.await.unwrap_or_else(|_| Some(Ok(ListChangesResponse { cursor, ..Default::default() })))?;
+            let next = next
+                .await
+                .unwrap_or_else(|_| Some(Ok(ListChangesResponse { cursor, ..Default::default() })))?;
             cursor = next.as_ref().map_or(cursor, |page| page.cursor);
             Some((next, (pages, cursor)))
         });
         Ok(stream::iter([Ok(first)]).chain(later).boxed())
     }
 
-    async fn run(self: Arc<Self>, mut watcher: Watcher, slot: Permit, pages: mpsc::Sender<Result<ListChangesResponse, DfsError>>) {
+    async fn run(
+        self: Arc<Self>,
+        mut watcher: Watcher,
+        slot: Permit,
+        pages: mpsc::Sender<Result<ListChangesResponse, DfsError>>,
+    ) {
         let follow = async {
             while let Ok(space) = pages.reserve().await {
                 watcher.wait().await;
@@ -110,6 +126,11 @@ impl Watchers {
 
 /// A response that does not end, and that proxies pass on piece by piece.
 pub fn streamed(content_type: &'static str, pieces: impl Stream<Item = String> + Send + 'static) -> Response {
-    let headers = [("content-type", content_type), ("cache-control", "no-store"), ("x-accel-buffering", "no"), ("x-content-type-options", "nosniff")];
+    let headers = [
+        ("content-type", content_type),
+        ("cache-control", "no-store"),
+        ("x-accel-buffering", "no"),
+        ("x-content-type-options", "nosniff"),
+    ];
     (headers, axum::Extension(OwnSlot), Body::from_stream(pieces.map(Ok::<_, DfsError>))).into_response()
 }

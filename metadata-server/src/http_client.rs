@@ -41,11 +41,12 @@ impl HttpClient {
                 return Err("this system has no CA certificates: name a file with them".to_owned());
             }
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| error.to_string())?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+                .with_safe_default_protocol_versions()
+                .map_err(|error| error.to_string())?
+                .with_root_certificates(roots)
+                .with_no_client_auth();
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
@@ -55,15 +56,26 @@ impl HttpClient {
     }
 
     /// One try. The error is the innermost cause, such as "Connection refused".
-    pub async fn send(&self, mut request: Request<String>, limit: Duration) -> Result<(StatusCode, Bytes), String> {
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(concat!("distribute/", env!("CARGO_PKG_VERSION"))));
+    pub async fn send(
+        &self,
+        mut request: Request<String>,
+        limit: Duration,
+    ) -> Result<(StatusCode, Bytes), String> {
+        request
+            .headers_mut()
+            .insert(USER_AGENT, HeaderValue::from_static(concat!("distribute/", env!("CARGO_PKG_VERSION"))));
         let exchange = async {
-            let (head, body) = self.0.request(request).await.map_err(|error| root_cause(&error))?.into_parts();
+            let (head, body) =
+                self.0.request(request).await.map_err(|error| root_cause(&error))?.into_parts();
             let body = Limited::new(body, MAX_HTTP_RESPONSE_BYTES).collect().await;
-            let body = body.map_err(|error| format!("reading its response of at most 256 KiB: {}", root_cause(&*error)))?;
+            let body = body.map_err(|error| {
+                format!("reading its response of at most 256 KiB: {}", root_cause(&*error))
+            })?;
             Ok((head.status, body.to_bytes()))
         };
-        tokio::time::timeout(limit, exchange).await.map_err(|_| format!("no response in {} s", limit.as_secs()))?
+        tokio::time::timeout(limit, exchange)
+            .await
+            .map_err(|_| format!("no response in {} s", limit.as_secs()))?
     }
 }
 

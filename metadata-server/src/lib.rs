@@ -15,12 +15,12 @@ pub mod bootstrap;
 pub mod config;
 pub mod gauges;
 pub mod handlers;
+mod http_client;
 pub mod keyring;
 #[cfg(test)]
 mod layers;
 pub mod leader;
 pub mod node_registry;
-mod http_client;
 mod password_forms;
 pub mod pipeline;
 pub mod program;

@@ -149,6 +149,7 @@ cases! {
     set_membership: SetMembershipRequest, Admin, |t| {
         mutation: mutation(), group: t.group.clone(), user: "bob".into(), member: true
     };
+    link_identity: LinkIdentityRequest, Admin, |t| { mutation: mutation(), user: "bob".into(), clear: true };
     create_api_key: CreateApiKeyRequest, Self_, |t| { mutation: mutation(), user: "ann".into() };
     list_api_keys: ListApiKeysRequest, Self_, |t| { user: "ann".into() };
     revoke_api_key: RevokeApiKeyRequest, Self_, |t| {

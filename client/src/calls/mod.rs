@@ -14,6 +14,7 @@ mod links;
 mod locks;
 mod login;
 mod notifications;
+mod oidc;
 mod parts;
 mod published;
 mod quotas;

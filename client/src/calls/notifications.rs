@@ -14,8 +14,16 @@ impl Client {
     ///
     /// # Errors
     /// `invalid_argument` for an unknown event, or a target that the caller may not use.
-    pub async fn set_notifications(&self, bucket: &str, rules: &[v1::NotificationRule]) -> Result<v1::CommitPosition> {
-        let build = |mutation| v1::SetNotificationsRequest { mutation: Some(mutation), bucket: bucket.to_owned(), rules: rules.to_vec() };
+    pub async fn set_notifications(
+        &self,
+        bucket: &str,
+        rules: &[v1::NotificationRule],
+    ) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetNotificationsRequest {
+            mutation: Some(mutation),
+            bucket: bucket.to_owned(),
+            rules: rules.to_vec(),
+        };
         self.change(build).await
     }
 }

@@ -52,11 +52,13 @@ impl Subscription {
         let prefix = if client.inner.rpc.is_of_gateway() { "" } else { prefix };
         let mut all = watched(client);
         if !all.feeds.contains_key(&bucket_id)
-            && let Some(outdated) = all.poll.replace(tokio::spawn(keep_polling(client.clone())).abort_handle())
+            && let Some(outdated) =
+                all.poll.replace(tokio::spawn(keep_polling(client.clone())).abort_handle())
         {
             outdated.abort();
         }
-        let (_, newest) = all.feeds.entry(bucket_id.clone()).or_insert_with(|| (prefix.to_owned(), watch::Sender::new(0)));
+        let (_, newest) =
+            all.feeds.entry(bucket_id.clone()).or_insert_with(|| (prefix.to_owned(), watch::Sender::new(0)));
         Self { client: client.clone(), bucket_id, newest: Some(newest.subscribe()) }
     }
 
@@ -115,13 +117,18 @@ async fn poll(client: &Client, address: &str) -> Result<v1::AwaitChangeResponse>
         .feeds
         .iter()
         .take(MAX_AWAITED_FEEDS)
-        .map(|(id, (prefix, newest))| v1::FeedPosition { bucket_id: id.clone(), newest: *newest.borrow(), prefix: prefix.clone() })
+        .map(|(id, (prefix, newest))| v1::FeedPosition {
+            bucket_id: id.clone(),
+            newest: *newest.borrow(),
+            prefix: prefix.clone(),
+        })
         .collect();
     let mut request = Encoded::of(&v1::AwaitChangeRequest { feeds, seen_position: rpc.servers.seen() });
     let mut message = outgoing(request.message.clone(), &hex(&OsEntropy.array::<16>()));
     if !rpc.is_of_gateway() {
         request.path = PATH_FOR_USERS;
-        let authorization = rpc.authorization(dials, &client.inner.awake.deadline(client.operation())).await?;
+        let authorization =
+            rpc.authorization(dials, &client.inner.awake.deadline(client.operation())).await?;
         message.metadata_mut().insert("authorization", authorization);
     }
     let response = timeout(AWAIT_CHANGE_LIMIT + LATE, request.send(dials.metadata(address)?, message)).await;

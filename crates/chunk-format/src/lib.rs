@@ -16,6 +16,7 @@ pub mod link;
 pub mod login;
 mod mac;
 pub mod merge;
+pub mod oidc;
 pub mod page;
 pub mod range;
 pub mod receipt;

@@ -2,6 +2,7 @@
 //! of stopped servers. It reads the whole state, so a server at work must not call it.
 
 mod feed;
+mod identities;
 mod published;
 mod stripes;
 
@@ -188,6 +189,7 @@ fn credentials(kv: &dyn KvRead) -> Found {
         let is_recorded = one::<ImportedAccessKeys>(kv, &id)?.is_some();
         hold(is_recorded == row.imported.is_some(), || format!("the record of imported key {id}"))?;
     }
+    identities::check(kv)?;
     let links = all::<Links>(kv)?;
     hold(all::<LinksByOwner>(kv)?.len() == links.len(), || "links of users".into())?;
     for (id, row) in links {

@@ -39,7 +39,10 @@ fn event_name(change: &FileChange) -> Option<&'static str> {
 }
 
 fn covers(pattern: &str, event: &str) -> bool {
-    pattern == event || pattern.strip_suffix(":*").is_some_and(|family| event.rsplit_once(':').is_some_and(|(own, _)| own == family))
+    pattern == event
+        || pattern
+            .strip_suffix(":*")
+            .is_some_and(|family| event.rsplit_once(':').is_some_and(|(own, _)| own == family))
 }
 
 /// # Errors
@@ -77,7 +80,12 @@ pub enum KeyEncoding {
 }
 
 /// The record for a change, if the rule asks for it.
-pub fn record(rule: &NotificationRule, bucket: &str, change: &FileChange, encoding: KeyEncoding) -> Option<Value> {
+pub fn record(
+    rule: &NotificationRule,
+    bucket: &str,
+    change: &FileChange,
+    encoding: KeyEncoding,
+) -> Option<Value> {
     let name = event_name(change).filter(|name| rule.events.iter().any(|pattern| covers(pattern, name)))?;
     if !change.key.starts_with(&rule.prefix) || !change.key.ends_with(&rule.suffix) {
         return None;
@@ -123,7 +131,12 @@ mod tests {
         let mut occurring = BTreeSet::new();
         for (kind, cause) in (0..4).flat_map(|kind| (0..11).map(move |cause| (kind, cause))) {
             for version_id in ["", "7"] {
-                occurring.extend(event_name(&FileChange { kind, cause, version_id: version_id.into(), ..Default::default() }));
+                occurring.extend(event_name(&FileChange {
+                    kind,
+                    cause,
+                    version_id: version_id.into(),
+                    ..Default::default()
+                }));
             }
         }
         assert_eq!(occurring, EVENTS.iter().copied().collect());
@@ -135,12 +148,21 @@ mod tests {
 
     #[test]
     fn a_rule_filters_by_event_prefix_and_suffix() {
-        let rule = NotificationRule { events: vec!["s3:ObjectCreated:*".into()], prefix: "in/".into(), suffix: ".jpg".into(), ..Default::default() };
+        let rule = NotificationRule {
+            events: vec!["s3:ObjectCreated:*".into()],
+            prefix: "in/".into(),
+            suffix: ".jpg".into(),
+            ..Default::default()
+        };
         let key = |kind: Kind, key: &str| {
             let change = FileChange { kind: kind.into(), key: key.into(), ..Default::default() };
-            record(&rule, "photos", &change, KeyEncoding::Form).map(|record| record["s3"]["object"]["key"].clone())
+            record(&rule, "photos", &change, KeyEncoding::Form)
+                .map(|record| record["s3"]["object"]["key"].clone())
         };
         assert_eq!(key(Kind::Put, "in/a b+ü%20.jpg"), Some(json!("in/a+b%2B%C3%BC%2520.jpg")));
-        assert_eq!([key(Kind::Delete, "in/a.jpg"), key(Kind::Put, "a.jpg"), key(Kind::Put, "in/a")], [None, None, None]);
+        assert_eq!(
+            [key(Kind::Delete, "in/a.jpg"), key(Kind::Put, "a.jpg"), key(Kind::Put, "in/a")],
+            [None, None, None]
+        );
     }
 }

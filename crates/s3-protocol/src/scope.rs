@@ -79,7 +79,8 @@ pub fn allows_anonymous(request: &S3Request) -> bool {
 /// How long the gateway may need for the request. Only content and listening can take hours.
 pub fn life_ms(request: &S3Request) -> u64 {
     let has_content = !request.key.is_empty() && ["GET", "PUT", "POST"].contains(&request.method.as_str());
-    let listens = || request.key.is_empty() && request.operation() == Some(Operation::ListenBucketNotification);
+    let listens =
+        || request.key.is_empty() && request.operation() == Some(Operation::ListenBucketNotification);
     if has_content || listens() { TICKET_MS } else { SHORT_TICKET_MS }
 }
 

@@ -14,13 +14,13 @@ use axum::extract::ConnectInfo;
 use axum::response::Response;
 use dfs_types::limits;
 use futures::FutureExt;
+use futures::future::Either;
 use http::header::{CONNECTION, HOST, UPGRADE};
 use http::{HeaderValue, Request, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Bytes, Incoming};
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper::server::conn::{http1, http2};
-use futures::future::Either;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -200,7 +200,9 @@ async fn connection(
     // The handshake has decided which protocol it is. The first bytes are not used for that, because a stranger chooses
     // them.
     let mut serving = pin!(match stream.is_http2() {
-        false => Either::Left(tuned_http1(&options).serve_connection(TokioIo::new(stream), service).with_upgrades()),
+        false => Either::Left(
+            tuned_http1(&options).serve_connection(TokioIo::new(stream), service).with_upgrades()
+        ),
         true => Either::Right(tuned_http2(&options).serve_connection(TokioIo::new(stream), service)),
     });
     let mut look = pin!(sleep(options.stranger_idle.min(options.client_idle)));

@@ -44,7 +44,8 @@ impl Upgrade {
     {
         let Self { upgraded, slot } = self;
         *slot.lock() = Some(Box::pin(async move {
-            let parts = upgraded.await.ok().and_then(|upgraded| upgraded.downcast::<TokioIo<PeerStream>>().ok());
+            let parts =
+                upgraded.await.ok().and_then(|upgraded| upgraded.downcast::<TokioIo<PeerStream>>().ok());
             if let Some(parts) = parts.filter(|parts| parts.read_buf.is_empty()) {
                 let mut stream = parts.io.into_inner();
                 stream.leave_http1();

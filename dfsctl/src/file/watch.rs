@@ -40,7 +40,9 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
     let mut watcher = context.client().await?.watch(&address.bucket, &address.key, args.after);
     let mut page = watcher.next().await?;
     if !args.once {
-        context.output.note(format!("watching from cursor {}; Ctrl-C ends it", args.after.unwrap_or(page.cursor)));
+        context
+            .output
+            .note(format!("watching from cursor {}; Ctrl-C ends it", args.after.unwrap_or(page.cursor)));
     }
     loop {
         for (index, change) in page.changes.iter().enumerate() {
@@ -49,7 +51,9 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
             print(context, &address.bucket, change, change.position - u64::from(goes_on))?;
         }
         if args.once && !page.more {
-            return context.output.result(&json!({ "cursor": page.cursor.to_string() }), || format!("cursor {}", page.cursor));
+            return context
+                .output
+                .result(&json!({ "cursor": page.cursor.to_string() }), || format!("cursor {}", page.cursor));
         }
         context.set_interrupt_message(format!("interrupted; --after {} goes on here", page.cursor));
         let mut has_warned = false;
@@ -83,7 +87,8 @@ fn print(context: &Context, bucket: &str, change: &FileChange, cursor: u64) -> R
         "time": format::exact_time(change.unix_ms),
     });
     context.output.result(&value, || {
-        let size = if change.kind() == FileChangeKind::Put { format::size(change.size) } else { String::new() };
+        let size =
+            if change.kind() == FileChangeKind::Put { format::size(change.size) } else { String::new() };
         let by = if change.writer.is_empty() { String::new() } else { format!(" by {}", change.writer) };
         format::printable(&format!("{time}  {kind:<10} {size:>10}  dfs:/{path}  ({cause}{by})"))
     })

@@ -16,14 +16,19 @@ use crate::watchers::{WATCHER_HEARTBEAT, streamed};
 
 pub async fn listen(request: &Request) -> Result<Response, S3Error> {
     let query = percent::query(request.head.uri.query().unwrap_or_default()).unwrap_or_default();
-    let mut events: Vec<_> = query.into_iter().filter(|(name, _)| name == "events").map(|(_, event)| event).collect();
+    let mut events: Vec<_> =
+        query.into_iter().filter(|(name, _)| name == "events").map(|(_, event)| event).collect();
     // Clients also ask for reads by default. So it is enough if one of their events can occur.
     let mut refusal = String::new();
     events.retain(|event| check_event(event).map_err(|why| refusal = why).is_ok());
     if events.is_empty() {
         return Err(S3Error::new("InvalidArgument", refusal));
     }
-    let rule = NotificationRule { events, suffix: request.asked("suffix").unwrap_or_default().to_owned(), ..Default::default() };
+    let rule = NotificationRule {
+        events,
+        suffix: request.asked("suffix").unwrap_or_default().to_owned(),
+        ..Default::default()
+    };
     let usual = WATCHER_HEARTBEAT.as_secs() as u32;
     let heartbeat = Duration::from_secs(request.number("ping", usual, usual)?.max(1).into());
     let bucket = request.address.bucket.clone();
@@ -32,7 +37,8 @@ pub async fn listen(request: &Request) -> Result<Response, S3Error> {
     let pages = request.gateway.watchers.follow(user, watcher, heartbeat).await?;
     // The protocol has no errors. The client connects again, and is refused then.
     let lines = pages.filter_map(|page| future::ready(page.ok())).map(move |page| {
-        let records = page.changes.iter().filter_map(|change| record(&rule, &bucket, change, KeyEncoding::Verbatim));
+        let records =
+            page.changes.iter().filter_map(|change| record(&rule, &bucket, change, KeyEncoding::Verbatim));
         let lines: String = records.map(|record| json!({ "Records": [record] }).to_string() + "\n").collect();
         if lines.is_empty() { "{\"Records\":[]}\n".to_owned() } else { lines }
     });

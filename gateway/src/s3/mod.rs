@@ -13,7 +13,7 @@
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
 //! - `notifications`: which changes go to webhooks. `listen`: MinIO's API for watching a bucket.
 //! - [`own_headers`]: what users say of their objects, in `encoded_words` if it is not ASCII.
-//! - [`attributes`]: what is known of an object. `health`: MinIO's health paths.
+//! - [`attributes`]: what is known of an object. `health`: MinIO's health paths. `sts`: temporary credentials.
 //! - [`error`]: what goes wrong, in the words of S3. [`xml`]: its documents, in and out.
 
 pub mod absent;
@@ -34,9 +34,9 @@ pub mod list;
 pub mod list_multiparts;
 pub mod list_versions;
 mod listen;
-mod notifications;
 pub mod locks;
 pub mod multipart;
+mod notifications;
 pub mod objects;
 pub mod own_headers;
 pub mod post_object;
@@ -44,6 +44,7 @@ pub mod refused;
 pub mod request;
 pub mod route;
 pub mod slow;
+mod sts;
 pub mod tagging;
 pub mod versioning;
 pub mod versions;
@@ -117,6 +118,10 @@ async fn serve(
         return cors::preflight(&gateway, &head).await;
     }
     let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
+    if sts::is_sts(&head, &address) {
+        *name = Some(sts::ACTION);
+        return Ok(sts::post(&gateway, &head, body).await);
+    }
     if post_object::is_form(&head, &address) {
         *name = Some("PostObject");
         return post_object::post(gateway, head, address, body).await;

@@ -18,7 +18,9 @@ const ROOT: &str = "NotificationConfiguration";
 pub async fn get(request: &Request) -> Result<Response, S3Error> {
     let rules = match request.client().notifications(&request.address.bucket).await {
         // Tools read this before they begin, also for users who do not manage the bucket, and during an upgrade.
-        Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unimplemented) => return absent::get(request, ROOT, "").await,
+        Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unimplemented) => {
+            return absent::get(request, ROOT, "").await;
+        }
         found => found?.rules,
     };
     let mut document = Writer::new();
@@ -30,7 +32,10 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
         rule.events.iter().for_each(|event| document.text("Event", event));
         if !rule.prefix.is_empty() || !rule.suffix.is_empty() {
             document.fixed("<Filter><S3Key>");
-            for (name, value) in [("prefix", rule.prefix), ("suffix", rule.suffix)].iter().filter(|(_, value)| !value.is_empty()) {
+            for (name, value) in [("prefix", rule.prefix), ("suffix", rule.suffix)]
+                .iter()
+                .filter(|(_, value)| !value.is_empty())
+            {
                 document.open("FilterRule");
                 document.text("Name", name);
                 document.text("Value", value);
@@ -58,17 +63,24 @@ pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
 fn rule(element: &Element) -> Result<NotificationRule, S3Error> {
     let invalid = |why| S3Error::new("InvalidArgument", why);
     if element.name != "QueueConfiguration" {
-        return Err(S3Error::new("NotImplemented", "notifications go only to webhooks, which a QueueConfiguration names"));
+        return Err(S3Error::new(
+            "NotImplemented",
+            "notifications go only to webhooks, which a QueueConfiguration names",
+        ));
     }
     let arn = element.text_of("Queue").unwrap_or_default().trim();
     let mut rule = NotificationRule {
         id: element.text_of("Id").unwrap_or_default().to_owned(),
-        target: target_of_arn(arn).ok_or_else(|| invalid("the ARN of a queue is arn:dfs:sqs::TARGET:webhook"))?.to_owned(),
+        target: target_of_arn(arn)
+            .ok_or_else(|| invalid("the ARN of a queue is arn:dfs:sqs::TARGET:webhook"))?
+            .to_owned(),
         arn: arn.to_owned(),
         events: element.all("Event").map(|event| event.text.trim().to_owned()).collect(),
         ..Default::default()
     };
-    for filter in element.all("Filter").flat_map(|filter| filter.all("S3Key")).flat_map(|key| key.all("FilterRule")) {
+    for filter in
+        element.all("Filter").flat_map(|filter| filter.all("S3Key")).flat_map(|key| key.all("FilterRule"))
+    {
         let value = filter.text_of("Value").unwrap_or_default().to_owned();
         match filter.text_of("Name").unwrap_or_default().trim().to_ascii_lowercase().as_str() {
             "prefix" if rule.prefix.is_empty() => rule.prefix = value,

@@ -42,7 +42,11 @@ pub(super) fn bucket(head: &Parts) -> Option<String> {
 fn cursor(head: &Parts, after: Option<String>) -> Result<Option<u64>, Fault> {
     let resumed = head.headers.get("last-event-id").filter(|id| !id.is_empty()).map(crate::signed::text);
     let cursor = resumed.or(after).map(|cursor| cursor.trim().parse()).transpose();
-    cursor.map_err(|_| Fault::malformed("`after` and Last-Event-ID take the cursor of a message: leave them out to begin now"))
+    cursor.map_err(|_| {
+        Fault::malformed(
+            "`after` and Last-Event-ID take the cursor of a message: leave them out to begin now",
+        )
+    })
 }
 
 /// One for each command, with the cursor behind it.
@@ -57,7 +61,10 @@ fn messages(bucket: &str, page: Result<ListChangesResponse, DfsError>) -> Vec<(O
             let commands = page.changes.chunk_by(|one, other| one.position == other.position);
             commands.map(|changes| message(changes[0].position, changes)).collect()
         }
-        Err(error) => vec![(None, json!({ "error": { "code": error.code.as_str(), "message": error.message } }).to_string())],
+        Err(error) => vec![(
+            None,
+            json!({ "error": { "code": error.code.as_str(), "message": error.message } }).to_string(),
+        )],
     }
 }
 

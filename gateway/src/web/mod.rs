@@ -17,7 +17,6 @@
 mod caller;
 mod cors;
 mod events;
-mod websocket;
 mod foreign;
 mod html;
 pub mod ipfs;
@@ -27,6 +26,7 @@ pub mod pins;
 mod posted;
 mod shapes;
 pub mod strangers;
+mod websocket;
 mod written;
 
 use std::num::NonZeroU64;

@@ -32,14 +32,24 @@ pub(super) struct Handshake {
 impl Handshake {
     /// None: the request does not ask for a WebSocket.
     pub fn of(head: &mut Parts) -> Result<Option<Self>, Fault> {
-        if !head.headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket")) {
+        if !head
+            .headers
+            .get(UPGRADE)
+            .is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+        {
             return Ok(None);
         }
-        let is_known = head.method == Method::GET && head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
-        let (true, Some(key), Some(upgrade)) = (is_known, head.headers.get(SEC_WEBSOCKET_KEY), Upgrade::offered(&mut head.extensions)) else {
-            return Err(Fault::malformed("a WebSocket needs a GET of HTTP/1.1 with Sec-WebSocket-Key and Sec-WebSocket-Version: 13"));
+        let is_known = head.method == Method::GET
+            && head.headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13");
+        let (true, Some(key), Some(upgrade)) =
+            (is_known, head.headers.get(SEC_WEBSOCKET_KEY), Upgrade::offered(&mut head.extensions))
+        else {
+            return Err(Fault::malformed(
+                "a WebSocket needs a GET of HTTP/1.1 with Sec-WebSocket-Key and Sec-WebSocket-Version: 13",
+            ));
         };
-        let accept = STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), ACCEPT_GUID].concat()));
+        let accept =
+            STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key.as_bytes(), ACCEPT_GUID].concat()));
         Ok(Some(Self { upgrade, accept }))
     }
 
@@ -50,14 +60,18 @@ impl Handshake {
                 tracing::debug!(%error, "a WebSocket has ended");
             }
         });
-        let headers = [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, self.accept.as_str())];
+        let headers =
+            [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, self.accept.as_str())];
         (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
     }
 }
 
 async fn relay(stream: PeerStream, mut texts: BoxStream<'static, String>) -> Result<(), Error> {
     let limit = Some(MAX_CLIENT_MESSAGE_BYTES);
-    let config = WebSocketConfig::default().read_buffer_size(MAX_CLIENT_MESSAGE_BYTES).max_message_size(limit).max_frame_size(limit);
+    let config = WebSocketConfig::default()
+        .read_buffer_size(MAX_CLIENT_MESSAGE_BYTES)
+        .max_message_size(limit)
+        .max_frame_size(limit);
     let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
     loop {
         tokio::select! {

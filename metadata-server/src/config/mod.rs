@@ -52,6 +52,9 @@ pub struct Settings {
     /// File with the API key of the first admin; it is read when the cluster is made
     #[arg(long, value_name = "FILE")]
     pub admin_key_file: Option<PathBuf>,
+    /// TOML file with the OpenID Connect providers for single sign-on and STS; the same on all members
+    #[arg(long, value_name = "FILE")]
+    pub oidc_providers_file: Option<PathBuf>,
     /// The members with which a new cluster begins, as m1=HOST:PORT,m2=HOST:PORT,.. Not for a server that joins a cluster
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub initial_members: Vec<String>,
@@ -201,6 +204,7 @@ impl Default for Settings {
             key: None,
             master_key_file: None,
             admin_key_file: None,
+            oidc_providers_file: None,
             initial_members: Vec::new(),
             metrics_listen: None,
             strangers_per_address: Some(limits::STRANGERS_PER_ADDRESS),

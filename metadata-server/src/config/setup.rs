@@ -12,6 +12,7 @@ use super::Settings;
 use crate::audit::AuditSettings;
 use crate::audit::webhook::Webhook;
 use crate::handlers::changes::targets::NotificationTargets;
+use crate::handlers::users::oidc::Providers;
 use crate::kv::Compression;
 use crate::leader::{STATE_SCRUB_INTERVAL_MS, Timing};
 use crate::node_registry::heartbeats::LivenessTimes;
@@ -28,6 +29,7 @@ pub struct Setup {
     pub listen: String,
     pub advertise: String,
     pub admin_key_file: Option<PathBuf>,
+    pub oidc_providers: Providers,
     /// Name -> address; empty: wait to be added to a cluster.
     pub initial_members: BTreeMap<String, String>,
     /// No setting: the members to add, when the server starts again on a restored backup.
@@ -189,11 +191,22 @@ impl Settings {
             data_dir: required(self.data_dir.clone(), "data_dir")?,
             advertise,
             admin_key_file: self.admin_key_file.clone(),
+            oidc_providers: self
+                .oidc_providers_file
+                .as_deref()
+                .map(Providers::load)
+                .transpose()?
+                .unwrap_or_default(),
             initial_members: self.members(&name)?,
             rejoin: Vec::new(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
-            notification_targets: self.notification_targets_file.as_deref().map(NotificationTargets::load).transpose()?.unwrap_or_default(),
+            notification_targets: self
+                .notification_targets_file
+                .as_deref()
+                .map(NotificationTargets::load)
+                .transpose()?
+                .unwrap_or_default(),
             audit: self.audit()?,
             space: SpaceSettings { reserve_bytes: self.reserve_bytes, ballast_bytes: self.ballast_bytes },
             compression: self.compression()?,

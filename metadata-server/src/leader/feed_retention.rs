@@ -33,7 +33,8 @@ impl Work for FeedTrimmer {
         let Some(commands) = self.retention.step(&parts.consensus.local_view()?, budget)? else {
             return Ok(self.timing.pause_at_least(BETWEEN_FEED_PASSES));
         };
-        try_join_all(commands.into_iter().map(|trim| propose(&self.operations, Kind::TrimFeed(trim)))).await?;
+        try_join_all(commands.into_iter().map(|trim| propose(&self.operations, Kind::TrimFeed(trim))))
+            .await?;
         Ok(Next::Now)
     }
 }

@@ -161,7 +161,7 @@ fn owner(kv: &dyn KvRead, id: CredentialId, hash: &[u8; 32]) -> Result<Option<Pr
 /// `Authenticate`: to whom the credential `id` belongs. The payload is the hash of an API key, or nothing for a session,
 /// whose token the member has checked. `FindPassword`: the password of the user who is named in the payload. `FindS3Key`:
 /// the S3 key whose id is the payload. `AskPublished`: what a gateway asks about published files. `ReadIndex`: the
-/// position of that state. `Enroll`: a call of the service `Enrollment`.
+/// position of that state. `Enroll`: a call of the service `Enrollment`. `Federate`: verified claims.
 pub(crate) async fn answer(
     operations: &Operations,
     method: Method,
@@ -175,6 +175,7 @@ pub(crate) async fn answer(
         Method::FindS3Key => return gateway::find_key(&view, payload),
         Method::AskPublished => return operations.answer_published(view, payload, deadline).await,
         Method::Enroll => return Box::pin(operations.answer_enrollment(view, payload, deadline)).await,
+        Method::Federate => return Box::pin(operations.answer_federation(view, payload, deadline)).await,
         Method::ReadIndex => return operations.answer_read_index(&view, payload),
         _ => {}
     }

@@ -74,6 +74,7 @@ impl Operations {
             | Method::FindS3Key
             | Method::AskPublished
             | Method::Enroll
+            | Method::Federate
             | Method::ReadIndex => {
                 let (id, payload) = (&request.principal_id, &request.payload);
                 let answer = auth::answer(self, method, id, payload, Instant::now() + limit).await;

@@ -144,6 +144,32 @@ impl Login for LoginService {
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
+    async fn begin_oidc(
+        &self,
+        request: Request<v1::BeginOidcRequest>,
+    ) -> Result<Response<v1::BeginOidcResponse>, Status> {
+        let from = login::address(request.extensions()).map_err(|error| to_status(&error))?;
+        self.0
+            .begin_oidc(request.into_inner(), from)
+            .await
+            .map(Response::new)
+            .map_err(|error| to_status(&error))
+    }
+
+    async fn finish_oidc(
+        &self,
+        request: Request<v1::FinishOidcRequest>,
+    ) -> Result<Response<v1::FinishOidcResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let (_, extensions, message) = request.into_parts();
+        let from = login::address(&extensions).map_err(|error| to_status(&error))?;
+        let response = self.0.finish_oidc(message, from, limit).await.map_err(|error| to_status(&error))?;
+        if response.tokens.is_some() {
+            transport::admit(&extensions);
+        }
+        Ok(Response::new(response))
+    }
+
     async fn refresh(
         &self,
         request: Request<v1::RefreshRequest>,

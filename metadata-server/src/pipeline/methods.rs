@@ -52,6 +52,8 @@ macro_rules! method_enum {
             AskPublished,
             /// A machine asks a member to join or to renew a certificate, and the leader answers.
             Enroll,
+            /// A member has verified a token of an identity provider, and the leader applies its claims.
+            Federate,
             /// A follower has a batch of reads, and asks the leader how far it must have applied the log.
             ReadIndex,
             /// Members alone, for somebody who has shown a password.
@@ -70,6 +72,7 @@ macro_rules! method_enum {
                 Method::FindS3Key,
                 Method::AskPublished,
                 Method::Enroll,
+                Method::Federate,
                 Method::ReadIndex,
                 Method::BeginSession,
                 Method::RenewSession,
@@ -86,6 +89,7 @@ macro_rules! method_enum {
                     Method::FindS3Key => "FindS3Key",
                     Method::AskPublished => "AskPublished",
                     Method::Enroll => "Enroll",
+                    Method::Federate => "Federate",
                     Method::ReadIndex => "ReadIndex",
                     Method::BeginSession => "BeginSession",
                     Method::RenewSession => "RenewSession",
@@ -105,6 +109,7 @@ macro_rules! method_enum {
                     | Method::FindS3Key
                     | Method::AskPublished
                     | Method::Enroll
+                    | Method::Federate
                     | Method::ReadIndex => None,
                 }
             }

@@ -106,6 +106,7 @@ macro_rules! decoders {
                 | Method::FindS3Key
                 | Method::AskPublished
                 | Method::Enroll
+                | Method::Federate
                 | Method::ReadIndex
                 | Method::BeginSession
                 | Method::RenewSession => None,

@@ -54,7 +54,11 @@ impl Operations {
     }
 
     /// A permit for a thread that reads many rows.
-    pub(crate) async fn place_to_scan(&self, user: PrincipalId, deadline: Instant) -> Result<Permit, DfsError> {
+    pub(crate) async fn place_to_scan(
+        &self,
+        user: PrincipalId,
+        deadline: Instant,
+    ) -> Result<Permit, DfsError> {
         self.parts.pipeline.permits.scans.acquire(user, 1, soon(deadline)).await
     }
 

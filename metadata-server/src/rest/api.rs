@@ -13,7 +13,9 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
-use super::{Rest, buckets, changes, cluster, docs, files, guard, links, login, quotas, uploads, users, workers};
+use super::{
+    Rest, buckets, changes, cluster, docs, files, guard, links, login, quotas, uploads, users, workers,
+};
 
 const INTRODUCTION: &str = "\
 Metadata of a Distribute cluster over REST: names, versions, uploads, nodes. Content goes between clients and chunk servers, \

@@ -23,8 +23,14 @@ use super::shapes::{Change, ChangeList};
     responses((status = 200, description = "A page.", body = ChangeList), OfChanges))]
 pub async fn list_changes(asked: Asked) -> Answer<ChangeList> {
     let query = asked.query(&["prefix", "after", "limit"])?;
-    let (bucket, prefix) = split_path(query.text("prefix").ok_or_else(|| invalid("prefix=/BUCKET/.. is needed"))?)?;
-    let request = v1::ListChangesRequest { bucket: bucket.to_string(), prefix: prefix.to_owned(), after: query.parse("after")?, limit: query.limit()? };
+    let (bucket, prefix) =
+        split_path(query.text("prefix").ok_or_else(|| invalid("prefix=/BUCKET/.. is needed"))?)?;
+    let request = v1::ListChangesRequest {
+        bucket: bucket.to_string(),
+        prefix: prefix.to_owned(),
+        after: query.parse("after")?,
+        limit: query.limit()?,
+    };
     let page = asked.call(request).await?;
     let changes = page.changes.into_iter().map(|change| Change::new(bucket.as_str(), change)).collect();
     Ok(Json(ChangeList { changes, cursor: page.cursor.to_string(), more: page.more }))

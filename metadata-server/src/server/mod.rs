@@ -39,6 +39,7 @@ use crate::handlers::cluster::needed_keys;
 use crate::handlers::nodes::NodeParts;
 use crate::handlers::nodes::balance::Rebalancing;
 use crate::handlers::nodes::node_control::{NodeControl, RemoteNodes};
+use crate::handlers::users::UserParts;
 use crate::keyring::Keyring;
 use crate::leader;
 use crate::node_registry::registry::NodeRegistry;
@@ -148,7 +149,7 @@ impl Server {
                 rebalancing,
                 setup.ticket_gate.clone(),
             ),
-            users: Default::default(),
+            users: UserParts::new(setup.oidc_providers.clone()),
             sharing: Default::default(),
             admin: Default::default(),
             envelopes: Default::default(),

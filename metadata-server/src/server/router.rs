@@ -67,7 +67,8 @@ pub(super) fn router(
     let reflection = bounded(reflection, &BodyLimits::for_streams(body_bytes), operations);
     // The same holds for calls that wait for changes.
     let watch = WatchServer::new(WatchService(operations.clone())).max_decoding_message_size(most);
-    let watch = bounded(grpc().add_service(watch).into_axum_router(), &BodyLimits::with_room(body_bytes), operations);
+    let watch =
+        bounded(grpc().add_service(watch).into_axum_router(), &BodyLimits::with_room(body_bytes), operations);
     let for_clients = bounded_by_role(metadata, &memory, operations).merge(reflection).merge(watch);
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();

@@ -23,7 +23,12 @@ pub struct ChangeFeed {
 }
 
 /// Errors: `bucket_not_found`, `permission_denied`, and `failed_precondition` below feature level 9.
-pub fn change_feed(kv: &dyn KvRead, viewer: &Viewer, bucket: &str, prefix: &str) -> Result<Authorized<ChangeFeed>, DfsError> {
+pub fn change_feed(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &str,
+    prefix: &str,
+) -> Result<Authorized<ChangeFeed>, DfsError> {
     // A feed has keys of any depth, so a policy that demands a delimiter does not allow it, whatever the request says.
     let mut facts = viewer.facts().clone();
     facts.headers.retain(|header| header.name != DELIMITER);
@@ -31,7 +36,11 @@ pub fn change_feed(kv: &dyn KvRead, viewer: &Viewer, bucket: &str, prefix: &str)
     let listed = listing(kv, &viewer, bucket, prefix, S3Action::ListBucket)?;
     require_level(kv, RELEASE_0_9)?;
     let history = AccessRequest::Target(Target::file(&listed.bucket, prefix), S3Action::ListBucketVersions);
-    let visible_after = if authorize(kv, &viewer, history)?.is_allowed() { 0 } else { rights_since(kv, &viewer, listed.bucket_id)? };
+    let visible_after = if authorize(kv, &viewer, history)?.is_allowed() {
+        0
+    } else {
+        rights_since(kv, &viewer, listed.bucket_id)?
+    };
     Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after }))
 }
 
@@ -47,13 +56,21 @@ fn rights_since(kv: &dyn KvRead, viewer: &Viewer, bucket: BucketId) -> Result<u6
 }
 
 /// The feed from which notifications are sent, while their author may list the bucket. Also gives that user.
-pub fn notified_feed(kv: &dyn KvRead, bucket: BucketId, author: PrincipalId) -> Result<(Authorized<ChangeFeed>, Viewer), DfsError> {
-    let paused = || denied("the user who set the rules may not list the bucket any more: set them again as one who may");
+pub fn notified_feed(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    author: PrincipalId,
+) -> Result<(Authorized<ChangeFeed>, Viewer), DfsError> {
+    let paused = || {
+        denied("the user who set the rules may not list the bucket any more: set them again as one who may")
+    };
     let author = Viewer::without_credential(kv, author)?.ok_or_else(paused)?;
     let name = query::system::bucket_by_id(kv, bucket)?.ok_or_else(paused)?.name;
     match listing(kv, &author, &name, "", S3Action::ListBucket) {
         Ok(listed) => Ok((listed.of(ChangeFeed { listing: (*listed).clone(), visible_after: 0 }), author)),
-        Err(error) if matches!(error.code, ErrorCode::BucketNotFound | ErrorCode::PermissionDenied) => Err(paused()),
+        Err(error) if matches!(error.code, ErrorCode::BucketNotFound | ErrorCode::PermissionDenied) => {
+            Err(paused())
+        }
         Err(error) => Err(error),
     }
 }

@@ -127,6 +127,7 @@ operations! {
     RemovePrincipal: Administer,
     CreateGroup: Administer,
     SetMembership: Administer,
+    LinkIdentity: Administer,
     CreateApiKey: Account,
     ListApiKeys: Account,
     RevokeApiKey: Account,

@@ -17,6 +17,7 @@ use crate::rows::credentials::Credentials;
 use crate::rows::meta::{Clock, ClusterMeta, Field};
 use crate::rows::principals::Principals;
 use crate::rules::features::RELEASE_0_5;
+use crate::rules::identities;
 
 /// A caller whose credential is good at the moment of the state that was looked at.
 #[derive(Clone, Debug)]
@@ -38,7 +39,8 @@ impl Viewer {
     /// The caller who showed this credential. The id of a principal stands for its first API key.
     ///
     /// # Errors
-    /// `unauthenticated` if it was revoked, has expired or never existed; `permission_denied` if the user is disabled.
+    /// `unauthenticated` if it was revoked, has expired or never existed; `permission_denied` if the user is disabled or
+    /// paused.
     pub fn load(kv: &dyn KvRead, id: PrincipalId, credential: CredentialId) -> Result<Self, DfsError> {
         if id == EVERYONE
             && let Some(stranger) = Self::stranger(kv)?
@@ -50,6 +52,7 @@ impl Viewer {
         else {
             return gone("the user of this credential does not exist any more");
         };
+        let is_paused = identities::is_paused(kv, &principal)?;
         let (kind, restriction) = if credential.0 == id.0 {
             if principal.key_hash.is_empty() {
                 return gone("this API key was revoked");
@@ -58,7 +61,7 @@ impl Viewer {
         } else {
             let row = rows::get::<Credentials>(kv, &credential)?;
             let Some(row) = row.filter(|row| row.principal_id.as_ref() == id.as_bytes()) else {
-                return match Given::load(kv, id, credential)?.filter(|_| !principal.disabled) {
+                return match Given::load(kv, id, credential)?.filter(|_| !principal.disabled && !is_paused) {
                     given @ Some(_) => Ok(Self { given, ..Self::new(principal, id, credential) }),
                     None => gone("this credential was revoked"),
                 };
@@ -66,10 +69,22 @@ impl Viewer {
             if has_expired(&row, &rows::get::<Clock>(kv, &Field)?.unwrap_or_default()) {
                 return gone("this credential has expired");
             }
+            if row.oidc_session.is_some_and(|session| session.not_for_admin)
+                && principal.role() == v1::Role::Admin
+            {
+                return gone("this session began before its user became an administrator");
+            }
             (row.kind(), row.restriction)
         };
         if principal.disabled {
             let message = format!("the user {} is disabled: ask an administrator", principal.name);
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+        }
+        if is_paused {
+            let message = format!(
+                "the keys of {} are paused after 30 days without a login: run `dfsctl login --sso`",
+                principal.name
+            );
             return Err(DfsError::new(ErrorCode::PermissionDenied, message));
         }
         Ok(Self { kind, restriction, ..Self::new(principal, id, credential) })

@@ -25,7 +25,9 @@ pub(super) fn feeds(kv: &dyn KvRead) -> Found {
     let feeds: BTreeMap<_, _> = all::<Feeds>(kv)?.into_iter().collect();
     for (bucket, row) in &feeds {
         let found = sums.remove(bucket).unwrap_or((0, row.trimmed));
-        hold(found == (row.bytes, row.newest), || format!("the feed of {bucket} has {found:?}, not {row:?}"))?;
+        hold(found == (row.bytes, row.newest), || {
+            format!("the feed of {bucket} has {found:?}, not {row:?}")
+        })?;
     }
     hold(sums.is_empty(), || format!("entries without a feed: {sums:?}"))?;
     for (name, head) in all::<Heads>(kv)?.into_iter().filter(|(_, head)| !head.deleted) {

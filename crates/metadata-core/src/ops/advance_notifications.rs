@@ -19,7 +19,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AdvanceNotifications) -> OpResult
     for new in &c.cursors {
         let bucket = BucketId::from_slice(&new.bucket_id)?;
         let Some(mut row) = ctx.get::<Notifications>(&bucket)? else { continue };
-        if let Some(old) = row.cursors.iter_mut().find(|old| old.target == new.target && old.after < new.after) {
+        if let Some(old) =
+            row.cursors.iter_mut().find(|old| old.target == new.target && old.after < new.after)
+        {
             old.after = new.after;
             ctx.put::<Notifications>(&bucket, &row);
             count += 1;

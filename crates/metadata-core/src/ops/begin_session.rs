@@ -3,7 +3,7 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_SESSIONS, SESSION_MS};
-use dfs_types::{CredentialId, ErrorCode};
+use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
@@ -17,7 +17,16 @@ pub(super) fn check(c: &v1::BeginSession) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginSession) -> OpResult {
     ctx.require(Operation::BeginSession)?;
-    let principal = ctx.caller;
+    begin(ctx, ctx.caller, c, SESSION_MS, None)
+}
+
+pub(super) fn begin(
+    ctx: &mut Ctx<'_>,
+    principal: PrincipalId,
+    c: &v1::BeginSession,
+    lifetime_ms: u64,
+    oidc_session: Option<v1::OidcSession>,
+) -> OpResult {
     let id = CredentialId::from_slice(&c.credential_id)?;
     credentials::must_be_free(ctx, id)?;
     let live = credentials::live(ctx, principal)?;
@@ -37,9 +46,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginSession) -> OpResult {
         label: c.label.clone(),
         created_unix_ms: ctx.unix_ms,
         position: ctx.position,
+        oidc_session,
         ..Default::default()
     };
-    credentials::extend(&mut row, &ctx.clock, SESSION_MS);
+    credentials::extend(&mut row, &ctx.clock, lifetime_ms);
     credentials::put(ctx, principal, id, &row);
     Ok(v1::CommandResult { created_id: c.credential_id.clone(), ..Default::default() })
 }

@@ -6,7 +6,7 @@ use dfs_types::ErrorCode;
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rules::forms::Check;
-use crate::rules::{credentials, links};
+use crate::rules::{credentials, identities, links};
 
 pub(super) fn check(_: &v1::EndSessions) -> Check {
     Ok(())
@@ -20,6 +20,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::EndSessions) -> OpResult {
         (true, _) => {
             links::rebind(ctx, principal, None, |_| true)?;
             let live = credentials::live(ctx, principal)?;
+            for (id, row) in &live {
+                identities::revoke_temporary(ctx, *id, row)?;
+            }
             let is_session = |row: &v1::CredentialRow| row.kind() == v1::CredentialKind::Session;
             live.into_iter().filter(|(_, row)| is_session(row)).map(|(id, _)| id).collect()
         }

@@ -21,7 +21,13 @@ fn with_bucket(level: u32) -> (World, PrincipalId, Bytes) {
     (world, ann, id)
 }
 
-fn page(world: &World, user: PrincipalId, prefix: &str, after: u64, limit: usize) -> Result<FeedPage, ErrorCode> {
+fn page(
+    world: &World,
+    user: PrincipalId,
+    prefix: &str,
+    after: u64,
+    limit: usize,
+) -> Result<FeedPage, ErrorCode> {
     let feed = query::change_feed(&world.kv, &world.viewer(user), "photos", prefix);
     feed.and_then(|feed| feed.page(&world.kv, Some(after), limit)).map_err(|error| error.code)
 }
@@ -29,7 +35,12 @@ fn page(world: &World, user: PrincipalId, prefix: &str, after: u64, limit: usize
 fn changes(world: &World, user: PrincipalId, prefix: &str, after: u64) -> Result<Vec<String>, ErrorCode> {
     let mut lines = Vec::new();
     for (_, entry) in page(world, user, prefix, after, 1000)?.entries {
-        lines.extend(entry.changes.iter().map(|change| format!("{} {} {}", change.kind().word(), change.key, entry.cause().word())));
+        lines.extend(
+            entry
+                .changes
+                .iter()
+                .map(|change| format!("{} {} {}", change.kind().word(), change.key, entry.cause().word())),
+        );
     }
     Ok(lines)
 }
@@ -52,14 +63,24 @@ fn only_what_a_key_names_makes_a_change() {
     let old = world.ok(ann, put_inline(&id, "z/a", b"1"));
     let new = world.ok(ann, put_inline(&id, "z/a", b"2"));
     for version in [old.version, new.version] {
-        world.ok(ann, Kind::SetTags(v1::SetTags { file_id: new.file_id.clone(), version, ..Default::default() }));
+        world.ok(
+            ann,
+            Kind::SetTags(v1::SetTags { file_id: new.file_id.clone(), version, ..Default::default() }),
+        );
     }
     world.ok(ann, delete_version(&id, "z/a", old.version));
     world.fails(ann, rename(&id, "nothing", "b"), ErrorCode::NotFound);
     world.ok(ann, rename(&id, "z/a", "b"));
     world.ok(ann, delete(&id, "b"));
     world.ok(ann, purge(&id, "b"));
-    let all = ["put z/a write", "put z/a write", "attributes z/a untag", "delete z/a rename", "put b rename", "delete b delete"];
+    let all = [
+        "put z/a write",
+        "put z/a write",
+        "attributes z/a untag",
+        "delete z/a rename",
+        "put b rename",
+        "delete b delete",
+    ];
     assert_eq!(changes(&world, ann, "", start).unwrap(), all);
     assert_eq!(changes(&world, ann, "z/", start).unwrap(), all[..4]);
 
@@ -78,7 +99,9 @@ fn a_cursor_expires_whenever_changes_could_be_missing() {
     assert_eq!(rows::first::<Feeds>(&world.kv, &()), Ok(None));
     let raise = Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: 9 });
     let recreate = vec![purge(&id, "a"), drop_bucket("photos"), bucket("photos", 1, 0)];
-    for (who, commands) in [(CLUSTER, vec![raise]), (ann, recreate), (CLUSTER, vec![Kind::BeginRecovery(Default::default())])] {
+    for (who, commands) in
+        [(CLUSTER, vec![raise]), (ann, recreate), (CLUSTER, vec![Kind::BeginRecovery(Default::default())])]
+    {
         let before = world.position();
         for command in commands {
             world.ok(who, command);
@@ -114,7 +137,11 @@ fn the_largest_feed_is_trimmed_first_and_all_after_a_week() {
     let (mut world, ann, id) = with_bucket(9);
     let busy = world.ok(ann, bucket("busy", 1, 0));
     let last = world.ok(ann, put_inline(&id, "a", b"1")).position;
-    let put = |_| v1::Command { principal_id: ann.to_vec().into(), kind: Some(put_inline(&busy.created_id, "a", b"1")), ..Default::default() };
+    let put = |_| v1::Command {
+        principal_id: ann.to_vec().into(),
+        kind: Some(put_inline(&busy.created_id, "a", b"1")),
+        ..Default::default()
+    };
     world.entry((0..300).map(put).collect());
     trim(&mut world, 1000);
     let kept = query::system::feed(&world.kv, BucketId::from_slice(&busy.created_id).unwrap()).unwrap().bytes;
@@ -139,8 +166,15 @@ fn a_target_keeps_its_cursor_which_only_advances() {
     let (mut world, ann, id) = with_bucket(9);
     let bucket_id = BucketId::from_slice(&id).unwrap();
     let set = |targets: &[&str]| {
-        let rule = |target: &&str| v1::NotificationRule { target: target.to_string(), events: vec!["e".into()], ..Default::default() };
-        Kind::SetNotifications(v1::SetNotifications { name: "photos".into(), rules: targets.iter().map(rule).collect() })
+        let rule = |target: &&str| v1::NotificationRule {
+            target: target.to_string(),
+            events: vec!["e".into()],
+            ..Default::default()
+        };
+        Kind::SetNotifications(v1::SetNotifications {
+            name: "photos".into(),
+            rules: targets.iter().map(rule).collect(),
+        })
     };
     let first = world.ok(ann, set(&["a"])).position;
     for after in [first + 2, first + 1] {
@@ -152,6 +186,9 @@ fn a_target_keeps_its_cursor_which_only_advances() {
     let row = query::system::notifications_row(&world.kv, bucket_id).unwrap().unwrap();
     assert_eq!(row.cursors.iter().map(|cursor| cursor.after).collect::<Vec<_>>(), [first + 2, second]);
     let bob = world.user("bob");
-    assert_eq!([ann, bob].map(|user| query::notified_feed(&world.kv, bucket_id, user).is_ok()), [true, false]);
+    assert_eq!(
+        [ann, bob].map(|user| query::notified_feed(&world.kv, bucket_id, user).is_ok()),
+        [true, false]
+    );
     world.ok(ann, drop_bucket("photos"));
 }

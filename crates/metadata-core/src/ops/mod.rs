@@ -5,8 +5,10 @@ mod accept_certificate;
 mod add_locations;
 mod add_published;
 mod add_stripes;
+mod advance_notifications;
 mod allow_node;
 mod append_page;
+mod apply_claims;
 mod approve_join;
 mod begin_deferred;
 mod begin_recovery;
@@ -38,6 +40,7 @@ mod forget_results;
 mod hash_rows;
 #[cfg(test)]
 mod import_tests;
+mod link_identity;
 mod open_import;
 mod pause_rebalancing;
 mod pause_worker;
@@ -83,6 +86,7 @@ mod set_lifecycle;
 mod set_lock;
 mod set_membership;
 mod set_node_state;
+mod set_notifications;
 mod set_password;
 mod set_permission;
 mod set_principal;
@@ -93,8 +97,6 @@ mod spend_join_token;
 mod strike_locations;
 mod tick;
 mod trim_feed;
-mod set_notifications;
-mod advance_notifications;
 mod trim_locations;
 mod unpublish;
 mod use_link;
@@ -266,6 +268,8 @@ operations! {
     PutIssuer => put_issuer,
     PutJoinToken => put_join_token,
     SpendJoinToken => spend_join_token,
+    ApplyClaims => apply_claims,
+    LinkIdentity => link_identity,
     AddStripes => add_stripes,
     BeginDeferred => begin_deferred,
     DropForms => drop_forms,

@@ -9,7 +9,7 @@ use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{feed, access_lists, features, locks, usage, versioning};
+use crate::rules::{access_lists, features, feed, locks, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;

@@ -12,7 +12,7 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::Actions;
 use crate::rights::Operation;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{credentials, principals};
+use crate::rules::{credentials, identities, principals};
 
 pub(super) fn check(c: &v1::PutCredential) -> Check {
     forms::id(&c.credential_id, "credential id")?;
@@ -23,7 +23,7 @@ pub(super) fn check(c: &v1::PutCredential) -> Check {
             return Err(invalid("passwords and sessions have commands of their own"));
         }
         // Members that do not know S3 keys say the same.
-        v1::CredentialKind::S3Key => {
+        v1::CredentialKind::S3Key | v1::CredentialKind::Identity => {
             return Err(invalid("the kind of credential is missing or unknown"));
         }
         v1::CredentialKind::Unspecified => {
@@ -93,7 +93,12 @@ pub(super) fn give(
     let (principal, user) = principals::find_user(ctx, &row.principal_id)?;
     own(ctx, principal)?;
     let by_session = ctx.credential_kind() == Some(v1::CredentialKind::Session);
-    if by_session && ctx.caller == principal && !credentials::has_shown_password(ctx, password_id)? {
+    let is_federated = !user.identity_id.is_empty();
+    let lifetime_ms = if is_federated { identities::key_lifetime(lifetime_ms)? } else { lifetime_ms };
+    let needs_proof = by_session && ctx.caller == principal;
+    if needs_proof && is_federated {
+        identities::require_fresh_login(ctx)?;
+    } else if needs_proof && !credentials::has_shown_password(ctx, password_id)? {
         let message = "you are logged in: to make an API key of your own, show your password too";
         return refuse(ErrorCode::PermissionDenied, message);
     }

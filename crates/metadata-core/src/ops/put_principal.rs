@@ -62,6 +62,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutPrincipal) -> OpResult {
             row.wrapped_realm_secret = old.wrapped_realm_secret;
             row.created_unix_ms = old.created_unix_ms;
             row.groups = old.groups;
+            row.mapped_groups = old.mapped_groups;
+            row.identity_id = old.identity_id;
             row.disabled = old.disabled;
             ctx.delete::<PrincipalsByName>(&Tail(old.name));
             if let Ok(hash) = old.key_hash.as_ref().try_into() {

@@ -7,9 +7,10 @@ use super::ctx::{Ctx, OpResult};
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::principals::{Principals, PrincipalsByName};
+use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::{self, Check};
 use crate::rules::usage::{self, Account};
-use crate::rules::{credentials, links, lower, permissions, principals};
+use crate::rules::{credentials, identities, links, lower, permissions, principals};
 
 pub(super) fn check(c: &v1::RemovePrincipal) -> Check {
     forms::id(&c.principal_id, "user id")
@@ -20,6 +21,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RemovePrincipal) -> OpResult {
     let (id, row) = principals::find(ctx, &c.principal_id)?;
     principals::refuse_self(ctx, id)?;
     credentials::revoke_first_key(ctx, id)?;
+    if ctx.feature_level()? >= RELEASE_0_9 {
+        for (_, row) in credentials::live(ctx, id)? {
+            identities::delete(ctx, &row)?;
+        }
+    }
     credentials::drop_all(ctx, id)?;
     links::drop_all(ctx, id)?;
     permissions::drop_subject(ctx, id)?;

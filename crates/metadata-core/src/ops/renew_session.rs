@@ -28,7 +28,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenewSession) -> OpResult {
     // After the recovery of an older state, a token can be ahead of the row.
     if next > row.generation {
         row.generation = next;
-        credentials::extend(&mut row, &ctx.clock, SESSION_MS);
+        // Only a new login shows that the provider still knows the user.
+        if row.oidc_session.is_none() {
+            credentials::extend(&mut row, &ctx.clock, SESSION_MS);
+        }
         ctx.put::<Credentials>(&id, &row);
     } else if next < row.generation {
         credentials::delete(ctx, ctx.caller, id);

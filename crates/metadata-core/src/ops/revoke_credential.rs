@@ -41,6 +41,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCredential) -> OpResult {
 /// To whom a credential belongs, if it was not revoked.
 fn owner(ctx: &Ctx<'_>, id: CredentialId) -> Result<Option<PrincipalId>, Fault> {
     if let Some(row) = ctx.get::<Credentials>(&id)? {
+        // Without the identity a user would escape the provider's control. Only LinkIdentity removes it.
+        if row.identity.is_some() {
+            return Ok(None);
+        }
         return Ok(Some(PrincipalId::from_slice(&row.principal_id)?));
     }
     let principal = PrincipalId(id.0);

@@ -15,7 +15,7 @@ use crate::rows::conversions::Conversions;
 use crate::rows::principals::Principals;
 use crate::rules::features::{self, RELEASE_0_2, RELEASE_0_3};
 use crate::rules::forms::{self, Check};
-use crate::rules::{feed, access_lists, buckets, locks, publishing, usage, versioning};
+use crate::rules::{access_lists, buckets, feed, locks, publishing, usage, versioning};
 
 pub(super) fn check(c: &v1::SetBucket) -> Check {
     forms::bucket_name(&c.name)?;

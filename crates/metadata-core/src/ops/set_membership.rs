@@ -26,6 +26,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetMembership) -> OpResult {
     forget_removed_groups(ctx, &mut user)?;
     let was = user.groups.contains(&c.group_id);
     user.groups.retain(|known| *known != c.group_id);
+    user.mapped_groups.retain(|known| *known != c.group_id);
     if c.member {
         if user.groups.len() >= MAX_GROUPS {
             let message = format!("{} is in {MAX_GROUPS} groups already, which is the most", user.name);
@@ -38,7 +39,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetMembership) -> OpResult {
     Ok(v1::CommandResult { count: u64::from(was != c.member), ..Default::default() })
 }
 
-fn forget_removed_groups(ctx: &Ctx<'_>, user: &mut v1::PrincipalRow) -> Result<(), Fault> {
+pub(super) fn forget_removed_groups(ctx: &Ctx<'_>, user: &mut v1::PrincipalRow) -> Result<(), Fault> {
     let mut left = Vec::with_capacity(user.groups.len() + 1);
     for group in std::mem::take(&mut user.groups) {
         if ctx.get::<Principals>(&PrincipalId::from_slice(&group)?)?.is_some_and(|row| !row.removed) {

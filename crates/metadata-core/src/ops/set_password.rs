@@ -33,6 +33,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPassword) -> OpResult {
     ctx.require(Operation::SetPassword)?;
     let (principal, user) = principals::find_user(ctx, &c.principal_id)?;
     own(ctx, principal)?;
+    if !user.identity_id.is_empty() {
+        let message = format!("{} logs in with single sign-on, and cannot have a password here", user.name);
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
     if ctx.caller == principal
         && credentials::caller_ends(ctx)?
         && !credentials::has_shown_password(ctx, &c.password_id)?
@@ -48,7 +52,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPassword) -> OpResult {
         let goes = match row.kind() {
             v1::CredentialKind::Password => true,
             v1::CredentialKind::Session => ctx.credential() != Some(other),
-            v1::CredentialKind::ApiKey | v1::CredentialKind::S3Key | v1::CredentialKind::Unspecified => false,
+            v1::CredentialKind::ApiKey
+            | v1::CredentialKind::S3Key
+            | v1::CredentialKind::Identity
+            | v1::CredentialKind::Unspecified => false,
         };
         match goes {
             true => credentials::delete(ctx, principal, other),

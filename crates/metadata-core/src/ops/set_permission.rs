@@ -9,8 +9,8 @@ use crate::authz::{ALL_USERS, Action, Actions, EVERYONE};
 use crate::rights::Operation;
 use crate::rows;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
-use crate::rules::features::RELEASE_0_9;
 use crate::rules::features::RELEASE_0_5;
+use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets, permissions, principals};
 
@@ -38,7 +38,12 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPermission) -> OpResult {
         check_room(ctx, bucket, subject)?;
     }
     let position = if ctx.feature_level()? >= RELEASE_0_9 { ctx.position } else { 0 };
-    let row = v1::PermissionRow { position, actions: c.actions, given_by: ctx.caller.to_vec().into(), unix_ms: ctx.unix_ms };
+    let row = v1::PermissionRow {
+        position,
+        actions: c.actions,
+        given_by: ctx.caller.to_vec().into(),
+        unix_ms: ctx.unix_ms,
+    };
     permissions::put(ctx, bucket, subject, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })
 }

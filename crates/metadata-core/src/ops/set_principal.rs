@@ -18,6 +18,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPrincipal) -> OpResult {
     principals::refuse_self(ctx, id)?;
     if c.role() != v1::Role::Unspecified {
         row.role = c.role;
+        row.set_unmapped_role(v1::Role::Unspecified);
     }
     row.disabled = c.disabled.unwrap_or(row.disabled);
     row.position = ctx.position;

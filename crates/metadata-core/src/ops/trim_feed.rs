@@ -21,7 +21,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrimFeed) -> OpResult {
     let bucket = BucketId::from_slice(&c.bucket_id)?;
     let mut row = feed::load(ctx, bucket)?;
     let after = (bucket, row.trimmed);
-    let oldest = rows::scan_each::<FeedEntries>(ctx.kv(), &bucket, Some(&after), MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
+    let oldest =
+        rows::scan_each::<FeedEntries>(ctx.kv(), &bucket, Some(&after), MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
     let mut count = 0;
     for (key, entry) in oldest.iter().take_while(|(key, _)| key.1 <= c.through) {
         ctx.delete::<FeedEntries>(key);

@@ -28,16 +28,29 @@ impl Authorized<ChangeFeed> {
         let (bucket, now) = (self.listing.bucket_id, applied(kv)?.0);
         let row = feed(kv, bucket)?;
         let mut page = FeedPage { entries: Vec::new(), cursor: after.unwrap_or(now), more: true };
-        let expired = floors(kv, &row, self.visible_after)?.into_iter().find(|(floor, _)| page.cursor < *floor).map(|(_, why)| why);
-        if let Some(why) = expired.or((page.cursor > now).then_some("this cluster has not reached that position")) {
-            let message = format!("cursor {} is not valid, because {why}: take a new cursor, then list the files again", page.cursor);
+        let expired = floors(kv, &row, self.visible_after)?
+            .into_iter()
+            .find(|(floor, _)| page.cursor < *floor)
+            .map(|(_, why)| why);
+        if let Some(why) =
+            expired.or((page.cursor > now).then_some("this cluster has not reached that position"))
+        {
+            let message = format!(
+                "cursor {} is not valid, because {why}: take a new cursor, then list the files again",
+                page.cursor
+            );
             return Err(DfsError::new(ErrorCode::CursorExpired, message));
         }
         let (mut found, mut scanned) = (0, 0);
         while page.cursor < row.newest {
-            let entries = rows::scan::<FeedEntries>(kv, &bucket, Some(&(bucket, page.cursor)), ENTRIES_PER_SCAN)?;
+            let entries =
+                rows::scan::<FeedEntries>(kv, &bucket, Some(&(bucket, page.cursor)), ENTRIES_PER_SCAN)?;
             if entries.is_empty() {
-                return Err(rows::RowError::inconsistent_row::<FeedEntries>(&(bucket, row.newest), "it is missing").into());
+                return Err(rows::RowError::inconsistent_row::<FeedEntries>(
+                    &(bucket, row.newest),
+                    "it is missing",
+                )
+                .into());
             }
             for ((_, position), mut entry) in entries {
                 if found >= limit || scanned >= MAX_SCANNED_CHANGES {
@@ -55,7 +68,11 @@ impl Authorized<ChangeFeed> {
 }
 
 /// Positions before which a cursor is expired, each with the reason.
-fn floors(kv: &dyn KvRead, row: &v1::FeedRow, visible_after: u64) -> Result<[(u64, &'static str); 5], DfsError> {
+fn floors(
+    kv: &dyn KvRead,
+    row: &v1::FeedRow,
+    visible_after: u64,
+) -> Result<[(u64, &'static str); 5], DfsError> {
     Ok([
         (cluster(kv)?.map_or(0, |cluster| cluster.feeds_since), "the cluster had no change feeds then"),
         (row.start, "the bucket's feed begins later"),
@@ -75,23 +92,37 @@ pub fn feed(kv: &dyn KvRead, bucket: BucketId) -> Result<v1::FeedRow, DfsError> 
 }
 
 /// The rules of a bucket, and how far each of their targets is behind.
-pub fn notifications(kv: &dyn KvRead, bucket: Authorized<BucketId>) -> Result<(Vec<v1::NotificationRule>, Vec<v1::NotificationQueue>), DfsError> {
+pub fn notifications(
+    kv: &dyn KvRead,
+    bucket: Authorized<BucketId>,
+) -> Result<(Vec<v1::NotificationRule>, Vec<v1::NotificationQueue>), DfsError> {
     let row = notifications_row(kv, *bucket)?.unwrap_or_default();
     let mut queues = Vec::new();
     for cursor in row.cursors {
         let oldest = rows::scan::<FeedEntries>(kv, &*bucket, Some(&(*bucket, cursor.after)), 1)?;
         let pending_since_unix_ms = oldest.first().map_or(0, |(_, entry)| entry.unix_ms);
-        queues.push(v1::NotificationQueue { target: cursor.target, pending_since_unix_ms, error: String::new() });
+        queues.push(v1::NotificationQueue {
+            target: cursor.target,
+            pending_since_unix_ms,
+            error: String::new(),
+        });
     }
     Ok((row.rules, queues))
 }
 
-pub fn notifications_row(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<v1::NotificationsRow>, DfsError> {
+pub fn notifications_row(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+) -> Result<Option<v1::NotificationsRow>, DfsError> {
     Ok(rows::get::<Notifications>(kv, &bucket)?)
 }
 
 /// The cursors of buckets with rules. A row that cannot be read has none, so that it does not stop the others.
-pub fn notification_cursors(kv: &dyn KvRead, after: Option<BucketId>, limit: usize) -> Result<Vec<(BucketId, Vec<v1::NotificationCursor>)>, DfsError> {
+pub fn notification_cursors(
+    kv: &dyn KvRead,
+    after: Option<BucketId>,
+    limit: usize,
+) -> Result<Vec<(BucketId, Vec<v1::NotificationCursor>)>, DfsError> {
     let page = rows::scan_each::<Notifications>(kv, &(), after.as_ref(), limit)?;
     Ok(page.into_iter().map(|(bucket, row)| (bucket, row.unwrap_or_default().cursors)).collect())
 }

@@ -50,8 +50,11 @@ impl FeedRetention {
             // Most feeds have nothing to trim, which their first entry shows.
             'entries: for limit in [1, MAX_CHUNKS_PER_BACKGROUND_COMMAND - 1] {
                 let after = (bucket, due.last().copied().unwrap_or(row.trimmed));
-                for ((_, position), entry) in rows::scan_each::<FeedEntries>(kv, &bucket, Some(&after), limit)? {
-                    let is_recent = entry.as_ref().is_ok_and(|entry| now_ms < entry.cluster_ms + FEED_RETENTION_MS);
+                for ((_, position), entry) in
+                    rows::scan_each::<FeedEntries>(kv, &bucket, Some(&after), limit)?
+                {
+                    let is_recent =
+                        entry.as_ref().is_ok_and(|entry| now_ms < entry.cluster_ms + FEED_RETENTION_MS);
                     if is_recent && self.cap.is_none_or(|cap| bytes <= cap) {
                         break 'entries;
                     }

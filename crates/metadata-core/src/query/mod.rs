@@ -111,7 +111,9 @@ pub use published::{
     waiting_to_publish,
 };
 pub use read::{Window, WindowChunk, inline, window};
-pub use sessions::{password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key};
+pub use sessions::{
+    identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
+};
 pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
 pub use unlisted::{DeficitTotals, deficit_totals};

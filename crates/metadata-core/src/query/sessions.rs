@@ -7,14 +7,24 @@ use super::principals::{credentials_of, principal_by_name};
 use crate::kv::KvRead;
 use crate::rows;
 use crate::rows::signing_keys::SigningKeys;
-use crate::rules::features;
 use crate::rules::signing_keys::{self, SigningKey};
+use crate::rules::{features, identities};
 
 /// The password of the user with this name. None: there is no such user, or the user has none.
 pub fn password_of(kv: &dyn KvRead, name: &str) -> Result<Option<v1::CredentialRow>, DfsError> {
     let Some(user) = principal_by_name(kv, name)? else { return Ok(None) };
     let all = credentials_of(kv, dfs_types::PrincipalId::from_slice(&user.principal_id)?)?;
     Ok(all.into_iter().find(|row| row.kind() == v1::CredentialKind::Password))
+}
+
+/// The credential of this identity at an OpenID Connect provider.
+pub fn identity(kv: &dyn KvRead, issuer: &str, subject: &str) -> Result<Option<v1::CredentialRow>, DfsError> {
+    Ok(identities::find(kv, issuer, subject)?)
+}
+
+/// With which identity a user logs in. None: a local user.
+pub fn identity_of(kv: &dyn KvRead, user: &v1::PrincipalRow) -> Result<Option<v1::OidcIdentity>, DfsError> {
+    Ok(identities::by_id(kv, &user.identity_id)?.and_then(|row| row.identity))
 }
 
 /// Whether the leader should make a new signing key, if each one is used for `period_ms`.

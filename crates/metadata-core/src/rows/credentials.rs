@@ -13,6 +13,9 @@ row!(
 row!(
     /// Every S3 key pair that was ever imported. The row outlives its credential, so a revoked pair cannot come back.
     ImportedAccessKeys: ImportedAccessKey, CredentialId => ());
+row!(
+    /// (hash of issuer and subject) -> credential.
+    CredentialsByIdentity: CredentialByIdentity, [u8; 32] => v1::IdRow);
 
 #[cfg(test)]
 mod tests {
@@ -35,6 +38,12 @@ mod tests {
             "011210020202020202020202020202020202021801320263694005",
         );
         golden::<ImportedAccessKeys>(CredentialId([1; 16]), (), "c801010101010101010101010101010101", "01");
+        golden::<CredentialsByIdentity>(
+            [2; 32],
+            v1::IdRow { id: vec![1; 16].into() },
+            "d80202020202020202020202020202020202020202020202020202020202020202",
+            "010a1001010101010101010101010101010101",
+        );
         golden::<CredentialsByPrincipal>(
             (PrincipalId([2; 16]), CredentialId([1; 16])),
             (),

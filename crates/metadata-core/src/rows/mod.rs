@@ -152,6 +152,7 @@ kinds! {
     Feed = 0xd0,
     FeedEntry = 0xd1,
     Notifications = 0xd2,
+    CredentialByIdentity = 0xd8,
 }
 
 impl Kind {

@@ -14,11 +14,11 @@ use super::features::{RELEASE_0_5, RELEASE_0_7};
 use crate::authz::lists::{self, ListTarget};
 use crate::authz::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
-use crate::rules::feed;
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::buckets::Buckets;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::principals::Principals;
+use crate::rules::feed;
 
 /// The access lists, the policy and the limits that the bucket has now.
 pub(crate) fn rules(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<v1::BucketAccessRow, Fault> {

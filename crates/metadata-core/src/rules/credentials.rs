@@ -82,7 +82,7 @@ pub(crate) fn has_shown_password(ctx: &Ctx<'_>, id: &[u8]) -> Result<bool, RowEr
 }
 
 /// The row of the caller's credential. None: a first API key, which does not end.
-fn of_caller(ctx: &Ctx<'_>) -> Result<Option<v1::CredentialRow>, RowError> {
+pub(crate) fn of_caller(ctx: &Ctx<'_>) -> Result<Option<v1::CredentialRow>, RowError> {
     ctx.credential().map_or(Ok(None), |id| ctx.get::<Credentials>(&id))
 }
 
@@ -100,7 +100,10 @@ pub(crate) fn is_last_way_in(
     let has_first_key = !ctx.must_get::<Principals>(&principal)?.key_hash.is_empty();
     // Nobody can make another credential with an S3 key.
     let lasts = |row: &v1::CredentialRow| {
-        row.expires_ms == 0 && row.restriction.is_none() && row.kind() != v1::CredentialKind::S3Key
+        row.expires_ms == 0
+            && row.restriction.is_none()
+            && row.kind() != v1::CredentialKind::S3Key
+            && !super::identities::is_workload(row)
     };
     let others = live(ctx, principal)?.into_iter().filter(|(_, row)| lasts(row)).map(|(id, _)| id);
     let all: Vec<_> = has_first_key.then_some(CredentialId(principal.0)).into_iter().chain(others).collect();

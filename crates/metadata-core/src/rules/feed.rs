@@ -25,12 +25,20 @@ const ENTRY_OVERHEAD_BYTES: u64 = 26;
 type ChangesByBucket = BTreeMap<BucketId, Vec<v1::HeadChange>>;
 
 /// `before` is the state without the command.
-pub(crate) fn record(ctx: &mut Ctx<'_>, before: &dyn KvRead, kind: &Kind, result: &v1::CommandResult) -> Result<(), Fault> {
+pub(crate) fn record(
+    ctx: &mut Ctx<'_>,
+    before: &dyn KvRead,
+    kind: &Kind,
+    result: &v1::CommandResult,
+) -> Result<(), Fault> {
     let sets_attributes = matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_));
-    if (!sets_attributes && written_heads(ctx.writes()).next().is_none()) || features::level(before)? < RELEASE_0_9 {
+    if (!sets_attributes && written_heads(ctx.writes()).next().is_none())
+        || features::level(before)? < RELEASE_0_9
+    {
         return Ok(());
     }
-    let changed = if sets_attributes { changed_attributes(ctx, result)? } else { changed_heads(ctx, before)? };
+    let changed =
+        if sets_attributes { changed_attributes(ctx, result)? } else { changed_heads(ctx, before)? };
     for (bucket, mut changes) in changed {
         // Whoever replays a rename of `a` to `a/b` on a file system needs the delete first.
         changes.sort_by_key(|change| change.kind() != FileChangeKind::Delete);
@@ -83,7 +91,10 @@ pub(crate) fn entry_bytes(entry: &v1::FeedEntryRow) -> u64 {
 
 fn written_heads(writes: &WriteSet) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
     let (from, to) = rows::prefix_range::<Heads>(&());
-    writes.map.range((Heads::SPACE, from)..(Heads::SPACE, to)).map(|((_, key), value)| (&key[..], value.as_ref()))
+    writes
+        .map
+        .range((Heads::SPACE, from)..(Heads::SPACE, to))
+        .map(|((_, key), value)| (&key[..], value.as_ref()))
 }
 
 fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, RowError> {
@@ -98,7 +109,10 @@ fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, 
         let old = if is_fresh { None } else { rows::get::<Heads>(before, &name)?.filter(|old| !old.deleted) };
         let (kind, head) = match (old, new.deleted) {
             (None, true) => continue,
-            (Some(old), true) => (FileChangeKind::Delete, v1::HeadRow { file_id: old.file_id, size: 0, sealed_etag: Bytes::new(), ..new }),
+            (Some(old), true) => (
+                FileChangeKind::Delete,
+                v1::HeadRow { file_id: old.file_id, size: 0, sealed_etag: Bytes::new(), ..new },
+            ),
             (Some(old), false) if (&old.file_id, old.version) == (&new.file_id, new.version) => continue,
             (_, false) => (FileChangeKind::Put, new),
         };
@@ -111,9 +125,14 @@ fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, 
 fn changed_attributes(ctx: &Ctx<'_>, result: &v1::CommandResult) -> Result<ChangesByBucket, Fault> {
     let file = ctx.must_get::<Files>(&FileId::from_slice(&result.file_id)?)?;
     let name = (bucket_of(&file)?, Tail(file.key));
-    let is_changed = |head: &v1::HeadRow| !head.deleted && head.file_id == result.file_id && head.version == result.version;
+    let is_changed = |head: &v1::HeadRow| {
+        !head.deleted && head.file_id == result.file_id && head.version == result.version
+    };
     let head = ctx.get::<Heads>(&name)?.filter(is_changed);
-    Ok(head.map(|head| (name.0, vec![head_change(name.1, FileChangeKind::Attributes, head)])).into_iter().collect())
+    Ok(head
+        .map(|head| (name.0, vec![head_change(name.1, FileChangeKind::Attributes, head)]))
+        .into_iter()
+        .collect())
 }
 
 fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow) -> v1::HeadChange {
@@ -123,10 +142,12 @@ fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow) -> v1::
 
 fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {
     Ok(match kind {
-        Kind::CommitUpload(commit) => match rows::get::<Uploads>(before, &UploadId::from_slice(&commit.upload_id)?)? {
-            Some(upload) if upload.multipart => FileChangeCause::Multipart,
-            _ => FileChangeCause::Write,
-        },
+        Kind::CommitUpload(commit) => {
+            match rows::get::<Uploads>(before, &UploadId::from_slice(&commit.upload_id)?)? {
+                Some(upload) if upload.multipart => FileChangeCause::Multipart,
+                _ => FileChangeCause::Write,
+            }
+        }
         Kind::PutInline(_) | Kind::BeginDeferred(_) => FileChangeCause::Write,
         Kind::CopyFile(_) => FileChangeCause::Copy,
         Kind::RenameFile(_) => FileChangeCause::Rename,

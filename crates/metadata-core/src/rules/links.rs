@@ -6,7 +6,7 @@ use dfs_types::{BucketId, CredentialId, PrincipalId};
 
 use super::features::RELEASE_0_9;
 use super::forms::{self, Check, invalid};
-use super::{credentials, usage};
+use super::{credentials, identities, usage};
 use crate::authz::has_expired;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
@@ -39,7 +39,9 @@ pub(crate) fn login_of_caller(ctx: &mut Ctx<'_>) -> Result<Option<CredentialId>,
         return Ok(None);
     }
     let live = credentials::live(ctx, ctx.caller)?;
-    Ok(live.into_iter().find(|(_, row)| row.kind() == v1::CredentialKind::Password).map(|(id, _)| id))
+    let logs_in =
+        |row: &v1::CredentialRow| row.kind() == v1::CredentialKind::Password || identities::is_person(row);
+    Ok(live.into_iter().find(|(_, row)| logs_in(row)).map(|(id, _)| id))
 }
 
 /// Binds the `selected` links that were made in sessions to another login credential. None: each ends with its session.

@@ -14,6 +14,7 @@ pub(crate) mod features;
 pub(crate) mod feed;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
+pub(crate) mod identities;
 pub(crate) mod imports;
 pub(crate) mod inconsistencies;
 pub(crate) mod lifecycle;

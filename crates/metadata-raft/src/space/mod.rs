@@ -70,6 +70,7 @@ pub fn grows(kind: &Kind) -> bool {
         kind,
         Kind::PutBucket(_)
             | Kind::PutPrincipal(_)
+            | Kind::ApplyClaims(dfs_proto::v1::ApplyClaims { new_user: Some(_), .. })
             | Kind::BeginUpload(_)
             | Kind::BeginDeferred(_)
             | Kind::AppendPage(_)

@@ -10,19 +10,26 @@ use s3_protocol::notification::check_event;
 use crate::pipeline::session::Session;
 
 impl Session {
-    pub(crate) async fn get_notifications(&self, request: v1::GetNotificationsRequest) -> Result<v1::BucketNotifications, DfsError> {
+    pub(crate) async fn get_notifications(
+        &self,
+        request: v1::GetNotificationsRequest,
+    ) -> Result<v1::BucketNotifications, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (view, changes) = (self.view().await?, &self.parts().changes);
         let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?.id()?;
         let (rules, mut queues) = query::notifications(&view, bucket)?;
         for queue in &mut queues {
-            queue.error = changes.delivery_errors().get(&(*bucket, queue.target.clone())).cloned().unwrap_or_default();
+            queue.error =
+                changes.delivery_errors().get(&(*bucket, queue.target.clone())).cloned().unwrap_or_default();
         }
         let targets = changes.targets.usable_by(&view, self.viewer()?)?;
         Ok(v1::BucketNotifications { rules, queues, targets, position: view.position().0 })
     }
 
-    pub(crate) async fn set_notifications(&self, request: v1::SetNotificationsRequest) -> Result<v1::CommitPosition, DfsError> {
+    pub(crate) async fn set_notifications(
+        &self,
+        request: v1::SetNotificationsRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (_, view) = self.bucket_to_change(&name, &[BucketChange::Notification]).await?;
         if !request.rules.is_empty() {
@@ -41,7 +48,8 @@ impl Session {
             }
             rule.events.iter().try_for_each(|event| check_event(event)).map_err(invalid)?;
         }
-        let kind = Kind::SetNotifications(v1::SetNotifications { name: name.to_string(), rules: request.rules });
+        let kind =
+            Kind::SetNotifications(v1::SetNotifications { name: name.to_string(), rules: request.rules });
         Ok(v1::CommitPosition { position: self.propose(&request.mutation, kind).await?.position })
     }
 }

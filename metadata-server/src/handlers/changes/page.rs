@@ -15,10 +15,16 @@ use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
 impl Session {
-    pub(crate) async fn list_changes(&self, request: v1::ListChangesRequest) -> Result<v1::ListChangesResponse, DfsError> {
+    pub(crate) async fn list_changes(
+        &self,
+        request: v1::ListChangesRequest,
+    ) -> Result<v1::ListChangesResponse, DfsError> {
         let (name, limit) = (BucketName::new(request.bucket.as_str())?, list_limit(request.limit)?);
         if request.prefix.len() > MAX_KEY_BYTES {
-            return Err(DfsError::new(ErrorCode::InvalidArgument, format!("a prefix has at most {MAX_KEY_BYTES} bytes")));
+            return Err(DfsError::new(
+                ErrorCode::InvalidArgument,
+                format!("a prefix has at most {MAX_KEY_BYTES} bytes"),
+            ));
         }
         let view = self.view().await?;
         self.scan(move |session| {
@@ -36,7 +42,13 @@ impl Session {
     }
 }
 
-pub(crate) fn read_page(keyring: &Keyring, view: &StateView, feed: &Authorized<ChangeFeed>, after: Option<u64>, limit: usize) -> Result<v1::ListChangesResponse, DfsError> {
+pub(crate) fn read_page(
+    keyring: &Keyring,
+    view: &StateView,
+    feed: &Authorized<ChangeFeed>,
+    after: Option<u64>,
+    limit: usize,
+) -> Result<v1::ListChangesResponse, DfsError> {
     let (page, bucket) = (feed.page(view, after, limit)?, &feed.listing.bucket);
     let (mut names, mut etags) = (OwnerNames::new(view), Etags::with(keyring, bucket));
     let mut changes = Vec::new();
@@ -44,7 +56,8 @@ pub(crate) fn read_page(keyring: &Keyring, view: &StateView, feed: &Authorized<C
         let writer = if entry.writer.is_empty() { String::new() } else { names.of(&entry.writer)? };
         for head in entry.changes {
             let exists = head.kind() != FileChangeKind::Delete;
-            let tag = etags.open(&head.sealed_etag)?.unwrap_or_else(|| etag::derived(&head.file_id, head.version));
+            let tag =
+                etags.open(&head.sealed_etag)?.unwrap_or_else(|| etag::derived(&head.file_id, head.version));
             changes.push(v1::FileChange {
                 position,
                 key: head.key,
@@ -52,7 +65,11 @@ pub(crate) fn read_page(keyring: &Keyring, view: &StateView, feed: &Authorized<C
                 cause: entry.cause,
                 file_id: head.file_id,
                 version: head.version,
-                version_id: if exists || head.marker { query::version_id(bucket, head.own_id, head.version) } else { String::new() },
+                version_id: if exists || head.marker {
+                    query::version_id(bucket, head.own_id, head.version)
+                } else {
+                    String::new()
+                },
                 size: head.size,
                 etag: if exists { etag::quoted(&tag).replace('"', "") } else { String::new() },
                 writer: writer.clone(),

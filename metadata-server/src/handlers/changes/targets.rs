@@ -67,14 +67,23 @@ impl NotificationTargets {
     /// # Errors
     /// What is wrong with the file. No message quotes it, because it has secrets.
     pub fn load(file: &Path) -> Result<Self, DfsError> {
-        let invalid = |why| DfsError::new(ErrorCode::InvalidArgument, format!("notification_targets_file {}: {why}", file.display()));
+        let invalid = |why| {
+            DfsError::new(
+                ErrorCode::InvalidArgument,
+                format!("notification_targets_file {}: {why}", file.display()),
+            )
+        };
         let bytes = secret_file::read(file).map_err(|error| error.context("notification_targets_file"))?;
         Self::parse(&String::from_utf8_lossy(&bytes)).map_err(invalid)
     }
 
     fn parse(text: &str) -> Result<Self, String> {
         let tables: BTreeMap<String, TargetSettings> = toml::from_str(text).map_err(|error| {
-            let line = 1 + text.bytes().take(error.span().map_or(0, |span| span.start)).filter(|byte| *byte == b'\n').count();
+            let line = 1 + text
+                .bytes()
+                .take(error.span().map_or(0, |span| span.start))
+                .filter(|byte| *byte == b'\n')
+                .count();
             let why = error.message().split('"').next().unwrap_or_default().trim();
             format!("line {line}: {why} (each target is a table [NAME] with url and secret)")
         })?;
@@ -83,7 +92,9 @@ impl NotificationTargets {
         }
         let mut targets = BTreeMap::new();
         for (name, settings) in tables {
-            if !(1..=64).contains(&name.len()) || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)) {
+            if !(1..=64).contains(&name.len())
+                || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+            {
                 return Err(format!("the name {name:?} must have 1 to 64 letters, digits, - or _"));
             }
             let target = NotificationTarget::new(settings).map_err(|why| format!("[{name}]: {why}"))?;
@@ -106,22 +117,43 @@ impl NotificationTargets {
             let group = query::principal(kv, dfs_types::PrincipalId::from_slice(id)?)?;
             groups.extend(group.filter(|row| !row.removed).map(|row| row.name));
         }
-        let admits = |target: &NotificationTarget| user.is_admin() || target.groups.iter().any(|group| groups.contains(group));
+        let admits = |target: &NotificationTarget| {
+            user.is_admin() || target.groups.iter().any(|group| groups.contains(group))
+        };
         Ok(self.0.iter().filter(|(_, target)| admits(target)).map(|(name, _)| name.clone()).collect())
     }
 }
 
 impl NotificationTarget {
     fn new(settings: TargetSettings) -> Result<Self, String> {
-        let is_usable = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https")) && url.authority().is_some_and(|host| !host.as_str().contains('@'));
-        let url: Uri = settings.url.trim().parse().ok().filter(is_usable).ok_or("url must begin with https:// or http://, and have no user or password")?;
-        let secret = STANDARD.decode(settings.secret.trim().trim_start_matches("whsec_")).ok().filter(|secret| secret.len() >= MIN_WEBHOOK_SECRET_BYTES);
-        let secret = secret.ok_or("secret must be at least 24 bytes in base64: `openssl rand -base64 32` makes one")?;
+        let is_usable = |url: &Uri| {
+            matches!(url.scheme_str(), Some("http" | "https"))
+                && url.authority().is_some_and(|host| !host.as_str().contains('@'))
+        };
+        let url: Uri = settings
+            .url
+            .trim()
+            .parse()
+            .ok()
+            .filter(is_usable)
+            .ok_or("url must begin with https:// or http://, and have no user or password")?;
+        let secret = STANDARD
+            .decode(settings.secret.trim().trim_start_matches("whsec_"))
+            .ok()
+            .filter(|secret| secret.len() >= MIN_WEBHOOK_SECRET_BYTES);
+        let secret = secret
+            .ok_or("secret must be at least 24 bytes in base64: `openssl rand -base64 32` makes one")?;
         let batch = settings.batch.unwrap_or(1);
         if !(1..=MAX_NOTIFICATION_BATCH).contains(&batch) {
             return Err(format!("batch must be 1 to {MAX_NOTIFICATION_BATCH}"));
         }
-        let header = |token: &str| HeaderValue::try_from(if token.contains(' ') { token.to_owned() } else { format!("Bearer {token}") });
+        let header = |token: &str| {
+            HeaderValue::try_from(if token.contains(' ') {
+                token.to_owned()
+            } else {
+                format!("Bearer {token}")
+            })
+        };
         let authorization = settings.auth_token.map(|token| header(token.trim())).transpose();
         Ok(Self {
             client: HttpClient::new(&url, settings.ca.as_deref()).map_err(|why| format!("ca: {why}"))?,

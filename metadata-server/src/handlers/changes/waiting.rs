@@ -64,7 +64,10 @@ pub struct WatchService(pub Operations);
 
 #[tonic::async_trait]
 impl Watch for WatchService {
-    async fn await_change(&self, request: Request<v1::AwaitChangeRequest>) -> Result<Response<v1::AwaitChangeResponse>, Status> {
+    async fn await_change(
+        &self,
+        request: Request<v1::AwaitChangeRequest>,
+    ) -> Result<Response<v1::AwaitChangeResponse>, Status> {
         let call = Call::of(request.extensions()).map_err(|error| to_status(&error))?;
         let response = self.0.await_change(Some(call), request.into_inner()).await;
         response.map(Response::new).map_err(|error| to_status(&error))
@@ -73,14 +76,21 @@ impl Watch for WatchService {
 
 impl Operations {
     /// Without `call`, it is for a gateway.
-    pub(crate) async fn await_change(&self, call: Option<Call>, request: v1::AwaitChangeRequest) -> Result<v1::AwaitChangeResponse, DfsError> {
+    pub(crate) async fn await_change(
+        &self,
+        call: Option<Call>,
+        request: v1::AwaitChangeRequest,
+    ) -> Result<v1::AwaitChangeResponse, DfsError> {
         let (waiters, consensus) = (&self.parts.changes.waiters, &self.parts.consensus);
         let (count, patience) = (request.feeds.len(), Instant::now() + WAITER_PATIENCE);
         let caller = call.as_ref().map_or_else(PrincipalId::default, Call::takes_places_of);
         // A credential that has ended is refused first, whatever the request says.
         permitted(&consensus.local_view()?, call.as_ref(), Vec::new())?;
         if !(1..=MAX_AWAITED_FEEDS).contains(&count) {
-            return Err(DfsError::new(ErrorCode::InvalidArgument, format!("name 1 to {MAX_AWAITED_FEEDS} feeds, not {count}")));
+            return Err(DfsError::new(
+                ErrorCode::InvalidArgument,
+                format!("name 1 to {MAX_AWAITED_FEEDS} feeds, not {count}"),
+            ));
         }
         let slot = waiters.slots.acquire(caller, count.div_ceil(FEEDS_PER_WAITER) as u64, patience).await?;
         let view = consensus.applied(Position(request.seen_position), patience).await?;
@@ -91,7 +101,8 @@ impl Operations {
             }
             None => permitted(&{ view }, None, request.feeds)?,
         };
-        let mut feeds: Vec<_> = feeds.into_iter().map(|(bucket, known)| (bucket, known, waiters.subscribe(bucket))).collect();
+        let mut feeds: Vec<_> =
+            feeds.into_iter().map(|(bucket, known)| (bucket, known, waiters.subscribe(bucket))).collect();
         let mut changes = FuturesUnordered::new();
         for (_, known, newest) in &mut feeds {
             let known = *known;
@@ -106,16 +117,26 @@ impl Operations {
         drop(changes);
         let changed = feeds.into_iter().filter_map(|(bucket, known, newest)| {
             let newest = *newest.borrow();
-            (newest > known).then(|| v1::FeedPosition { bucket_id: bucket.to_vec().into(), newest, ..Default::default() })
+            (newest > known).then(|| v1::FeedPosition {
+                bucket_id: bucket.to_vec().into(),
+                newest,
+                ..Default::default()
+            })
         });
         Ok(v1::AwaitChangeResponse { changed: changed.collect() })
     }
 }
 
 /// Others are left out and not refused, so that one lost right does not end the hints for a client's other watchers.
-fn permitted(view: &StateView, call: Option<&Call>, feeds: Vec<v1::FeedPosition>) -> Result<Vec<(BucketId, u64)>, DfsError> {
+fn permitted(
+    view: &StateView,
+    call: Option<&Call>,
+    feeds: Vec<v1::FeedPosition>,
+) -> Result<Vec<(BucketId, u64)>, DfsError> {
     let viewer = match call {
-        Some(call @ Call { who: Who::Principal(id, credential), .. }) => Some(call.viewer(view, *id, *credential)?),
+        Some(call @ Call { who: Who::Principal(id, credential), .. }) => {
+            Some(call.viewer(view, *id, *credential)?)
+        }
         Some(_) => return Err(DfsError::new(ErrorCode::PermissionDenied, "a node may not call this")),
         None => None,
     };
@@ -124,7 +145,8 @@ fn permitted(view: &StateView, call: Option<&Call>, feeds: Vec<v1::FeedPosition>
     for feed in feeds {
         let bucket = BucketId::from_slice(&feed.bucket_id)?;
         let may_read = match &viewer {
-            Some(viewer) => query::system::bucket_by_id(view, bucket)?.is_some_and(|row| query::change_feed(view, viewer, &row.name, &feed.prefix).is_ok()),
+            Some(viewer) => query::system::bucket_by_id(view, bucket)?
+                .is_some_and(|row| query::change_feed(view, viewer, &row.name, &feed.prefix).is_ok()),
             None => true,
         };
         permitted.extend(may_read.then_some((bucket, feed.newest)));
@@ -170,7 +192,9 @@ fn sweep(view: &StateView, feeds: &BTreeMap<BucketId, watch::Sender<u64>>) -> Po
     view.position()
 }
 
-pub(crate) async fn blocking<T: Send + 'static>(read: impl FnOnce() -> Result<T, DfsError> + Send + 'static) -> Result<T, DfsError> {
+pub(crate) async fn blocking<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, DfsError> + Send + 'static,
+) -> Result<T, DfsError> {
     let failed = |error| DfsError::new(ErrorCode::Internal, format!("reading a change feed: {error}"));
     tokio::task::spawn_blocking(read).await.map_err(failed)?
 }

@@ -1,6 +1,7 @@
 //! Decides whether a request gets a ticket, with a signature or without one.
 
 use bytes::Bytes;
+use chunk_format::oidc::TemporaryKey;
 use chunk_format::s3_secret::open_secret_key;
 use dfs_proto::v1;
 use dfs_proto::v1::AdmitRefusal;
@@ -15,7 +16,7 @@ use s3_protocol::{S3Request, scope, sigv2, sigv4};
 use zeroize::Zeroizing;
 
 use super::facts::facts;
-use super::tickets;
+use super::{temporary, tickets};
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
 
@@ -46,10 +47,27 @@ impl From<DfsError> for NoTicket {
     }
 }
 
+/// Empty if nothing is signed.
+pub fn access_key(request: &v1::AdmitRequest) -> &str {
+    match &request.shown {
+        Some(Shown::V4(shown)) => &shown.access_key,
+        Some(Shown::V2(shown)) => &shown.access_key,
+        Some(Shown::Form(form)) => &form.access_key,
+        Some(Shown::Unsigned(_)) | None => "",
+    }
+}
+
 /// The secret as its user has it, and as it signs.
-pub fn secret_of(keyring: &Keyring, key: &v1::CredentialRow) -> Result<Zeroizing<String>, DfsError> {
+pub fn secret_of(
+    keyring: &Keyring,
+    key: &v1::CredentialRow,
+    access_key: &str,
+) -> Result<Zeroizing<String>, DfsError> {
     let id = CredentialId::from_slice(&key.credential_id)?;
     let secret = keyring.s3_secret(&id, &key.wrapped_secret)?;
+    if let Some(temporary) = TemporaryKey::parse(access_key) {
+        return Ok(temporary.secret_key(&secret));
+    }
     let Some(pair) = &key.imported else { return Ok(Zeroizing::new(hex(secret.expose()))) };
     open_secret_key(&secret, &pair.access_key, &pair.sealed_secret_key).ok_or_else(|| {
         DfsError::new(dfs_types::ErrorCode::Internal, "the secret of an imported S3 key cannot be opened")
@@ -64,6 +82,9 @@ pub fn decide(
     key: &v1::CredentialRow,
     request: &v1::AdmitRequest,
 ) -> Result<Issued, NoTicket> {
+    if let Some(temporary) = TemporaryKey::parse(access_key(request)) {
+        temporary::check(kv, keyring, key, &temporary, request)?;
+    }
     if let Some(Shown::Form(form)) = &request.shown {
         return decide_form(kv, keyring, cluster, key, request, form);
     }
@@ -75,7 +96,7 @@ pub fn decide(
     };
     let (validity, signed) = read.ok_or(AdmitRefusal::Malformed)?;
     validity.check(now_ms(kv)?)?;
-    let secret = secret_of(keyring, key)?;
+    let secret = secret_of(keyring, key, access_key(request))?;
     let is_signed = match shown {
         Some(Shown::V4(shown)) => sigv4::is_signed(shown, &secret),
         Some(Shown::V2(shown)) => sigv2::is_signed(shown, &secret),
@@ -98,7 +119,7 @@ fn decide_form(
 ) -> Result<Issued, NoTicket> {
     let policy = PostPolicy::read(form).map_err(|why| NoTicket::Explained(AdmitRefusal::BadPolicy, why))?;
     policy.validity.check(now_ms(kv)?)?;
-    if !post_policy::is_signed(form, &secret_of(keyring, key)?) {
+    if !post_policy::is_signed(form, &secret_of(keyring, key, access_key(request))?) {
         return Err(AdmitRefusal::WrongSignature.into());
     }
     let lengths = policy.check(form).map_err(|why| NoTicket::Explained(AdmitRefusal::AgainstPolicy, why))?;
@@ -241,7 +262,7 @@ mod tests {
         }
 
         fn secret(&self) -> Zeroizing<String> {
-            secret_of(&self.keyring, &self.key).unwrap()
+            secret_of(&self.keyring, &self.key, "").unwrap()
         }
 
         fn decide(&self, shown: Shown) -> Result<v1::AdmitResponse, AdmitRefusal> {

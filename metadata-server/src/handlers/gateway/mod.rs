@@ -4,6 +4,7 @@
 //! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
 //!   signature is good, and what a request may do.
 //! - `links`: the same for somebody who has opened a share link.
+//! - `temporary`: what credentials from STS need beside a signature.
 //! - `published`: published files, which everybody can read.
 //! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
 //! - `facts`: what policies look at in a request.
@@ -14,11 +15,13 @@ pub mod decide;
 mod facts;
 mod links;
 mod published;
+mod temporary;
 pub mod tickets;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use chunk_format::oidc::TemporaryKey;
 use dfs_proto::status::to_status;
 use dfs_proto::v1;
 use dfs_proto::v1::AdmitRefusal;
@@ -64,6 +67,15 @@ impl Gateway for GatewayService {
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
+    async fn assume_role(
+        &self,
+        request: Request<v1::AssumeRoleRequest>,
+    ) -> Result<Response<v1::TemporaryCredentials>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.assume_role(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
     async fn find_cors(
         &self,
         request: Request<v1::FindCorsRequest>,
@@ -72,7 +84,10 @@ impl Gateway for GatewayService {
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
-    async fn await_change(&self, request: Request<v1::AwaitChangeRequest>) -> Result<Response<v1::AwaitChangeResponse>, Status> {
+    async fn await_change(
+        &self,
+        request: Request<v1::AwaitChangeRequest>,
+    ) -> Result<Response<v1::AwaitChangeResponse>, Status> {
         let answer = self.0.await_change(None, request.into_inner()).await;
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
@@ -140,12 +155,7 @@ impl Operations {
         request: v1::AdmitRequest,
         limit: Option<Duration>,
     ) -> Result<(v1::AdmitResponse, Option<v1::TicketClaims>), DfsError> {
-        let access_key = match &request.shown {
-            Some(Shown::V4(shown)) => shown.access_key.as_str(),
-            Some(Shown::V2(shown)) => shown.access_key.as_str(),
-            Some(Shown::Form(form)) => form.access_key.as_str(),
-            Some(Shown::Unsigned(_)) | None => "",
-        };
+        let access_key = decide::access_key(&request);
         let (refusal, why) = match self.ticket(access_key, &request, limit).await {
             Ok(Issued { answer, claims }) => return Ok((answer, Some(claims))),
             Err(NoTicket::Failed(error)) => return Err(self.hand_over(error)),
@@ -191,7 +201,9 @@ impl Operations {
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
         let good = match self.s3_key(&request.access_key, limit).await? {
-            Some(key) => sigv4::are_signed(&request, &secret_of(&self.parts.keyring, &key)?),
+            Some(key) => {
+                sigv4::are_signed(&request, &secret_of(&self.parts.keyring, &key, &request.access_key)?)
+            }
             None => false,
         };
         if !good {
@@ -200,16 +212,33 @@ impl Operations {
         Ok(v1::CheckPiecesResponse { good })
     }
 
-    /// The S3 key with this public half. It may have expired.
+    /// The S3 key with this public half, or the identity of a temporary one. It may have expired.
     async fn s3_key(
         &self,
         access_key: &str,
         limit: Option<Duration>,
     ) -> Result<Option<v1::CredentialRow>, DfsError> {
-        let Some(id) = credential_id(access_key) else { return Ok(None) };
+        let temporary = TemporaryKey::parse(access_key);
+        let Some(id) = temporary.map(|key| key.identity).or_else(|| credential_id(access_key)) else {
+            return Ok(None);
+        };
+        let row = self.signing_credential(id, temporary.map_or(0, |key| key.position), limit).await?;
+        Ok(row.filter(|row| row.identity.is_some() == temporary.is_some()))
+    }
+
+    /// Asks the leader unless this member has the row as of `position`.
+    async fn signing_credential(
+        &self,
+        id: CredentialId,
+        position: u64,
+        limit: Option<Duration>,
+    ) -> Result<Option<v1::CredentialRow>, DfsError> {
         let row = find_key(&self.parts.consensus.local_view()?, id.as_bytes())?;
         if !row.is_empty() {
-            return decoded(row).map(Some);
+            let row = decoded(row)?;
+            if row.position >= position {
+                return Ok(Some(row));
+            }
         }
         let question = Call::new(Who::Principal(PrincipalId::default(), id), limit);
         let row = {
@@ -240,6 +269,9 @@ fn decoded(row: Bytes) -> Result<v1::CredentialRow, DfsError> {
 /// What the leader answers to a member that does not know an S3 key: its row, or nothing.
 pub(crate) fn find_key(kv: &dyn KvRead, id: &[u8]) -> Result<Bytes, DfsError> {
     let row = query::credential(kv, CredentialId::from_slice(id)?)?;
-    let row = row.filter(|row| row.kind() == v1::CredentialKind::S3Key);
+    let row = row.filter(|row| {
+        matches!(row.kind(), v1::CredentialKind::S3Key | v1::CredentialKind::Identity)
+            && !row.wrapped_secret.is_empty()
+    });
     Ok(row.map_or_else(Bytes::new, |row| row.encode_to_vec().into()))
 }

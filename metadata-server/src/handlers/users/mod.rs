@@ -1,6 +1,7 @@
 //! Users, groups, their keys, and logins.
 
 pub mod login;
+pub mod oidc;
 
 pub(crate) mod api_keys;
 pub(crate) mod principals;
@@ -12,4 +13,11 @@ pub struct UserParts {
     passwords: login::Passwords,
     /// Failed logins at this server, and wrong passwords of share links.
     pub(super) attempts: login::Attempts,
+    providers: oidc::Providers,
+}
+
+impl UserParts {
+    pub fn new(providers: oidc::Providers) -> Self {
+        Self { providers, ..Self::default() }
+    }
 }

@@ -29,6 +29,20 @@ pub(crate) fn info(row: &v1::PrincipalRow, position: u64) -> v1::PrincipalInfo {
     }
 }
 
+/// The same with the identity of a federated user.
+fn info_with_identity(
+    kv: &dyn KvRead,
+    row: &v1::PrincipalRow,
+    position: u64,
+) -> Result<v1::PrincipalInfo, DfsError> {
+    let identity = query::identity_of(kv, row)?.unwrap_or_default();
+    Ok(v1::PrincipalInfo {
+        oidc_issuer: identity.issuer,
+        oidc_subject: identity.subject,
+        ..info(row, position)
+    })
+}
+
 /// The names of the groups in which a user is. Groups that were removed can still stand in the row.
 fn group_names(kv: &dyn KvRead, row: &v1::PrincipalRow) -> Result<Vec<String>, DfsError> {
     let mut names = Vec::with_capacity(row.groups.len());
@@ -129,7 +143,7 @@ impl Session {
                 .iter()
                 .map(|row| {
                     let (groups, usage) = (group_names(&view, row)?, usage_of(&view, row)?);
-                    Ok(v1::PrincipalInfo { groups, usage, ..info(row, position) })
+                    Ok(v1::PrincipalInfo { groups, usage, ..info_with_identity(&view, row, position)? })
                 })
                 .collect::<Result<_, DfsError>>()?,
             next_cursor,
@@ -154,7 +168,7 @@ impl Session {
             } else {
                 usage_of(&view, viewer.row())?
             },
-            ..info(viewer.row(), view.position().0)
+            ..info_with_identity(&view, viewer.row(), view.position().0)?
         })
     }
 
@@ -173,7 +187,7 @@ impl Session {
         self.principal_info(&view, &request.name, view.position().0)
     }
 
-    fn principal_info(
+    pub(super) fn principal_info(
         &self,
         kv: &dyn KvRead,
         name: &str,
@@ -181,7 +195,7 @@ impl Session {
     ) -> Result<v1::PrincipalInfo, DfsError> {
         let row = named(kv, name)?;
         let (groups, usage) = (group_names(kv, &row)?, usage_of(kv, &row)?);
-        Ok(v1::PrincipalInfo { groups, usage, ..info(&row, position) })
+        Ok(v1::PrincipalInfo { groups, usage, ..info_with_identity(kv, &row, position)? })
     }
 
     pub(crate) async fn set_principal(

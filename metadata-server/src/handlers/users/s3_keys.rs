@@ -3,6 +3,7 @@
 
 use std::ops::RangeInclusive;
 
+use chunk_format::oidc::TemporaryKey;
 use chunk_format::s3_secret::seal_secret_key;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
@@ -50,7 +51,7 @@ fn imported_id(access_key: &str) -> Option<CredentialId> {
 fn check_pair(access_key: &str, secret_key: &str) -> Result<CredentialId, DfsError> {
     let invalid = |message| DfsError::new(ErrorCode::InvalidArgument, message);
     // Revoked keys of this form leave no record, so this could be one.
-    if issued_id(access_key).is_some() {
+    if issued_id(access_key).is_some() || TemporaryKey::parse(access_key).is_some() {
         return Err(invalid(
             "an access key that a Distribute cluster has issued cannot be imported: make a new key",
         ));

@@ -53,7 +53,13 @@ impl Notifier {
         for target in changes.targets.names() {
             ["delivered", "failed", "gap"].into_iter().for_each(|outcome| count(target, outcome, 0));
         }
-        Self { operations, queues: BTreeMap::new(), deliveries: JoinSet::new(), after: None, committed_at: Instant::now() }
+        Self {
+            operations,
+            queues: BTreeMap::new(),
+            deliveries: JoinSet::new(),
+            after: None,
+            committed_at: Instant::now(),
+        }
     }
 
     fn collect(&mut self) -> Result<(), DfsError> {
@@ -90,15 +96,20 @@ impl Notifier {
         let recovered_at = query::recovered_at(&view)?;
         for (bucket, cursors) in page {
             // A recovery has undone changes, which is a gap. An error is that of this bucket's deliveries alone.
-            let newest = query::system::feed(&view, bucket).map_or(u64::MAX, |feed| feed.newest.max(recovered_at));
+            let newest =
+                query::system::feed(&view, bucket).map_or(u64::MAX, |feed| feed.newest.max(recovered_at));
             for cursor in cursors {
                 let id = (bucket, cursor.target);
                 let queue = self.queues.entry(id.clone()).or_default();
                 (queue.is_listed, queue.committed) = (true, cursor.after);
                 queue.offset = queue.offset.max(FeedOffset::behind(cursor.after));
-                if queue.offset.after < newest && !queue.is_delivering && queue.retry_at.is_none_or(|at| at <= Instant::now()) {
+                if queue.offset.after < newest
+                    && !queue.is_delivering
+                    && queue.retry_at.is_none_or(|at| at <= Instant::now())
+                {
                     queue.is_delivering = true;
-                    let mut delivery = Delivery { operations: self.operations.clone(), id, offset: queue.offset };
+                    let mut delivery =
+                        Delivery { operations: self.operations.clone(), id, offset: queue.offset };
                     self.deliveries.spawn(async move {
                         let result = delivery.run().await;
                         (delivery, result)
@@ -120,11 +131,19 @@ impl Notifier {
             if queue.offset.after > queue.committed {
                 // If the proposal fails, the next pass reads the old cursor again.
                 queue.committed = queue.offset.after;
-                advanced.push(v1::NotificationCursor { bucket_id: bucket.to_vec().into(), target: target.clone(), after: queue.committed });
+                advanced.push(v1::NotificationCursor {
+                    bucket_id: bucket.to_vec().into(),
+                    target: target.clone(),
+                    after: queue.committed,
+                });
             }
         }
         for cursors in advanced.chunks(BATCH) {
-            propose(&self.operations, Kind::AdvanceNotifications(v1::AdvanceNotifications { cursors: cursors.to_vec() })).await?;
+            propose(
+                &self.operations,
+                Kind::AdvanceNotifications(v1::AdvanceNotifications { cursors: cursors.to_vec() }),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -151,5 +170,6 @@ impl Work for Notifier {
 }
 
 fn count(target: &str, outcome: &'static str, requests: u64) {
-    counter!("fs_notifications_total", "target" => target.to_owned(), "outcome" => outcome).increment(requests);
+    counter!("fs_notifications_total", "target" => target.to_owned(), "outcome" => outcome)
+        .increment(requests);
 }

@@ -18,6 +18,9 @@ const FIRST_WAIT_MS: u64 = 1_000;
 const LONGEST_WAIT_MS: u64 = 5 * 60_000;
 /// Without another attempt, failures are forgotten after this time.
 const MEMORY_MS: u64 = 30 * 60_000;
+/// Single sign-on has nothing to guess, and many people share an address. So it gets a rate and a burst, and no backoff.
+const OIDC_INTERVAL_MS: u64 = 200;
+const OIDC_BURST: u32 = 200;
 
 /// Who tries: a hash of the address, or of the address and the account.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -49,6 +52,17 @@ impl Subject {
     /// A machine at this address that shows a join token, or the key of a server.
     pub fn enrollment(address: IpAddr) -> [Self; 1] {
         [Self::new(FREE_FOR_ADDRESS, &[b"enrollment", transport::network_of(address).to_string().as_bytes()])]
+    }
+
+    /// Callers at this address who begin or finish a login at an identity provider.
+    pub fn oidc(address: IpAddr) -> Self {
+        Self::new(OIDC_BURST, &[b"oidc", transport::network_of(address).to_string().as_bytes()])
+    }
+
+    /// Callers at this address who show a token to STS.
+    pub fn sts(address: Option<IpAddr>) -> Self {
+        let network = address.map_or_else(String::new, |address| transport::network_of(address).to_string());
+        Self::new(OIDC_BURST, &[b"sts", network.as_bytes()])
     }
 
     /// A user who calls with another credential, and shows the password too. All credentials of the user count
@@ -124,6 +138,32 @@ impl Attempts {
         subjects.iter().for_each(|subject| take_back(&mut all, subject));
     }
 
+    /// Counts a call against the subject's rate, as a leaky bucket that is empty at `until`.
+    ///
+    /// # Errors
+    /// `overloaded` if its burst is used up.
+    pub fn spend(&self, subject: Subject, now: MonotonicMillis) -> Result<(), DfsError> {
+        let mut all = self.lock();
+        make_room(&mut all, 1, now);
+        let bucket = all.entry(subject).or_insert(Failures { count: 0, until: now, last: now });
+        let until = bucket.until.max(now) + OIDC_INTERVAL_MS;
+        if until - now > u64::from(subject.free) * OIDC_INTERVAL_MS {
+            let rate = 1000 / OIDC_INTERVAL_MS;
+            let message =
+                format!("too many sign-on calls from this address (limit {rate} a second): retry later");
+            return Err(DfsError::new(ErrorCode::Overloaded, message));
+        }
+        (bucket.until, bucket.last) = (until, now);
+        Ok(())
+    }
+
+    /// Takes one [`Self::spend`] back.
+    pub fn refund(&self, subject: Subject) {
+        if let Some(bucket) = self.lock().get_mut(&subject) {
+            bucket.until = bucket.until.saturating_sub(OIDC_INTERVAL_MS);
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, HashMap<Subject, Failures>> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -163,6 +203,16 @@ mod tests {
 
     fn fail(attempts: &Attempts, from: u8, name: &str, now: u64) -> Result<(), ErrorCode> {
         attempts.begin(&Subject::login(address(from), name), now).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn sign_on_calls_have_a_burst_and_a_rate_for_each_address() {
+        let attempts = Attempts::default();
+        let [one, other] = [1, 2].map(|host| Subject::oidc(IpAddr::from([192, 0, 2, host])));
+        let admitted = |subject, now| (0..1000).filter(|_| attempts.spend(subject, now).is_ok()).count();
+        assert_eq!([admitted(one, 0), admitted(other, 0), admitted(one, 1_000)], [200, 200, 5]);
+        attempts.refund(one);
+        assert_eq!([admitted(one, 1_000), admitted(one, 3_600_000)], [1, 200]);
     }
 
     #[test]

@@ -13,6 +13,8 @@ use super::attempts::Subject;
 use super::passwords::check_new;
 use super::signing_keys::{self, SigningKey};
 use super::tokens::{self, Shown};
+use crate::handlers::users::principals::name_of;
+use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
@@ -22,26 +24,28 @@ impl Session {
         request: v1::BeginSessionRequest,
     ) -> Result<v1::SessionTokens, DfsError> {
         // Without a key to sign with, nothing is begun.
-        let key = self.signing_key()?;
+        let key = self.operations.signing_key()?;
         let session = CredentialId(self.operations.draw16());
         let kind = Kind::BeginSession(v1::BeginSession {
             credential_id: session.to_vec().into(),
             label: request.label,
         });
         let done = self.propose(&Some(self.operations.new_mutation()), kind).await?;
-        self.tokens(&key, session, 0, done.position)
+        self.operations.session_tokens(&key, self.principal_id()?, session, 0, done.position)
     }
 
     pub(crate) async fn renew_session(
         &self,
         request: v1::RenewSessionRequest,
     ) -> Result<v1::SessionTokens, DfsError> {
-        let key = self.signing_key()?;
+        let key = self.operations.signing_key()?;
         let session = self.viewer()?.credential();
         let kind = Kind::RenewSession(v1::RenewSession { generation: request.generation });
         let done = self.propose(&Some(self.operations.new_mutation()), kind).await?;
         match u32::try_from(done.count) {
-            Ok(generation) if generation > 0 => self.tokens(&key, session, generation, done.position),
+            Ok(generation) if generation > 0 => {
+                self.operations.session_tokens(&key, self.principal_id()?, session, generation, done.position)
+            }
             _ => {
                 tracing::warn!(user = self.principal()?.name, %session, "an old refresh token was shown: the session ends");
                 Err(DfsError::new(
@@ -50,41 +54,6 @@ impl Session {
                 ))
             }
         }
-    }
-
-    fn signing_key(&self) -> Result<SigningKey, DfsError> {
-        let found = query::signing_key_in_use(&self.local()?)?;
-        let (id, row) = found.ok_or_else(|| {
-            DfsError::new(
-                ErrorCode::Unavailable,
-                "the cluster is making its key for sessions: try again in a moment",
-            )
-        })?;
-        signing_keys::open(&self.parts().keyring, id, &row)
-    }
-
-    fn tokens(
-        &self,
-        key: &SigningKey,
-        session: CredentialId,
-        generation: u32,
-        position: u64,
-    ) -> Result<v1::SessionTokens, DfsError> {
-        let clock = query::clock(&self.local()?)?;
-        if clock.unix_ms == 0 {
-            return Err(DfsError::new(ErrorCode::Unavailable, "the members have not agreed on the time yet"));
-        }
-        let principal = self.principal_id()?;
-        let cluster = self.parts().cluster;
-        let refresh = RefreshToken { principal, session, generation };
-        Ok(v1::SessionTokens {
-            access_token: tokens::sign(key, cluster, Shown { principal, session }, &clock)?,
-            access_token_ms: ACCESS_TOKEN_MS,
-            refresh_token: refresh.to_text(&key.secret, &cluster).to_string(),
-            session_expires_unix_ms: clock.unix_ms + SESSION_MS,
-            user: self.principal()?.name.clone(),
-            position,
-        })
     }
 
     pub(crate) async fn logout(&self, request: v1::LogoutRequest) -> Result<v1::CommitPosition, DfsError> {
@@ -176,5 +145,44 @@ impl Session {
             Err(_) => attempts.undecided(&subjects),
         }
         is_right
+    }
+}
+
+impl Operations {
+    pub(crate) fn signing_key(&self) -> Result<SigningKey, DfsError> {
+        let found = query::signing_key_in_use(&self.parts.consensus.local_view()?)?;
+        let (id, row) = found.ok_or_else(|| {
+            DfsError::new(
+                ErrorCode::Unavailable,
+                "the cluster is making its key for sessions: try again in a moment",
+            )
+        })?;
+        signing_keys::open(&self.parts.keyring, id, &row)
+    }
+
+    pub(crate) fn session_tokens(
+        &self,
+        key: &SigningKey,
+        principal: PrincipalId,
+        session: CredentialId,
+        generation: u32,
+        position: u64,
+    ) -> Result<v1::SessionTokens, DfsError> {
+        let view = self.parts.consensus.local_view()?;
+        let clock = query::clock(&view)?;
+        if clock.unix_ms == 0 {
+            return Err(DfsError::new(ErrorCode::Unavailable, "the members have not agreed on the time yet"));
+        }
+        let fixed = query::credential(&view, session)?.filter(|row| row.oidc_session.is_some());
+        let cluster = self.parts.cluster;
+        let refresh = RefreshToken { principal, session, generation };
+        Ok(v1::SessionTokens {
+            access_token: tokens::sign(key, cluster, Shown { principal, session }, &clock)?,
+            access_token_ms: ACCESS_TOKEN_MS,
+            refresh_token: refresh.to_text(&key.secret, &cluster).to_string(),
+            session_expires_unix_ms: fixed.map_or(clock.unix_ms + SESSION_MS, |row| row.expires_unix_ms),
+            user: name_of(&view, principal.as_bytes())?,
+            position,
+        })
     }
 }

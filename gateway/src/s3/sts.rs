@@ -1,0 +1,166 @@
+//! STS `AssumeRoleWithWebIdentity`: an unsigned `POST /` with a form. The metadata service verifies the token in it.
+
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::response::{IntoResponse as _, Response};
+use dfs_client::v1;
+use dfs_types::{DfsError, ErrorCode, percent};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::request::Parts;
+use http::{Method, StatusCode};
+use s3_protocol::dates;
+use server_kit::request_id;
+use tokio::time::timeout;
+
+use super::address::Address;
+use super::xml::Writer;
+use crate::Gateway;
+use crate::signed::client_address;
+
+pub const ACTION: &str = "AssumeRoleWithWebIdentity";
+/// A token of 16 KiB and the other fields.
+const MAX_FORM_BYTES: usize = 18 * 1024;
+const FORM_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_SECONDS: u32 = 3_600;
+
+pub fn is_sts(head: &Parts, address: &Address) -> bool {
+    let is_form = || {
+        let kind = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()?.split(';').next());
+        kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded"))
+    };
+    let has_action =
+        || head.uri.query().unwrap_or_default().split('&').any(|part| part.starts_with("Action="));
+    head.method == Method::POST && address.bucket.is_empty() && (is_form() || has_action())
+}
+
+pub async fn post(gateway: &Gateway, head: &Parts, body: Body) -> Response {
+    match assume_role(gateway, head, body).await {
+        Ok(credentials) => ([(CACHE_CONTROL, "no-store")], success(&credentials)).into_response(),
+        Err(error) => failure(&error),
+    }
+}
+
+fn invalid(why: &str) -> DfsError {
+    DfsError::new(ErrorCode::InvalidArgument, why)
+}
+
+async fn assume_role(
+    gateway: &Gateway,
+    head: &Parts,
+    body: Body,
+) -> Result<v1::TemporaryCredentials, DfsError> {
+    // Read before the permit is taken, so slow senders hold none. The listener bounds their number, as for POST Object.
+    let form = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await.ok().and_then(Result::ok);
+    let form = form.ok_or_else(|| invalid("the form must have at most 18 KiB, and arrive within 5 s"))?;
+    let request =
+        parse(&format!("{}&{}", head.uri.query().unwrap_or_default(), String::from_utf8_lossy(&form)))?;
+    let _permit = timeout(FORM_TIMEOUT, gateway.unproven.acquire()).await.map_err(|_| {
+        DfsError::new(
+            ErrorCode::Overloaded,
+            "this gateway has too many unauthenticated requests: retry later",
+        )
+    })?;
+    gateway
+        .client
+        .assume_role(v1::AssumeRoleRequest { client_address: client_address(head), ..request })
+        .await
+}
+
+/// `RoleArn` and `RoleSessionName` are ignored: the token alone says who calls.
+fn parse(form: &str) -> Result<v1::AssumeRoleRequest, DfsError> {
+    let fields = percent::query(form).ok_or_else(|| invalid("the form is not URL-encoded"))?;
+    let field = |name: &str| {
+        let mut values = fields.iter().filter(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        match (values.next(), values.next()) {
+            (value, None) => Ok(value),
+            _ => Err(invalid(&format!("{name} is given twice"))),
+        }
+    };
+    if field("Action")? != Some(ACTION) {
+        return Err(DfsError::new(ErrorCode::Unimplemented, format!("the only STS action here is {ACTION}")));
+    }
+    if fields.iter().any(|(name, value)| name.to_ascii_lowercase().starts_with("policy") && !value.is_empty())
+    {
+        return Err(invalid(
+            "Policy and PolicyArns are not supported: use a restricted S3 key, or a user with fewer rights",
+        ));
+    }
+    let seconds = field("DurationSeconds")?.map_or(Ok(DEFAULT_SECONDS), str::parse);
+    let seconds = seconds.map_err(|_| invalid("DurationSeconds must be a number from 900 to 43200"))?;
+    let token = field("WebIdentityToken")?.ok_or_else(|| invalid("WebIdentityToken is missing"))?;
+    Ok(v1::AssumeRoleRequest {
+        web_identity_token: token.to_owned(),
+        lifetime_ms: u64::from(seconds) * 1000,
+        ..Default::default()
+    })
+}
+
+fn success(credentials: &v1::TemporaryCredentials) -> Writer {
+    let mut xml = Writer::new();
+    xml.fixed(r#"<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/">"#);
+    xml.fixed("<AssumeRoleWithWebIdentityResult><Credentials>");
+    xml.text("AccessKeyId", &credentials.access_key);
+    xml.text("SecretAccessKey", &credentials.secret_key);
+    xml.text("SessionToken", &credentials.session_token);
+    xml.text("Expiration", &dates::iso(credentials.expires_unix_ms));
+    xml.fixed("</Credentials><AssumedRoleUser>");
+    xml.text("Arn", &format!("arn:aws:sts::000000000000:assumed-role/distribute/{}", credentials.user));
+    xml.text("AssumedRoleId", &credentials.user);
+    xml.close("AssumedRoleUser");
+    xml.text("SubjectFromWebIdentityToken", &credentials.subject);
+    xml.text("Provider", &credentials.issuer);
+    xml.fixed("</AssumeRoleWithWebIdentityResult><ResponseMetadata>");
+    write_request_id(&mut xml);
+    xml.fixed("</ResponseMetadata></AssumeRoleWithWebIdentityResponse>");
+    xml
+}
+
+/// STS has other codes and another document than S3.
+fn failure(error: &DfsError) -> Response {
+    let (status, code) = match error.code {
+        ErrorCode::Unauthenticated => (StatusCode::BAD_REQUEST, "InvalidIdentityToken"),
+        ErrorCode::PermissionDenied | ErrorCode::LimitExceeded => (StatusCode::FORBIDDEN, "AccessDenied"),
+        ErrorCode::InvalidArgument => (StatusCode::BAD_REQUEST, "ValidationError"),
+        ErrorCode::Unimplemented => (StatusCode::BAD_REQUEST, "InvalidAction"),
+        ErrorCode::FailedPrecondition => (StatusCode::BAD_REQUEST, "IDPCommunicationError"),
+        ErrorCode::Overloaded => (StatusCode::BAD_REQUEST, "Throttling"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
+    };
+    let mut xml = Writer::new();
+    xml.fixed(r#"<ErrorResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><Error>"#);
+    xml.text("Type", if status.is_client_error() { "Sender" } else { "Receiver" });
+    xml.text("Code", code);
+    xml.text("Message", &error.message);
+    xml.close("Error");
+    write_request_id(&mut xml);
+    xml.close("ErrorResponse");
+    (status, xml).into_response()
+}
+
+fn write_request_id(xml: &mut Writer) {
+    if let Some(id) = request_id::current() {
+        xml.text("RequestId", id.as_str());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_that_asks_for_less_or_is_ambiguous_is_refused() {
+        let good = format!("Action={ACTION}&WebIdentityToken=a.b.c&RoleArn=any&PolicyArns=");
+        assert_eq!(parse(&good).unwrap().lifetime_ms, 3_600_000);
+        for more in [
+            "Policy=%7B%7D",
+            "PolicyArns.member.1.arn=a",
+            "WebIdentityToken=d",
+            "DurationSeconds=-1",
+            "a=%ff",
+        ] {
+            let refused = parse(&format!("{good}&{more}")).err().map(|error| error.code);
+            assert_eq!(refused, Some(ErrorCode::InvalidArgument), "{more}");
+        }
+    }
+}
