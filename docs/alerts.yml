@@ -179,6 +179,19 @@ groups:
         annotations:
           summary: "{{ $labels.node }} does not reach a metadata server"
           description: Look at the network, and at the addresses in its settings.
+      - alert: DfsNotificationsFail
+        expr: sum by (target) (increase(fs_notifications_total{outcome="failed"}[10m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Notifications do not reach {{ $labels.target }}"
+          description: "dfsctl bucket notify BUCKET shows the cause. They are retried until the changes expire."
+      - alert: DfsNotificationsLost
+        expr: sum by (target) (increase(fs_notifications_total{outcome="gap"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.target }} has missed notifications"
+          description: "It got the event dfs:Gap, and must list that bucket again."
       - alert: DfsScrubLate
         expr: fs_scrub_age_seconds > 30 * 86400
         labels: {severity: warning}

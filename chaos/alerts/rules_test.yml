@@ -454,3 +454,29 @@ tests:
             exp_annotations:
               summary: "Stat ends with internal"
               description: "The server's log has the error at level ERROR, with the request id. docs/troubleshooting.md says what the code means."
+  - name: notifications with the outcome failed
+    interval: 1m
+    input_series:
+      - {series: 'fs_notifications_total{node="m1",target="index",outcome="failed"}', values: '0+1x40'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: DfsNotificationsFail, exp_alerts: []}
+      - eval_time: 35m
+        alertname: DfsNotificationsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, target: index}
+            exp_annotations:
+              summary: "Notifications do not reach index"
+              description: "dfsctl bucket notify BUCKET shows the cause. They are retried until the changes expire."
+  - name: notifications with the outcome gap
+    interval: 1m
+    input_series:
+      - {series: 'fs_notifications_total{node="m1",target="index",outcome="gap"}', values: '0x4 1x4'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: DfsNotificationsLost, exp_alerts: []}
+      - eval_time: 6m
+        alertname: DfsNotificationsLost
+        exp_alerts:
+          - exp_labels: {severity: warning, target: index}
+            exp_annotations:
+              summary: "index has missed notifications"
+              description: "It got the event dfs:Gap, and must list that bucket again."

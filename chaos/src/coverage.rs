@@ -87,6 +87,7 @@ const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "star
 const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
 const S3: &[&str] = &[
     "delta-lake",
+    "events-*",
     "gateway-operation",
     "import-from-minio",
     "plain-gateway",
@@ -98,8 +99,15 @@ const S3: &[&str] = &[
 ];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
-const COMMANDS: &[&str] =
-    &["check-config", "command-line", "folders-*", "interrupted-scenario", "printed-commands", "start-order"];
+const COMMANDS: &[&str] = &[
+    "check-config",
+    "command-line",
+    "folders-*",
+    "interrupted-scenario",
+    "printed-commands",
+    "start-order",
+    "sync-watch",
+];
 const MONITORING: &[&str] = &["alert*", "metrics-walk", "one-trace"];
 const CONTAINERS: &[&str] = &["compose-walk", "interrupted-walks", "kubernetes-walk"];
 
@@ -107,7 +115,7 @@ pub const COVERAGE: &[Coverage] = &[
     Coverage { paths: &["crates/metadata-raft/"], scenarios: &[METADATA, ACCESS, MONITORING] },
     Coverage {
         paths: &["metadata-server/src/leader/", "metadata-server/src/node_registry/"],
-        scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, MONITORING, &["s3"]],
+        scenarios: &[METADATA, REPAIR, TRANSFERS, ACCESS, MONITORING, &["events-*", "s3"]],
     },
     Coverage { paths: &["metadata-server/src/audit/"], scenarios: &[ACCESS, &["share-links"]] },
     Coverage { paths: &["metadata-server/src/rest/"], scenarios: &[REST, &["abuse"]] },
@@ -146,10 +154,11 @@ pub const COVERAGE: &[Coverage] = &[
             ACCESS,
             IPFS,
             CONTAINERS,
-            &["gateway-operation", "import-from-minio", "share-links"],
+            &["events-*", "gateway-operation", "import-from-minio", "share-links"],
         ],
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
+    Coverage { paths: &["chaos/events/"], scenarios: &[&["events-*"]] },
     Coverage {
         paths: &[
             "crates/traces/",

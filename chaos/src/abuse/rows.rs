@@ -314,6 +314,17 @@ pub const ROWS: &[Row] = &[
             "gateway/src/web/ipfs/tar.rs::links_stay_in_the_archive",
         ],
     ),
+    row(
+        41,
+        "change feeds and notification targets that the caller may not use",
+        false,
+        &[
+            "chaos/events/streams.py::bad_requests_are_refused",
+            "chaos/events/streams.py::rights_are_checked_at_delivery",
+            "chaos/events/streams.py::a_policy_for_one_level_gives_no_feed",
+            "chaos/events/webhooks.py::users_name_only_targets_of_their_groups",
+        ],
+    ),
 ];
 
 /// The two scenarios of this suite.
@@ -337,6 +348,7 @@ const ELSEWHERE: &[(u8, &str, &[&str])] = &[
     (38, "it is about the build: `make lint` and `make test-abuse` run cargo-deny", &[]),
     (39, "it needs gateways", &["share-links"]),
     (40, "it needs gateways", &["ipfs-strangers"]),
+    (41, "it needs gateways", &["events-streams", "events-webhooks"]),
 ];
 
 /// `tried` says how many inputs of each row this part has tried.
@@ -374,7 +386,7 @@ mod tests {
     #[test]
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
-        assert_eq!(numbers, (1..=40).collect::<Vec<_>>());
+        assert_eq!(numbers, (1..=41).collect::<Vec<_>>());
         // cargo-deny holds row 38.
         assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty() || row.number == 38));
     }

@@ -148,8 +148,8 @@ fn walk(context: &Context) -> Result<()> {
         .filter(|(role, name)| !exported[*role].contains(*name))
         .map(|(role, name)| format!("{role}: {name}"))
         .collect();
-    // These exist only after the first inventory of a node.
-    let allowed = ["fs_node_absent_chunks", "fs_node_absence_held"];
+    // These exist only after the first inventory of a node, or with a notification target.
+    let allowed = ["fs_notifications_total", "fs_node_absent_chunks", "fs_node_absence_held"];
     let missing: Vec<_> =
         never.iter().filter(|line| !allowed.iter().any(|name| line.ends_with(name))).collect();
     ensure!(missing.is_empty(), "never exported: {missing:?}");

@@ -23,6 +23,7 @@ mod damaged;
 mod diverged;
 mod erasure;
 mod erasure_faults;
+mod events;
 mod flat;
 mod folders;
 mod follower_reads;
@@ -83,6 +84,7 @@ mod slow_follower;
 mod snapshots;
 mod start_order;
 mod store_once;
+mod sync_watch;
 mod syncs;
 mod traced;
 mod unmounted;
@@ -150,6 +152,10 @@ pub const SCENARIOS: &[Scenario] = &[
     ipfs_strangers::IPFS_STRANGERS,
     ipfs_unpublished::IPFS_UNPUBLISHED,
     folders::SYNC,
+    sync_watch::SYNC_WATCH,
+    events::STREAMS,
+    events::WEBHOOKS,
+    events::FAILOVER,
     folders::RESTORE,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,

@@ -185,7 +185,7 @@ fn outage(a: &SyncedFolder, b: &SyncedFolder) -> Result<()> {
 }
 
 /// Each edit writes a line of its own. It must be in some file at the end, unless a user removed a file that had it.
-fn random_edits(a: &mut SyncedFolder, b: &mut SyncedFolder, seed: u64) -> Result<()> {
+fn random_edits<'a>(a: &mut SyncedFolder<'a>, b: &mut SyncedFolder<'a>, seed: u64) -> Result<()> {
     let (mut wanted, mut kills) = (BTreeSet::new(), 0);
     let trash = a.cluster.scratch().join("trash");
     for step in 0..amount("CHAOS_SYNC_EDITS", 150, 2000) {

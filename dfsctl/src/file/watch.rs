@@ -73,7 +73,7 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
 
 fn print(context: &Context, bucket: &str, change: &FileChange, cursor: u64) -> Result<(), CliError> {
     let (kind, cause, time) = (change.kind().word(), change.cause().word(), format::time(change.unix_ms));
-    let path = format!("/{bucket}/{}", change.key);
+    let path = format!("dfs://{bucket}/{}", change.key);
     let value = json!({
         "cursor": cursor.to_string(),
         "position": change.position.to_string(),
@@ -90,6 +90,6 @@ fn print(context: &Context, bucket: &str, change: &FileChange, cursor: u64) -> R
         let size =
             if change.kind() == FileChangeKind::Put { format::size(change.size) } else { String::new() };
         let by = if change.writer.is_empty() { String::new() } else { format!(" by {}", change.writer) };
-        format::printable(&format!("{time}  {kind:<10} {size:>10}  dfs:/{path}  ({cause}{by})"))
+        format::printable(&format!("{time}  {kind:<10} {size:>10}  {path}  ({cause}{by})"))
     })
 }

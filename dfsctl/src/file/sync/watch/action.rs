@@ -25,7 +25,8 @@ impl SyncSession<'_> {
         match (transfers.direction, task.pair.local, task.pair.remote) {
             // The copies before this delete may have taken long.
             (Direction::Upload, ..) if task.step == Step::Delete => {
-                if !self.in_folder(move |folder| matches!(folder.stamp(&key), Ok(None))).await? {
+                let is_gone = self.in_folder(move |folder| matches!(folder.stamp(&key), Ok(None))).await?;
+                if !is_gone {
                     return Err(CliError::failed("it has come back, so it was not deleted"));
                 }
             }

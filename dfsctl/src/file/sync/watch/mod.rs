@@ -116,9 +116,10 @@ pub(super) async fn run(
     loop {
         match Box::pin(session.follow()).await {
             Err(error) if error.exit == Exit::Unavailable => {
-                if !std::mem::replace(&mut session.is_offline, true) {
+                if !session.is_offline {
                     output.warning(format!("waiting for the cluster: {}", error.message));
                 }
+                session.is_offline = true;
             }
             Err(error) if !is_gap(&error) => return Err(error),
             _ => {}

@@ -1,0 +1,65 @@
+//! The change feed as its real clients meet it. The scripts are in `chaos/events/`.
+
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::{Context, Scenario, amount};
+use crate::cluster::{Cluster, ClusterOptions, checked};
+use crate::faults::needs;
+
+pub const STREAMS: Scenario = Scenario {
+    name: "events-streams",
+    about: "REST, SSE, WebSocket, dfsctl watch and mc watch show the same changes, resume, and end with a revocation.",
+    run: |context| run_script(context, "streams.py", ClusterOptions::default().patient_members().gateways(1)),
+};
+
+pub const WEBHOOKS: Scenario = Scenario {
+    name: "events-webhooks",
+    about: "Bucket notifications are signed, filtered and kept in order while their receiver fails, hangs and redirects.",
+    run: |context| {
+        run_script(context, "webhooks.py", ClusterOptions::default().patient_members().gateways(1))
+    },
+};
+
+pub const FAILOVER: Scenario = Scenario {
+    name: "events-failover",
+    about: "Watchers and a webhook get every change in order while leaders and gateways are killed.",
+    run: |context| run_script(context, "failover.py", ClusterOptions::default().gateways(2)),
+};
+
+const WEBHOOK_SECRET: &str = "whsec_b25seSBmb3IgdGhlIHNjZW5hcmlvcyBvZiBldmVudHM=";
+
+fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Result<()> {
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let programs = needs::installed("programs.sh", "chaos/s3/programs.txt")?;
+    // The servers must know the receiver's address before the script runs, so the script gets the socket as its standard input.
+    let receiver = TcpListener::bind("127.0.0.1:0")?;
+    let mut targets = tempfile::NamedTempFile::new()?;
+    for (name, more) in [("single", "groups = ['editors']\nauth_token = 'token'"), ("batched", "batch = 500")]
+    {
+        let url = format!("http://{}/{name}", receiver.local_addr()?);
+        writeln!(targets, "[{name}]\nurl = '{url}'\nsecret = '{WEBHOOK_SECRET}'\n{more}")?;
+    }
+    let cluster = Cluster::start(&options.set("DFS_NOTIFICATION_TARGETS_FILE", targets.path().display()))?;
+    let dfsctl = cluster.command::<&str>([]);
+    let mut command = Command::new(python);
+    command
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("events").join(script))
+        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
+        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
+        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
+        .env("MC", programs.join("mc"))
+        .env("WEBHOOK_SECRET", WEBHOOK_SECRET)
+        .env("CHANGES", amount("CHAOS_CHANGES", 1200, 100_000).to_string())
+        .env("SEED", context.seed.to_string())
+        .current_dir(cluster.scratch())
+        .stdin(OwnedFd::from(receiver));
+    print!("{}", String::from_utf8(checked(script, command.output()?)?)?);
+    Ok(())
+}
