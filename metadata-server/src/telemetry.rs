@@ -257,6 +257,12 @@ pub const METRICS: &[Metric] = &[
         "Security events: dfsctl audit search --events shows them",
     ),
     Metric::new(
+        "fs_heartbeats_of_gateways_total",
+        Counter,
+        &[],
+        "Calls of `Gateway/Admit` that were heartbeats, and not for a client's request",
+    ),
+    Metric::new(
         "fs_webhook_failures_total",
         Counter,
         &[],

@@ -1,5 +1,6 @@
 //! What an S3 request costs in the things that do not vary with the machine: calls to the metadata service, proposals, and
-//! fsyncs. Background work can only add to a count, so the least of several tries is that of the request.
+//! fsyncs. Background work can only add to a count, so the least of several tries is that of the request. Periodic calls are
+//! left out, because on a busy machine each try lasts longer than their interval.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -40,7 +41,8 @@ impl Cost {
 
     fn least(self, other: Self) -> Self {
         Self {
-            calls: self.calls.min(other.calls),
+            // A scrape can count a heartbeat in only one of two series, so this can also be too low.
+            calls: other.calls,
             proposals: self.proposals.min(other.proposals),
             leader_fsyncs: self.leader_fsyncs.min(other.leader_fsyncs),
             chunk_server_fsyncs: self.chunk_server_fsyncs.min(other.chunk_server_fsyncs),
@@ -124,23 +126,26 @@ impl Meter<'_> {
         };
         Ok(Cost {
             proposals: (log_index()? - entries) as u64,
-            calls: self.calls()? - calls - 1,
+            calls: self.calls()?.saturating_sub(calls + 1),
             leader_fsyncs: fsyncs_in(&leader.data_dir.join("log")),
             chunk_server_fsyncs: nodes.iter().map(|node| fsyncs_in(&node.data_dir)).sum(),
         })
     }
 
-    /// How many calls of clients and gateways all members have answered.
+    /// How many calls for requests of clients all members have answered.
     fn calls(&self) -> Result<u64> {
-        let mut sum = 0;
+        let (mut sum, mut heartbeats) = (0, 0);
         for member in self.cluster.role("metadata-server")? {
-            for line in Scrape::of(self.cluster, &member)?.text.lines() {
-                let of_servers = ["Raft/", "Heartbeat", "Health/"].iter().any(|name| line.contains(name));
+            let scrape = Scrape::of(self.cluster, &member)?;
+            heartbeats += scrape.value("fs_heartbeats_of_gateways_total").unwrap_or(0.0) as u64;
+            for line in scrape.text.lines() {
+                let of_servers =
+                    ["Raft/", "Heartbeat", "Health/", "NextToPublish"].iter().any(|name| line.contains(name));
                 if line.starts_with("fs_grpc_requests_total{") && !of_servers {
                     sum += line.rsplit_once(' ').context("a value")?.1.parse::<u64>()?;
                 }
             }
         }
-        Ok(sum)
+        Ok(sum.saturating_sub(heartbeats))
     }
 }

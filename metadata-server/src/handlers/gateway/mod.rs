@@ -51,10 +51,14 @@ pub struct GatewayService(pub Operations);
 impl Gateway for GatewayService {
     async fn admit(&self, request: Request<v1::AdmitRequest>) -> Result<Response<v1::AdmitResponse>, Status> {
         let limit = time_limit(request.metadata().as_ref());
-        if request.get_ref().shown.is_none() {
+        let is_heartbeat = request.get_ref().shown.is_none();
+        if is_heartbeat {
             self.0.note_gateway(request.extensions(), request.get_ref().heartbeat.as_ref());
         }
         let answer = self.0.admit(request.into_inner(), limit).await;
+        if is_heartbeat {
+            metrics::counter!("fs_heartbeats_of_gateways_total").increment(1);
+        }
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
