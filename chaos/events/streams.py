@@ -79,6 +79,7 @@ def mc_watches():
     s3.delete_object(Bucket="feed", Key="mc/a b+c.jpg")
 
     def seen():
+        assert all("events" in one for one in events.items), events.items
         named = [(one["events"]["type"], one["events"]["path"].split("/feed/")[1]) for one in events.at_least(1)]
         return [event for event in named if event[1] != "mc/first.jpg"]
 

@@ -36,7 +36,8 @@ impl S3Request {
         // A subresource stands once, and `response-*` is only for an answer with content.
         let subresource = operation.subresource();
         let rivals = names.iter().filter(|name| **name == subresource || name.starts_with("response-"));
-        let is_ambiguous = !subresource.is_empty() && rivals.count() > 1;
+        let is_list_of_events = operation == Operation::ListenBucketNotification;
+        let is_ambiguous = !subresource.is_empty() && !is_list_of_events && rivals.count() > 1;
         // Older gateways do not look for the source of a copy in the query. SigV2 does not sign its own parameters.
         let is_stray = |name: &&str| name.eq_ignore_ascii_case(COPY_SOURCE) || OF_SIGV2.contains(name);
         let has_stray = !is_read(&self.method) && names.iter().any(is_stray);

@@ -159,7 +159,8 @@ fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]
     let query = query.iter().filter(|(name, _)| name != "X-Amz-Signature");
     let mut query: Vec<_> =
         query.map(|(name, value)| (percent::encode(name, true), percent::encode(value, true))).collect();
-    query.sort();
+    // MinIO's clients sign the `events` of the listen API in the order in which they send them. They are a set, so it is harmless.
+    query.sort_by(|one, other| if one.0 == "events" { one.0.cmp(&other.0) } else { one.cmp(other) });
     let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let header = |name: &str| format!("{name}:{}\n", values(&head.headers, name, |value| fold(name, value)));
     let headers: String = given.headers.split(';').map(header).collect();
