@@ -1,32 +1,19 @@
-//! HTTP requests to one provider: bounded in time, size and number, and without redirects.
+//! OAuth's forms and JSON responses, and which URLs of a provider may be called.
 
-use std::error::Error;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode, percent};
-use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
+use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE};
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
 use super::{excerpt, unusable};
+use crate::http_client::HttpClient;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_RESPONSE_BYTES: usize = 256 * 1024;
 const MAX_URL_BYTES: usize = 2048;
 /// Anonymous callers cause these. A GET is part of the one fetch of keys, or follows a redeemed code.
 const MAX_CONCURRENT_POSTS: usize = 32;
@@ -49,7 +36,7 @@ pub(super) fn encode_form(fields: &[(&str, &str)]) -> String {
 }
 
 pub(super) struct ProviderClient {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpClient,
     /// Only an issuer on loopback can send us to plain HTTP.
     allows_plain: bool,
     posts: Semaphore,
@@ -59,31 +46,8 @@ impl ProviderClient {
     /// Trusts the CAs in this file, or else those of the machine. It reads files.
     pub fn new(issuer: &str, ca: Option<&Path>) -> Result<Self, String> {
         let allows_plain = issuer.starts_with("http://");
-        let mut roots = RootCertStore::empty();
-        if let Some(file) = ca {
-            let pem = std::fs::read(file).map_err(|error| format!("ca: {}: {error}", file.display()))?;
-            roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&plain_text(&pem)).flatten());
-        } else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        if roots.is_empty() && !allows_plain {
-            return Err(
-                "no CA certificate was found: set ca to a PEM file with that of the provider".to_owned()
-            );
-        }
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()
-                .map_err(|error| error.to_string())?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        // A code is redeemed once, so it must not be lost on an idle connection that the provider is closing.
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .build(HttpsConnector::from((tcp, tls)));
+        let url = checked_url(issuer, allows_plain).ok_or("issuer is no URL")?;
+        let client = HttpClient::new(&url, ca).map_err(|why| format!("ca: {why}"))?;
         Ok(Self { client, allows_plain, posts: Semaphore::new(MAX_CONCURRENT_POSTS) })
     }
 
@@ -134,32 +98,18 @@ impl ProviderClient {
         if let Some(value) = authorization {
             request = request.header(AUTHORIZATION, value);
         }
-        let request = request.header(ACCEPT, "application/json").header(USER_AGENT, "distribute");
-        let request =
-            request.body(Full::from(form.unwrap_or_default())).map_err(|error| failed(url, &error))?;
-        let exchange = async {
-            let (head, body) =
-                self.client.request(request).await.map_err(|error| failed(url, &error))?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE_BYTES)
-                .collect()
-                .await
-                .map_err(|error| failed(url, &*error))?;
-            Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
-        };
-        let late = |_| unusable(format!("the identity provider did not answer in time at {url}"));
-        timeout(TIMEOUT, exchange).await.map_err(late)?
+        // A code is redeemed once, so it must not be lost on an idle connection that the provider is closing.
+        let request = request.header(ACCEPT, "application/json").header(CONNECTION, "close");
+        let failed =
+            |why: String| unusable(format!("the call to the identity provider at {url} failed: {why}"));
+        let request = request.body(form.unwrap_or_default()).map_err(|error| failed(error.to_string()))?;
+        let (status, body) = self.client.send(request, TIMEOUT).await.map_err(failed)?;
+        Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }
 }
 
 fn unexpected(url: &str, status: StatusCode) -> DfsError {
     unusable(format!("the identity provider answered {url} with status {status} and no usable JSON"))
-}
-
-fn failed(url: &str, mut error: &dyn Error) -> DfsError {
-    while let Some(cause) = error.source() {
-        error = cause;
-    }
-    unusable(format!("the call to the identity provider at {url} failed: {error}"))
 }
 
 #[cfg(test)]
