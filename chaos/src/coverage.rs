@@ -82,6 +82,7 @@ const ACCESS: &[&str] = &[
     "login",
     "nothing-in-the-clear",
     "quota-edge",
+    "sso-*",
 ];
 const METADATA: &[&str] = &["clock-jumps", "growth", "metadata-disk-full", "start-order"];
 const REST: &[&str] = &["http-clients", "openapi-walk", "printed-commands", "rest-walk"];
@@ -96,6 +97,7 @@ const S3: &[&str] = &[
     "s3-tools",
     "share-links",
     "slow-s3-clients",
+    "sso-*",
 ];
 const IPFS: &[&str] = &["ipfs-*"];
 const SDK: &[&str] = &["examples", "object-store", "python-client"];
@@ -190,6 +192,7 @@ pub const COVERAGE: &[Coverage] = &[
         ],
         scenarios: &[S3, &["printed-commands"]],
     },
+    Coverage { paths: &["chaos/sso/"], scenarios: &[&["sso-*"]] },
     Coverage { paths: &["chaos/ipfs/", "docs/guides/ipfs.md"], scenarios: &[IPFS] },
     Coverage { paths: &["chaos/openapi-walk/", "docs/reference/rest.md"], scenarios: &[REST] },
 ];

@@ -25,6 +25,7 @@ pub mod ended;
 pub mod faults;
 mod greedy;
 pub mod history;
+pub mod identity_provider;
 mod intruders;
 mod joining;
 pub mod ledger;

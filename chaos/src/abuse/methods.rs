@@ -69,6 +69,12 @@ async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
             done.push((Who::Admin, ask.clone(), ADMITTED));
             all_but(&[Who::Admin]).collect()
         }
+        // This cluster has no provider. The scenario `sso-checks` has some.
+        "Login" if method == "BeginOidc" => {
+            done.push((Who::Nobody, ask.clone(), &[9]));
+            Vec::new()
+        }
+        "Login" if method == "FinishOidc" => vec![(Who::Nobody, UNKNOWN), (Who::Admin, UNKNOWN)],
         // These show a password or a token in the message.
         "Login" => {
             done.push((Who::Nobody, good_login(world, method).await?, OK));

@@ -325,6 +325,18 @@ pub const ROWS: &[Row] = &[
             "chaos/events/webhooks.py::users_name_only_targets_of_their_groups",
         ],
     ),
+    row(
+        42,
+        "tokens and callbacks of identity providers that are forged or replayed, and stretched temporary credentials",
+        false,
+        &[
+            "chaos/sso/checks.py::forged_tokens_prove_nobody",
+            "chaos/sso/checks.py::a_callback_belongs_to_one_login",
+            "chaos/sso/checks.py::names_and_unmapped_groups_give_no_rights",
+            "chaos/sso/checks.py::temporary_credentials_cannot_be_stretched",
+            "crates/metadata-core/src/ops/identity_tests.rs::a_name_never_leads_into_the_account_of_another_identity",
+        ],
+    ),
 ];
 
 /// The two scenarios of this suite.
@@ -349,6 +361,7 @@ const ELSEWHERE: &[(u8, &str, &[&str])] = &[
     (39, "it needs gateways", &["share-links"]),
     (40, "it needs gateways", &["ipfs-strangers"]),
     (41, "it needs gateways", &["events-streams", "events-webhooks"]),
+    (42, "it needs identity providers", &["sso-checks", "sso-providers"]),
 ];
 
 /// `tried` says how many inputs of each row this part has tried.
@@ -386,7 +399,7 @@ mod tests {
     #[test]
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
-        assert_eq!(numbers, (1..=41).collect::<Vec<_>>());
+        assert_eq!(numbers, (1..=42).collect::<Vec<_>>());
         // cargo-deny holds row 38.
         assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty() || row.number == 38));
     }

@@ -82,6 +82,7 @@ mod share_links;
 mod slow_clients;
 mod slow_follower;
 mod snapshots;
+mod sso;
 mod start_order;
 mod store_once;
 mod sync_watch;
@@ -199,6 +200,8 @@ pub const SCENARIOS: &[Scenario] = &[
     copies::COPIES_CHANGED,
     late::LATE_DELETE_TICKETS,
     login::LOGIN,
+    sso::SSO_CHECKS,
+    sso::SSO_PROVIDERS,
     memory::BOUNDED_MEMORY,
     http_clients::HTTP_CLIENTS,
     openapi::WALK,

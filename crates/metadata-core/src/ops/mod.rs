@@ -39,6 +39,8 @@ mod forget_changes;
 mod forget_results;
 mod hash_rows;
 #[cfg(test)]
+mod identity_tests;
+#[cfg(test)]
 mod import_tests;
 mod link_identity;
 mod open_import;

@@ -327,6 +327,27 @@ mod tests {
     }
 
     #[test]
+    fn temporary_credentials_end_when_either_clock_says_so() {
+        let mut world = World::new();
+        let key =
+            TemporaryKey { identity: KEY, position: 0, expires_ms: 9, expires_unix_ms: NOW_MS + 9, nonce: 0 };
+        let secret = world.keyring.s3_secret(&KEY, &world.key.wrapped_secret).unwrap();
+        let query = format!("X-Amz-Expires=86400&X-Amz-Security-Token={}", key.session_token(&secret));
+        let Shown::V4(mut shown) = world.v4("/photos/a", &query) else { unreachable!() };
+        shown.access_key = key.access_key();
+        shown.signature =
+            sigv4::signature(&shown, &key.secret_key(&secret)).unwrap().as_ref().to_vec().into();
+        let refusals = [(8, NOW_MS + 8), (9, NOW_MS), (0, NOW_MS + 9)].map(|(cluster_ms, unix_ms)| {
+            world.put::<meta::Clock>(
+                &meta::Field,
+                &v1::ClockRow { cluster_ms, unix_ms, ..Default::default() },
+            );
+            world.decide(Shown::V4(shown.clone())).err()
+        });
+        assert_eq!(refusals, [None, Some(AdmitRefusal::UnknownKey), Some(AdmitRefusal::UnknownKey)]);
+    }
+
+    #[test]
     fn who_has_signed_nothing_is_a_stranger() {
         let mut world = World::new();
         let request =
