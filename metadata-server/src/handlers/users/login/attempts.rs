@@ -111,6 +111,9 @@ impl Attempts {
         make_room(&mut all, subjects.len(), now);
         for subject in subjects {
             let failures = all.entry(*subject).or_insert(Failures { count: 0, until: 0, last: now });
+            if now >= failures.last + MEMORY_MS {
+                failures.count = 0;
+            }
             failures.count += 1;
             failures.last = now;
             if let Some(over) = failures.count.checked_sub(subject.free) {
@@ -245,6 +248,15 @@ mod tests {
         }
         assert_eq!(fail(&attempts, 1, "another", 0), Err(ErrorCode::Overloaded));
         fail(&attempts, 2, "another", 0).unwrap();
+    }
+
+    /// They were forgotten only when the table was full, so an office's typos added up for as long as the server ran.
+    #[test]
+    fn old_failures_are_forgotten() {
+        let attempts = Attempts::default();
+        let admitted =
+            |now| (0..100).filter(|n| fail(&attempts, 1, &format!("user{n}"), now).is_ok()).count();
+        assert_eq!([0, MEMORY_MS - 1, 2 * MEMORY_MS].map(admitted), [30, 1, 30]);
     }
 
     #[test]
