@@ -20,8 +20,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::EndSessions) -> OpResult {
         (true, _) => {
             links::rebind(ctx, principal, None, |_| true)?;
             let live = credentials::live(ctx, principal)?;
-            for (id, row) in &live {
-                identities::revoke_temporary(ctx, *id, row)?;
+            for (_, row) in &live {
+                identities::revoke_temporary(ctx, row)?;
             }
             let is_session = |row: &v1::CredentialRow| row.kind() == v1::CredentialKind::Session;
             live.into_iter().filter(|(_, row)| is_session(row)).map(|(id, _)| id).collect()

@@ -2,16 +2,18 @@
 //!
 //! A **federated** user logs in with one identity, which the user's row names. A local user can have identities of workloads.
 
+use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CREDENTIALS;
 use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
-use super::credentials;
 use super::forms::{Check, invalid};
+use super::{credentials, principals};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::credentials::{Credentials, CredentialsByIdentity};
 use crate::rows::meta::{Clock, Field};
+use crate::rows::principals::Principals;
 use crate::rows::{self, RowError};
 
 pub(crate) const DAY_MS: u64 = 24 * 3_600_000;
@@ -103,16 +105,27 @@ pub(crate) fn delete(ctx: &mut Ctx<'_>, row: &v1::CredentialRow) -> Result<(), F
 }
 
 /// Ends all temporary S3 credentials that derive from this row. The next STS call brings a new secret.
-pub(crate) fn revoke_temporary(
-    ctx: &mut Ctx<'_>,
-    id: CredentialId,
-    row: &v1::CredentialRow,
-) -> Result<(), Fault> {
-    if is_workload(row) {
-        delete(ctx, row)?;
-    } else if is_person(row) {
-        ctx.put::<Credentials>(&id, &v1::CredentialRow { wrapped_secret: Default::default(), ..row.clone() });
+///
+/// A person's identity moves to a new id, because tickets name the old one and are checked without the secret.
+pub(crate) fn revoke_temporary(ctx: &mut Ctx<'_>, row: &v1::CredentialRow) -> Result<(), Fault> {
+    let Some(identity) = row.identity.as_ref().filter(|_| !row.wrapped_secret.is_empty()) else {
+        return Ok(());
+    };
+    delete(ctx, row)?;
+    if identity.workload {
+        return Ok(());
     }
+    let (owner, user) = principals::find_user(ctx, &row.principal_id)?;
+    // No user knows the wrapped secret, so none can take the new id first.
+    let seed = [&row.credential_id[..], &row.wrapped_secret[..]].concat();
+    let id = CredentialId::from_slice(&blake3::derive_key("dfs oidc next identity id v1", &seed)[..16])?;
+    credentials::must_be_free(ctx, id)?;
+    let (credential_id, position) = (Bytes::from(id.to_vec()), ctx.position);
+    let key = index_key(&identity.issuer, &identity.subject);
+    ctx.put::<CredentialsByIdentity>(&key, &v1::IdRow { id: credential_id.clone() });
+    ctx.put::<Principals>(&owner, &v1::PrincipalRow { identity_id: credential_id.clone(), position, ..user });
+    let moved = v1::CredentialRow { credential_id, position, wrapped_secret: Bytes::new(), ..row.clone() };
+    credentials::put(ctx, owner, id, &moved);
     Ok(())
 }
 
