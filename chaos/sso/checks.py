@@ -2,12 +2,18 @@
 
 import functools
 import hashlib
+import json
 import os
+import signal
+import ssl
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPSConnection
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode, urlsplit
+from xml.etree import ElementTree
 
 import boto3
 import harness
@@ -106,10 +112,12 @@ def the_device_flow_keeps_its_pace_and_its_limits():
     refused("device_flow_for_admins", by_device, "eve", groups=["staff", "root"])
     refused("device_flow", begin, "other", device=True)
     main.responses["token"] = {"error": "authorization_pending"}
-    main.responses["device_authorization"]["expires_in"] = 1
+    device = main.responses["device_authorization"]
+    main.responses["device_authorization"] = device | {"expires_in": 1}
     until(refused, "login has expired", finish, begin("main", device=True), "")
-    main.responses["device_authorization"]["verification_uri"] = "javascript:alert(1)"
+    main.responses["device_authorization"] = device | {"verification_uri": "javascript:alert(1)"}
     refused("verification_uri", begin, "main", device=True)
+    main.responses["device_authorization"] = device
 
 
 def forged_tokens_prove_nobody():
@@ -247,10 +255,15 @@ def temporary_credentials_cannot_be_stretched():
     ):
         refused(why, client.get_object, **place)
     dfsctl("key rotate")
-    assert web.request("GET", url).status == 200
+    until(s3.head_object, **place)
+    # The rotation has ended dave's session. This command used to report success then, and end nothing.
+    until(refused, "dfsctl login", dfsctl, "user whoami", "dave")
+    refused("dfsctl login", dfsctl, "logout --everywhere", "dave")
+    by_device("dave")
     dfsctl("logout --everywhere", "dave")
     assert s3_client(assume(token)).get_object(**place)["Body"].read() == b"posted"
-    assert web.request("GET", url).status == 403
+    ended = web.request("GET", url)
+    assert ended.status == 403, (ended.status, ended.data)
 
 
 def workloads_are_exact_subjects():
@@ -264,9 +277,23 @@ def workloads_are_exact_subjects():
 def a_thousand_calls_write_one_entry():
     """The first calls come at once, as from a fleet that starts. Each of those used to write an entry."""
     subject, now = "first-marker second-marker", time.time()
-    tokens = [main.token(subject, preferred_username="fleet", iat=now - 100 + number) for number in range(100)]
-    with ThreadPoolExecutor(8) as pool:
-        keys = {credentials["AccessKeyId"] for credentials in pool.map(assume, tokens * 10)}
+    tokens = [main.token(subject, preferred_username="fleet", iat=now - 100 + number) for number in range(50)]
+    tls, keys = ssl.create_default_context(cafile=os.environ["AWS_CA_BUNDLE"]), set()
+    fleet = [HTTPSConnection(urlsplit(os.environ["AWS_ENDPOINT_URL"]).netloc, context=tls) for _ in range(20)]
+    for connection in fleet:
+        connection.connect()
+    processes = json.loads(Path(os.environ["DFS_DATA_DIR"], "cluster.json").read_text())["processes"]
+    leader = next(process["pid"] for process in processes if process["id"] == "m1")
+    os.kill(leader, signal.SIGSTOP)
+    threading.Timer(0.5, os.kill, (leader, signal.SIGCONT)).start()
+    for token in tokens:
+        form = urlencode({"Action": "AssumeRoleWithWebIdentity", "WebIdentityToken": token})
+        for connection in fleet:
+            connection.request("POST", "/", form, {"content-type": "application/x-www-form-urlencoded"})
+        for connection in fleet:
+            body = connection.getresponse().read()
+            assert b"AccessKeyId" in body, body
+            keys.add(ElementTree.fromstring(body).findtext(".//{*}AccessKeyId"))
     # The log's index also counts clock ticks, so look into its write-ahead files.
     files = Path(os.environ["DFS_DATA_DIR"]).glob("**/log/*.log")
     log = b"".join(file.read_bytes() for file in files)
@@ -314,11 +341,12 @@ for check in (
     names_and_unmapped_groups_give_no_rights,
     keys_rotate_and_unknown_ones_cause_few_fetches,
     a_broken_provider_blocks_only_its_new_logins,
-    temporary_credentials_cannot_be_stretched,
     workloads_are_exact_subjects,
     a_thousand_calls_write_one_entry,
-    an_address_has_a_rate,
     logins_are_audited_and_no_token_is_stored,
+    # This one erases the log that the two before it read.
+    temporary_credentials_cannot_be_stretched,
+    an_address_has_a_rate,
 ):
     say(check.__name__.replace("_", " "))
     check()

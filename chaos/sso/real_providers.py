@@ -83,12 +83,12 @@ def id_token(glewlwyd):
 
 def rclone(line, **variables):
     env = os.environ | variables
-    env["RCLONE_CA_CERT"] = env.pop("AWS_CA_BUNDLE")
+    env["SSL_CERT_FILE"] = env.pop("AWS_CA_BUNDLE")
     # Without AWS_ENDPOINT_URL_STS it sends the token to Amazon. A proxy that refuses keeps it on loopback in any case.
     with socket.socket() as proxy:
         proxy.bind(("127.0.0.1", 0))
         env["HTTPS_PROXY"] = env["HTTP_PROXY"] = f"http://127.0.0.1:{proxy.getsockname()[1]}"
-        return output(spawn([f"{env['S3_TOOLS']}/rclone", "--retries=1", *line.split()], env))
+        return output(spawn([f"{env['S3_TOOLS']}/rclone", "--retries=1", "--low-level-retries=2", *line.split()], env))
 
 
 def s3_tools_work_until_the_user_is_disabled(token):

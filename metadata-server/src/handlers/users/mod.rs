@@ -14,6 +14,8 @@ pub struct UserParts {
     /// Failed logins at this server, and wrong passwords of share links.
     pub(super) attempts: login::Attempts,
     providers: oidc::Providers,
+    /// Held by the STS call that writes to the log.
+    sts_writer: tokio::sync::Mutex<()>,
 }
 
 impl UserParts {

@@ -29,6 +29,10 @@ fn raced() -> DfsError {
     DfsError::new(ErrorCode::Unavailable, "the identity has just been changed: try again")
 }
 
+fn identity_in(kv: &dyn KvRead, claims: &v1::ApplyClaims) -> Result<Option<v1::CredentialRow>, DfsError> {
+    query::identity(kv, &claims.issuer, &claims.subject)
+}
+
 impl Operations {
     /// Gives `SessionTokens` if the claims ask for a session, and otherwise `TemporaryCredentials`.
     pub(super) async fn federate<M: Message + Default>(
@@ -92,29 +96,47 @@ impl Operations {
         claims: &mut v1::ApplyClaims,
         deadline: Instant,
     ) -> Result<v1::CredentialRow, DfsError> {
-        let known = query::identity(view, &claims.issuer, &claims.subject)?;
-        self.add_ids_and_keys(claims, known.as_ref())?;
-        let kind = Kind::ApplyClaims(claims.clone());
-        let command =
-            v1::Command { principal_id: vec![0; 16].into(), kind: Some(kind.clone()), ..Default::default() };
-        apply::validate(&command)?;
-        let find = |kv: &dyn KvRead| query::identity(kv, &claims.issuer, &claims.subject)?.ok_or_else(raced);
-        let planned = find(&apply::dry_run(view, view.position(), command)?)?;
-        if known.as_ref() == Some(&planned) {
-            return Ok(planned);
+        if let Some(row) = self.unchanged_identity(view, claims)? {
+            return Ok(row);
+        }
+        // The processes of a fleet start together with the same claims. One writes them, and the others find them written.
+        let _writer;
+        if claims.session.is_none() {
+            _writer = timeout_at(deadline, self.parts.users.sts_writer.lock()).await.map_err(|_| {
+                DfsError::new(ErrorCode::Overloaded, "too many STS calls bring new claims: retry later")
+            })?;
+            if let Some(row) = self.unchanged_identity(&self.parts.consensus.local_view()?, claims)? {
+                return Ok(row);
+            }
         }
         for name in &claims.groups {
             if !query::principal_by_name(view, name)?.is_some_and(|row| row.group) {
                 tracing::warn!(group = name, "oidc_providers_file maps to a group that does not exist");
             }
         }
+        let kind = Kind::ApplyClaims(claims.clone());
         // A repetition leaves at worst a session whose tokens nobody has.
         let done = self.propose_as_cluster(kind, deadline).await.map_err(|error| match error.code {
             ErrorCode::UnknownOutcome => DfsError::new(ErrorCode::Unavailable, error.message),
             _ => error,
         })?;
-        let row = find(&self.parts.consensus.local_view()?)?;
+        let row = identity_in(&self.parts.consensus.local_view()?, claims)?.ok_or_else(raced)?;
         if row.principal_id == done.created_id { Ok(row) } else { Err(raced()) }
+    }
+
+    /// Completes the claims and applies them in a dry run. None: they change something.
+    fn unchanged_identity(
+        &self,
+        view: &StateView,
+        claims: &mut v1::ApplyClaims,
+    ) -> Result<Option<v1::CredentialRow>, DfsError> {
+        let known = identity_in(view, claims)?;
+        self.add_ids_and_keys(claims, known.as_ref())?;
+        let kind = Some(Kind::ApplyClaims(claims.clone()));
+        let command = v1::Command { principal_id: vec![0; 16].into(), kind, ..Default::default() };
+        apply::validate(&command)?;
+        let planned = identity_in(&apply::dry_run(view, view.position(), command)?, claims)?;
+        Ok(if known == planned { known } else { None })
     }
 
     fn add_ids_and_keys(
