@@ -132,8 +132,8 @@ pub(crate) async fn logout(args: LogoutArgs, context: &Context) -> Result<(), Cl
         }
     };
     match client.log_out(args.everywhere).await {
-        // The session has ended already.
-        Err(error) if error.code == ErrorCode::Unauthenticated && session.is_some() => {}
+        // The session has ended already. Others may not have, so with --everywhere this is a failure.
+        Err(error) if error.code == ErrorCode::Unauthenticated && !args.everywhere => {}
         ended => drop(ended?),
     }
     Session::remove(&file)?;
