@@ -51,6 +51,19 @@ spec:
         - podSelector: { matchLabels: { app.kubernetes.io/component: chunk-server } }
       ports: [{ protocol: TCP, port: 3001 }]
 ---
+# Single sign-on: metadata servers call the provider. docs/guides/sso.md shows how to add one outside of Kubernetes.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: identity-provider
+spec:
+  podSelector: { matchLabels: { app.kubernetes.io/component: metadata-server } }
+  policyTypes: [Egress]
+  egress:
+    - to:
+        - namespaceSelector: { matchLabels: { dfs/identity-provider: "true" } }
+          podSelector: { matchLabels: { dfs/identity-provider: "true" } }
+---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

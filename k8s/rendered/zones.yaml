@@ -876,6 +876,29 @@ metadata:
   labels:
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
+  name: identity-provider
+  namespace: dfs
+spec:
+  egress:
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          dfs/identity-provider: "true"
+      podSelector:
+        matchLabels:
+          dfs/identity-provider: "true"
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: metadata-server
+  policyTypes:
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/part-of: distribute
   name: metadata-server
   namespace: dfs
 spec:
