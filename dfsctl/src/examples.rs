@@ -55,6 +55,8 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["user", "set"], "dfsctl user set ann --role readonly"),
     (&["user", "disable"], "dfsctl user disable ann"),
     (&["user", "enable"], "dfsctl user enable ann"),
+    (&["user", "link"], "dfsctl user link ann --subject 248289761001"),
+    (&["user", "unlink"], "dfsctl user unlink ann"),
     (&["user", "rm"], "dfsctl user rm ann"),
     (&["user", "password"], "dfsctl user password         yours\n  dfsctl user password ann"),
     (&["user", "whoami"], "dfsctl user whoami"),
