@@ -62,6 +62,7 @@ impl Client {
             cursor: listing.cursor,
             limit: listing.limit,
             include_deleted: listing.include_deleted,
+            only_deleted: false,
             start_after: listing.start_after,
             with_metadata: listing.with_metadata,
             restore_point,

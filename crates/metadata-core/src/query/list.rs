@@ -25,6 +25,8 @@ pub struct ListParams<'a> {
     /// 1..=1,000; 0 means 1,000.
     pub limit: u32,
     pub include_deleted: bool,
+    /// Leaves out the files that are not deleted.
+    pub only_deleted: bool,
     /// Of the deleted files only those whose delete marker is a version.
     pub include_markers: bool,
     /// Only keys behind this one, in the order of their bytes. Empty: all.
@@ -91,6 +93,9 @@ fn list_bounded(
             from = rows::key_bytes::<Heads>(&(bucket, Tail(key.clone())));
             from.push(0);
             if head.deleted && !(params.include_deleted || params.include_markers && head.marker) {
+                continue;
+            }
+            if params.only_deleted && !head.deleted {
                 continue;
             }
             if let Some(common) = fold(&key, params) {
@@ -244,6 +249,14 @@ mod tests {
         let long = "k".repeat(MAX_KEY_BYTES + 1);
         let params = ListParams { start_after: &long, ..Default::default() };
         assert_eq!(list(&kv, BUCKET, &params).unwrap_err().code, ErrorCode::InvalidArgument);
+    }
+
+    #[test]
+    fn the_trash_has_only_deleted_files() {
+        let kv = store(&["a", "b", "c"].map(String::from).into(), &["b".to_owned()].into());
+        let params = ListParams { include_deleted: true, only_deleted: true, ..Default::default() };
+        let page = list(&kv, BUCKET, &params).unwrap();
+        assert!(matches!(&page.entries[..], [Listed::File { key, .. }] if key == "b"));
     }
 
     #[test]

@@ -69,6 +69,7 @@ impl Session {
             cursor: &request.cursor,
             limit: limit as u32,
             include_deleted: request.include_deleted,
+            only_deleted: request.only_deleted,
             start_after: &request.start_after,
             ..Default::default()
         };

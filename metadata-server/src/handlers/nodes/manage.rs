@@ -32,6 +32,7 @@ impl Session {
         let at = self.operations.node_at(found.row.clone())?;
         let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
         let current = life.as_ref().filter(|life| at.alive && life.disk_state != v1::DiskState::Unspecified);
+        let scrub = life.as_ref().and_then(|life| life.scrub.clone()).unwrap_or_default();
         Ok(v1::NodeInfo {
             node_id: found.row.node_id.clone(),
             address: found.row.address.clone(),
@@ -50,6 +51,8 @@ impl Session {
             absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
             absence_held: life.as_ref().is_some_and(|life| life.absence.held),
             chunks_only_here: 0,
+            scrubbed_unix_ms: scrub.previous_started_unix_ms,
+            scrubbing_since_unix_ms: if scrub.cursor.is_some() { scrub.started_unix_ms } else { 0 },
             version: life.map_or_else(String::new, |life| life.version),
             waits_for: self.waits_for(&at.node),
         })
