@@ -1,5 +1,7 @@
 //! What each call shows: an API key, or the access token of a session, which is renewed before it ends.
 
+use std::net::IpAddr;
+
 use dfs_proto::status::from_status;
 use dfs_proto::{Question, v1};
 use dfs_types::ids::hex;
@@ -10,7 +12,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::awake::Deadline;
 use crate::dial::Dials;
-use crate::outgoing::{AnyAnswer, Encoded, outgoing};
+use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
 use crate::retry::{Backoff, LATE, Verdict, attempt_time, is_answer, judge};
 use crate::servers::Servers;
 use crate::session::SessionFile;
@@ -118,25 +120,27 @@ pub(crate) async fn ask<Q: Question>(
     request: Q,
 ) -> Result<Q::Answer> {
     let (request, mut answer) = (Encoded::of(&request), Q::Answer::default());
-    ask_encoded(dials, servers, deadline, &request, &mut answer).await?;
+    ask_encoded(dials, servers, deadline, None, &request, &mut answer).await?;
     Ok(answer)
 }
 
 /// Boxed, because the compiler would otherwise write all of it into every caller.
-fn ask_encoded<'a>(
+pub(crate) fn ask_encoded<'a>(
     dials: &'a Dials,
     servers: &'a Servers,
     deadline: &'a Deadline,
+    caller: Option<IpAddr>,
     request: &'a Encoded,
     answer: &'a mut dyn AnyAnswer,
 ) -> BoxFuture<'a, Result<()>> {
-    Box::pin(try_servers(dials, servers, deadline, request, answer))
+    Box::pin(try_servers(dials, servers, deadline, caller, request, answer))
 }
 
 async fn try_servers(
     dials: &Dials,
     servers: &Servers,
     deadline: &Deadline,
+    caller: Option<IpAddr>,
     request: &Encoded,
     answer: &mut dyn AnyAnswer,
 ) -> Result<()> {
@@ -158,6 +162,7 @@ async fn try_servers(
             Ok(channel) => {
                 let mut message = outgoing(request.message.clone(), &id);
                 message.set_timeout(time);
+                name_caller(&mut message, caller);
                 let answered = timeout(time, request.send(channel, message)).await;
                 match answered.map(|found| answer.set(found?.into_inner())) {
                     Ok(Ok(_)) => return Ok(()),

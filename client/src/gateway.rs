@@ -1,6 +1,7 @@
 //! What gateways need beside the calls that everybody makes. A gateway serves many users, and acts for each of them with
 //! what that user has shown.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -66,11 +67,21 @@ impl Client {
         self.inner.rpc.plain_http
     }
 
+    /// The same client for a caller at this address. It acts for nobody. Login limits, bucket policies and the audit log see the
+    /// address in its calls, and in those of all clients that are made from it. Only for gateways.
+    pub fn for_caller_at(&self, address: IpAddr) -> Self {
+        self.derived(Credential::None, self.is_for_plain_http(), Some(address))
+    }
+
     fn showing(&self, credential: Credential, plain_http: bool) -> Self {
+        self.derived(credential, plain_http, self.inner.rpc.caller_address)
+    }
+
+    fn derived(&self, credential: Credential, plain_http: bool, caller_address: Option<IpAddr>) -> Self {
         let Inner { config, rpc, dials, longest, awake, pace } = &*self.inner;
         let batcher = rpc.batcher.clone();
         let mut rpc = Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone());
-        (rpc.plain_http, rpc.batcher) = (plain_http, batcher);
+        (rpc.plain_http, rpc.caller_address, rpc.batcher) = (plain_http, caller_address, batcher);
         if rpc.is_of_gateway() {
             rpc.hints = Arc::clone(&self.inner.rpc.hints);
         }

@@ -51,6 +51,7 @@ mod outgoing;
 mod progress;
 mod put;
 mod read_batch;
+mod relay;
 mod retry;
 mod rpc;
 mod servers;

@@ -4,6 +4,8 @@
 //! There are about a hundred methods, and the code that sends a request, waits and tries again is large. So it knows only
 //! encoded messages, and is compiled once instead of for each method.
 
+use std::net::IpAddr;
+
 use bytes::Bytes;
 use dfs_proto::codec::{self, EncodedCodec};
 use dfs_proto::{Answer, Question};
@@ -60,6 +62,13 @@ pub(crate) fn outgoing<M>(message: M, request_id: &str) -> Request<M> {
     request.metadata_mut().insert("x-request-id", id);
     traces::inject(request.metadata_mut().as_mut());
     request
+}
+
+pub(crate) fn name_caller(request: &mut Request<Bytes>, address: Option<IpAddr>) {
+    if let Some(address) = address {
+        let address = MetadataValue::try_from(address.to_string()).expect("an address is ASCII");
+        request.metadata_mut().insert(dfs_proto::caller_address::HEADER, address);
+    }
 }
 
 #[cfg(test)]

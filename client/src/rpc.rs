@@ -1,6 +1,7 @@
 //! Calls to the metadata service. A call goes to one address after the other until its deadline. A change has the same
 //! request id in all tries, so the service makes it at most once.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ use crate::awake::{Awake, Deadline};
 use crate::credential::{Credential, ask};
 use crate::dial::Dials;
 use crate::longest::Longest;
-use crate::outgoing::{AnyAnswer, Encoded, outgoing};
+use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
 use crate::read_batch::{ReadBatcher, Route};
 use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, is_answer, judge};
 use crate::servers::Servers;
@@ -42,6 +43,8 @@ pub(crate) struct Rpc {
     pub servers: Arc<Servers>,
     /// Calls are made for a gateway's caller who has come without TLS.
     pub plain_http: bool,
+    /// Of a gateway's caller, if calls name it.
+    pub caller_address: Option<IpAddr>,
     /// Only of a gateway.
     pub batcher: Option<Arc<ReadBatcher>>,
     /// All clients of a gateway share them.
@@ -53,7 +56,16 @@ pub(crate) struct Rpc {
 
 impl Rpc {
     pub fn new(servers: Arc<Servers>, credential: Credential, longest: Longest, awake: Awake) -> Self {
-        Self { servers, plain_http: false, batcher: None, hints: Arc::default(), credential, longest, awake }
+        Self {
+            servers,
+            plain_http: false,
+            caller_address: None,
+            batcher: None,
+            hints: Arc::default(),
+            credential,
+            longest,
+            awake,
+        }
     }
 
     pub fn is_of_gateway(&self) -> bool {
@@ -102,7 +114,7 @@ impl Rpc {
     }
 
     /// This and the next one are boxed, because the compiler would otherwise write all of it into every caller.
-    fn read_encoded<'a>(
+    pub fn read_encoded<'a>(
         &'a self,
         dials: &'a Dials,
         patience: Duration,
@@ -127,7 +139,8 @@ impl Rpc {
 
     /// Offers a read to the batcher, if there is one.
     async fn route(&self, request_id: &str, request: &Encoded) -> Route {
-        let Some(batcher) = &self.batcher else { return Route::Alone(None) };
+        // A batch has one address for all its reads.
+        let (Some(batcher), None) = (&self.batcher, self.caller_address) else { return Route::Alone(None) };
         let shown = self.authorization_as_it_is();
         let shown = shown.as_ref().ok().and_then(|shown| shown.to_str().ok());
         let Some(shown) = shown.filter(|shown| ReadBatcher::takes(request, shown)) else {
@@ -158,7 +171,7 @@ impl Rpc {
         }
     }
 
-    fn mutate_encoded<'a>(
+    pub fn mutate_encoded<'a>(
         &'a self,
         dials: &'a Dials,
         patience: Duration,
@@ -352,6 +365,7 @@ impl Rpc {
         if self.plain_http {
             message.metadata_mut().insert(plain_http::HEADER, MetadataValue::from_static("1"));
         }
+        name_caller(&mut message, self.caller_address);
         if self.servers.wants_members() {
             message.metadata_mut().insert(members::HEADER, MetadataValue::from_static("wanted"));
         }

@@ -20,7 +20,7 @@ tokio::task_local! {
 
 #[derive(Default)]
 struct Origin {
-    /// Only that of the connection counts. Headers such as `x-forwarded-for` can be invented.
+    /// That of the connection, or the one that a gateway names. Headers such as `x-forwarded-for` can be invented.
     address: Option<IpAddr>,
     /// The name with which somebody tried to log in.
     name: OnceLock<String>,
@@ -52,10 +52,13 @@ pub fn has_record() -> bool {
 const MEMBERS_CALLS: &str = "/dfs.v1.Raft/";
 
 /// Middleware (`axum::middleware::from_fn_with_state`) around all routes.
-pub async fn middleware(State(audit): State<Audit>, request: Request, next: Next) -> Response {
+pub async fn middleware(State(audit): State<Audit>, mut request: Request, next: Next) -> Response {
     let is_for_members = request.uri().path().starts_with(MEMBERS_CALLS);
     if is_for_members && require_peer(request.extensions(), Role::MetadataServer).is_ok() {
         return next.run(request).await;
+    }
+    if let Some(caller) = named_by_gateway(&request) {
+        request.extensions_mut().insert(ConnectInfo(SocketAddr::new(caller, 0)));
     }
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let address = peer.map(|ConnectInfo(peer)| peer.ip().to_canonical());
@@ -65,6 +68,12 @@ pub async fn middleware(State(audit): State<Audit>, request: Request, next: Next
         audit.refused(refusal);
     }
     response
+}
+
+fn named_by_gateway(request: &Request) -> Option<IpAddr> {
+    let named = request.headers().get(dfs_proto::caller_address::HEADER)?;
+    require_peer(request.extensions(), Role::Gateway).ok()?;
+    named.to_str().ok()?.parse().ok()
 }
 
 /// Runs one call of a batch as a request of its own from the same address, and counts its refusal as [`middleware`] would.
@@ -102,6 +111,12 @@ fn refusal(origin: &Origin, error: ErrorCode) -> Option<Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_cannot_name_its_own_address() {
+        let request = Request::builder().header(dfs_proto::caller_address::HEADER, "192.0.2.1");
+        assert_eq!(named_by_gateway(&request.body(axum::body::Body::empty()).unwrap()), None);
+    }
 
     #[test]
     fn refusals_that_no_operation_records() {
