@@ -5,12 +5,14 @@
 //! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
+//! - [`console`]: the web console.
 //! - [`cors`]: which web pages may use a bucket in a browser. [`watchers`]: callers who follow a change feed.
 //! - [`fault`]: why a request fails. [`etag`]: what both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
 //! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 
 pub mod bridge;
+pub mod console;
 pub mod content;
 pub mod cors;
 pub mod fault;
@@ -53,7 +55,11 @@ pub struct Gateway {
 impl Gateway {
     /// The client from which that of this request's caller is made.
     pub fn client_for(&self, head: &Parts) -> Client {
-        plain_http::client(&self.client, head)
+        let client = plain_http::client(&self.client, head);
+        match head.extensions.get() {
+            Some(console::BrowserAddress(address)) => client.for_caller_at(*address),
+            None => client,
+        }
     }
 }
 

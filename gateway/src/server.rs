@@ -1,4 +1,4 @@
-//! Starts the two ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
+//! Starts the ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
 
 mod access_log;
 mod proxies;
@@ -37,6 +37,7 @@ use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener};
 pub use self::access_log::AccessLog;
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
+use crate::console::{self, ConsoleOptions, ConsoleSite};
 use crate::content::DOCUMENTS_BYTES;
 use crate::cors::Remembered;
 use crate::publishing::Publisher;
@@ -96,6 +97,7 @@ pub struct Setup {
     pub cache_bytes: u64,
     pub behaviour: Behaviour,
     pub ipfs: ipfs::Options,
+    pub console: Option<ConsoleOptions>,
 }
 
 /// A running gateway. It stops when its shutdown is triggered.
@@ -142,12 +144,15 @@ impl Server {
         };
 
         let strangers = web::strangers::SharedMemory::default();
+        let web_url = setup.ipfs.web_url.clone();
         let ipfs = Arc::new(Ipfs::new(&gateway, &strangers, &tls, setup.ipfs)?);
         ipfs.denylist().reload_at_hangup(&shutdown)?;
 
         let tls = (!setup.plain_http).then_some(tls);
-        let for_s3 = bind(&setup.s3_listen, tls.as_ref()).await?;
-        let for_web = bind(&setup.web_listen, tls.as_ref()).await?;
+        let console_files = if setup.console.is_some() { server_kit::open_files() / 8 } else { 0 };
+        let files = (server_kit::open_files() - console_files) / 2;
+        let for_s3 = bind(&setup.s3_listen, tls.as_ref(), files).await?;
+        let for_web = bind(&setup.web_listen, tls.as_ref(), files).await?;
         let (s3, web) = (for_s3.local_addr(), for_web.local_addr());
         let options = ServeOptions {
             drain: setup.drain,
@@ -170,6 +175,16 @@ impl Server {
         let s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
+        let mut ports = Vec::new();
+        if let Some(console) = setup.console {
+            let tls = tls.as_ref().filter(|_| console.site != ConsoleSite::Loopback);
+            let listener = bind(&console.listen, tls, console_files).await?;
+            tracing::info!(console = %listener.local_addr(), tls = tls.is_some(), "the web console is on");
+            let scheme = if setup.plain_http { "http" } else { "https" };
+            let web_url = web_url.unwrap_or_else(|| format!("{scheme}://{web}"));
+            let routes = console::router(&gateway, console, web_url, &strangers);
+            ports.push((listener, observed(routes, web_requests.clone()), tls.is_some()));
+        }
         let pin_routes = web::pins::router(&gateway, &ipfs);
         let web_routes =
             web::router(gateway, ipfs.bridge().cloned()).merge(pin_routes).merge(health.routes());
@@ -187,11 +202,10 @@ impl Server {
         let probe = ReadinessProbe { client, health: health.clone(), s3 };
         workers.start("readiness", probe.clone());
         workers.start("metrics", MetricsUpkeep);
-        for (listener, routes) in [(for_s3, s3_routes), (for_web, web_routes)] {
-            let routes = routes.layer(from_fn_with_state(
-                (setup.trusted_proxies.clone(), !setup.plain_http),
-                proxies::middleware,
-            ));
+        ports.extend([(for_s3, s3_routes, tls.is_some()), (for_web, web_routes, tls.is_some())]);
+        for (listener, routes, has_tls) in ports {
+            let routes = routes
+                .layer(from_fn_with_state((setup.trusted_proxies.clone(), has_tls), proxies::middleware));
             let stopping = stopping(shutdown.clone(), health.clone());
             serving.spawn(transport::serve(listener, routes, stopping, options.clone()));
         }
@@ -251,8 +265,8 @@ impl Server {
 }
 
 /// A port for clients. No servers of the cluster come here, so no places are kept for them.
-async fn bind(address: &str, tls: Option<&Tls>) -> Result<TlsListener, DfsError> {
-    let limits = ListenLimits::with_open_files(server_kit::open_files() / 2);
+async fn bind(address: &str, tls: Option<&Tls>, open_files: u64) -> Result<TlsListener, DfsError> {
+    let limits = ListenLimits::with_open_files(open_files);
     let limits = ListenLimits { for_servers: 0, ..limits };
     Ok(match tls {
         Some(tls) => TlsListener::bind_http1(address, tls.clone(), limits).await?,

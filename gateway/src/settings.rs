@@ -14,6 +14,7 @@ use server_kit::{LogSettings, ServerSettings, certificates, preflight, secret_fi
 use transport::{PublicCertificate, Role, Tls};
 
 use crate::bridge::Bridge;
+use crate::console::{ConsoleOptions, ConsoleSite};
 use crate::server::{AccessLog, Setup, TrustedProxies};
 use crate::web::ipfs;
 use crate::web::ipfs::denylist::Denylist;
@@ -33,6 +34,18 @@ pub struct Settings {
     /// IP:PORT for files over HTTP, /health and /ready; port 0 picks a free one [default: 0.0.0.0:9001]
     #[arg(long)]
     pub web_listen: Option<String>,
+    /// IP:PORT for the web console. Without console_url it is plain HTTP, on a loopback address only [default: no console]
+    #[arg(long)]
+    pub console_listen: Option<String>,
+    /// Address of the console as browsers reach it, such as https://console.example.com. It needs web_url too.
+    #[arg(long)]
+    pub console_url: Option<String>,
+    /// OpenID Connect providers that the console offers, by their names in the settings of the metadata servers.
+    #[arg(long, value_delimiter = ',')]
+    pub console_providers: Vec<String>,
+    /// Folder in which `dfsctl dev console` leaves single-use login codes [default: none]
+    #[arg(long)]
+    pub console_login_codes: Option<PathBuf>,
     /// Both ports without TLS, for a proxy on this machine that has it. They must listen on a loopback address.
     #[arg(long)]
     pub plain_http: bool,
@@ -98,6 +111,10 @@ impl Default for Settings {
             id: None,
             s3_listen: Some("0.0.0.0:9000".to_owned()),
             web_listen: Some("0.0.0.0:9001".to_owned()),
+            console_listen: None,
+            console_url: None,
+            console_providers: Vec::new(),
+            console_login_codes: None,
             plain_http: false,
             plain_http_anywhere: false,
             public_cert: None,
@@ -185,6 +202,7 @@ impl Settings {
                 hosts: virtual_host::domains(&self.s3_hosts),
                 md5_bytes: self.md5_bytes.unwrap_or_default(),
             },
+            console: self.console()?,
             ipfs: ipfs::Options {
                 hosts: self.ipfs_hosts.iter().map(|host| host.to_ascii_lowercase()).collect(),
                 web_url: self.web_url.clone(),
@@ -194,6 +212,32 @@ impl Settings {
                 is_tls: !self.is_plain(),
             },
         })
+    }
+
+    fn console(&self) -> Result<Option<ConsoleOptions>, DfsError> {
+        if self.console_listen.is_none() && self.console_url.is_none() {
+            return Ok(None);
+        }
+        let wrong = |message| Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        let listen = listen_address("console_listen", &self.console_listen)?;
+        let is_local = listen.ip().is_loopback();
+        let site = match &self.console_url {
+            None if is_local => ConsoleSite::Loopback,
+            None => return wrong("console_listen: listen on 127.0.0.1, or set console_url"),
+            Some(url) => ConsoleSite::public(url, &self.ipfs_hosts)?,
+        };
+        if self.plain_http && !self.plain_http_anywhere && !is_local {
+            return wrong("console_listen: with plain_http, listen on 127.0.0.1, or set plain_http_anywhere");
+        }
+        if self.console_url.is_some() && self.web_url.is_none() {
+            return wrong("console_url: set web_url too, with which the console's share links begin");
+        }
+        Ok(Some(ConsoleOptions {
+            listen: listen.to_string(),
+            site,
+            providers: self.console_providers.iter().map(|name| name.trim().to_owned()).collect(),
+            login_codes: self.console_login_codes.clone(),
+        }))
     }
 
     fn is_plain(&self) -> bool {
@@ -247,6 +291,7 @@ impl ServerSettings for Settings {
         preflight::ports(&[
             ("s3_listen", Some(&setup.s3_listen)),
             ("web_listen", Some(&setup.web_listen)),
+            ("console_listen", self.console_listen.as_deref()),
             ("metrics_listen", setup.metrics_listen.as_deref()),
         ])
     }
@@ -288,6 +333,9 @@ mod tests {
             ("--id g1", "metadata"),
             ("--id g1 --metadata m1:1 --s3-listen here", "s3_listen"),
             ("--id g1 --metadata m1:1 --web-listen 1", "web_listen"),
+            ("--id g1 --metadata m1:1 --console-listen 0.0.0.0:1", "console_url"),
+            ("--id g1 --metadata m1:1 --console-url https://a.example", "console_listen"),
+            ("--id g1 --metadata m1:1 --console-listen 0.0.0.0:1 --console-url https://a.example", "web_url"),
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
             ("--id g1 --metadata m1:1 --public-cert a.pem", "public_key"),
             ("--id g1 --metadata m1:1 --plain-http-anywhere --allow-tls12", "allow_tls12"),

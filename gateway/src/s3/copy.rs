@@ -209,7 +209,7 @@ fn failure(fault: Fault) -> S3Error {
 }
 
 /// Whether a name in a file's metadata is about its content, and not about its use.
-fn is_about_content(name: &str) -> bool {
+pub(crate) fn is_about_content(name: &str) -> bool {
     name.starts_with(":checksum-") || name == METADATA_NAME || kept_parts::NAMES.contains(&name)
 }
 

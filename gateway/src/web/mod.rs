@@ -14,7 +14,7 @@
 //! [`caller`]: who calls. [`foreign`]: how browsers have to treat what users have uploaded. [`cors`]: web pages of other sites
 //! that use files. [`shapes`]: the JSON.
 
-mod caller;
+pub(crate) mod caller;
 mod cors;
 mod events;
 mod foreign;
@@ -79,6 +79,12 @@ pub fn router(gateway: Gateway, bridge: Option<Bridge>) -> Router {
         .fallback(no_such_route)
         .with_state(Web { gateway, callers: Callers::default(), bridge })
         .layer(for_pages)
+}
+
+/// Only the change feed, for the console.
+pub(crate) fn events_router(gateway: Gateway) -> Router {
+    let web = Web { gateway, callers: Callers::default(), bridge: None };
+    Router::new().route("/events/{bucket}", get(events::follow)).with_state(web)
 }
 
 async fn no_such_route() -> Problem {
@@ -246,7 +252,7 @@ fn id(head: &Parts) -> Result<FileId, Fault> {
     Ok(head.uri.path().rsplit('/').next().unwrap_or_default().parse()?)
 }
 
-fn at_version(file: FileRef, version: Option<String>) -> Result<FileRef, Fault> {
+pub(crate) fn at_version(file: FileRef, version: Option<String>) -> Result<FileRef, Fault> {
     let Some(version) = version else { return Ok(file) };
     // To the cluster 0 is the version that S3 calls `null`, which can be the current file.
     let version: NonZeroU64 =
@@ -256,7 +262,7 @@ fn at_version(file: FileRef, version: Option<String>) -> Result<FileRef, Fault> 
 
 /// The values of these parameters. A read ignores all others, such as the `?v=4` of a web page. A change refuses them,
 /// because a misspelt one would change what is done.
-fn query<const N: usize>(head: &Parts, names: [&str; N]) -> Result<[Option<String>; N], Fault> {
+pub(crate) fn query<const N: usize>(head: &Parts, names: [&str; N]) -> Result<[Option<String>; N], Fault> {
     let given = percent::query(head.uri.query().unwrap_or_default());
     let given = given.ok_or_else(|| Fault::malformed("the query cannot be decoded"))?;
     let mut found = [const { None }; N];

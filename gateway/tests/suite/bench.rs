@@ -71,6 +71,7 @@ impl Bench {
         server_kit::hardening::raise_open_files();
         let cluster = Cluster::start(3).await;
         let setup = Setup {
+            console: None,
             follower_reads: false,
             id: NodeId::new("g1").unwrap(),
             s3_listen: "127.0.0.1:0".to_owned(),

@@ -15,7 +15,7 @@ mod listed;
 mod names;
 mod pages;
 mod visitor;
-mod zip;
+pub(crate) mod zip;
 
 use axum::Router;
 use axum::extract::{Request, State};

@@ -29,11 +29,11 @@ const MAX_ZIP_LIST_BYTES: usize = 4 * MIB as usize;
 const MOST: u64 = MAX_ZIP_LIST_BYTES as u64;
 
 /// The files below a folder, and how they are called in the zip.
-struct Folder {
-    client: Client,
-    bucket: String,
-    prefix: String,
-    name: String,
+pub struct Folder {
+    pub client: Client,
+    pub bucket: String,
+    pub prefix: String,
+    pub name: String,
 }
 
 /// Answers with the zip. `prefix` is the key of the folder.
@@ -52,6 +52,16 @@ pub async fn answer(
         prefix: prefix.to_owned(),
         name: visitor.name_of(prefix).to_owned(),
     };
+    respond(folder, memory, method, Some(visitor)).await
+}
+
+/// The same for any folder. The download of a visitor is counted.
+pub async fn respond(
+    folder: Folder,
+    memory: &SharedMemory,
+    method: &Method,
+    visitor: Option<&Visitor>,
+) -> Result<Response, ErrorPage> {
     let disposition = format!("attachment; filename*=UTF-8''{}.zip", percent::encode(&folder.name, true));
     let body = if method == Method::HEAD {
         // An empty body would get the length 0, and nobody knows how long the zip is.
@@ -67,7 +77,9 @@ pub async fn answer(
             telemetry::refused("memory");
             ErrorPage::busy()
         })?;
-        visitor.count("zip").await?;
+        if let Some(visitor) = visitor {
+            visitor.count("zip").await?;
+        }
         written::body("zip", move |out| async move {
             let _permit = permit;
             folder.write(wanted, &out).await

@@ -1,0 +1,64 @@
+// Work on a folder goes file by file, with progress and a list of failures. Closing its dialog stops it.
+import { h } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { errorText, plural } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { reloadViews } from "../lib/state.js";
+import { closeDialog, openDialog, toast } from "../ui/overlays.js";
+import { button, notice, userText } from "../ui/widgets.js";
+
+const AT_ONCE = 4;
+const MAX_FAILURES = 50;
+
+/**
+ * @typedef {object} Batch
+ * @property {string} verb As in "3 files moved".
+ * @property {(signal: AbortSignal) => AsyncGenerator<dfs.FileInfo>} files
+ * @property {(file: dfs.FileInfo) => Promise<unknown>} change
+ */
+
+/** @param {Batch} batch */
+function BatchProgress({ verb, files, change }) {
+  const [state, setState] = useState({ done: 0, failures: /** @type {string[]} */ ([]), ended: false });
+  useLayoutEffect(() => {
+    const abort = new AbortController();
+    const queue = files(abort.signal);
+    /** @type {string[]} */
+    const failures = [];
+    let done = 0;
+    const work = async () => {
+      for await (const file of queue) {
+        if (abort.signal.aborted || failures.length >= MAX_FAILURES) return;
+        await change(file).then(
+          () => done++,
+          (error) => failures.push(`${file.path}: ${errorText(error)}`),
+        );
+        setState({ done, failures, ended: false });
+      }
+    };
+    const workers = Array.from({ length: AT_ONCE }, () => work().catch((error) => failures.push(errorText(error))));
+    Promise.all(workers).then(() => {
+      reloadViews();
+      if (abort.signal.aborted) return toast(`Stopped with ${plural(done, "file")} ${verb}`, true);
+      if (failures.length) return setState({ done, failures, ended: true });
+      closeDialog();
+      toast(`${plural(done, "file")} ${verb}`);
+    });
+    return () => abort.abort();
+  }, [verb, files, change]);
+  const { done, failures, ended } = state;
+  return html`
+    <p>${plural(done, "file")} ${verb}${failures.length >= MAX_FAILURES && ". Stopped after too many failures."}</p>
+    ${!ended && html`<progress aria-label="Working" />`}
+    ${
+      failures.length > 0 &&
+      notice(
+        "bad",
+        failures.map((failure) => html`<p>${userText(failure)}</p>`),
+      )
+    }
+    <div class="row end">${button(ended ? "Done" : "Stop", closeDialog)}</div>`;
+}
+
+/** @type {(title: string, batch: Batch) => void} */
+export const runBatch = (title, batch) => openDialog(title, h(BatchProgress, batch));

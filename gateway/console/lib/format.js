@@ -1,0 +1,55 @@
+// Values as people read and type them. 64-bit numbers come as strings.
+
+/** @typedef {string | number} Numeric */
+
+export const DAY_MS = 86_400_000;
+
+/** Without invisible characters, some of which make a program look like a picture. @param {string} name */
+export const shown = (name) => name.replace(/[\p{Cc}\u200b-\u200f\u2028-\u202e\u2060-\u206f]/gu, "\ufffd");
+
+/** @param {Numeric} value */
+export const count = (value) => Number(value).toLocaleString("en");
+
+/** @type {(value: Numeric, one: string, many?: string) => string} */
+export const plural = (value, one, many = `${one}s`) => `${count(value)} ${Number(value) === 1 ? one : many}`;
+
+/** @param {Numeric} value */
+export function bytes(value) {
+  const power = Math.min(5, Math.floor(Math.log2(Math.max(1, Number(value))) / 10));
+  return power ? `${Number((Number(value) / 1024 ** power).toFixed(1))} ${" KMGTP"[power]}iB` : `${value} B`;
+}
+
+/** @param {Numeric} ms */
+export function duration(ms) {
+  const units = Object.entries({ day: DAY_MS, hour: 3_600_000, minute: 60_000 });
+  const [unit, length] = units.find(([, length]) => Number(ms) >= length) ?? ["second", 1000];
+  return plural(Math.round(Number(ms) / length), unit);
+}
+
+const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
+/** @param {Numeric} unixMs */
+export const date = (unixMs) => (Number(unixMs) ? DATE.format(Number(unixMs)) : "Never");
+
+/** @param {string} text */
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
+
+/** `NODE_STATE_UP` becomes `Up`. @param {string} value */
+export const stateName = (value) =>
+  capitalized(
+    value
+      .replace(/^.*STATE_/, "")
+      .replaceAll("_", " ")
+      .toLowerCase(),
+  );
+
+/** @param {unknown} error */
+export const errorText = (error) => capitalized(shown(error instanceof Error ? error.message : String(error)));
+
+/** @param {dfs.Policy | undefined} policy */
+export const policyName = (policy) =>
+  policy?.dataShards
+    ? `Erasure ${policy.dataShards}+${policy.parityShards}`
+    : plural(policy?.target ?? 0, "copy", "copies");
+
+/** @type {<T>(items: T[], value: (item: T) => Numeric | undefined) => number} */
+export const sum = (items, value) => items.reduce((total, item) => total + Number(value(item) ?? 0), 0);

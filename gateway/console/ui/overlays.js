@@ -1,0 +1,88 @@
+// One modal dialog and one toast at a time. The browser's <dialog> holds the focus and gives it back.
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { errorText, shown } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { reloadViews, Store, useStore } from "../lib/state.js";
+import { field, form } from "./forms.js";
+import { button, iconButton, notice } from "./widgets.js";
+
+/** @import { Children } from "../lib/html.js" */
+
+const TOAST_MS = 5000;
+const dialog = new Store(/** @type {{title: string, body: Children} | null} */ (null));
+const message = new Store(/** @type {{text: string, failed: boolean} | null} */ (null));
+
+/** @type {(title: string, body: Children) => void} */
+export const openDialog = (title, body) => dialog.set({ title, body });
+export const closeDialog = () => dialog.set(null);
+addEventListener("hashchange", closeDialog);
+
+/** A failure stays until it is dismissed. @param {string} text */
+export function toast(text, failed = false) {
+  const own = { text: shown(text), failed };
+  message.set(own);
+  if (!failed) setTimeout(() => message.value === own && message.set(null), TOAST_MS);
+}
+
+/** Reports how a change without a form has ended. @param {Promise<unknown>} work @param {string} done */
+export async function report(work, done) {
+  await work.then(
+    () => toast(done),
+    (error) => toast(errorText(error), true),
+  );
+  reloadViews();
+}
+
+/** @param {string} title @param {import("./forms.js").FormOptions} options */
+export function formDialog(title, options) {
+  /** @param {Record<string, string>} values */
+  const submit = async (values) => {
+    const own = dialog.value;
+    await options.submit(values);
+    if (dialog.value === own) closeDialog();
+  };
+  openDialog(title, form({ ...options, submit, cancel: closeDialog }));
+}
+
+/** For what is hard to undo. @param {{action: string, name: string, effect: string, command: string, run: () => unknown}} what */
+export function confirmByName({ action, name, effect, command, run }) {
+  formDialog(`${action} ${name}`, {
+    action,
+    danger: true,
+    fields: [html`<p>${effect}</p><code>${shown(command)}</code>`, field(`Type ${shown(name)} to confirm`, "typed")],
+    submit({ typed }) {
+      if (typed.trim() !== name) throw new Error("that is not the name");
+      return run();
+    },
+  });
+}
+
+/** @type {(label: string, value: string) => Children} */
+export const copyField = (label, value) => html`
+  <div class="inline copy">
+    ${field(label, "", { value, readonly: true })}
+    ${button("Copy", () => report(navigator.clipboard.writeText(value), "Copied"))}
+  </div>`;
+
+export function Overlays() {
+  const [open, said] = [useStore(dialog), useStore(message)];
+  const element = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    element.current?.close();
+    if (open) element.current?.showModal();
+  }, [open]);
+  const dismiss = iconButton("close", "Dismiss", () => message.set(null));
+  // Nothing outside of a modal dialog can be read or clicked.
+  const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.failed ? "bad" : "ok", said.text, dismiss)}</div>`;
+  return html`
+    <dialog ref=${element} aria-labelledby="dialog-title" onCancel=${closeDialog}>
+      ${
+        open &&
+        html`
+        <h2 id="dialog-title">${shown(open.title)}</h2>
+        <div key=${open} class="stack">${open.body}</div>
+        ${iconButton("close", "Close", closeDialog)}${toasts}`
+      }
+    </dialog>
+    ${!open && toasts}`;
+}

@@ -1,0 +1,100 @@
+//! Keeps other pages out. `SameSite` does not: a page on another port of the host, such as a published site, is same-site,
+//! and the browser sends the cookies with its requests.
+
+use std::net::SocketAddr;
+
+use axum::extract::{ConnectInfo, Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use dfs_types::ErrorCode;
+use http::header::{AUTHORIZATION, UPGRADE};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
+use server_kit::Problem;
+
+use super::cookies::Cookie;
+use super::{BrowserAddress, ConsoleSite};
+
+/// For every response that does not set them itself.
+const DEFAULT_HEADERS: [(&str, &str); 6] = [
+    ("content-security-policy", "sandbox; default-src 'none'; frame-ancestors 'none'"),
+    ("cache-control", "no-store"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+/// Middleware around all routes.
+pub async fn own_host(State(site): State<ConsoleSite>, request: Request, next: Next) -> Response {
+    let mut response = if site.origin(request.headers()).is_some() {
+        next.run(request).await
+    } else {
+        let detail = "the console has another host name: use console_url, or localhost if that is not set. \
+                      A proxy must pass the header Host on";
+        Problem::new(ErrorCode::InvalidArgument, detail)
+            .with_status(StatusCode::MISDIRECTED_REQUEST)
+            .into_response()
+    };
+    for (name, value) in DEFAULT_HEADERS {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Middleware around all routes but the page itself. Only here does the cookie become a credential.
+pub async fn same_origin(State(site): State<ConsoleSite>, mut request: Request, next: Next) -> Response {
+    if !site.origin(request.headers()).is_some_and(|own| is_from(&own, request.method(), request.headers())) {
+        let detail = "only the console's own page may call this: programs use the REST API or S3";
+        return Problem::new(ErrorCode::PermissionDenied, detail).into_response();
+    }
+    if let Some(&ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>() {
+        request.extensions_mut().insert(BrowserAddress(peer.ip()));
+    }
+    let headers = request.headers_mut();
+    headers.remove(AUTHORIZATION);
+    let bearer = Cookie::Access.read(headers).map(|token| HeaderValue::try_from(format!("Bearer {token}")));
+    if let Some(Ok(mut bearer)) = bearer {
+        bearer.set_sensitive(true);
+        headers.insert(AUTHORIZATION, bearer);
+    }
+    next.run(request).await
+}
+
+fn is_from(own: &str, method: &Method, headers: &HeaderMap) -> bool {
+    let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
+    if !method.is_safe() {
+        has("origin", own) && has("x-dfs-console", "1")
+    } else if headers.contains_key(UPGRADE) {
+        has("origin", own)
+    } else {
+        // Images and downloads have no Origin. `none` is the user's own doing, such as a download that is resumed.
+        has("sec-fetch-site", "same-origin") || has("sec-fetch-site", "none")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_of_other_pages_are_refused() {
+        let (own, other) = (("origin", "http://localhost:1"), ("origin", "http://localhost:2"));
+        let (marked, socket) = (("x-dfs-console", "1"), ("upgrade", "websocket"));
+        for (method, headers, allowed) in [
+            (Method::POST, vec![own, marked], true),
+            (Method::POST, vec![own], false),
+            (Method::POST, vec![marked], false),
+            (Method::PUT, vec![other, marked], false),
+            (Method::POST, vec![("origin", "null"), marked], false),
+            (Method::GET, vec![own, socket], true),
+            (Method::GET, vec![other, socket], false),
+            (Method::GET, vec![("sec-fetch-site", "same-origin")], true),
+            (Method::GET, vec![("sec-fetch-site", "same-site")], false),
+            (Method::GET, vec![], false),
+        ] {
+            let map =
+                headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+            assert_eq!(is_from(own.1, &method, &map), allowed, "{method} {headers:?}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Share links and publications. The SDK computes a part of each, so they cannot be relayed.
+
+use dfs_client::v1::list_entry::Kind;
+use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo};
+use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
+use dfs_types::limits::{GIB, PUBLISHING_BYTES};
+use dfs_types::path::split_path;
+use futures::{StreamExt as _, TryStreamExt as _};
+use ipfs_content::{Profile, publish_file, publish_folder};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+/// One request reads all of it.
+const MAX_CONSOLE_PUBLISH_BYTES: u64 = 4 * GIB;
+const MAX_CONSOLE_PUBLISH_FILES: usize = 1000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct LinkForm {
+    path: String,
+    lifetime_ms: u64,
+    password: String,
+    max_uses: u64,
+}
+
+/// The path of a folder ends with a slash.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PathForm {
+    path: String,
+}
+
+pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
+    let LinkForm { path, lifetime_ms, password, max_uses } = form;
+    let link =
+        client.create_link(&path, &LinkOptions { lifetime_ms, password: password.into(), max_uses }).await?;
+    Ok(json!({ "urlPath": link.url_path.as_str() }))
+}
+
+pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathForm) -> Result<Value> {
+    let busy =
+        |_| DfsError::new(ErrorCode::Overloaded, "this gateway is publishing something else: retry later");
+    let _turn = turn.try_acquire().map_err(busy)?;
+    let client = client.with_memory_bytes(PUBLISHING_BYTES);
+    let files = files(&client, &path).await?;
+    if files.len() > MAX_CONSOLE_PUBLISH_FILES
+        || files.iter().map(|file| file.size).sum::<u64>() > MAX_CONSOLE_PUBLISH_BYTES
+    {
+        let message = format!(
+            "the console publishes at most {MAX_CONSOLE_PUBLISH_FILES} files and {} GiB at once: use `dfsctl publish`",
+            MAX_CONSOLE_PUBLISH_BYTES / GIB
+        );
+        return Err(DfsError::new(ErrorCode::LimitExceeded, message));
+    }
+    // The client reads within the memory that all callers of the gateway share.
+    let published = match path.ends_with('/') {
+        true => publish_folder(&client, &path, Profile::default(), |_, _| {}).await?,
+        false => publish_file(&client, FileRef::from(path), Profile::default(), |_| {}).await?,
+    };
+    Ok(json!({ "cid": cid(&published) }))
+}
+
+/// At most one more than may be published.
+async fn files(client: &Client, path: &str) -> Result<Vec<FileInfo>> {
+    if !path.ends_with('/') {
+        return Ok(vec![client.stat(path).await?]);
+    }
+    let (bucket, prefix) = split_path(path)?;
+    let listed = client.list_all(Listing::under(bucket.as_str(), prefix)).take(MAX_CONSOLE_PUBLISH_FILES + 1);
+    let entries: Vec<_> = listed.try_collect().await?;
+    let file = |kind| if let Kind::File(info) = kind { Some(info) } else { None };
+    Ok(entries.into_iter().filter_map(|entry| file(entry.kind?)).collect())
+}
+
+/// Of the newest publication of exactly this path, which is the first one under it.
+pub async fn find_cid(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
+    let request = ListPublicationsRequest { prefix: path.clone(), limit: 10, ..Default::default() };
+    let page = client.list_publications(request).await?;
+    let found = page.publications.iter().find(|one| one.path == path && one.stored_bytes == one.data_bytes);
+    Ok(json!({ "cid": found.and_then(cid), "current": found.is_some_and(|one| one.current) }))
+}
+
+fn cid(info: &PublicationInfo) -> Option<String> {
+    let (profile, root) = (Profile::from_number(info.profile)?, info.root[..].try_into().ok()?);
+    Some(if info.folder { profile.folder_cid(&root) } else { profile.file_cid(&root, info.size) }.to_string())
+}
