@@ -58,6 +58,10 @@ For S3 tools, after this line:  . $(q "$data_dir/s3.env")
   restic -r "s3:\$AWS_ENDPOINT_URL/backups" --cacert "\$AWS_CA_BUNDLE" init
 LINES
 fi
+# A gateway of an older release that still runs has no console, and dfsctl says what to do.
+if url=$(dfsctl dev console --data-dir "$data_dir"); then
+  printf '\nThe web console (this link logs you in once): %s\n' "$url"
+fi
 cat <<LINES
 
 The cluster is up. Lines to go on with:

@@ -111,6 +111,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     ),
     (&["dev", "down"], "dfsctl dev down"),
     (&["dev", "status"], "dfsctl dev status"),
+    (&["dev", "console"], "dfsctl dev console"),
     (&["dev", "add"], "dfsctl dev add"),
     (&["dev", "stop"], "dfsctl dev stop n1"),
     (&["dev", "start"], "dfsctl dev start n1"),

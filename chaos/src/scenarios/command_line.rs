@@ -146,6 +146,7 @@ const SHOWN: &[(&str, &str)] = &[
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
 /// one. `gateway-operation` runs `cluster check`, `import-from-minio` the imports, and `join` the commands that set machines up.
+/// The scenarios of the web console run `dev console`.
 const NOT_SHOWN: &[&str] = &[
     "bench s3",
     "bench cid",
@@ -157,6 +158,7 @@ const NOT_SHOWN: &[&str] = &[
     "cluster token ls",
     "cluster token rm",
     "cluster approve",
+    "dev console",
     "join",
     "pki renew",
     "pki renew-root",

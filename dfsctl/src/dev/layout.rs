@@ -43,6 +43,13 @@ pub(super) struct ServerFolder {
     pub log: PathBuf,
 }
 
+impl ServerFolder {
+    /// Of a gateway.
+    pub fn login_codes(&self) -> PathBuf {
+        self.dir.join("login-codes")
+    }
+}
+
 /// Held while a command changes the cluster. The kernel frees it when the process ends, also after kill -9.
 pub(super) struct Lock {
     _file: File,

@@ -8,6 +8,7 @@
 //! not be dropped at Ctrl-C.
 
 mod change;
+mod console;
 mod credentials;
 mod down;
 mod layout;
@@ -49,6 +50,8 @@ enum DevCommand {
     Down,
     /// Show the servers and whether they are ready
     Status,
+    /// Print a URL that logs you in to the web console, once and within an hour
+    Console,
     /// Add a chunk server, or with --metadata a metadata server, to a running cluster
     Add(change::AddArgs),
     /// Stop servers in good order
@@ -74,6 +77,7 @@ pub async fn run(args: DevArgs, context: &Context) -> Result<(), CliError> {
         DevCommand::Up(args) => up::run(args, layout, output).await,
         DevCommand::Down => down::run(layout, output).await,
         DevCommand::Status => status::run(layout, output).await,
+        DevCommand::Console => console::run(layout, output).await,
         DevCommand::Add(args) => change::add(args, layout, context).await,
         DevCommand::Stop(names) => change::stop(names.names, layout, output).await,
         DevCommand::Start(names) => change::start(names.names, layout, output).await,

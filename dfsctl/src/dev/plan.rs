@@ -40,6 +40,9 @@ pub(super) struct Server {
     /// Files over HTTP, gateways only. Their first port is for S3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub web_port: Option<u16>,
+    /// The web console, gateways only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console_port: Option<u16>,
     /// Other peers of IPFS, by TCP and QUIC, bridges only. Their first port is for gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_port: Option<u16>,
@@ -124,8 +127,12 @@ impl Server {
         self.web_port.map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST))
     }
 
+    pub fn console_address(&self) -> Option<String> {
+        self.console_port.map(|port| format!("{}:{port}", Ipv4Addr::LOCALHOST))
+    }
+
     pub fn ports(&self) -> impl Iterator<Item = u16> {
-        std::iter::once(self.port).chain(self.web_port).chain(self.peer_port)
+        std::iter::once(self.port).chain(self.web_port).chain(self.peer_port).chain(self.console_port)
     }
 
     /// Where a bridge listens to other peers.
@@ -244,6 +251,7 @@ impl Plan {
             id: id.clone(),
             port,
             web_port,
+            console_port: None,
             peer_port,
             domain,
             process,
@@ -272,7 +280,7 @@ impl Plan {
             let process = server.process.as_ref()?;
             let folder = layout.server(&server.id);
             let address = server.address();
-            let addresses = match (server.web_address(), server.peer_address(), self.listen_ip) {
+            let mut addresses = match (server.web_address(), server.peer_address(), self.listen_ip) {
                 (Some(web), _, _) => serde_json::json!({ "s3": address, "web": web }),
                 (None, Some(peers), _) => serde_json::json!({ "api": address, "peers": peers }),
                 (None, None, None) => serde_json::json!({ "api": address }),
@@ -280,6 +288,9 @@ impl Plan {
                     serde_json::json!({ "api": address, "listen": self.listen_address(server) })
                 }
             };
+            if let Some(console) = server.console_address() {
+                addresses["console"] = console.into();
+            }
             Some(serde_json::json!({
                 "role": server.role.word(),
                 "id": server.id,

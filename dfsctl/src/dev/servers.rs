@@ -97,6 +97,7 @@ fn take_another_port(server: &mut Server, port: u16, output: Output) -> Result<(
         Role::IpfsBridge => server.peer_port = second,
         _ => server.web_port = second,
     }
+    server.console_port = free.get(2).copied();
     output.note(format!("{held}: it gets port {}", server.port));
     Ok(())
 }

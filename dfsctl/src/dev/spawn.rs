@@ -90,6 +90,10 @@ fn arguments(
         (Some(web), _) => {
             add("s3-listen", address.into());
             add("web-listen", web.into());
+            if let Some(console) = server.console_address() {
+                add("console-listen", console.into());
+                add("console-login-codes", path(&folder.login_codes()));
+            }
         }
         (None, Some(peers)) => {
             add("gateway-listen", address.into());

@@ -143,6 +143,7 @@ async fn bring_up(
         {
             plan.use_bridge(false);
         }
+        add_consoles(&mut plan, &live, layout)?;
         plan.save(layout)?;
         let missing: Vec<String> = plan
             .in_cluster()
@@ -190,6 +191,21 @@ async fn bring_up(
     plan.save(layout)?;
     s3_env::write(layout, &plan, output).await;
     Ok((plan, live))
+}
+
+/// Gives a port for the console to each gateway that is about to start without one.
+fn add_consoles(plan: &mut Plan, live: &[Live], layout: &Layout) -> Result<(), CliError> {
+    let taken = plan.ports();
+    let lacking = plan
+        .servers
+        .iter_mut()
+        .filter(|server| server.role == Role::Gateway && server.console_port.is_none());
+    let lacking: Vec<_> = lacking.filter(|server| !live.iter().any(|live| live.id == server.id)).collect();
+    for (port, gateway) in ports::choose(lacking.len(), &taken, layout.is_default())?.into_iter().zip(lacking)
+    {
+        gateway.console_port = Some(port);
+    }
+    Ok(())
 }
 
 /// Gateways that were started when there was no bridge, or when it had another address.
@@ -297,6 +313,7 @@ fn greeting(layout: &Layout, report: &Report, seconds: f64, detach: bool) -> Str
     let s3_env = layout.s3_env();
     if s3_env.is_file() {
         lines.push(format!("For S3 tools: . {} && aws s3 ls", s3_env.display()));
+        lines.push("For a browser: dfsctl dev console".into());
     }
     lines.push(match (detach, layout.is_default()) {
         (false, _) => "Ctrl-C stops it; the data stays.".into(),
