@@ -64,7 +64,7 @@ soak: build-chaos ## only the mixture of faults, for an hour (CHAOS_SECONDS=N fo
 coverage: doctor ## how much of the code that keeps data the tests run
 	@scripts/coverage.sh
 
-lint: doctor ## formatting, clippy, shell scripts, Python, licences, dependencies that nothing uses
+lint: doctor ## formatting, clippy, shell scripts, Python, the console, licences, dependencies that nothing uses
 	@scripts/lint.sh
 
 fmt: ## format the code

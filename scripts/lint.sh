@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Formatting, shell scripts, unused dependencies, Python, licences and clippy: all must be clean. With --quick, as before
-# each commit, the last three are left out.
+# Formatting, shell scripts, unused dependencies, Python, the console, licences and clippy: all must be clean. With --quick, as before
+# each commit, the last four are left out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -15,6 +15,8 @@ scripts/unused-dependencies.sh
 if [ "${1:-}" = --quick ]; then exit 0; fi
 stage "Python"
 scripts/lint-python.sh
+stage "web console"
+scripts/lint-console.sh
 stage "cargo-deny"
 scripts/deny.sh
 stage "clippy"
