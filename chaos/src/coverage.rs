@@ -146,6 +146,17 @@ pub const COVERAGE: &[Coverage] = &[
         scenarios: &[S3, IPFS, REST, CONTAINERS, &["abuse", "metrics-walk"]],
     },
     Coverage { paths: &["gateway/"], scenarios: &[S3, IPFS, MONITORING, CONTAINERS, &["printed-commands"]] },
+    Coverage {
+        paths: &[
+            "gateway/",
+            "client/",
+            "dfsctl/src/dev/",
+            "metadata-server/src/handlers/",
+            "metadata-server/src/audit/",
+            "chaos/console/",
+        ],
+        scenarios: &[&["console-*"]],
+    },
     Coverage { paths: &["ipfs/"], scenarios: &[IPFS, CONTAINERS, &["metrics-walk", "printed-commands"]] },
     Coverage {
         paths: &["dfsctl/"],

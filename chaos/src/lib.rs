@@ -13,6 +13,7 @@
 
 mod abuse;
 mod audit_log;
+pub mod browser;
 pub mod calls;
 pub mod census;
 pub mod cluster;

@@ -337,6 +337,18 @@ pub const ROWS: &[Row] = &[
             "crates/metadata-core/src/ops/identity_tests.rs::a_name_never_leads_into_the_account_of_another_identity",
         ],
     ),
+    row(
+        43,
+        "other pages, hostile names and uploaded code in the web console, and its routes without the right",
+        false,
+        &[
+            "gateway/src/console/guard.rs::requests_of_other_pages_are_refused",
+            "gateway/src/console/site.rs::only_the_consoles_own_host_has_an_origin",
+            "gateway/src/console/content.rs::stored_headers_cannot_make_a_file_active",
+            "gateway/src/console/codes.rs::a_code_works_once_and_not_for_long",
+            "gateway/src/console/relay.rs::no_relayed_method_returns_a_chunk_secret",
+        ],
+    ),
 ];
 
 /// The two scenarios of this suite.
@@ -362,6 +374,7 @@ const ELSEWHERE: &[(u8, &str, &[&str])] = &[
     (40, "it needs gateways", &["ipfs-strangers"]),
     (41, "it needs gateways", &["events-streams", "events-webhooks"]),
     (42, "it needs identity providers", &["sso-checks", "sso-providers"]),
+    (43, "it needs a browser", &["console-abuse"]),
 ];
 
 /// `tried` says how many inputs of each row this part has tried.
@@ -399,7 +412,7 @@ mod tests {
     #[test]
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
-        assert_eq!(numbers, (1..=42).collect::<Vec<_>>());
+        assert_eq!(numbers, (1..=43).collect::<Vec<_>>());
         // cargo-deny holds row 38.
         assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty() || row.number == 38));
     }

@@ -16,6 +16,7 @@ mod check_config;
 mod clocks;
 mod combined;
 mod command_line;
+mod console;
 mod containers;
 mod content_backup;
 mod copies;
@@ -142,6 +143,10 @@ pub const SCENARIOS: &[Scenario] = &[
     audit::AUDIT_JOINS,
     combined::COMBINED,
     command_line::COMMAND_LINE,
+    console::CONSOLE_FILES,
+    console::CONSOLE_OPERATOR,
+    console::CONSOLE_ABUSE,
+    console::CONSOLE_SSO,
     containers::COMPOSE_WALK,
     containers::KUBERNETES_WALK,
     interrupted::INTERRUPTED_SCENARIO,
@@ -306,6 +311,7 @@ pub const CONTAINERS: &[&str] = &["compose-walk", "kubernetes-walk"];
 pub const BUSY: &[&str] = &[
     "bit-flips-on-the-wire",
     "clock-jumps",
+    "console-files",
     "crash-at-each-sync",
     "flipped-metadata",
     "fsync-fails",

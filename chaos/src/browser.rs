@@ -1,0 +1,50 @@
+//! Runs a journey of `chaos/console/journeys` in Chromium. The journey drives the cluster with `dfsctl`, as an operator would.
+
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Result, ensure};
+
+use crate::cluster::Cluster;
+use crate::faults::needs;
+
+pub struct Browser {
+    chromium: PathBuf,
+    node: PathBuf,
+    packages: PathBuf,
+}
+
+impl Browser {
+    /// Installs what this machine lacks.
+    pub fn install() -> Result<Self> {
+        let on_path = needs::program(&["chromium", "chromium-browser", "google-chrome"], "chromium");
+        Ok(Self {
+            chromium: on_path.or_else(|_| needs::file(&["/usr/bin/chromium"], "chromium"))?,
+            node: needs::installed("programs.sh", "chaos/console/programs.txt")?.join("node"),
+            packages: needs::installed("npm.sh", "chaos/console")?,
+        })
+    }
+
+    pub fn journey(&self, cluster: &Cluster, name: &str, arguments: &[String]) -> Result<()> {
+        let folder = cluster.scratch().join(name);
+        std::fs::create_dir(&folder)?;
+        symlink(self.packages.join("node_modules"), folder.join("node_modules"))?;
+        for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("console/journeys"))? {
+            let entry = entry?;
+            std::fs::copy(entry.path(), folder.join(entry.file_name()))?;
+        }
+        let dfsctl = cluster.command(["--version"]);
+        let mut node = Command::new(&self.node);
+        node.arg(format!("{name}.mjs")).args(arguments).current_dir(&folder).stdin(Stdio::null());
+        node.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        node.env("DFSCTL", dfsctl.get_program()).env("CHROMIUM", &self.chromium);
+        // Profiles, caches and downloads go with the cluster.
+        node.envs(
+            ["HOME", "TMPDIR", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"]
+                .map(|name| (name, &folder)),
+        );
+        ensure!(node.status()?.success(), "the journey {name} has failed: see above");
+        Ok(())
+    }
+}
