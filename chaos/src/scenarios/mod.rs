@@ -311,7 +311,9 @@ pub const CONTAINERS: &[&str] = &["compose-walk", "kubernetes-walk"];
 pub const BUSY: &[&str] = &[
     "bit-flips-on-the-wire",
     "clock-jumps",
+    "console-abuse",
     "console-files",
+    "console-operator",
     "crash-at-each-sync",
     "flipped-metadata",
     "fsync-fails",
