@@ -25,12 +25,13 @@ unpack() {
   touch "$root/complete"
 }
 
-for _ in 1 2 3 4; do
+for pause in 0 5 10 20 40 60 0; do
   if unpack; then
     printf '%s\n' "$root"
     exit 0
   fi
-  # A new container has no package lists. The update fails while another scenario runs one.
-  apt-get -qq update >&2 || sleep 10
+  # A new container has no package lists. Both steps can fail while another scenario installs a package.
+  apt-get -qq update >&2 || true
+  sleep "$pause"
 done
 lack "apt-get could not download ${names[*]}"

@@ -18,6 +18,9 @@ pub struct Browser {
 impl Browser {
     /// Installs what this machine lacks.
     pub fn install() -> Result<Self> {
+        // While another scenario installs Chromium, its program is there before it can run.
+        let lock = std::fs::File::open(std::env::current_exe()?)?;
+        lock.lock()?;
         let on_path = needs::program(&["chromium", "chromium-browser", "google-chrome"], "chromium");
         Ok(Self {
             chromium: on_path.or_else(|_| needs::file(&["/usr/bin/chromium"], "chromium"))?,
