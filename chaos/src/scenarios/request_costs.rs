@@ -68,7 +68,9 @@ const COSTS: [(Request, Cost); 6] = [
 ];
 
 fn run(context: &Context) -> Result<()> {
-    let (_folder, shim, cluster) = shimmed(ClusterOptions::default().gateways(1).patient_members())?;
+    // Each tick is a proposal too, so a try must fit between two of them.
+    let options = ClusterOptions::default().gateways(1).patient_members().set("DFS_TICK_MS", 5000);
+    let (_folder, shim, cluster) = shimmed(options)?;
     cluster.dfsctl(["bucket", "create", "costs"])?;
     let meter = Meter { cluster: &cluster, shim: &shim, s3: cluster.s3_variables()?, seed: context.seed };
     let mut wrong = Vec::new();
