@@ -3,7 +3,7 @@
 import resource
 import time
 
-from clients import ADDRESSES, Collector, changes_in, cursor_now, dfsctl, get, s3_client, sse
+from clients import ADDRESSES, Collector, changes_in, cursor_now, get, s3_client, sse
 
 WATCHERS, PUTS, IDLE_WATCHERS, IDLE_SECONDS = 50, 200, 1000, 45
 BUCKET = f"bench-events-{int(time.time())}"
@@ -47,5 +47,3 @@ before = feed_calls()
 time.sleep(IDLE_SECONDS)
 alive = sum(watcher.is_alive() for watcher in watchers)
 print(f"{alive} idle watchers: {(feed_calls() - before) / IDLE_SECONDS:.1f} calls a second")
-dfsctl(f"rm -r --purge dfs://{BUCKET}/")
-s3.delete_bucket(Bucket=BUCKET)
