@@ -34,6 +34,12 @@ pub const CONSOLE_SSO: Scenario = Scenario {
     run: sso,
 };
 
+pub const CONSOLE_SCALE: Scenario = Scenario {
+    name: "console-scale",
+    about: "The page stays small in a folder of many keys, and jumps to any name.",
+    run: scale,
+};
+
 fn small_cluster() -> ClusterOptions {
     ClusterOptions::default().metadata(1).gateways(1)
 }
@@ -41,6 +47,15 @@ fn small_cluster() -> ClusterOptions {
 fn files(_: &Context) -> Result<()> {
     let parts = amount("CHAOS_CONSOLE_PARTS", 6, 64);
     Browser::install()?.journey(&Cluster::start(&small_cluster())?, "files", &[parts.to_string()])
+}
+
+fn scale(_: &Context) -> Result<()> {
+    let keys = amount("CHAOS_CONSOLE_KEYS", 500, 10_000);
+    Browser::install()?.journey(
+        &Cluster::start(&small_cluster().chunk_servers(1))?,
+        "scale",
+        &[keys.to_string()],
+    )
 }
 
 fn operator(_: &Context) -> Result<()> {

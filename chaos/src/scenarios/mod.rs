@@ -147,6 +147,7 @@ pub const SCENARIOS: &[Scenario] = &[
     console::CONSOLE_OPERATOR,
     console::CONSOLE_ABUSE,
     console::CONSOLE_SSO,
+    console::CONSOLE_SCALE,
     containers::COMPOSE_WALK,
     containers::KUBERNETES_WALK,
     interrupted::INTERRUPTED_SCENARIO,

@@ -1,0 +1,46 @@
+// scale.mjs KEYS: one folder with many keys. Prints how long the page takes, and asserts only what does not depend on time.
+import assert from "node:assert/strict";
+import { rmSync } from "node:fs";
+import { administrator, dfsctl, journey, localFile, origin } from "./harness.mjs";
+
+const KEYS = Number(process.argv[2]);
+const BATCH = 20_000;
+const JUMPS = 20;
+const name = (n) => `key-${String(n).padStart(8, "0")}`;
+
+const page = await administrator();
+await dfsctl("bucket", "create", "large");
+for (let first = 0; first < KEYS; first += BATCH) {
+  for (let n = first; n < Math.min(KEYS, first + BATCH); n++) localFile(`keys/${name(n)}`, "");
+  await dfsctl("put", "-q", "-r", "keys", "dfs://large/keys/");
+  rmSync("keys", { recursive: true });
+}
+
+/** The page's clock when its first row shows this key. */
+async function shownAt(n) {
+  const shown = (key) => document.querySelector("tbody tr")?.textContent.includes(key) && performance.now();
+  return (await page.waitForFunction(shown, name(n))).jsonValue();
+}
+
+await journey({
+  async "the first rows appear"() {
+    await page.goto("about:blank");
+    await page.goto(`${origin}/#/files/large/keys/`, { waitUntil: "commit" });
+    console.log(`first rows of ${KEYS} keys: ${(await shownAt(0)).toFixed(0)} ms after navigation`);
+  },
+
+  async "a jump shows the keys after a name, and the page stays small"() {
+    const times = [];
+    for (let jump = 1; jump <= JUMPS; jump++) {
+      const n = Math.floor(((KEYS - 2) * jump) / JUMPS);
+      const began = await page.evaluate("performance.now()");
+      await page.locator("[aria-label='Jump to names after']").fill(name(n));
+      times.push(Math.round((await shownAt(n + 1)) - began));
+      assert.ok((await page.locator("tbody tr").count()) <= 200);
+    }
+    times.sort((one, other) => one - other);
+    const { usedSize } = await (await page.context().newCDPSession(page)).send("Runtime.getHeapUsage");
+    console.log(`jumps: median ${times[JUMPS / 2]} ms, longest ${times.at(-1)} ms; heap ${usedSize >> 20} MiB`);
+    assert.ok(usedSize < 100e6);
+  },
+});
