@@ -93,6 +93,19 @@ groups:
         annotations:
           summary: "Many chunks are missing on {{ $labels.node }}"
           description: "They are not repaired until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss {{ $labels.node }}`."
+      - alert: DfsNodeDistrusted
+        expr: max by (node) (fs_node_distrusted) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.node }} has failed a proof of possession"
+          description: "It gets no new chunks, and must prove every copy. Drain it, or remove the cause and run `dfsctl node trust {{ $labels.node }}`."
+      - alert: DfsProofOverdue
+        expr: max by (node) (fs_node_proof_due) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} does not complete its round of challenges"
+          description: "Its copies still count. Look at its disk and network, and at the leader's log."
       - alert: DfsChunkServerFull
         expr: fs_storage_free_bytes / fs_storage_capacity_bytes < 0.1
         for: 10m

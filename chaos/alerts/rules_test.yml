@@ -250,6 +250,28 @@ tests:
               summary: "Many chunks are missing on n1"
               description: "They are not repaired until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss n1`."
       - {eval_time: 11m, alertname: DfsAbsenceHeld, exp_alerts: []}
+  - name: one node fails its challenges, and another ignores them
+    interval: 4m
+    input_series:
+      - {series: 'fs_node_distrusted{node="n1"}', values: '0 1 1'}
+      - {series: 'fs_node_proof_due{node="n2"}', values: '1x370'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: DfsNodeDistrusted, exp_alerts: []}
+      - eval_time: 4m
+        alertname: DfsNodeDistrusted
+        exp_alerts:
+          - exp_labels: {severity: critical, node: n1}
+            exp_annotations:
+              summary: "n1 has failed a proof of possession"
+              description: "It gets no new chunks, and must prove every copy. Drain it, or remove the cause and run `dfsctl node trust n1`."
+      - {eval_time: 23h, alertname: DfsProofOverdue, exp_alerts: []}
+      - eval_time: 24h
+        alertname: DfsProofOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, node: n2}
+            exp_annotations:
+              summary: "n2 does not complete its round of challenges"
+              description: "Its copies still count. Look at its disk and network, and at the leader's log."
   - name: a chunk server fills up
     interval: 1m
     input_series:

@@ -43,6 +43,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["node", "remove"], "dfsctl node remove n1"),
     (&["node", "allow"], "dfsctl node allow n1"),
     (&["node", "confirm-loss"], "dfsctl node confirm-loss n1"),
+    (&["node", "trust"], "dfsctl node trust n1"),
     (&["cluster", "status"], "dfsctl cluster status\n  dfsctl cluster status --output json | jq .deficits"),
     (&["cluster", "members", "ls"], "dfsctl cluster members ls"),
     (&["cluster", "members", "remove"], "dfsctl cluster members remove m4"),

@@ -77,7 +77,13 @@ fn forget_leader() {
 fn forget_nodes_except(kept: &BTreeSet<&str>) {
     let mut shown = nodes_shown();
     for node in shown.iter().filter(|node| !kept.contains(node.as_str())) {
-        for metric in ["fs_node_health_status", "fs_node_absent_chunks", "fs_node_absence_held"] {
+        for metric in [
+            "fs_node_health_status",
+            "fs_node_absent_chunks",
+            "fs_node_absence_held",
+            "fs_node_distrusted",
+            "fs_node_proof_due",
+        ] {
             gauge!(metric, "node" => node.clone()).set(f64::NAN);
         }
     }

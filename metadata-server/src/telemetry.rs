@@ -216,6 +216,24 @@ pub const METRICS: &[Metric] = &[
         &["node"],
         "Leader, by chunk server: 1 while too many are absent to be struck off without an operator",
     ),
+    Metric::new(
+        "fs_challenges_total",
+        Counter,
+        &["outcome"],
+        "Leader: challenges for proofs of possession: proved, failed or unanswered",
+    ),
+    Metric::new(
+        "fs_node_distrusted",
+        Gauge,
+        &["node"],
+        "Leader, by chunk server: 1 from a failed proof of possession until an operator trusts it",
+    ),
+    Metric::new(
+        "fs_node_proof_due",
+        Gauge,
+        &["node"],
+        "Leader, by chunk server: 1 while a round of challenges is due and not complete",
+    ),
     Metric::new("fs_uploads_open", Gauge, &[], "Leader: uploads begun and not ended"),
     Metric::new("fs_purges_pending", Gauge, &[], "Leader: deletions that nodes have not confirmed"),
     Metric::new(
@@ -279,6 +297,9 @@ pub const METRICS: &[Metric] = &[
 
 /// Registers the series that the alert `DfsErrors` reads. Prometheus sees no increase in the first sample of a counter.
 pub fn begin(methods: impl Iterator<Item = &'static str>) {
+    for outcome in ["proved", "failed", "unanswered"] {
+        counter!("fs_challenges_total", "outcome" => outcome).increment(0);
+    }
     for method in methods {
         for code in [ErrorCode::Internal, ErrorCode::Io, ErrorCode::Integrity] {
             counter!("fs_operations_total", "method" => method, "code" => code.as_str()).increment(0);
@@ -378,6 +399,16 @@ pub fn absent(node: &str, chunks: u64, held: bool) {
     nodes_shown().insert(node.to_owned());
     gauge!("fs_node_absent_chunks", "node" => node.to_owned()).set(chunks as f64);
     gauge!("fs_node_absence_held", "node" => node.to_owned()).set(f64::from(u8::from(held)));
+}
+
+pub fn challenge(outcome: &'static str) {
+    counter!("fs_challenges_total", "outcome" => outcome).increment(1);
+}
+
+pub fn possession(node: &str, is_distrusted: bool, is_due: bool) {
+    nodes_shown().insert(node.to_owned());
+    gauge!("fs_node_distrusted", "node" => node.to_owned()).set(f64::from(u8::from(is_distrusted)));
+    gauge!("fs_node_proof_due", "node" => node.to_owned()).set(f64::from(u8::from(is_due)));
 }
 
 pub fn cache(name: &'static str, hit: bool) {

@@ -98,6 +98,7 @@ cases! {
     drain_node: DrainNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     resume_node: ResumeNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     confirm_loss: ConfirmLossRequest, Admin, |t| { node_id: "n1".into() };
+    trust_node: TrustNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     replace_node: ReplaceNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     remove_node: RemoveNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     allow_node: AllowNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };

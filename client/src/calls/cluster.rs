@@ -34,6 +34,13 @@ impl Client {
         self.change(build).await
     }
 
+    /// Admin: believes a node again that has failed a proof of possession. `failed_precondition` while its loss waits for
+    /// [`Self::confirm_loss`].
+    pub async fn trust_node(&self, node_id: &str) -> Result<v1::NodeInfo> {
+        let build = |mutation| v1::TrustNodeRequest { mutation: Some(mutation), node_id: node_id.to_owned() };
+        self.change(build).await
+    }
+
     /// Admin: gives up a node's old data directory with all chunks in it, so that its server can start with a new one.
     /// `node_conflict` if no server waits for that.
     pub async fn replace_node(&self, node_id: &str) -> Result<v1::NodeInfo> {

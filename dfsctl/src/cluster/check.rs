@@ -111,6 +111,10 @@ impl Problems {
             );
             self.add("node_down", format!("chunk server {name} is down"), remedy);
         }
+        if node.distrusted {
+            let message = format!("chunk server {name} has failed a proof of possession");
+            self.add("node_distrusted", message, crate::node::distrust_remedy(name));
+        }
         if node.absence_held {
             let message =
                 format!("chunk server {name} lacks {} chunks, and repair waits", node.absent_chunks);

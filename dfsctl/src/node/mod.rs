@@ -34,6 +34,8 @@ enum NodeCommand {
     Resume { node: String },
     /// Accept that the node lost its missing chunks. The cluster makes new copies of them
     ConfirmLoss { node: String },
+    /// Believe a node again that has failed a proof of possession, once you have found and removed the cause
+    Trust { node: String },
     /// Allow a new disk to take the place of the node's old one. From then on the copies on the old disk are lost
     ///
     /// A chunk server with an empty data directory is not taken in while the cluster has chunks on its old one,
@@ -79,6 +81,10 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<(), CliErro
                     info.absent_chunks
                 )
             })
+        }
+        NodeCommand::Trust { node } => {
+            let info = client.trust_node(&node).await?;
+            context.output.result(&node_json(&info), || format!("{node} is trusted"))
         }
         NodeCommand::Replace { node } => {
             let info = client.replace_node(&node).await?;
@@ -142,6 +148,12 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
     for node in nodes.iter().filter(|node| node.disk_state() == v1::DiskState::ReadOnly) {
         lines += &format!("\nthe disk of {} takes no writes: repair or replace it", node.node_id);
     }
+    for name in nodes.iter().filter(|node| node.distrusted).map(|node| &node.node_id) {
+        lines += &format!(
+            "\n{name} has failed a proof of possession, and gets no new chunks: {}",
+            distrust_remedy(name)
+        );
+    }
     for says in nodes.iter().filter_map(missing_chunks) {
         lines += &format!("\n{says}");
     }
@@ -152,6 +164,7 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
 fn shown_state(node: &v1::NodeInfo) -> &'static str {
     match (node.state(), node.disk_state()) {
         _ if !node.waits_for.is_empty() => "waiting",
+        (v1::NodeState::Up, _) if node.distrusted => "distrusted",
         (v1::NodeState::Up, disk @ (v1::DiskState::Full | v1::DiskState::ReadOnly)) => disk.word(),
         _ => state(node.state),
     }
@@ -174,6 +187,10 @@ pub(crate) fn missing_chunks(node: &v1::NodeInfo) -> Option<String> {
     })
 }
 
+pub(crate) fn distrust_remedy(name: &str) -> String {
+    format!("`dfsctl node drain {name}`, or remove the cause and `dfsctl node trust {name}`")
+}
+
 pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
     json!({
         "node_id": node.node_id,
@@ -193,6 +210,8 @@ pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
         "chunks_only_here": node.chunks_only_here,
         "absent_chunks": node.absent_chunks,
         "absence_held": node.absence_held,
+        "distrusted": node.distrusted,
+        "last_proof": (node.proved_unix_ms > 0).then(|| format::time(node.proved_unix_ms)),
         "version": node.version,
         "waits_for": node.waits_for,
     })

@@ -24,6 +24,7 @@ function health(status, nodes) {
     ],
     ["Nodes not responding", nodes.filter(({ isAlive }) => !isAlive).length],
     ["Nodes missing chunks", nodes.filter(({ absenceHeld }) => absenceHeld).length],
+    ["Nodes that failed a proof", nodes.filter(({ distrusted }) => distrusted).length],
     ["Disks full or read-only", nodes.filter(hasDiskTrouble).length],
     ["Gateways down", status.gateways.filter(({ state }) => state === "GATEWAY_STATE_DOWN").length],
     ["Chunks lacking copies", status.deficits],

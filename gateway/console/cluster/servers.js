@@ -12,6 +12,7 @@ export const hasDiskTrouble = ({ diskState }) =>
 /** @param {dfs.NodeInfo} node */
 function nodeState(node) {
   if (node.waitsFor) return badge("Waiting", "warn");
+  if (node.distrusted && node.state === "NODE_STATE_UP") return badge("Distrusted", "bad");
   const tone = node.state === "NODE_STATE_UP" ? "ok" : node.state === "NODE_STATE_DOWN" ? "bad" : "warn";
   return [badge(stateName(node.state), tone), hasDiskTrouble(node) && badge(stateName(node.diskState), "bad")];
 }

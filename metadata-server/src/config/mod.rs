@@ -171,6 +171,9 @@ pub struct Settings {
     /// The pause between two walks over all that a chunk server has
     #[arg(long, hide = true)]
     pub inventory_interval_ms: Option<u64>,
+    /// How often each chunk server must prove that it has a random sample of its copies; 0: never. Default: 86400000
+    #[arg(long, value_name = "MS")]
+    pub challenge_interval_ms: Option<u64>,
     /// The pause between two passes in which the members hash all rows of their state
     #[arg(long, hide = true)]
     pub state_scrub_interval_ms: Option<u64>,
@@ -244,6 +247,7 @@ impl Default for Settings {
             repair_per_node: None,
             repair_bytes_per_second: None,
             inventory_interval_ms: Some(limits::INVENTORY_INTERVAL_MS),
+            challenge_interval_ms: Some(crate::leader::CHALLENGE_INTERVAL_MS),
             state_scrub_interval_ms: Some(crate::leader::STATE_SCRUB_INTERVAL_MS),
             ticket_gate: None,
             erase_delay_ms: Some(limits::ERASE_DELAY_MS),

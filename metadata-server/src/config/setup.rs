@@ -154,6 +154,7 @@ impl Settings {
             repair_per_node: self.repair_per_node.unwrap_or(4),
             repair_bytes_per_second: self.repair_bytes_per_second,
             inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
+            challenge_interval_ms: ms(self.challenge_interval_ms, crate::leader::CHALLENGE_INTERVAL_MS),
             state_scrub_interval_ms: ms(self.state_scrub_interval_ms, STATE_SCRUB_INTERVAL_MS),
             rewrap_rows: self.rewrap_rows.unwrap_or(limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND),
         };

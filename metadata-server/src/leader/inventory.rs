@@ -25,18 +25,25 @@
 //! There are none either in a cluster that never stored anything, because its nodes may be waiting for the restore of a
 //! backup.
 //!
+//! A walk also makes a round of challenges if one is due ([`super::challenge_round`]).
+//!
 //! A node whose index is not complete is not asked for its inventory.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, MonotonicMillis, NodeId};
+use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::query;
 use metadata_core::walks::{PageCost, Walks};
 use server_kit::{Next, Work};
 use tokio::task::JoinSet;
 
-use super::Timing;
+use super::challenge_round::ChallengeSchedule;
 use super::inventory_walk::{Stage, Walk, can_answer, page};
+use super::{Timing, propose};
 use crate::handlers::nodes::grants::NodeTable;
 use crate::pipeline::Operations;
 use crate::telemetry;
@@ -48,6 +55,7 @@ pub struct Inventory {
     operations: Operations,
     timing: Timing,
     walks: Walks,
+    schedule: ChallengeSchedule,
     /// Walks that rest between two pages.
     resting: BTreeMap<NodeId, Walk>,
     /// Pages that are being asked for and compared, at most one of each node.
@@ -58,15 +66,25 @@ pub struct Inventory {
 
 impl Inventory {
     pub fn new(operations: Operations, timing: Timing) -> Self {
-        let walks = Walks::new(timing.inventory_interval_ms);
+        let between_rounds =
+            if timing.challenge_interval_ms == 0 { u64::MAX } else { timing.challenge_interval_ms };
+        let walks = Walks::new(timing.inventory_interval_ms.min(between_rounds));
+        let schedule = ChallengeSchedule::new(timing.challenge_interval_ms, operations.draw16());
         let (resting, asked) = (BTreeMap::new(), JoinSet::new());
-        Self { operations, timing, walks, resting, asked, next_look: 0 }
+        Self { operations, timing, walks, schedule, resting, asked, next_look: 0 }
     }
 
     /// Notes which nodes can be asked now.
     fn look_at_nodes(&mut self, now: MonotonicMillis) -> Result<(), DfsError> {
         self.next_look = now + self.timing.background_ms;
-        let table = NodeTable::load(&self.operations, &self.operations.parts.consensus.local_view()?)?;
+        let view = self.operations.parts.consensus.local_view()?;
+        let table = NodeTable::load(&self.operations, &view)?;
+        let (cluster_ms, has_rounds) =
+            (query::clock(&view)?.cluster_ms, require_level(&view, RELEASE_0_9).is_ok());
+        for at in table.iter().filter(|at| at.row.state() != v1::NodeState::Removed) {
+            let is_due = has_rounds && self.schedule.is_due(at.row.proved_ms, cluster_ms);
+            telemetry::possession(at.node.as_str(), at.row.distrusted, is_due);
+        }
         self.walks.look(|node| table.get(node).is_some());
         self.resting.retain(|node, _| table.get(node).is_some());
         for at in table.iter().filter(|at| can_answer(&self.operations, at)) {
@@ -82,15 +100,15 @@ impl Inventory {
         while let Some((node, incarnation)) = self.walks.next(now) {
             let rested = self.resting.remove(&node).filter(|walk| walk.incarnation == incarnation);
             let mut walk = rested.unwrap_or_else(|| Walk::new(node, incarnation));
-            let operations = self.operations.clone();
+            let (operations, schedule) = (self.operations.clone(), self.schedule);
             self.asked.spawn(async move {
-                let cost = page(&operations, &mut walk).await;
+                let cost = page(&operations, schedule, &mut walk).await;
                 (walk, cost)
             });
         }
     }
 
-    fn take(&mut self, mut walk: Walk, cost: Result<PageCost, DfsError>) {
+    async fn take(&mut self, mut walk: Walk, cost: Result<PageCost, DfsError>) -> Result<(), DfsError> {
         let now = self.operations.now();
         match cost {
             Ok(cost) => {
@@ -99,7 +117,8 @@ impl Inventory {
                 }
                 if walk.is_done() {
                     self.walks.walk_done(&walk.node, cost, now);
-                    return self.finish(&walk);
+                    self.finish(&walk);
+                    return self.record_round(&walk).await;
                 }
                 let life = self.operations.parts.registry.life(&walk.node);
                 let is_busy = life.is_some_and(|life| life.streams > 0);
@@ -111,6 +130,25 @@ impl Inventory {
                 self.walks.given_up(&walk.node, RETRY_MS, now);
             }
         }
+        Ok(())
+    }
+
+    /// A round stays due until every challenge got a response, and no loss waits for an operator.
+    async fn record_round(&self, walk: &Walk) -> Result<(), DfsError> {
+        let Some(round) = &walk.round else { return Ok(()) };
+        if self.operations.parts.registry.holds_absence(&walk.node, walk.incarnation) {
+            return Ok(());
+        }
+        if round.unanswered > 0 {
+            tracing::warn!(node = %walk.node, unanswered = round.unanswered, "challenges got no response: the round is repeated");
+            return Ok(());
+        }
+        let proof = v1::RecordProof {
+            node_id: walk.node.to_string(),
+            incarnation: walk.incarnation.to_vec().into(),
+            of_all_copies: walk.distrusted == Some(true),
+        };
+        propose(&self.operations, Kind::RecordProof(proof)).await.map(drop)
     }
 
     /// The whole inventory was seen: decides whether what is absent is to be struck off.
@@ -174,7 +212,7 @@ impl Work for Inventory {
         }
         if let Ok(Some(answer)) = tokio::time::timeout(wait, self.asked.join_next()).await {
             match answer {
-                Ok((walk, cost)) => self.take(walk, cost),
+                Ok((walk, cost)) => self.take(walk, cost).await?,
                 // One that was cancelled ended with the whole program.
                 Err(error) => {
                     if let Ok(panic) = error.try_into_panic() {

@@ -8,15 +8,17 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_INVENTORY_ENTRIES};
 use dfs_types::{DfsError, ErrorCode, Incarnation, NodeId};
-use metadata_core::inventory::{Compared, FoundChunk, Page, compare};
+use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::inventory::{Compared, FoundChunk, ListedCopy, Page, compare};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
 use metadata_core::walks::PageCost;
 use tokio::time::Instant;
 
+use super::challenge_round::{ChallengeRound, ChallengeSchedule};
 use super::propose;
 use super::stray_shards::set_apart;
-use crate::handlers::nodes::chunks::location_change;
+use crate::handlers::nodes::chunks::{Found, location_change};
 use crate::handlers::nodes::grants::NodeAt;
 use crate::node_registry::unclaimed::Unclaimed;
 use crate::pipeline::Operations;
@@ -48,6 +50,9 @@ pub(super) struct Walk {
     pub(super) orphans: u64,
     /// While a recovery is open: chunks that would otherwise be orphans.
     pub(super) unclaimed: Option<Unclaimed>,
+    /// Whether the node was distrusted at the first page. None: there was no page yet.
+    pub(super) distrusted: Option<bool>,
+    pub(super) round: Option<ChallengeRound>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -74,6 +79,8 @@ impl Walk {
             struck: 0,
             orphans: 0,
             unclaimed: None,
+            distrusted: None,
+            round: None,
         }
     }
 
@@ -98,14 +105,29 @@ pub(super) fn can_answer(operations: &Operations, at: &NodeAt) -> bool {
 }
 
 /// One step of a walk: asks for the next page and compares it, or strikes off what is absent.
-pub(super) async fn page(operations: &Operations, walk: &mut Walk) -> Result<PageCost, DfsError> {
+pub(super) async fn page(
+    operations: &Operations,
+    schedule: ChallengeSchedule,
+    walk: &mut Walk,
+) -> Result<PageCost, DfsError> {
     // The view is taken first, so the node had everything that it lists before it was asked.
     let view = operations.parts.consensus.local_view()?;
-    let row = query::node(&view, walk.node.as_str())?.map(|found| found.row);
-    let at = row.map(|row| operations.node_at(row)).transpose()?;
-    let Some(at) = at.filter(|at| at.incarnation == walk.incarnation && can_answer(operations, at)) else {
+    let found = query::node(&view, walk.node.as_str())?;
+    let at = found.as_ref().map(|found| operations.node_at(found.row.clone())).transpose()?;
+    let Some(mut at) = at.filter(|at| at.incarnation == walk.incarnation && can_answer(operations, at))
+    else {
         return Err(DfsError::new(ErrorCode::Unavailable, "the node is gone, or is still opening its store"));
     };
+    // What was counted on the word of a node that is distrusted now is counted again.
+    if walk.distrusted.is_none_or(|was| at.row.distrusted && !was) {
+        let cluster_ms = query::clock(&view)?.cluster_ms;
+        let found = found.filter(|_| require_level(&view, RELEASE_0_9).is_ok());
+        let round = found.and_then(|found| schedule.round(&found, cluster_ms));
+        *walk =
+            Walk { distrusted: Some(at.row.distrusted), round, ..Walk::new(at.node.clone(), at.incarnation) };
+    }
+    // A walk that has found failed copies strikes them off, even if an operator trusts the node meanwhile.
+    at.row.distrusted = walk.distrusted == Some(true);
     if !walk.unsettled.is_empty() {
         walk.hand_over(operations);
         return Ok(PageCost { node_micros: BACKLOG_MICROS, leader_micros: 0 });
@@ -122,17 +144,17 @@ pub(super) async fn page(operations: &Operations, walk: &mut Walk) -> Result<Pag
     };
     let asked = Instant::now();
     let answer = operations.parts.nodes.control.inventory(&at.target(), request, PAGE_LIMIT).await?;
-    let node_micros = asked.elapsed().as_micros() as u64;
+    let mut node_micros = asked.elapsed().as_micros() as u64;
 
     let (after, number) = (walk.after, at.row.incarnation_number);
     // This reads thousands of rows, so it does not run on a thread that other tasks wait for.
     let comparing = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
-        let compared = compared(&view, number, after, &answer)?;
+        let (compared, listed) = compared(&view, number, after, &answer)?;
         let suspects = may_be_shards(&view, &compared.orphans)?;
-        Ok::<_, DfsError>((compared, suspects, view, answer, began.elapsed().as_micros() as u64))
+        Ok::<_, DfsError>((compared, listed, suspects, view, answer, began.elapsed().as_micros() as u64))
     });
-    let (mut compared, suspects, view, answer, leader_micros) = comparing
+    let (mut compared, listed, suspects, view, answer, leader_micros) = comparing
         .await
         .map_err(|error| DfsError::new(ErrorCode::Internal, format!("comparing inventories: {error}")))??;
     let kept: BTreeSet<ChunkKey> = set_apart(operations, &at, &suspects).await?.into_iter().collect();
@@ -141,19 +163,29 @@ pub(super) async fn page(operations: &Operations, walk: &mut Walk) -> Result<Pag
         walk.unclaimed.get_or_insert_default().add(unclaimed);
     }
     drop(view);
+    if let Some(round) = walk.round.as_mut().filter(|_| walk.stage == Stage::Counting || at.row.distrusted) {
+        let asked = Instant::now();
+        round.page(operations, &at, &listed, &mut compared).await?;
+        node_micros += asked.elapsed().as_micros() as u64;
+        if round.has_convicted {
+            walk.distrusted = None;
+            return Ok(PageCost { node_micros, leader_micros });
+        }
+    }
     note(operations, &at, walk, compared).await?;
     Ok(PageCost { node_micros, leader_micros })
 }
 
-/// Compares the node's answer with what the view lists there. Only chunks that lack copies stay in `spare`.
+/// Compares the node's answer with what the view lists there. Only chunks that lack copies stay in `spare`. Also returns
+/// the listed copies that were compared.
 fn compared(
     view: &StateView,
     number: u32,
     after: Option<ChunkKey>,
     answer: &v1::InventoryResponse,
-) -> Result<Compared, DfsError> {
+) -> Result<(Compared, Vec<ListedCopy>), DfsError> {
     let floor = query::clock(view)?.epoch_floor;
-    let listed = query::listed_at(view, number, after, PAGE)?;
+    let mut listed = query::listed_at(view, number, after, PAGE)?;
     let found = answer.entries.iter().take(PAGE).map(read).collect::<Result<Vec<_>, _>>()?;
     let mut compared = compare(
         after,
@@ -169,7 +201,8 @@ fn compared(
         }
     }
     compared.spare = lacking;
-    Ok(compared)
+    listed.retain(|copy| compared.next.is_none_or(|last| copy.key <= last));
+    Ok((compared, listed))
 }
 
 /// Those of the orphans that have no row, in a realm that may be that of the shards of known chunks.
@@ -219,7 +252,10 @@ async fn strike(
     let keys: Vec<ChunkKey> = walk.missing.drain(..count).collect();
     walk.stage = Stage::Striking { left: left - count as u64 };
     let asked = Instant::now();
-    let absent = operations.absent(at, &keys).await?;
+    let absent = match at.row.distrusted {
+        true => disproved(operations, at, &keys).await?,
+        false => operations.absent(at, &keys).await?,
+    };
     let node_micros = asked.elapsed().as_micros() as u64;
     let looking = Instant::now();
     let mut changes = Vec::with_capacity(absent.len());
@@ -237,6 +273,27 @@ async fn strike(
             propose(operations, Kind::StrikeLocations(v1::StrikeLocations { changes })).await?.count;
     }
     Ok(PageCost { node_micros, leader_micros })
+}
+
+/// Those copies of a distrusted node that fail a second look. A last copy is doubted instead: it stays listed, and counts again
+/// if the node shows all of it.
+async fn disproved(
+    operations: &Operations,
+    at: &NodeAt,
+    keys: &[ChunkKey],
+) -> Result<Vec<ChunkKey>, DfsError> {
+    let (mut lost, mut changes) = (Vec::new(), Vec::new());
+    for key in keys {
+        match operations.probe(at, key).await? {
+            Found::Present => {}
+            Found::Absent | Found::Quarantined => lost.push(*key),
+            Found::Unknown => changes.push(location_change(key, at, 0)),
+        }
+    }
+    if !changes.is_empty() {
+        propose(operations, Kind::DoubtLocations(v1::DoubtLocations { changes })).await?;
+    }
+    Ok(lost)
 }
 
 /// Acts on what one page showed.

@@ -7,6 +7,7 @@
 
 pub mod auto_drain;
 mod census;
+mod challenge_round;
 mod confirm;
 pub mod convert;
 pub mod copying;
@@ -54,6 +55,8 @@ use crate::workers::LEADER;
 
 /// The default of [`Timing::state_scrub_interval_ms`].
 pub const STATE_SCRUB_INTERVAL_MS: u64 = 60_000;
+/// The default of [`Timing::challenge_interval_ms`].
+pub const CHALLENGE_INTERVAL_MS: u64 = 24 * 3_600_000;
 /// How long the workers of a lost leadership may take to finish their unit.
 const FINISH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -86,6 +89,8 @@ pub struct Timing {
     pub repair_bytes_per_second: Option<u64>,
     /// Between two looks at all that a node has.
     pub inventory_interval_ms: u64,
+    /// Between two rounds of challenges to one node; 0: there are none.
+    pub challenge_interval_ms: u64,
     /// Between two passes of the scrub over all rows of the state.
     pub state_scrub_interval_ms: u64,
     /// Rows that one step of a rotation of the master key looks at.

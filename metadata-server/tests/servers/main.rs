@@ -27,6 +27,7 @@ mod members;
 mod multipart;
 mod nodes;
 mod operations;
+mod possession;
 mod program;
 mod published;
 mod quota;

@@ -88,6 +88,7 @@ operations! {
     DrainNode: Administer,
     ResumeNode: Administer,
     ConfirmLoss: Administer,
+    TrustNode: Administer,
     ReplaceNode: Administer,
     RemoveNode: Administer,
     AllowNode: Administer,

@@ -22,6 +22,7 @@ mod copy_file;
 mod count_usage;
 pub(crate) mod ctx;
 mod delete_file;
+mod distrust_node;
 mod doubt_locations;
 mod drop_bucket;
 mod drop_forms;
@@ -65,6 +66,7 @@ mod put_signing_key;
 mod queue_node_deficits;
 mod raise_epoch_floor;
 mod raise_feature_level;
+mod record_proof;
 mod register_node;
 mod release_references;
 mod remove_link;
@@ -100,6 +102,7 @@ mod strike_locations;
 mod tick;
 mod trim_feed;
 mod trim_locations;
+mod trust_node;
 mod unpublish;
 mod use_link;
 
@@ -286,6 +289,9 @@ operations! {
     PauseRebalancing => pause_rebalancing,
     PauseWorker => pause_worker,
     ScrubState => scrub_state,
+    DistrustNode => distrust_node,
+    TrustNode => trust_node,
+    RecordProof => record_proof,
   }
 }
 

@@ -155,8 +155,7 @@ fn take_in(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, incarnation: Incarnation) ->
         incarnation_number: number,
         registered_unix_ms: ctx.unix_ms,
         state_since_ms: ctx.clock.cluster_ms,
-        given_up: false,
-        allowed: false,
+        ..Default::default()
     };
     ctx.put_node(&node);
     Ok(v1::CommandResult { count: 1, ..Default::default() })

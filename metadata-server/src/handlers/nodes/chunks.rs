@@ -9,6 +9,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView};
 use metadata_core::rows::ChunkKey;
 
+use super::challenge::{ChallengeExtent, ChallengeOutcome};
 use super::grants::{NodeAt, NodeTable};
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
@@ -67,7 +68,7 @@ pub(crate) fn locations_message(index: u32, chunk: &ChunkView, position: u64) ->
 }
 
 impl Operations {
-    /// Asks a node to read and hash a chunk.
+    /// Asks a node to read and hash a chunk. A distrusted node must also show all of it.
     pub(crate) async fn probe(&self, at: &NodeAt, key: &ChunkKey) -> Result<Found, DfsError> {
         let request = v1::ProbeRequest {
             incarnation: at.incarnation.to_vec().into(),
@@ -75,7 +76,14 @@ impl Operations {
             verify: true,
         };
         let answer = self.parts.nodes.control.probe(&at.target(), request, PROBE_LIMIT).await?;
-        let state = answer.results.first().map(v1::ProbeResult::state).unwrap_or_default();
+        let mut state = answer.results.first().map(v1::ProbeResult::state).unwrap_or_default();
+        if at.row.distrusted && !matches!(state, v1::ProbeState::Absent | v1::ProbeState::Corrupt) {
+            state = match self.challenge(at, *key, ChallengeExtent::Whole).await? {
+                ChallengeOutcome::Proved => v1::ProbeState::Present,
+                ChallengeOutcome::Failed if !self.is_last_copy(at, *key)? => v1::ProbeState::Absent,
+                _ => v1::ProbeState::Unknown,
+            };
+        }
         Ok(match state {
             v1::ProbeState::Present => Found::Present,
             // So much is absent there that the node may have the wrong disk (leader/inventory.rs).
@@ -119,6 +127,7 @@ impl Operations {
     }
 
     /// [`Operations::touch`] for up to 256 chunks, answered in their order. The node may take as long as `limit`.
+    /// The receipt of a distrusted node counts only after a verified read of the whole copy, which takes longer.
     pub(crate) async fn touch_all(
         &self,
         table: &NodeTable,
@@ -143,10 +152,20 @@ impl Operations {
                 true => None,
                 false => self.check_receipt(table, &bytes, task.0, key.realm)?,
             };
-            let own = receipt.filter(|receipt| {
+            let mut own = receipt.filter(|receipt| {
                 receipt.stored.node_id == at.node.as_str()
                     && receipt.chunks.iter().any(|(chunk, _)| *chunk == key.chunk)
             });
+            if at.row.distrusted && own.is_some() {
+                match self.challenge(at, *key, ChallengeExtent::Whole).await? {
+                    ChallengeOutcome::Proved => {}
+                    ChallengeOutcome::Failed | ChallengeOutcome::Obsolete => own = None,
+                    ChallengeOutcome::Unanswered => {
+                        let message = format!("node {} did not respond to a challenge", at.node);
+                        return Err(DfsError::new(ErrorCode::Unavailable, message));
+                    }
+                }
+            }
             touched.push(own.map(|receipt| v1::LocationChange {
                 chunk: Some((*key).into()),
                 stored: Some(receipt.stored),
@@ -157,8 +176,8 @@ impl Operations {
 }
 
 impl Session {
-    /// A client could not read a copy. The node itself is asked, and its answer decides. The client gets the same
-    /// answer whether the chunk exists or not.
+    /// A client could not read a copy. The node itself is asked, and is challenged if it denies the fault. The client
+    /// gets the same answer whether the chunk exists or not.
     pub(crate) async fn report_replica(
         &self,
         request: v1::ReportReplicaRequest,
@@ -192,7 +211,14 @@ impl Session {
         }
         let changes = vec![location_change(&key, at, copy.epoch)];
         match self.operations.probe(at, &key).await {
-            Ok(Found::Present) => {}
+            Ok(Found::Present) if at.row.distrusted => {}
+            Ok(Found::Present) => {
+                // One group, so that false reports cost the leader little.
+                let extent = ChallengeExtent::Group(u128::from_le_bytes(self.operations.draw16()) as u32);
+                if self.operations.challenge(at, key, extent).await? == ChallengeOutcome::Failed {
+                    self.operations.distrust(at, key, copy.epoch).await?;
+                }
+            }
             Ok(Found::Absent | Found::Quarantined) => {
                 tracing::warn!(node = %node, chunk = %key.chunk, "the node has lost a copy, so it is not listed any more");
                 self.propose_as_cluster(Kind::StrikeLocations(v1::StrikeLocations { changes })).await?;

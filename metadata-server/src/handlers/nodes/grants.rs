@@ -59,7 +59,7 @@ impl NodeAt {
 
     /// Whether new chunks may be placed there.
     pub fn takes_chunks(&self) -> bool {
-        self.alive && self.row.state() == v1::NodeState::Up
+        self.alive && self.row.state() == v1::NodeState::Up && !self.row.distrusted
     }
 
     /// Readers try nodes with a low value first. Below 4.
@@ -122,11 +122,12 @@ impl NodeTable {
         }
     }
 
-    /// Where a chunk can be read. Doubted copies come behind good ones, and silent nodes come last.
+    /// Where a chunk can be read. Doubted copies and distrusted nodes come behind good ones, and silent nodes come last.
     pub fn readable<'a>(&'a self, chunk: &ChunkView) -> Vec<ReadableCopy<'a>> {
         let readable = |copy: &CopyView| {
             let at = self.holder(copy)?;
-            let reluctance = 8 * u8::from(!at.alive) + 4 * u8::from(copy.doubted) + at.reluctance();
+            let reluctance =
+                8 * u8::from(!at.alive) + 4 * u8::from(copy.doubted || at.row.distrusted) + at.reluctance();
             Some(ReadableCopy { node: &at.node, domain: &at.row.domain, zone: &at.row.zone, reluctance })
         };
         chunk.copies.iter().filter_map(readable).collect()

@@ -50,6 +50,8 @@ impl Session {
             chunks: found.incarnation.chunks,
             absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
             absence_held: life.as_ref().is_some_and(|life| life.absence.held),
+            distrusted: found.row.distrusted,
+            proved_unix_ms: found.row.proved_unix_ms,
             chunks_only_here: 0,
             scrubbed_unix_ms: scrub.previous_started_unix_ms,
             scrubbing_since_unix_ms: if scrub.cursor.is_some() { scrub.started_unix_ms } else { 0 },
@@ -152,6 +154,24 @@ impl Session {
         };
         tracing::warn!(node = %id, absent = absence.absent, listed = absence.listed, "an operator accepted the loss");
         self.node_info(&found)
+    }
+
+    pub(crate) async fn trust_node(&self, request: v1::TrustNodeRequest) -> Result<v1::NodeInfo, DfsError> {
+        let id = NodeId::new(request.node_id.as_str())?;
+        let found = find(&self.view().await?, &id)?;
+        if found.row.distrusted {
+            // The next inventory would take the node's word for these copies, and end the alarm.
+            if self.node_info(&found)?.absence_held {
+                let message = format!(
+                    "node {id} lacks copies that are still listed: bring them back, or run `dfsctl node confirm-loss {id}` first"
+                );
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+            }
+            self.propose(&request.mutation, Kind::TrustNode(v1::TrustNode { node_id: id.to_string() }))
+                .await?;
+            tracing::warn!(node = %id, "an operator trusts the node again");
+        }
+        self.node_info(&find(&self.local()?, &id)?)
     }
 
     pub(crate) async fn remove_node(

@@ -3,6 +3,7 @@
 pub mod node_control;
 
 pub(crate) mod balance;
+pub(crate) mod challenge;
 pub(crate) mod chunks;
 pub(crate) mod grants;
 

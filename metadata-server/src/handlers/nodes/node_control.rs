@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use dfs_proto::status::from_status;
 use dfs_proto::v1;
 use dfs_proto::v1::chunk_control_client::ChunkControlClient;
+use dfs_proto::v1::chunk_data_client::ChunkDataClient;
+use dfs_proto::v1::get_response::Part;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use tonic::transport::Channel;
@@ -18,7 +21,14 @@ pub struct NodeTarget {
     pub address: String,
 }
 
-/// `ChunkControl` of a node (proto/dfs/v1/chunk.proto). Every call ends within `limit`.
+/// What a node sent for a range of groups. Nothing of it is verified.
+#[derive(Default)]
+pub struct RangeResponse {
+    pub proof: Bytes,
+    pub bytes: Vec<u8>,
+}
+
+/// `ChunkControl` and `ChunkData.Get` of a node (proto/dfs/v1/chunk.proto). Every call ends within `limit`.
 #[async_trait]
 pub trait NodeControl: Send + Sync {
     async fn copy(
@@ -76,6 +86,14 @@ pub trait NodeControl: Send + Sync {
         limit: Duration,
     ) -> Result<v1::InventoryResponse, DfsError>;
     async fn report_workers(&self, node: &NodeTarget, limit: Duration) -> Result<v1::WorkerReport, DfsError>;
+    /// Reads no further once it has more than `length` bytes.
+    async fn get(
+        &self,
+        node: &NodeTarget,
+        request: v1::GetRequest,
+        length: usize,
+        limit: Duration,
+    ) -> Result<RangeResponse, DfsError>;
 }
 
 /// The real nodes, over mutual TLS.
@@ -88,12 +106,15 @@ impl RemoteNodes {
         Self { pool }
     }
 
-    fn client(&self, node: &NodeTarget) -> Result<ChunkControlClient<Channel>, DfsError> {
+    fn channel(&self, node: &NodeTarget) -> Result<Channel, DfsError> {
         let expect = Expect::server(Role::ChunkServer, node.node.clone());
-        let channel = self.pool.get(&node.address, &expect).map_err(|error| {
+        self.pool.get(&node.address, &expect).map_err(|error| {
             DfsError::new(ErrorCode::Unavailable, format!("node {} cannot be reached: {error}", node.node))
-        })?;
-        Ok(ChunkControlClient::new(channel).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+        })
+    }
+
+    fn client(&self, node: &NodeTarget) -> Result<ChunkControlClient<Channel>, DfsError> {
+        Ok(ChunkControlClient::new(self.channel(node)?).max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     }
 }
 
@@ -114,6 +135,31 @@ async fn within<T>(
 
 #[async_trait]
 impl NodeControl for RemoteNodes {
+    async fn get(
+        &self,
+        node: &NodeTarget,
+        request: v1::GetRequest,
+        length: usize,
+        limit: Duration,
+    ) -> Result<RangeResponse, DfsError> {
+        let mut client = ChunkDataClient::new(self.channel(node)?);
+        let reading = async {
+            let mut messages = client.get(request).await?.into_inner();
+            let mut response = RangeResponse::default();
+            while response.bytes.len() <= length
+                && let Some(message) = messages.message().await?
+            {
+                match message.part {
+                    Some(Part::Header(header)) => response.proof = header.proof,
+                    Some(Part::Data(data)) => response.bytes.extend_from_slice(&data),
+                    None => {}
+                }
+            }
+            Ok(tonic::Response::new(response))
+        };
+        within(node, limit, reading).await
+    }
+
     async fn copy(
         &self,
         node: &NodeTarget,

@@ -53,6 +53,11 @@ impl Session {
         let mut response = v1::VerifyCopiesResponse::default();
         for (place, key) in keys.into_iter().enumerate() {
             let verdict = match results.get(place).map(v1::ProbeResult::state).unwrap_or_default() {
+                ProbeState::Present if at.row.distrusted => {
+                    response.failure =
+                        format!("node {node} has failed a proof of possession, so its word does not count");
+                    CopyVerdict::Unspecified
+                }
                 ProbeState::Present => CopyVerdict::Good,
                 // The node has quarantined it, and reports that with its next heartbeat.
                 ProbeState::Corrupt => CopyVerdict::Damaged,

@@ -50,7 +50,7 @@ impl Unconfirmed {
         let is_there = |key, copy: &CopyView| {
             let named = (copy.holder.number, key);
             copy.counts()
-                && table.holder(copy).is_some_and(|at| at.alive)
+                && table.holder(copy).is_some_and(|at| at.alive && !at.row.distrusted)
                 && !self.gone.contains(&named)
                 && !self.unknown.contains(&named)
         };
@@ -135,7 +135,9 @@ impl Operations {
     ) -> BTreeMap<u32, (NodeAt, Vec<ChunkKey>)> {
         let mut questions = BTreeMap::new();
         for chunk in chunks {
-            let live = |copy: &CopyView| table.holder(copy).filter(|at| copy.counts() && at.alive);
+            let live = |copy: &CopyView| {
+                table.holder(copy).filter(|at| copy.counts() && at.alive && !at.row.distrusted)
+            };
             let is_sure = |at: &NodeAt, epoch| self.parts.registry.is_sure(&at.node, at.incarnation, epoch);
             let sure = chunk.copies_where(|_, copy| live(copy).is_some_and(|at| is_sure(at, copy.epoch)));
             if sure as usize >= enough {

@@ -258,6 +258,14 @@ impl Session {
             ));
         }
         self.must_have_space(table, min_ack, sealed_length)?;
+        if let Some(at) = table.iter().find(|at| live < min_ack && at.alive && at.row.distrusted) {
+            let message = format!(
+                "{min_ack} nodes must have the chunk before a commit and {live} can: {} has failed a proof of possession \
+                 (see `dfsctl node ls`)",
+                at.node
+            );
+            return Err(DfsError::new(ErrorCode::NotEnoughNodes, message));
+        }
         let excluded = roomy.iter().filter(|candidate| exclude.contains(&candidate.node)).count();
         Err(DfsError::new(
             ErrorCode::NotEnoughNodes,
@@ -292,6 +300,7 @@ impl Session {
         let (registry, times, now) =
             (&self.parts().registry, self.parts().nodes.liveness, self.operations.now());
         !at.takes_chunks()
+            && !at.row.distrusted
             && matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Suspect)
             && (at.alive || !registry.was_heard(&at.node, at.incarnation))
             && registry.verdict(&at.node, at.incarnation, times, now) != Verdict::Down

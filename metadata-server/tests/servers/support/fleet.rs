@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use chunk_format::erasure::Stripe;
+use chunk_format::range::sent_groups;
 use chunk_format::receipt::{NodeKeys, Receipt};
+use chunk_format::tree::{GROUP_BYTES, GroupHasher, proof};
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, Incarnation, NodeId, Position, RealmId, Secret};
-use metadata_server::handlers::nodes::node_control::{NodeControl, NodeTarget};
+use metadata_server::handlers::nodes::node_control::{NodeControl, NodeTarget, RangeResponse};
 use tokio::sync::Barrier;
 
 use super::CLUSTER;
@@ -35,6 +37,10 @@ pub struct Fleet {
     pub read_only: Mutex<BTreeSet<NodeId>>,
     /// Copies whose bytes are wrong, which only a probe that reads them notices.
     pub damaged: Mutex<BTreeSet<(NodeId, ChunkId)>>,
+    /// The sealed bytes of those chunks that can be challenged.
+    pub contents: Mutex<BTreeMap<ChunkId, bytes::Bytes>>,
+    /// Copies for which their node vouches in probes, touches and inventories, and what it does when they are read.
+    pub lies: Mutex<BTreeMap<(NodeId, ChunkId), ReadFault>>,
     /// What nodes say of their scrub in heartbeats.
     pub scrub: Mutex<BTreeMap<NodeId, v1::ScrubProgress>>,
     /// What nodes say of their disks in heartbeats. The others say nothing, as those of release 0.8.
@@ -50,6 +56,13 @@ pub struct Fleet {
     pub inventories_together: Mutex<Option<Arc<Barrier>>>,
     /// What nodes say of their workers. The others do not know the call, as those of release 0.8.
     pub workers: Mutex<BTreeMap<NodeId, v1::WorkerReport>>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub enum ReadFault {
+    Error(ErrorCode),
+    /// With a true proof, as from a node that has kept only the chaining values.
+    WrongBytes,
 }
 
 /// The leader knows of a node as soon as it has registered, which may be before the test has noted it.
@@ -137,6 +150,35 @@ fn ids(realm: &[u8], chunk: &[u8]) -> (RealmId, ChunkId) {
 
 #[async_trait]
 impl NodeControl for Fleet {
+    async fn get(
+        &self,
+        node: &NodeTarget,
+        request: v1::GetRequest,
+        _: usize,
+        _: Duration,
+    ) -> Result<RangeResponse, DfsError> {
+        let key = ids(&request.realm_id, &request.chunk_id);
+        let copy = (node.node.clone(), key.1);
+        let sealed = self.contents.lock().unwrap().get(&key.1).cloned().ok_or_else(unknown)?;
+        let is_there =
+            self.nodes.lock().unwrap().get(&node.node).ok_or_else(unknown)?.chunks.contains_key(&key);
+        let fault = match self.lies.lock().unwrap().get(&copy) {
+            _ if !is_there => Some(ReadFault::Error(ErrorCode::ChunkNotFound)),
+            fault => fault.copied(),
+        };
+        if let Some(ReadFault::Error(code)) = fault {
+            return Err(DfsError::new(code, "the copy is not sent"));
+        }
+        let sent = sent_groups(sealed.len() as u64, request.first_group, request.group_count)?;
+        let mut hasher = GroupHasher::new();
+        hasher.update(&sealed);
+        let groups: Vec<_> = sealed.chunks(GROUP_BYTES as usize).collect();
+        let mut bytes =
+            sent.clone().map(|range| groups[range.start as usize..range.end as usize].concat()).concat();
+        bytes[0] ^= u8::from(fault.is_some() || self.damaged.lock().unwrap().contains(&copy));
+        Ok(RangeResponse { proof: proof(&hasher.finish().1, &sent).concat().into(), bytes })
+    }
+
     async fn copy(
         &self,
         node: &NodeTarget,

@@ -5,7 +5,7 @@ mod callers;
 mod chunk_servers;
 mod clock;
 mod cluster;
-mod fleet;
+pub mod fleet;
 mod server;
 pub mod uploads;
 

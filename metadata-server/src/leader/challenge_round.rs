@@ -1,0 +1,195 @@
+//! One round of challenges to one node, made page by page during the walk over its inventory.
+//!
+//! A trusted node is challenged for a uniform sample of the copies that the state lists on it. A distrusted one is challenged
+//! for all of them, and those that fail count as absent. So the walk holds or strikes them off like any other loss.
+
+use dfs_types::{DfsError, ErrorCode};
+use futures::future::try_join_all;
+use metadata_core::inventory::{Compared, ListedCopy};
+use metadata_core::query::{self, NodeView};
+use metadata_core::rows::ChunkKey;
+
+use crate::handlers::nodes::challenge::{ChallengeExtent, ChallengeOutcome};
+use crate::handlers::nodes::chunks::Found;
+use crate::handlers::nodes::grants::NodeAt;
+use crate::pipeline::Operations;
+
+/// The expected size of a sample. It misses a loss of 1 % with a probability of at most e^-4.6, which is 1 %.
+const SAMPLES: u64 = 460;
+const CHALLENGES_AT_ONCE: usize = 4;
+/// A round ends after so many, so that a node that hangs does not hold up its inventory.
+const MAX_UNANSWERED: u64 = 32;
+
+/// When rounds are due, and the randomness from which one leader draws them.
+#[derive(Clone, Copy)]
+pub(super) struct ChallengeSchedule {
+    interval_ms: u64,
+    secret: [u8; 16],
+}
+
+impl ChallengeSchedule {
+    pub fn new(interval_ms: u64, secret: [u8; 16]) -> Self {
+        Self { interval_ms, secret }
+    }
+
+    pub fn is_due(&self, proved_ms: u64, cluster_ms: u64) -> bool {
+        self.interval_ms > 0 && cluster_ms >= proved_ms.saturating_add(self.interval_ms)
+    }
+
+    /// The draws stay the same until a round is recorded. So a node gains no new sample by keeping silent, and the walk after
+    /// an operator's confirmation finds the loss that was confirmed.
+    pub fn round(&self, node: &NodeView, cluster_ms: u64) -> Option<ChallengeRound> {
+        let row = &node.row;
+        let seed = blake3::hash(&[&self.secret[..], &row.incarnation, &row.proved_ms.to_le_bytes()].concat());
+        let population = if row.distrusted { 0 } else { node.incarnation.chunks };
+        (row.distrusted || self.is_due(row.proved_ms, cluster_ms)).then(|| ChallengeRound {
+            seed: seed.into(),
+            population,
+            ..Default::default()
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct ChallengeRound {
+    seed: [u8; 32],
+    /// Each copy is drawn with a probability of `SAMPLES / population`.
+    population: u64,
+    /// The node has admitted a fault that its inventory did not show.
+    has_admitted: bool,
+    pub unanswered: u64,
+    /// This round has made the node distrusted.
+    pub has_convicted: bool,
+}
+
+impl ChallengeRound {
+    /// What to challenge of this copy, if it is in the sample.
+    fn draw(&self, key: ChunkKey) -> Option<ChallengeExtent> {
+        let mut draw = [0; 16];
+        blake3::Hasher::new_keyed(&self.seed)
+            .update(&key.realm.0)
+            .update(&key.chunk.0)
+            .finalize_xof()
+            .fill(&mut draw);
+        let draw = u128::from_le_bytes(draw);
+        (draw as u64 % self.population.max(1) < SAMPLES)
+            .then_some(ChallengeExtent::Group((draw >> 64) as u32))
+    }
+
+    /// Challenges the sample among the listed copies of one page.
+    pub async fn page(
+        &mut self,
+        operations: &Operations,
+        at: &NodeAt,
+        listed: &[ListedCopy],
+        compared: &mut Compared,
+    ) -> Result<(), DfsError> {
+        let sample: Vec<_> = listed.iter().filter_map(|copy| Some((copy, self.draw(copy.key)?))).collect();
+        for batch in sample.chunks(CHALLENGES_AT_ONCE) {
+            if self.unanswered >= MAX_UNANSWERED && at.row.distrusted {
+                return Err(DfsError::new(ErrorCode::Unavailable, "the node does not respond to challenges"));
+            }
+            if self.unanswered >= MAX_UNANSWERED || self.has_convicted {
+                break;
+            }
+            let challenges = batch.iter().map(|(copy, extent)| operations.challenge(at, copy.key, *extent));
+            let outcomes = try_join_all(challenges.collect::<Vec<_>>()).await?;
+            for ((copy, extent), outcome) in batch.iter().zip(outcomes) {
+                match outcome {
+                    ChallengeOutcome::Unanswered => self.unanswered += 1,
+                    ChallengeOutcome::Failed if !self.has_convicted && is_listed(operations, at, copy)? => {
+                        if at.row.distrusted {
+                            compared.absent.push(copy.key);
+                        } else {
+                            self.examine(operations, at, copy, *extent, compared).await?;
+                        }
+                    }
+                    _ => {}
+                }
+            }
+        }
+        compared.absent.sort_unstable();
+        compared.absent.dedup();
+        Ok(())
+    }
+
+    /// Decides whether a failed challenge counts against a trusted node. What the node has reported itself does not, and
+    /// neither does one more fault that it admits: that is bit rot which its scrub has not reached yet.
+    async fn examine(
+        &mut self,
+        operations: &Operations,
+        at: &NodeAt,
+        copy: &ListedCopy,
+        extent: ChallengeExtent,
+        compared: &mut Compared,
+    ) -> Result<(), DfsError> {
+        let was_reported = compared.absent.contains(&copy.key) || compared.suspicious.contains(&copy.key);
+        let outcome = match operations.probe(at, &copy.key).await {
+            // A client may have stored it again since the first challenge.
+            Ok(Found::Present) => operations.challenge(at, copy.key, extent).await?,
+            Ok(Found::Unknown) | Err(_) => ChallengeOutcome::Unanswered,
+            Ok(Found::Absent | Found::Quarantined) if was_reported => return Ok(()),
+            Ok(Found::Absent | Found::Quarantined) => {
+                compared.suspicious.push(copy.key);
+                if !std::mem::replace(&mut self.has_admitted, true) {
+                    return Ok(());
+                }
+                ChallengeOutcome::Failed
+            }
+        };
+        match outcome {
+            ChallengeOutcome::Failed => {
+                self.has_convicted = operations.distrust(at, copy.key, copy.epoch).await?
+            }
+            ChallengeOutcome::Unanswered => self.unanswered += 1,
+            ChallengeOutcome::Proved | ChallengeOutcome::Obsolete => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether the state of now still has the copy as it was before the challenge.
+fn is_listed(operations: &Operations, at: &NodeAt, listed: &ListedCopy) -> Result<bool, DfsError> {
+    let chunk = query::chunk(&operations.parts.consensus.local_view()?, listed.key)?;
+    let mut copies = chunk.into_iter().flat_map(|chunk| chunk.copies);
+    Ok(copies.any(|copy| copy.holder.number == at.row.incarnation_number && copy.epoch == listed.epoch))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use dfs_types::{ChunkId, RealmId};
+
+    use super::*;
+
+    /// The groups, out of 65, that a round draws from the first `count` copies of a node.
+    fn drawn(seed: u8, population: u64, count: u64) -> Vec<u32> {
+        let round = ChallengeRound { seed: [seed; 32], population, ..Default::default() };
+        let key = |n: u64| ChunkKey {
+            realm: RealmId([1; 16]),
+            chunk: ChunkId(blake3::hash(&n.to_le_bytes()).into()),
+        };
+        let group = |extent| match extent {
+            ChallengeExtent::Group(draw) => draw % 65,
+            ChallengeExtent::Whole => panic!("a sample reads one group"),
+        };
+        (0..count).filter_map(|n| round.draw(key(n))).map(group).collect()
+    }
+
+    #[test]
+    fn a_sample_has_about_460_copies_and_reaches_every_group() {
+        for seed in 0..3 {
+            assert!((390..530).contains(&drawn(seed, 10_000, 10_000).len()));
+        }
+        assert_eq!(drawn(0, 460, 460).len(), 460);
+        assert_eq!(drawn(0, 0, 2_000).into_iter().collect::<BTreeSet<_>>().len(), 65);
+    }
+
+    #[test]
+    fn one_round_finds_a_loss_of_five_percent_and_nearly_always_one_of_one_percent() {
+        let misses = |lost| (0..200).filter(|seed| drawn(*seed, 10_000, lost).is_empty()).count();
+        assert_eq!(misses(500), 0);
+        assert!(misses(100) <= 6, "{} of 200", misses(100));
+    }
+}
