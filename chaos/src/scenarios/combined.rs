@@ -15,11 +15,12 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::load::Load;
 use crate::net::{Fault, Net, OUTSIDE, Trouble, both_ways};
+use crate::wait::until;
 
 pub const COMBINED: Scenario = Scenario {
     name: "combined",
     about: "Kills, pauses, partitions and bad links under load. Afterwards every acknowledged file can be \
-            read and has all its copies.",
+            read and has all its copies, and no node has failed a proof of possession.",
     run: combined,
 };
 
@@ -28,6 +29,9 @@ const SECONDS: u64 = 35;
 const PEACE: Duration = Duration::from_secs(60);
 /// Bytes of the files put: empty, inline, at the border, one chunk, several.
 const LENGTHS: [u64; 6] = [0, 1000, 16 * 1024, 100_000, 5 << 20, 20 << 20];
+
+/// Beyond so many files, each that was read back is deleted. That bounds the disk space of a long run.
+const FILES_KEPT: usize = 120;
 
 /// A fault of one server.
 #[derive(Clone, Copy, Debug)]
@@ -103,10 +107,16 @@ fn heal(cluster: &Cluster, suffering: Suffering<'_>) -> Result<()> {
     }
 }
 
+struct PutTally {
+    /// Label and length of the acknowledged files that were not deleted.
+    kept: Vec<(String, u64)>,
+    succeeded: usize,
+    failed: usize,
+}
+
 /// Puts files until `stop` is set, and reads some of them meanwhile. A read may fail, but must not return wrong bytes.
-/// Returns the acknowledged files and the number of failed puts.
-fn files(cluster: &Cluster, seed: u64, stop: &AtomicBool) -> Result<(Vec<(String, u64)>, usize)> {
-    let (mut acknowledged, mut failed) = (Vec::<(String, u64)>::new(), 0);
+fn files(cluster: &Cluster, seed: u64, stop: &AtomicBool) -> Result<PutTally> {
+    let (mut acknowledged, mut succeeded, mut failed) = (Vec::<(String, u64)>::new(), 0, 0);
     for round in 0u64.. {
         if stop.load(Ordering::Relaxed) {
             break;
@@ -120,17 +130,23 @@ fn files(cluster: &Cluster, seed: u64, stop: &AtomicBool) -> Result<(Vec<(String
         std::fs::remove_file(source)?;
         if put.status.success() {
             acknowledged.push((label, length));
+            succeeded += 1;
         } else {
             failed += 1;
         }
-        if let Some((label, length)) = acknowledged.get((round / 2) as usize) {
+        let index = (round / 2) as usize % FILES_KEPT;
+        if let Some((label, length)) = acknowledged.get(index) {
             let back = cluster.command(["cat", &format!("dfs://combined/{label}")]).output()?;
             if back.status.success() {
                 content::check_reader(&back.stdout[..], seed, label, *length).context(label.clone())?;
+                if acknowledged.len() > FILES_KEPT {
+                    let (label, _) = acknowledged.remove(index);
+                    cluster.command(["rm", "--purge", &format!("dfs://combined/{label}")]).output()?;
+                }
             }
         }
     }
-    Ok((acknowledged, failed))
+    Ok(PutTally { kept: acknowledged, succeeded, failed })
 }
 
 fn storm(context: &Context, cluster: &Cluster, net: &Net, seconds: u64) -> Result<()> {
@@ -187,7 +203,9 @@ fn combined(context: &Context) -> Result<()> {
         .chunk_servers(4)
         .set("DFS_NODE_SUSPECT_MS", 2000)
         .set("DFS_NODE_DOWN_MS", 4000)
-        .set("DFS_REPAIR_DELAY_MS", 2000);
+        .set("DFS_REPAIR_DELAY_MS", 2000)
+        .set("DFS_TRASH_PERIOD_MS", 5000)
+        .set("DFS_CHALLENGE_INTERVAL_MS", 10_000);
     let (cluster, net) = Net::start(&options, context.seed)?;
     cluster.dfsctl(["bucket", "create", "combined"])?;
     let load = Load::start(&cluster, context.seed, 4, &[])?;
@@ -200,27 +218,33 @@ fn combined(context: &Context) -> Result<()> {
     });
     stormed?;
     let peace = Instant::now();
-    let (acknowledged, failed) = put?;
+    let PutTally { kept, succeeded, failed } = put?;
     cluster.all_ready(PEACE)?;
     let history = load.stop().with_context(|| cluster.log_tails(8))?;
     cluster
         .no_deficits(PEACE)
         .with_context(|| format!("{}\n{}", cluster_status(&cluster), cluster.log_tails(12)))?;
     let well = peace.elapsed();
-    for (label, length) in &acknowledged {
+    for (label, length) in &kept {
         let back = cluster.dfsctl(["cat", &format!("dfs://combined/{label}")]);
         let back = back.with_context(|| format!("{label} was acknowledged"))?;
         content::check_reader(&back[..], context.seed, label, *length).context(label.clone())?;
     }
+    until("every node to pass its challenges", PEACE, || {
+        let nodes = cluster.json(["node", "ls"])?;
+        for node in nodes["nodes"].as_array().context("no nodes")? {
+            ensure!(node["distrusted"] == false && !node["last_proof"].is_null(), "{node}");
+        }
+        Ok(())
+    })?;
     let census = census::take(&cluster)?;
     println!(
-        "{} files acknowledged, {failed} puts failed; all well {:.1} s after the last fault; {} operations in the history; \
+        "{succeeded} files acknowledged, {failed} puts failed; all well {:.1} s after the last fault; {} operations in the history; \
          {census:?}",
-        acknowledged.len(),
         well.as_secs_f64(),
         history.known
     );
-    ensure!(acknowledged.len() > failed, "{failed} puts failed, {} succeeded", acknowledged.len());
+    ensure!(succeeded > failed, "{failed} puts failed, {succeeded} succeeded");
     Ok(())
 }
 
