@@ -28,6 +28,7 @@ pub const MANDATORY: &[&str] = &[
     "members-change",
     "nodes-follow-the-leader",
     "older-disks",
+    "lying-node",
     "one-way-partition",
     "paused-leader",
     "power-loss",

@@ -30,6 +30,7 @@ pub mod identity_provider;
 mod intruders;
 mod joining;
 pub mod ledger;
+pub mod liar;
 pub mod load;
 pub mod machines;
 pub mod membership;

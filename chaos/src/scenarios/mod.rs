@@ -49,6 +49,7 @@ mod kills;
 mod large_packets;
 mod late;
 mod login;
+mod lying_node;
 mod members;
 mod memory;
 mod metadata_disk;
@@ -248,6 +249,7 @@ pub const SCENARIOS: &[Scenario] = &[
     rot::FLIPPED_AND_VERIFIED,
     object_store::BEHAVIOUR,
     older_disks::OLDER_DISKS,
+    lying_node::LYING_NODE,
     printed::PRINTED_COMMANDS,
     s3::S3,
     s3::REAL_CLIENTS,
