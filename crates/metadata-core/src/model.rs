@@ -506,8 +506,8 @@ impl Run {
 
     fn trim(&mut self, chunk: u8, node: u8) {
         let before = self.world.chunk(self.ann, chunk);
-        let changes = vec![self.change(chunk, node)];
-        self.cluster(Kind::TrimLocations(v1::TrimLocations { changes }));
+        let change = self.change(chunk, node);
+        self.cluster(trim_copy(change));
         let after = self.world.chunk(self.ann, chunk);
         if let (Some(before), Some(after)) = (before, after) {
             assert!(after.present >= before.present.min(after.wanted), "a trim cost a copy");

@@ -128,7 +128,6 @@ mod tests {
     use crate::repair::{self, Avoid, Limits, LiveNode};
     use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
     use crate::testing::{CLUSTER, World, change};
-    use dfs_proto::v1::command::Kind;
     use dfs_types::{NodeId, PrincipalId};
 
     const LIMITS: Limits = Limits { orders: 64, per_target: 64, per_source: 64 };
@@ -168,8 +167,8 @@ mod tests {
     }
 
     fn trim(world: &mut World, owner: PrincipalId, n: u8, node: &str) -> u64 {
-        let changes = vec![change(world.chunk_key(owner, n), world.at(node))];
-        world.ok(CLUSTER, Kind::TrimLocations(v1::TrimLocations { changes })).count
+        let change = change(world.chunk_key(owner, n), world.at(node));
+        world.ok(CLUSTER, crate::testing::trim_copy(change)).count
     }
 
     #[test]

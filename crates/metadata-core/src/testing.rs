@@ -537,6 +537,12 @@ pub fn change(key: ChunkKey, stored: v1::StoredAt) -> v1::LocationChange {
     v1::LocationChange { chunk: Some(key.into()), stored: Some(stored) }
 }
 
+/// A trim that takes every remaining copy as confirmed.
+pub fn trim_copy(mut change: v1::LocationChange) -> Kind {
+    change.stored.as_mut().unwrap().epoch = 0;
+    Kind::TrimLocations(v1::TrimLocations { changes: vec![change] })
+}
+
 pub fn upload_id(id: &[u8]) -> UploadId {
     UploadId::from_slice(id).unwrap()
 }

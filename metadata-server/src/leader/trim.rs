@@ -189,7 +189,7 @@ async fn shed_batch(operations: &Operations, copies: &[(ChunkKey, u32)]) -> Resu
     let trims: Vec<v1::LocationChange> = safe
         .filter_map(|(chunk, number)| {
             let own = chunk.copies.iter().find(|copy| copy.holder.number == *number)?;
-            Some(location_change(&chunk.key, table.holder(own)?, own.epoch))
+            Some(location_change(&chunk.key, table.holder(own)?, confirmed.epoch))
         })
         .collect();
     if trims.is_empty() {

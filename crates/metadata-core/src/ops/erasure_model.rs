@@ -215,8 +215,8 @@ impl Model {
                 let Some((key, copy)) = chunk.pieces().nth(piece % chunk.pieces().count().max(1)) else {
                     return;
                 };
-                let changes = vec![change(key, self.cluster.world.at(&copy.holder.node_id))];
-                self.background(Kind::TrimLocations(v1::TrimLocations { changes }));
+                let change = change(key, self.cluster.world.at(&copy.holder.node_id));
+                self.background(trim_copy(change));
             }
             Step::PurgeTrash => {
                 self.cluster.world.purge_trash();

@@ -145,8 +145,8 @@ impl Cluster {
     }
 
     fn trim(&mut self, key: ChunkKey, node: &str) -> u64 {
-        let changes = vec![change(key, self.world.at(node))];
-        self.world.ok(CLUSTER, Kind::TrimLocations(v1::TrimLocations { changes })).count
+        let change = change(key, self.world.at(node));
+        self.world.ok(CLUSTER, trim_copy(change)).count
     }
 
     pub fn drop_form(&self, key: ChunkKey, form: Form, touched_since: u64) -> Kind {

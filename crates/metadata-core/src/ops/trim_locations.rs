@@ -1,6 +1,9 @@
 //! TrimLocations: takes away copies that are too many, or are on a node that drains or is down. It does so only
 //! if enough copies remain, in as many domains and zones as before or as are needed. A copy of a shard goes only if
 //! its stripe then survives as many failures as before.
+//!
+//! `stored.epoch` is the epoch with which the leader had the remaining copies touched. From feature level 9 on, enough of
+//! those must remain. Otherwise two trims could each take the copy that the other one had confirmed.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +12,7 @@ use dfs_proto::v1;
 use super::ctx::{Ctx, OpResult};
 use crate::rows::RowError;
 use crate::rules::chunks::{counting, is_shard, wanted};
+use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::{self, Check};
 use crate::rules::locations::change_listed;
 use crate::rules::purges;
@@ -35,6 +39,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrimLocations) -> OpResult {
         }
         if zones(ctx, &listed.row)? < zones_before.min(target as usize) {
             return Ok(false);
+        }
+        if ctx.feature_level()? >= RELEASE_0_9 {
+            let mut confirmed = listed.row.clone();
+            confirmed.locations.retain(|location| location.epoch >= listed.epoch);
+            if counting(ctx, &confirmed)?.0 < target {
+                return Ok(false);
+            }
         }
         if ctx.holder(listed.number)?.current {
             purges::order_purge(ctx, listed.key, listed.number)?;
@@ -118,6 +129,22 @@ mod tests {
         assert_eq!(world.counters().pending_purges, 0);
         world.fails(CLUSTER, crate::testing::register("n1", "a", 1), ErrorCode::NodeConflict);
         world.ok(CLUSTER, crate::testing::register("n1", "a", 2));
+    }
+
+    /// n3 has lost its copy unnoticed. One worker confirms n2 to trim n1, and another one n1 to trim n2. Both trims were
+    /// applied, because n3 still counted.
+    #[test]
+    fn two_trims_do_not_take_the_copies_that_each_other_confirmed() {
+        for (level, second) in [(RELEASE_0_9 - 1, 1), (RELEASE_0_9, 0)] {
+            let (mut world, ann, bucket) = World::at_level(level).and_nodes(&["a", "b", "c"], 1);
+            world.upload_at(ann, &bucket, "a", &[1], &["n1", "n2", "n3"], 1, false);
+            let touched = ["n1", "n2"].map(|node| change(world.chunk_key(ann, 1), world.at(node)));
+            world.ok(CLUSTER, Kind::AddLocations(v1::AddLocations { changes: touched.to_vec() }));
+            let trimmed = touched.map(|change| {
+                world.ok(CLUSTER, Kind::TrimLocations(v1::TrimLocations { changes: vec![change] })).count
+            });
+            assert_eq!(trimmed, [1, second], "level {level}");
+        }
     }
 
     #[test]
