@@ -2,7 +2,7 @@
 
 .DEFAULT_GOAL := help
 .PHONY: help dist images docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
-	test-integration test-abuse test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak
+	test-integration test-abuse test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 26
@@ -60,6 +60,9 @@ test-chaos: build-chaos ## every scenario with drawn seeds and more rounds, the 
 
 soak: build-chaos ## only the mixture of faults, for an hour (CHAOS_SECONDS=N for longer)
 	@scripts/test.sh soak
+
+model-check: doctor ## every interleaving of the storage protocol in small clusters, and a counterexample for each rule
+	@scripts/model-check.sh
 
 coverage: doctor ## how much of the code that keeps data the tests run
 	@scripts/coverage.sh

@@ -211,7 +211,8 @@ pub const COVERAGE: &[Coverage] = &[
 
 /// Files that no scenario runs or reads, unless a row names the file itself.
 pub fn is_inert(path: &str) -> bool {
-    const FOLDERS: &[&str] = &["docs/", "chaos/fake-cluster/", "chaos/repository-checks/"];
+    const FOLDERS: &[&str] =
+        &["docs/", "chaos/fake-cluster/", "chaos/model-check/", "chaos/repository-checks/"];
     FOLDERS.iter().any(|folder| path.starts_with(folder))
         || path.ends_with(".md")
         || path.contains("/tests/")

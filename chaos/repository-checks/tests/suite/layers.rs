@@ -110,6 +110,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ),
     ("dfs-object-store", 4, &["dfs-types", "dfs-client"]),
     // It reads the repository and links none of our crates.
+    ("model-check", 3, &["dfs-types", "dfs-proto", "metadata-core"]),
     ("repository-checks", 1, &[]),
     // metadata-core and metadata-server: to read a stopped server's own state.
     (
