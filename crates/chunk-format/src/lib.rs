@@ -12,6 +12,7 @@ pub mod grant;
 pub mod join;
 pub mod keys;
 pub mod label;
+pub mod leaf;
 pub mod link;
 pub mod login;
 mod mac;

@@ -239,7 +239,7 @@ fn left_groups(count: usize) -> usize {
     count.next_power_of_two() / 2
 }
 
-fn touches(sent: &[Range<u32>], here: &Range<u32>) -> bool {
+pub(crate) fn touches(sent: &[Range<u32>], here: &Range<u32>) -> bool {
     sent.iter().any(|range| range.start.max(here.start) < range.end.min(here.end))
 }
 
