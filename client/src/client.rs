@@ -134,6 +134,8 @@ const _: fn(Client) = |client| {
     fn moves<T: Send>(_: T) {}
     moves(client.put("/b/k", crate::Source::file("f"), crate::PutOptions::default()));
     moves(client.read("/b/k"));
+    moves(client.prove("/b/k", crate::ProveOptions::default()));
+    moves(async { client.leaf_prover("/b/k", &crate::Progress::new()).await?.prove(0).await });
     moves(client.list(crate::Listing::default()));
     moves(client.delete("/b/k", crate::Condition::default(), false));
 };

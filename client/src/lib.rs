@@ -62,11 +62,15 @@ mod watch;
 pub use allocator::keep_freed_memory;
 pub use calls::{NewLink, QuotaOf};
 pub use chunk_format::customer_key::{self, CustomerKey};
+pub use chunk_format::leaf::LeafProof;
 pub use client::Client;
 pub use config::Config;
 pub use dfs_proto::v1;
 pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, UploadId};
-pub use get::{ChunkCache, ReadRange, ReadStream};
+pub use get::{
+    ChallengeOutcome, ChallengedCopy, ChunkCache, LeafProver, NodePossession, PossessionReport, ProveOptions,
+    ReadRange, ReadStream, SealedExtent,
+};
 pub use options::{
     ApiKeyOptions, BucketOptions, Condition, CopyOptions, FileRef, LinkOptions, ListPage, Listing, Policy,
     PutOptions, S3KeyOptions,

@@ -39,6 +39,8 @@ pub struct State {
     pub requests: Vec<Bytes>,
     results: BTreeMap<Bytes, CommitUploadResponse>,
     pub reports: Vec<ReportReplicaRequest>,
+    /// Right after the next read plan is made, all chunks of the first node move to the second.
+    pub moves_after_plan: Option<(&'static str, &'static str)>,
     /// How long the caller of the last call waits, as gRPC writes it.
     pub last_timeout: String,
     /// How long `stat` takes.

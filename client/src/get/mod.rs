@@ -2,8 +2,12 @@
 //! over that was not checked against the chunk id in the committed manifest.
 
 mod cache;
+mod challenge;
 mod fetch;
+mod leaf_prover;
 pub(crate) mod pace;
+mod possession;
+mod possession_report;
 mod receive;
 mod sealed;
 mod shards;
@@ -30,6 +34,9 @@ use tracing::Instrument;
 
 pub use self::cache::ChunkCache;
 use self::fetch::{Reading, fetch};
+pub use self::leaf_prover::{LeafProver, SealedExtent};
+pub use self::possession::ProveOptions;
+pub use self::possession_report::{ChallengeOutcome, ChallengedCopy, NodePossession, PossessionReport};
 use self::sharing::fetch_sharing;
 use self::short::fetch_short;
 use self::window::Windows;

@@ -152,16 +152,16 @@ fn wrong(message: &str) -> Refusal {
 /// Reports the copy to the leader. The read neither waits for that nor depends on it.
 pub(super) fn report(client: &Client, key: ChunkKey, node: &str, failed: &Failed) {
     let (Some(problem), true) = (failed.problem, failed.tell) else { return };
-    let client = client.clone();
+    tokio::spawn(send_report(client.clone(), key, node.to_owned(), problem).in_current_span());
+}
+
+pub(super) async fn send_report(client: Client, key: ChunkKey, node: String, problem: Problem) {
+    tracing::debug!(node, chunk = %key.chunk, problem = problem.as_str_name(), "reporting a replica");
     let request = v1::ReportReplicaRequest {
         realm_id: key.realm.to_vec().into(),
         chunk_id: key.chunk.to_vec().into(),
-        node_id: node.to_owned(),
+        node_id: node,
         problem: problem as i32,
     };
-    tracing::debug!(node, chunk = %key.chunk, problem = problem.as_str_name(), "reporting a replica");
-    let telling = async move {
-        let _ = client.inner.rpc.read(&client.inner.dials, Duration::from_secs(5), request).await;
-    };
-    tokio::spawn(telling.in_current_span());
+    let _ = client.inner.rpc.read(&client.inner.dials, Duration::from_secs(5), request).await;
 }

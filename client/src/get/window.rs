@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chunk_format::tree::GROUP_BYTES;
 use dfs_proto::v1;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{ChunkId, DfsError, ErrorCode};
 use tokio::time::Instant;
 
 use crate::{Client, Result};
@@ -49,8 +49,17 @@ pub(crate) async fn open(
     offset: u64,
     length: u64,
 ) -> Result<v1::OpenReadResponse> {
+    client.inner.rpc.read(&client.inner.dials, client.patience(), request(client, file, offset, length)).await
+}
+
+pub(super) fn request(
+    client: &Client,
+    file: v1::FileSelector,
+    offset: u64,
+    length: u64,
+) -> v1::OpenReadRequest {
     let domain = client.inner.config.domain.clone();
-    let request = v1::OpenReadRequest {
+    v1::OpenReadRequest {
         file: Some(file),
         offset,
         length,
@@ -58,8 +67,19 @@ pub(crate) async fn open(
         domain,
         reads_stripes: true,
         knows_customer_keys: true,
-    };
-    client.inner.rpc.read(&client.inner.dials, client.patience(), request).await
+        with_shared_realm: false,
+    }
+}
+
+/// Where the chunk at this offset of a pinned version is now, with fresh grants.
+pub(super) async fn chunk_at(
+    client: &Client,
+    pinned: &v1::FileSelector,
+    offset: u64,
+    id: &ChunkId,
+) -> Result<v1::ReadChunk> {
+    let plan = open(client, pinned.clone(), offset, 1).await?;
+    plan.chunks.into_iter().find(|chunk| chunk.chunk_id == id.0[..]).ok_or_else(gap)
 }
 
 /// Selects the version with which the read began.

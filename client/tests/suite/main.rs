@@ -2,6 +2,7 @@
 
 mod gateway;
 mod multipart;
+mod prove;
 mod read_batch;
 mod released_0d2b0de1;
 mod released_2bbd186;

@@ -227,7 +227,7 @@ impl Shared {
     ) -> Result<Response<OpenReadResponse>, Status> {
         let request = request.into_inner();
         let path = path_of(&request.file);
-        let world = self.enter()?;
+        let mut world = self.enter()?;
         if world.metadata.forbidden == path {
             return Err(error(ErrorCode::PermissionDenied));
         }
@@ -254,12 +254,17 @@ impl Shared {
             }
             offset += chunk.size;
         }
+        if let Some((from, to)) = world.metadata.moves_after_plan.take() {
+            let moved = std::mem::take(&mut world.nodes.get_mut(from).unwrap().chunks);
+            world.nodes.get_mut(to).unwrap().chunks.extend(moved);
+        }
         Ok(Response::new(OpenReadResponse {
             info: Some(info(&path, &version)),
             realm_id: REALM.to_vec().into(),
             inline_sealed,
             inline_secret,
             chunks,
+            shared_realm: None,
             position: world.metadata.position,
         }))
     }

@@ -164,7 +164,12 @@ impl Session {
             inline_secret: bytes::Bytes::new(),
             chunks: Vec::new(),
             position,
+            shared_realm: None,
         };
+        if request.with_shared_realm {
+            response.shared_realm =
+                query::cluster(&view)?.map(|cluster| cluster.shared_realm_id == row.realm_id);
+        }
         if row.manifest_id.is_empty() {
             return Ok(response);
         }
