@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the page of the web console: its vendored libraries against chaos/console/package-lock.json, format and lints with Biome,
-# and types with tsc. With --write it copies the libraries and formats the code.
+# and types with tsc. With --write it copies the libraries and formats the code. The Ethereum example gets the same checks.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -20,7 +20,13 @@ cp "$modules/diff/dist/diff.min.js" "$work/vendor/diff.js"
 if [ "${1:-}" = --write ]; then cp "$work"/vendor/* gateway/console/vendor/; fi
 diff -rq "$work/vendor" gateway/console/vendor || die "the vendored files are not those of the lock file: $0 --write"
 
-biome check --error-on-warnings "$@" gateway/console chaos/console
+biome check --error-on-warnings "$@" gateway/console chaos/console examples/ethereum chaos/ethereum
+
+mkdir "$work/ethereum"
+cp examples/ethereum/*.{js,json} "$work/ethereum/"
+packages=$(scripts/npm.sh examples/ethereum)
+ln -s "$packages/node_modules" "$work/ethereum/"
+(cd "$work" && tsc -p ethereum) | sed 's|^ethereum/|examples/&|'
 
 ln -s "$modules" "$work/node_modules"
 cp -r gateway/console "$work/page"
