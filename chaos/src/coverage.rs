@@ -55,6 +55,7 @@ const TRANSFERS: &[&str] = &[
     "large-file",
     "mirror",
     "pipes",
+    "prove*",
     "reads-spread",
     "reads-with-one-dead",
     "same-content-twice",
@@ -173,6 +174,7 @@ pub const COVERAGE: &[Coverage] = &[
     },
     Coverage { paths: &["object-store/", "examples/"], scenarios: &[SDK, &["http-clients"]] },
     Coverage { paths: &["chaos/events/"], scenarios: &[&["events-*"]] },
+    Coverage { paths: &["examples/ethereum/", "chaos/ethereum/"], scenarios: &[&["prove-evm"]] },
     Coverage {
         paths: &[
             "crates/traces/",

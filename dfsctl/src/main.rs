@@ -65,7 +65,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 
 use context::Context;
 use error::{CliError, Exit};
-use file::{cat, cp, du, get, lock, ls, mv, put, restore, rm, stat, sync, tag, watch};
+use file::{cat, cp, du, get, lock, ls, mv, prove, put, restore, rm, stat, sync, tag, watch};
 use ipfs::{add, peers, pin, publications, publish, status};
 use output::{Colour, Format, Output};
 
@@ -132,6 +132,7 @@ enum Command {
     Du(du::DuArgs),
     Watch(watch::WatchArgs),
     Stat(stat::StatArgs),
+    Prove(prove::ProveArgs),
     Rm(rm::RmArgs),
     Restore(restore::RestoreArgs),
     Mv(mv::MvArgs),
@@ -269,6 +270,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Du(args) => du::run(args, &context).await,
         Command::Watch(args) => watch::run(args, &context).await,
         Command::Stat(args) => stat::run(args, &context).await,
+        Command::Prove(args) => prove::run(args, &context).await,
         Command::Rm(args) => rm::run(args, &context).await,
         Command::Restore(args) => restore::run(args, &context).await,
         Command::Mv(args) => mv::run(args, &context).await,

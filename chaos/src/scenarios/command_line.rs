@@ -38,6 +38,8 @@ const SHOWN: &[(&str, &str)] = &[
     ("stat", "stat dfs://photos/a"),
     ("stat", "stat dfs://photos/tree/small"),
     ("stat --versions", "stat --versions dfs://photos/a"),
+    ("prove", "prove dfs://photos/a"),
+    ("prove --evm", "prove --evm dfs://photos/a"),
     ("cp", "cp dfs://photos/a dfs://photos/b"),
     ("cp -r", "cp -r dfs://photos/tree dfs://photos/copy"),
     ("mv", "mv dfs://photos/b dfs://photos/c"),

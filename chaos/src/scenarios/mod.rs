@@ -66,6 +66,8 @@ mod paused;
 mod plain_gateway;
 mod power;
 mod printed;
+mod prove;
+mod prove_evm;
 mod quotas;
 mod reads;
 mod rebalance;
@@ -251,6 +253,8 @@ pub const SCENARIOS: &[Scenario] = &[
     older_disks::OLDER_DISKS,
     lying_node::LYING_NODE,
     printed::PRINTED_COMMANDS,
+    prove::PROVE,
+    prove_evm::PROVE_EVM,
     s3::S3,
     s3::REAL_CLIENTS,
     import::IMPORT,
@@ -333,6 +337,7 @@ pub const BUSY: &[&str] = &[
     "large-file",
     "nothing-in-the-clear",
     "power-loss",
+    "prove-evm",
     "quota-edge",
     "reads-spread",
     "released-data",

@@ -14,6 +14,7 @@ pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;
 pub(crate) mod not_found;
+pub(crate) mod prove;
 pub(crate) mod put;
 pub(crate) mod restore;
 pub(crate) mod rm;
