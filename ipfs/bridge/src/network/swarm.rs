@@ -105,7 +105,9 @@ pub fn make(
         ),
         false => None,
     };
-    let identity = identify::Config::new_with_signed_peer_record(IPFS.to_owned(), keys)
+    // No signed peer record: libp2p signs it in a format of its own. Helia then drops the whole message, and never learns that
+    // the bridge speaks Bitswap.
+    let identity = identify::Config::new(IPFS.to_owned(), keys.public())
         .with_agent_version(concat!("distribute/", env!("CARGO_PKG_VERSION")).to_owned())
         // The Internet has no business with the addresses of our own network.
         .with_hide_listen_addrs(membership.is_public())
