@@ -7,6 +7,8 @@
 #   scripts/build.sh ipfs-bridge        the bridge to IPFS; also with IPFS=1 and no names
 #   scripts/build.sh chaos              the scenarios, and in ./bin/test/ the programs that they run
 #
+# With WEBRTC=1 the bridge can listen on WebRTC-direct.
+#
 # What only a debugger needs (line numbers, types) goes into NAME.debug beside the program, where gdb and the backtrace of
 # a panic find it. The programs run without these files, and are half as large.
 set -euo pipefail
@@ -28,6 +30,12 @@ if [ "${names[0]}" = chaos ]; then
   names=(chaos metadata-server chunk-server gateway dfsctl ipfs-bridge)
 fi
 
+bridge_options=(--package=ipfs-bridge)
+if [ "${WEBRTC:-0}" = 1 ]; then
+  bridge_options+=(--features=webrtc)
+  if [ "$profile" = debug ]; then options+=(--features=ipfs-bridge/webrtc); fi
+fi
+
 # By the names of the programs and not of their crates, so that every build has the same features of the libraries, and
 # none compiles them a second time.
 #
@@ -39,7 +47,7 @@ compile() { # NAME...
   done
   if [ ${#together[@]} -gt 0 ]; then cargo build "${options[@]}" --locked "${together[@]}" || return; fi
   if [ "$profile" = release ] && [[ " $* " == *" ipfs-bridge "* ]]; then
-    cargo build "${options[@]}" --locked --package=ipfs-bridge || return
+    cargo build "${options[@]}" --locked "${bridge_options[@]}" || return
   fi
 }
 

@@ -26,6 +26,10 @@ pub fn peer_of(address: &Multiaddr) -> Option<PeerId> {
     }
 }
 
+pub fn is_webrtc(address: &Multiaddr) -> bool {
+    address.iter().any(|part| part == Protocol::WebRTCDirect)
+}
+
 /// Whether everybody on the Internet can reach it. Names count as such.
 pub fn is_public(address: &Multiaddr) -> bool {
     match address.iter().next() {
@@ -101,6 +105,12 @@ impl PeerList {
             }
         }
         Ok(list)
+    }
+
+    /// The same for IP and IP/BITS alone.
+    pub fn of_addresses(entries: &[String]) -> Result<Self, String> {
+        let networks = entries.iter().map(|entry| entry.trim().parse().map_err(|()| entry.clone()));
+        Ok(Self { peers: HashSet::new(), networks: networks.collect::<Result<_, _>>()? })
     }
 
     pub fn is_empty(&self) -> bool {

@@ -1,6 +1,8 @@
 //! Tells the DHT which published files and folders can be had here: all at the start, new ones within seconds, and each
 //! again after 22 hours, because other peers forget it after 48. Only first blocks are announced, because a peer that has
 //! got one from here asks here for the others too. A root that is in the denylist counts as not published.
+//!
+//! Roots that appear while the bridge runs also go to the gossipsub topic, once, in one message for each poll.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
 use crate::network::Network;
+use crate::pubsub::ROOTS_PER_MESSAGE;
 use crate::telemetry;
 
 /// The health component that waits for a metadata server.
@@ -110,6 +113,10 @@ impl Work for Announcer {
             _ = poll.tick() => match walk.step(client, schedule).await {
                 Ok(withdrawn) => {
                     health.ready(CLUSTER);
+                    let roots = schedule.next_message();
+                    if !roots.is_empty() {
+                        network.broadcast(roots).await;
+                    }
                     for cid in withdrawn {
                         network.withdraw(&cid).await;
                     }
@@ -147,6 +154,7 @@ impl Walk {
                 schedule.add(root, Instant::now());
             }
         }
+        schedule.newest_at_start.get_or_insert(self.newest);
         let mut withdrawn = Vec::new();
         for _ in 0..PAGES {
             let known = client.list_published(self.at, PAGE).await?;
@@ -177,6 +185,12 @@ fn cid_of(root: &PublishedRoot) -> Option<Cid> {
     Some(Cid::new_v1(RAW, Multihash::wrap(SHA2_256, &root.root).ok()?))
 }
 
+/// The CID by which users know it.
+fn public_cid(root: &PublishedRoot) -> Option<Cid> {
+    let (profile, digest) = (Profile::from_number(root.profile)?, root.root[..].try_into().ok()?);
+    Some(if root.folder { profile.folder_cid(digest) } else { profile.file_cid(digest, root.size) })
+}
+
 /// What is announced when.
 #[derive(Default)]
 struct Schedule {
@@ -190,6 +204,10 @@ struct Schedule {
     blocks: u64,
     /// When everything was last due for a newcomer, or will be.
     round: Option<Instant>,
+    /// Only later publications go to the topic. None until the list has been read once.
+    newest_at_start: Option<u64>,
+    /// Those of `roots` that wait for a message.
+    unsent: BTreeMap<u64, Cid>,
 }
 
 struct Root {
@@ -213,6 +231,13 @@ impl Schedule {
         self.blocks += blocks;
         self.due.insert((now, root.publication));
         self.roots.insert(root.publication, Root { cid, blocks, due: now, heard: false });
+        if self.newest_at_start.is_some_and(|newest| root.publication > newest) {
+            self.unsent.extend(public_cid(root).map(|cid| (root.publication, cid)));
+        }
+    }
+
+    fn next_message(&mut self) -> Vec<Cid> {
+        std::iter::from_fn(|| self.unsent.pop_first()).take(ROOTS_PER_MESSAGE).map(|(_, cid)| cid).collect()
     }
 
     /// Forgets publications after `after` and up to `upto` that are not there any more. Returns what nobody publishes now.
@@ -227,6 +252,7 @@ impl Schedule {
 
     fn remove(&mut self, publication: u64) -> Option<Cid> {
         let root = self.roots.remove(&publication)?;
+        self.unsent.remove(&publication);
         self.due.remove(&(root.due, publication));
         self.blocks -= root.blocks;
         self.heard -= u64::from(root.heard);
@@ -312,6 +338,23 @@ mod tests {
         assert_eq!(due(&mut schedule, now + AGAIN), [1]);
         schedule.done(1, true, now + AGAIN);
         assert_eq!(schedule.heard, 2);
+    }
+
+    #[test]
+    fn the_topic_gets_each_new_root_once_unless_it_is_gone() {
+        let (mut schedule, now) = (Schedule::default(), Instant::now());
+        let numbered = |number: u8| root(number.into(), number, 10);
+        schedule.add(&numbered(2), now);
+        schedule.newest_at_start = Some(2);
+        for number in 1..=110 {
+            schedule.add(&numbered(number), now);
+        }
+        let cid = |number| Profile::V1Raw256K174.file_cid(&[number; 32], 10);
+        assert_eq!(schedule.next_message(), Vec::from_iter((3..=102).map(cid)));
+        schedule.add(&numbered(3), now);
+        schedule.keep(102, 109, &BTreeSet::new());
+        assert_eq!(schedule.next_message(), [cid(110)]);
+        assert!(schedule.next_message().is_empty());
     }
 
     #[test]

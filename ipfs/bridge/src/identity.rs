@@ -17,10 +17,19 @@ use tempfile::NamedTempFile;
 /// # Errors
 /// `io`, and `failed_precondition` if others may read the file, or it has something else.
 pub fn load_or_make(path: &Path) -> Result<Keypair, DfsError> {
-    if !path.exists() {
-        make(path).map_err(|error| not_made(path, &error))?;
-    }
+    make_once(path, || {
+        let key = Keypair::generate_ed25519().to_protobuf_encoding().map_err(std::io::Error::other)?;
+        Ok(BASE64_STANDARD.encode(key))
+    })?;
     load(path)
+}
+
+/// Writes a new secret, unless the file exists.
+pub(crate) fn make_once(path: &Path, secret: fn() -> std::io::Result<String>) -> Result<(), DfsError> {
+    if path.exists() {
+        return Ok(());
+    }
+    secret().and_then(|secret| make(path, &secret)).map_err(|error| not_made(path, &error))
 }
 
 /// Makes nothing.
@@ -28,6 +37,11 @@ pub fn load_or_make(path: &Path) -> Result<Keypair, DfsError> {
 /// # Errors
 /// Those of [`load_or_make`].
 pub fn check(path: &Path) -> Result<(), DfsError> {
+    check_with(path, load)
+}
+
+/// Whether a file of [`make_once`] could be read or made.
+pub(crate) fn check_with<T>(path: &Path, load: fn(&Path) -> Result<T, DfsError>) -> Result<(), DfsError> {
     if path.exists() {
         load(path).map(drop)
     } else {
@@ -48,14 +62,13 @@ fn load(path: &Path) -> Result<Keypair, DfsError> {
     })
 }
 
-/// Writes a new key. The file appears whole, and never replaces another one.
-fn make(path: &Path) -> std::io::Result<()> {
+/// The file appears whole, and never replaces another one.
+fn make(path: &Path, secret: &str) -> std::io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::fs::create_dir_all(folder)?;
     // Nobody else may read such a file.
     let mut file = NamedTempFile::new_in(folder)?;
-    let key = Keypair::generate_ed25519().to_protobuf_encoding().map_err(std::io::Error::other)?;
-    writeln!(file, "{}", BASE64_STANDARD.encode(key))?;
+    writeln!(file, "{secret}")?;
     file.as_file().sync_all()?;
     match file.persist_noclobber(path) {
         Err(error) if error.error.kind() != std::io::ErrorKind::AlreadyExists => Err(error.error),

@@ -2,7 +2,7 @@
 //! program of its own, because nothing else should link a peer-to-peer network. `OVERVIEW.md` beside this crate explains it.
 //!
 //! - [`network`]: connections, and the DHT. [`bitswap`]: blocks.
-//! - [`announce`]: tells others what is here. [`names`]: IPNS and DNSLink.
+//! - [`announce`]: tells others what is here. [`pubsub`]: the gossipsub topic for new roots. [`names`]: IPNS and DNSLink.
 //! - [`service`]: what gateways ask. [`program`], [`server`]: wiring; [`settings`]: what an operator can set; [`telemetry`]: every metric.
 //! - [`identity`], [`addresses`]: small things.
 
@@ -13,6 +13,7 @@ pub mod identity;
 pub mod names;
 pub mod network;
 pub mod program;
+pub mod pubsub;
 pub mod server;
 pub mod service;
 pub mod settings;

@@ -32,6 +32,7 @@ use crate::names::{self, Names};
 use crate::network::Network;
 use crate::network::node::Node;
 use crate::network::swarm::{self, Membership};
+use crate::pubsub::RootsTopic;
 use crate::service::Service;
 use crate::{identity, telemetry};
 
@@ -55,6 +56,8 @@ pub struct Setup {
     /// Empty: those of the system.
     pub dns_servers: Vec<SocketAddr>,
     pub membership: Membership,
+    /// The other bridges on the cluster's topic. None: PubSub is off.
+    pub pubsub_publishers: Option<Vec<PeerId>>,
     /// The file with what other peers do not get, although it is published.
     pub denylist: Option<PathBuf>,
 }
@@ -116,9 +119,10 @@ impl Server {
         let (network, commands) = Network::new(keys.public().to_peer_id());
         let blocks = PublishedBlocks { published: Published::new(reader), denylist: denylist.clone() };
         let exchange = Exchange::new(blocks, network.clone());
-        let swarm = swarm::make(&keys, &setup.membership, dns.clone())?;
-        let (node, peers_at, newcomers) =
-            Node::start(swarm, commands, exchange.clone(), setup.membership).await?;
+        let topic = setup.pubsub_publishers.map(|publishers| RootsTopic::new(tls.cluster(), publishers));
+        let membership = Membership { topic, ..setup.membership };
+        let swarm = swarm::make(&keys, &membership, dns.clone())?;
+        let (node, peers_at, newcomers) = Node::start(swarm, commands, exchange.clone(), membership).await?;
         let announced = Arc::new(AtomicU64::new(0));
         let mut beside = JoinSet::new();
         beside.spawn(node.run());

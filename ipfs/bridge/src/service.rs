@@ -10,8 +10,8 @@ use dfs_proto::status::to_status;
 use dfs_proto::v1::bridge_server::Bridge;
 use dfs_proto::v1::{
     ConnectRequest, ConnectResponse, DhtStatusRequest, DhtStatusResponse, FetchRequest, FetchResponse,
-    FindProvidersRequest, FindProvidersResponse, ListPeersRequest, ListPeersResponse, Peer,
-    ResolveNameRequest, ResolveNameResponse,
+    FindProvidersRequest, FindProvidersResponse, ListAnnouncementsRequest, ListAnnouncementsResponse,
+    ListPeersRequest, ListPeersResponse, Peer, ResolveNameRequest, ResolveNameResponse,
 };
 use dfs_types::{DfsError, ErrorCode};
 use libp2p::{Multiaddr, PeerId};
@@ -120,6 +120,14 @@ impl<B: OwnBlocks> Bridge for Service<B> {
     async fn connect_peer(&self, request: Request<ConnectRequest>) -> Answer<ConnectResponse> {
         self.connect(&request.into_inner().address).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(ConnectResponse {}))
+    }
+
+    async fn list_announcements(
+        &self,
+        request: Request<ListAnnouncementsRequest>,
+    ) -> Answer<ListAnnouncementsResponse> {
+        let page = self.network.announcements(request.into_inner().after).await;
+        page.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn resolve_name(&self, request: Request<ResolveNameRequest>) -> Answer<ResolveNameResponse> {

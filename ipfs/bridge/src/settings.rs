@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use ipfs_content::Denylist;
-use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
+use libp2p::{Multiaddr, PeerId};
 use serde::{Deserialize, Serialize};
 use server_kit::config::basics::{ServerBasics, listen_address};
 use server_kit::config::required;
@@ -15,7 +15,7 @@ use server_kit::metrics::Metric;
 use server_kit::{LogSettings, ServerSettings, preflight};
 use transport::{Role, Tls};
 
-use crate::addresses::{PeerList, Reach, is_public, peer_of};
+use crate::addresses::{PeerList, Reach, is_public, is_webrtc, peer_of};
 use crate::network::gate::Limits;
 use crate::network::swarm::Membership;
 use crate::server::Setup;
@@ -25,6 +25,7 @@ const PORT: u16 = 4001;
 const DNS_PORT: u16 = 53;
 const CONNECTIONS: usize = 256;
 const CONNECTIONS_PER_ADDRESS: usize = 32;
+const CONNECTIONS_PER_PROXY: usize = 128;
 
 /// A bridge to IPFS: exchanges published blocks with other peers.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
@@ -38,6 +39,12 @@ pub struct Settings {
     /// without bootstrap peers and mDNS]
     #[arg(long)]
     pub listen: Option<String>,
+    /// IP:PORT for browsers, by WebSocket without TLS; port 0 picks a free one [default: none]
+    #[arg(long)]
+    pub websocket_listen: Option<String>,
+    /// IP:PORT for browsers, by WebRTC-direct (UDP); needs a program from `WEBRTC=1 make build-bridge` [default: none]
+    #[arg(long)]
+    pub webrtc_listen: Option<String>,
     /// Addresses at which others reach this bridge, if it is behind something that changes them, such as
     /// /ip4/192.0.2.7/tcp/4001 or /dns4/ipfs.example.com/tcp/4001
     #[arg(long, value_delimiter = ',')]
@@ -52,6 +59,12 @@ pub struct Settings {
     /// Find peers in the same local network by mDNS.
     #[arg(long)]
     pub mdns: bool,
+    /// Announce the CIDs of newly published files and folders over gossipsub, to any peer that subscribes.
+    #[arg(long)]
+    pub pubsub: bool,
+    /// Peer ids of the cluster's other bridges. Only their announcements are accepted and forwarded.
+    #[arg(long, value_delimiter = ',')]
+    pub pubsub_publishers: Vec<String>,
     /// DNS servers, IP or IP:PORT, for peers that have a name and for domains with a DNSLink [default: those of the system; if the
     /// bridge talks to this machine alone, only such as run on it]
     #[arg(long, value_delimiter = ',')]
@@ -71,6 +84,12 @@ pub struct Settings {
     /// Connections that may come from one address [default: 32]
     #[arg(long)]
     pub connections_per_address: Option<usize>,
+    /// Proxies in front of this bridge, IP or IP/BITS. Each gets connections_per_proxy instead of connections_per_address.
+    #[arg(long, value_delimiter = ',')]
+    pub proxies: Vec<String>,
+    /// Connections that may come from one of the proxies [default: 128]
+    #[arg(long)]
+    pub connections_per_proxy: Option<usize>,
     /// File with the private key by which other peers know this bridge. It is made at the first start.
     #[arg(long)]
     pub identity: Option<PathBuf>,
@@ -87,16 +106,22 @@ impl Default for Settings {
         Self {
             id: None,
             listen: None,
+            websocket_listen: None,
+            webrtc_listen: None,
             advertise: Vec::new(),
             bootstrap: Vec::new(),
             relays: Vec::new(),
             mdns: false,
+            pubsub: false,
+            pubsub_publishers: Vec::new(),
             dns_servers: Vec::new(),
             allow: Vec::new(),
             deny: Vec::new(),
             ipfs_denylist: None,
             connections: Some(CONNECTIONS),
             connections_per_address: Some(CONNECTIONS_PER_ADDRESS),
+            proxies: Vec::new(),
+            connections_per_proxy: Some(CONNECTIONS_PER_PROXY),
             identity: None,
             gateway_listen: Some("0.0.0.0:9002".to_owned()),
             basics: ServerBasics::default(),
@@ -112,6 +137,8 @@ impl Settings {
     pub fn setup(&self) -> Result<Setup, DfsError> {
         let metadata = self.basics.metadata()?;
         let metrics_listen = self.basics.metrics_listen()?;
+        let publishers =
+            self.pubsub_publishers.iter().map(|text| publisher(text)).collect::<Result<_, _>>()?;
         Ok(Setup {
             id: NodeId::new(required(self.id.clone(), "id")?)?,
             identity: required(self.identity.clone(), "identity")?,
@@ -121,6 +148,7 @@ impl Settings {
             metadata,
             dns_servers: self.dns_servers.iter().map(|text| dns_server(text)).collect::<Result<_, _>>()?,
             membership: self.membership()?,
+            pubsub_publishers: self.pubsub.then_some(publishers),
             denylist: self.ipfs_denylist.clone(),
         })
     }
@@ -149,13 +177,20 @@ impl Settings {
             PeerList::new(entries)
                 .map_err(|entry| wrong(name, &format!("{entry:?} is neither PEER nor IP nor IP/BITS")))
         };
+        let advertise: Vec<_> =
+            self.advertise.iter().map(|text| address("advertise", text)).collect::<Result<_, _>>()?;
+        if advertise.iter().any(is_webrtc) {
+            needs_webrtc("advertise")?;
+        }
+        let proxies = PeerList::of_addresses(&self.proxies)
+            .map_err(|entry| wrong("proxies", &format!("{entry:?} is neither IP nor IP/BITS")))?;
+        let key = self.identity.as_ref().filter(|_| self.webrtc_listen.is_some());
         Ok(Membership {
-            listen: listeners(listen),
-            advertise: self
-                .advertise
-                .iter()
-                .map(|text| address("advertise", text))
-                .collect::<Result<_, _>>()?,
+            listen: [listeners(listen), self.browser_listeners(listen)?].concat(),
+            advertise,
+            // Its name has the cluster's id, which the server takes from its certificate.
+            topic: None,
+            webrtc_certificate: key.map(|key| key.with_added_extension("webrtc.pem")),
             reach,
             bootstrap,
             relays: peers("relays", &self.relays)?,
@@ -163,10 +198,33 @@ impl Settings {
             limits: Limits {
                 connections,
                 per_address: self.connections_per_address.unwrap_or(CONNECTIONS_PER_ADDRESS).max(1),
+                proxies,
+                per_proxy: self.connections_per_proxy.unwrap_or(CONNECTIONS_PER_PROXY).max(1),
                 allowed: list("allow", &self.allow)?,
                 denied: list("deny", &self.deny)?,
             },
         })
+    }
+
+    fn browser_listeners(&self, peers: SocketAddr) -> Result<Vec<Multiaddr>, DfsError> {
+        let read = |name, text: &Option<String>| match listen_address(name, text)? {
+            // libp2p sets SO_REUSEPORT, so the system would hand each connection to either listener.
+            at if at.port() != 0 && at.port() == peers.port() => {
+                Err(wrong(name, &format!("port {} is that of `listen`: choose another one", at.port())))
+            }
+            at => Ok((Multiaddr::from(at.ip()), at.port())),
+        };
+        let mut addresses = Vec::new();
+        if self.websocket_listen.is_some() {
+            let (ip, port) = read("websocket_listen", &self.websocket_listen)?;
+            addresses.push(ip.with(Protocol::Tcp(port)).with(Protocol::Ws("/".into())));
+        }
+        if self.webrtc_listen.is_some() {
+            needs_webrtc("webrtc_listen")?;
+            let (ip, port) = read("webrtc_listen", &self.webrtc_listen)?;
+            addresses.push(ip.with(Protocol::Udp(port)).with(Protocol::WebRTCDirect));
+        }
+        Ok(addresses)
     }
 
     /// This bridge's identity in the cluster, from its files.
@@ -193,9 +251,16 @@ impl ServerSettings for Settings {
         let setup = self.setup()?;
         setup.denylist.as_deref().map(Denylist::load).transpose()?;
         crate::identity::check(&setup.identity)?;
+        #[cfg(feature = "webrtc")]
+        if let Some(file) = &setup.membership.webrtc_certificate {
+            crate::identity::check_with(file, crate::network::webrtc::load_certificate)?;
+        }
+        // UDP, so it may have the number of a TCP port.
+        preflight::ports(&[("webrtc_listen", self.webrtc_listen.as_deref())])?;
         preflight::ports(&[
             ("gateway_listen", Some(&setup.gateway_listen)),
             ("listen", self.listen.as_deref()),
+            ("websocket_listen", self.websocket_listen.as_deref()),
             ("metrics_listen", setup.metrics_listen.as_deref()),
         ])?;
         Ok(self.load_tls()?.must_be(Role::Gateway, setup.id.as_str())?)
@@ -215,12 +280,24 @@ impl ServerSettings for Settings {
 fn log_level(given: Option<&str>) -> String {
     match given.unwrap_or("info") {
         directives if directives.contains("libp2p") => directives.to_owned(),
-        level => format!("{level},libp2p=off,yamux=off"),
+        level => format!("{level},libp2p=off,yamux=off,webrtc=off,dtls=off"),
     }
 }
 
 fn wrong(name: &str, what: &str) -> DfsError {
     DfsError::new(ErrorCode::InvalidArgument, format!("{name}: {what}"))
+}
+
+fn needs_webrtc(name: &str) -> Result<(), DfsError> {
+    let how = "this program was built without WebRTC: build it with `WEBRTC=1 make build-bridge`, or use websocket_listen";
+    if cfg!(feature = "webrtc") { Ok(()) } else { Err(wrong(name, how)) }
+}
+
+/// A peer id, or an address that ends in one.
+fn publisher(text: &str) -> Result<PeerId, DfsError> {
+    let id = text.trim().trim_end_matches('/').rsplit("/p2p/").next().unwrap_or_default();
+    let what = "is no peer id: `dfsctl peers` shows that of a bridge as its own id";
+    id.parse().map_err(|_| wrong("pubsub_publishers", &format!("{text:?} {what}")))
 }
 
 fn dns_server(text: &str) -> Result<SocketAddr, DfsError> {
@@ -290,6 +367,22 @@ mod tests {
     }
 
     #[test]
+    fn webrtc_needs_its_feature() {
+        for setting in ["--webrtc-listen 127.0.0.1:0", "--advertise /ip4/127.0.0.1/udp/1/webrtc-direct"] {
+            let error = check(&format!("--id b1 --metadata m1:1 --identity /d/key {setting}")).err();
+            let says_how = error.map(|error| error.message.contains("WEBRTC=1 make"));
+            assert_eq!(says_how, (!cfg!(feature = "webrtc")).then_some(true));
+        }
+    }
+
+    #[test]
+    fn a_publisher_is_an_id_or_an_address() {
+        for text in [format!(" {PEER}"), format!("/ip4/10.0.0.1/tcp/1/p2p/{PEER}/")] {
+            assert_eq!(publisher(&text).unwrap().to_string(), PEER);
+        }
+    }
+
+    #[test]
     fn dns_servers_have_the_usual_port_if_none_is_given() {
         let servers = "10.0.0.53,127.0.0.1:5353,::1,[::1]:5353";
         let line = format!("--id b1 --metadata m1:1 --identity /d/key --dns-servers {servers}");
@@ -306,7 +399,7 @@ mod tests {
 
     #[test]
     fn strangers_cannot_fill_the_log() {
-        assert_eq!(log_level(None), "info,libp2p=off,yamux=off");
+        assert_eq!(log_level(None), "info,libp2p=off,yamux=off,webrtc=off,dtls=off");
         assert_eq!(log_level(Some("debug,libp2p_kad=info")), "debug,libp2p_kad=info");
         for level in [None, Some("warn"), Some("ipfs_bridge=debug")] {
             server_kit::logging::check_level(&log_level(level)).unwrap();
@@ -328,6 +421,10 @@ mod tests {
             ("--id b1 --metadata m1:1 --identity /d/key --dns-servers localhost", "dns_servers"),
             ("--id b1 --metadata m1:1 --identity /d/key --deny x", "deny"),
             ("--id b1 --metadata m1:1 --identity /d/key --connections 1", "connections"),
+            ("--id b1 --metadata m1:1 --identity /d/key --proxies x", "proxies"),
+            ("--id b1 --metadata m1:1 --identity /d/key --pubsub-publishers x", "pubsub_publishers"),
+            ("--id b1 --metadata m1:1 --identity /d/key --websocket-listen x", "websocket_listen"),
+            ("--id b1 --metadata m1:1 --identity /d/key --websocket-listen 0.0.0.0:4001", "websocket_listen"),
         ] {
             let error = check(line).err().map(|error| error.message).unwrap_or_default();
             assert!(error.contains(name), "{line}: {error:?}");

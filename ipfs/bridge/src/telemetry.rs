@@ -22,6 +22,19 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Blocks that gateways wait for, and other peers are asked for",
     ),
+    Metric::new(
+        "pubsub_messages_received_total",
+        Counter,
+        &[],
+        "Announcements of other bridges that were accepted",
+    ),
+    Metric::new(
+        "pubsub_messages_rejected_total",
+        Counter,
+        &[],
+        "Signed messages with a wrong publisher, topic or format",
+    ),
+    Metric::new("pubsub_messages_sent_total", Counter, &[], "Announcements that went to at least one peer"),
 ];
 
 pub fn block_received() {
@@ -42,4 +55,16 @@ pub fn blocks(count: u64) {
 
 pub fn wanted(blocks: usize) {
     gauge!("distribute_wantlist_size").set(blocks as f64);
+}
+
+pub fn message_received() {
+    counter!("pubsub_messages_received_total").increment(1);
+}
+
+pub fn message_rejected() {
+    counter!("pubsub_messages_rejected_total").increment(1);
+}
+
+pub fn message_sent() {
+    counter!("pubsub_messages_sent_total").increment(1);
 }

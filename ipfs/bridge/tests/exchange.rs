@@ -71,7 +71,14 @@ impl OwnBlocks for Shelf {
 }
 
 fn limits(per_address: usize) -> Limits {
-    Limits { connections: 128, per_address, allowed: PeerList::default(), denied: PeerList::default() }
+    Limits {
+        connections: 128,
+        per_address,
+        proxies: PeerList::default(),
+        per_proxy: 1,
+        allowed: PeerList::default(),
+        denied: PeerList::default(),
+    }
 }
 
 /// Listens at this address or nowhere, and knows nobody.
@@ -84,6 +91,8 @@ fn membership(listen: Option<&str>) -> Membership {
         reach: Reach::Machine,
         mdns: false,
         limits: limits(64),
+        topic: None,
+        webrtc_certificate: None,
     }
 }
 
@@ -539,4 +548,12 @@ mod deaf {
             stream
         }
     }
+}
+
+#[tokio::test]
+async fn a_websocket_address_is_never_dialed() {
+    let listener = Peer::with_membership(membership(Some("/ip4/127.0.0.1/tcp/0/ws"))).await;
+    let bridge = Peer::start(&[]).await;
+    let dialed = bridge.network.connect(listener.network.own_id(), vec![listener.address.clone()]).await;
+    assert!(dialed.is_err() && !listener.knows(&bridge).await);
 }

@@ -35,12 +35,24 @@ pub struct Limits {
     pub connections: usize,
     /// Those that come from one IP address, or from one IPv6 network of a customer.
     pub per_address: usize,
+    /// Addresses behind which there are many peers, and the connections that each of them may have.
+    pub proxies: PeerList,
+    pub per_proxy: usize,
     /// If it has entries, only these may connect.
     pub allowed: PeerList,
     pub denied: PeerList,
 }
 
 impl Limits {
+    /// The address under which a connection from `ip` is counted, and how many that address may have.
+    fn allowance(&self, ip: Option<IpAddr>) -> (Option<IpAddr>, usize) {
+        if self.proxies.has_address(ip) {
+            (ip, self.per_proxy)
+        } else {
+            (ip.map(network_of), self.per_address)
+        }
+    }
+
     fn wants(&self, peer: Option<&PeerId>, ip: Option<IpAddr>) -> bool {
         let Self { allowed, denied, .. } = self;
         let is_allowed =
@@ -110,8 +122,8 @@ impl Gate {
     /// The peers of which one should go, so that there is always a free place for the next one. Empty if there are enough
     /// places.
     pub fn crowd(&self, newcomer: &PeerId) -> Vec<PeerId> {
-        let Limits { connections, per_address, .. } = self.limits;
         let from = self.open.values().find(|open| open.peer == Some(*newcomer)).and_then(|open| open.ip);
+        let (_, per_address) = self.limits.allowance(from);
         let neighbours = self.open.values().filter(|open| from.is_some() && open.ip == from);
         let guests = self.open.values().filter(|open| open.incoming);
         let is_crowded = |count: usize, places: usize| count > places - (places / 8).max(1);
@@ -119,7 +131,7 @@ impl Gate {
             neighbours.collect()
         } else if is_crowded(guests.clone().count(), self.for_guests()) {
             guests.collect()
-        } else if is_crowded(self.open.len(), connections) {
+        } else if is_crowded(self.open.len(), self.limits.connections) {
             self.open.values().collect()
         } else {
             Vec::new()
@@ -141,9 +153,9 @@ impl Gate {
         if self.open.values().filter(|open| open.incoming).count() >= self.for_guests() {
             return Err(Refused::Full);
         }
-        let ip = ip.map(network_of);
+        let (ip, per_address) = self.limits.allowance(ip);
         let same = |open: &&Open| open.incoming && open.ip == ip;
-        if ip.is_some() && self.open.values().filter(same).count() >= self.limits.per_address {
+        if ip.is_some() && self.open.values().filter(same).count() >= per_address {
             return Err(Refused::FullForAddress);
         }
         self.open.insert(id, Open { incoming: true, ip, peer: None });
@@ -274,7 +286,11 @@ mod tests {
 
     fn gate(connections: usize, per_address: usize) -> Gate {
         let (allowed, denied) = (PeerList::default(), PeerList::default());
-        Gate::new(Limits { connections, per_address, allowed, denied }, Reach::Internet)
+        let proxies = PeerList::new(&["10.7.0.1".to_owned(), "2001:db8:7::1".to_owned()]).unwrap();
+        Gate::new(
+            Limits { connections, per_address, proxies, per_proxy: 8, allowed, denied },
+            Reach::Internet,
+        )
     }
 
     fn id(number: usize) -> ConnectionId {
@@ -300,6 +316,21 @@ mod tests {
         gate.arrive(id(8), &at("2001:db8:0:1::1")).unwrap();
         gate.end(id(0));
         gate.arrive(id(9), &at("10.0.0.1")).unwrap();
+    }
+
+    #[test]
+    fn a_proxy_has_an_allowance_of_its_own() {
+        for proxy in [at("10.7.0.1"), at("2001:db8:7::1")] {
+            let mut gate = gate(40, 3);
+            for number in 1..=8 {
+                let peer = PeerId::random();
+                gate.arrive(id(number), &proxy).unwrap();
+                gate.meet(id(number), peer, &proxy).unwrap();
+                assert_eq!(gate.crowd(&peer).is_empty(), number < 8);
+            }
+            assert_eq!(gate.arrive(id(9), &proxy), Err(Refused::FullForAddress));
+            gate.arrive(id(9), &at("2001:db8:7::2")).unwrap();
+        }
     }
 
     #[test]

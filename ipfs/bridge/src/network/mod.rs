@@ -2,9 +2,11 @@
 //!
 //! - [`gate`]: who may connect, and whom we may call. [`cautious`]: which addresses of strangers count.
 //! - [`swarm`]: the protocols, and how the swarm is made. [`muxer`]: many streams over one connection.
+//! - [`browsers`]: WebSocket. `webrtc`: WebRTC-direct, with the Cargo feature of that name.
 //! - [`reachability`]: where others reach us.
 //! - [`records`]: what this bridge keeps for the DHT. [`providers`]: the part of it that others announce.
 
+pub mod browsers;
 pub mod cautious;
 pub mod gate;
 pub mod muxer;
@@ -13,8 +15,11 @@ pub mod providers;
 pub mod reachability;
 pub mod records;
 pub mod swarm;
+#[cfg(feature = "webrtc")]
+pub mod webrtc;
 
 use cid::Cid;
+use dfs_proto::v1::ListAnnouncementsResponse;
 use dfs_types::{DfsError, ErrorCode};
 use libp2p::kad::RecordKey;
 use libp2p::{Multiaddr, PeerId, Stream};
@@ -93,6 +98,13 @@ pub enum Command {
     Withdraw {
         key: RecordKey,
     },
+    Broadcast {
+        roots: Vec<Cid>,
+    },
+    ListAnnouncements {
+        after: String,
+        reply: oneshot::Sender<Option<ListAnnouncementsResponse>>,
+    },
     Look {
         reply: oneshot::Sender<Overview>,
     },
@@ -156,6 +168,22 @@ impl Network {
     /// Does not say any more that we have this content. Other peers forget it after two days.
     pub async fn withdraw(&self, cid: &Cid) {
         self.tell(Command::Withdraw { key: key_of(cid) }).await;
+    }
+
+    /// Sends one message on the cluster's topic, if PubSub is on.
+    pub async fn broadcast(&self, roots: Vec<Cid>) {
+        self.tell(Command::Broadcast { roots }).await;
+    }
+
+    /// The messages behind a cursor.
+    ///
+    /// # Errors
+    /// `failed_precondition` if PubSub is off, `unavailable` when the bridge is stopping.
+    pub async fn announcements(&self, after: String) -> Result<ListAnnouncementsResponse, DfsError> {
+        let page = self.ask(|reply| Command::ListAnnouncements { after, reply }).await;
+        let page = page.ok_or_else(|| DfsError::new(ErrorCode::Unavailable, "the bridge is stopping"))?;
+        let off = "PubSub is off: restart the bridge with the setting `pubsub = true` (DFS_PUBSUB=true)";
+        page.ok_or_else(|| DfsError::new(ErrorCode::FailedPrecondition, off))
     }
 
     /// # Errors

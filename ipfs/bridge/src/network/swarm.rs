@@ -1,5 +1,6 @@
 //! The protocols that the bridge speaks, and the swarm that speaks them.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use dfs_types::limits::{KIB, MIB};
@@ -14,6 +15,7 @@ use libp2p::{
     tcp, tls,
 };
 
+use super::browsers::{self, ListenOnly};
 use super::cautious::Cautious;
 use super::gate::{Gate, Limits};
 use super::muxer::Upgrade;
@@ -21,6 +23,7 @@ use super::reachability::Reachability;
 use super::records::Records;
 use crate::addresses::Reach;
 use crate::bitswap::streams::Streams;
+use crate::pubsub::{Gossip, RootsTopic};
 
 /// The two networks of IPFS. Peers of the public one forget addresses that only few can reach.
 const PUBLIC: StreamProtocol = StreamProtocol::new("/ipfs/kad/1.0.0");
@@ -58,6 +61,10 @@ pub struct Membership {
     /// Finds peers in the same local network.
     pub mdns: bool,
     pub limits: Limits,
+    /// None: PubSub is off.
+    pub topic: Option<RootsTopic>,
+    /// The file with the certificate for WebRTC-direct, if the bridge listens on that.
+    pub webrtc_certificate: Option<PathBuf>,
 }
 
 /// All protocols. The first part is asked first whether a connection may exist.
@@ -68,6 +75,7 @@ pub struct Protocols {
     pub kad: Cautious<kad::Behaviour<Records>>,
     pub identify: Cautious<identify::Behaviour>,
     pub ping: ping::Behaviour,
+    pub gossip: Toggle<Gossip>,
     pub relay: relay::client::Behaviour,
     pub hole_punching: dcutr::Behaviour,
     pub mdns: Toggle<mdns::tokio::Behaviour>,
@@ -88,7 +96,7 @@ impl Membership {
 /// A swarm that does nothing yet.
 ///
 /// # Errors
-/// If the system does not let us find peers in the local network.
+/// If the system does not let us find peers in the local network, or the certificate for WebRTC cannot be used.
 pub fn make(
     keys: &Keypair,
     membership: &Membership,
@@ -112,11 +120,21 @@ pub fn make(
         // The Internet has no business with the addresses of our own network.
         .with_hide_listen_addrs(membership.is_public())
         .with_push_listen_addr_updates(true);
+    let gossip = membership.topic.as_ref().map(|topic| topic.join(keys));
+    let gossip = gossip.transpose().map_err(|error| failed("PubSub", &error))?;
+    let browsers = browsers::websocket(keys, streams()).map_err(|error| failed("WebSocket", &error))?;
+    #[cfg(feature = "webrtc")]
+    let browsers = match &membership.webrtc_certificate {
+        Some(file) => super::webrtc::beside(browsers, keys, file)?,
+        None => browsers,
+    };
     let swarm = SwarmBuilder::with_existing_identity(keys.clone())
         .with_tokio()
         .with_tcp(tcp::Config::default(), (noise::Config::new, tls::Config::new), streams)
         .map_err(|error| failed("TCP", &error))?
         .with_quic_config(small_windows)
+        .with_other_transport(|_| ListenOnly(browsers))
+        .map_err(|error| failed("browsers", &error))?
         .with_dns_config(config, options)
         .with_relay_client(noise::Config::new, streams)
         .map_err(|error| failed("relays", &error))?
@@ -126,6 +144,7 @@ pub fn make(
             kad: Cautious::new(dht(own_id, membership), membership),
             identify: Cautious::new(identify::Behaviour::new(identity), membership),
             ping: ping::Behaviour::default(),
+            gossip: gossip.into(),
             relay,
             hole_punching: dcutr::Behaviour::new(own_id),
             mdns: mdns.into(),

@@ -1,20 +1,21 @@
 //! The task that owns the swarm. It takes one command or one event at a time, and never waits for anything else. [`calls`]:
-//! whom it calls. [`dht`]: what it asks the DHT, and tells it.
+//! whom it calls. [`dht`]: what it asks the DHT, and tells it. [`gossip`]: PubSub.
 
 mod calls;
 mod dht;
+mod gossip;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{Clock as _, DfsError, ErrorCode, SystemClock};
 use futures::StreamExt as _;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::ListenerId;
 use libp2p::kad::{self, QueryId};
 use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::swarm::{ConnectionError, ConnectionId, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Swarm, identify, mdns};
+use libp2p::{Multiaddr, PeerId, Swarm, gossipsub, identify, mdns, ping};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -22,8 +23,9 @@ use self::calls::Call;
 use self::dht::Question;
 use super::swarm::{Membership, Protocols, ProtocolsEvent};
 use super::{Command, Connected, Overview};
-use crate::addresses::ip_of;
+use crate::addresses::{ip_of, is_webrtc};
 use crate::bitswap::{Exchange, OwnBlocks};
+use crate::pubsub::inbox::Inbox;
 
 /// How often bootstrap peers and relays are called, as long as we are not connected to them.
 const CALL: Duration = Duration::from_secs(20);
@@ -43,6 +45,8 @@ pub struct Node<B> {
     relayed: HashMap<ListenerId, Multiaddr>,
     /// Counts peers of the DHT that came while there were few. They may be the first who can keep what we announce.
     newcomers: watch::Sender<u64>,
+    inbox: Inbox,
+    clock: SystemClock,
 }
 
 /// A connected peer.
@@ -72,6 +76,7 @@ impl<B: OwnBlocks> Node<B> {
             swarm.add_external_address(address.clone());
         }
         let (newcomers, come) = watch::channel(0);
+        let clock = SystemClock::new();
         let mut node = Self {
             swarm,
             commands,
@@ -82,6 +87,8 @@ impl<B: OwnBlocks> Node<B> {
             calls: HashMap::new(),
             relayed: HashMap::new(),
             newcomers,
+            inbox: Inbox::new(clock.unix_millis()),
+            clock,
         };
         let opened = timeout(LISTEN, async {
             let mut open = HashSet::new();
@@ -153,6 +160,10 @@ impl<B: OwnBlocks> Node<B> {
                 }
             }
             Command::Withdraw { key } => protocols.kad.stop_providing(&key),
+            Command::Broadcast { roots } => self.broadcast(&roots),
+            Command::ListAnnouncements { after, reply } => {
+                let _ = reply.send(self.announcements(&after));
+            }
             Command::Look { reply } => {
                 let _ = reply.send(self.look());
             }
@@ -246,6 +257,15 @@ impl<B: OwnBlocks> Node<B> {
             }
             ProtocolsEvent::Kad(kad::Event::OutboundQueryProgressed { id, result, stats, step }) => {
                 self.answered(id, result, &stats, step.last);
+            }
+            ProtocolsEvent::Gossip(gossipsub::Event::Message { message, .. }) => self.received(&message),
+            // The WebRTC library does not report that a browser has left.
+            ProtocolsEvent::Ping(ping::Event {
+                peer,
+                connection,
+                result: Err(ping::Failure::Timeout | ping::Failure::Other { .. }),
+            }) if self.peers.get(&peer).is_some_and(|known| is_webrtc(&known.address)) => {
+                self.swarm.close_connection(connection);
             }
             ProtocolsEvent::Mdns(mdns::Event::Discovered(found)) => {
                 for (peer, address) in found {
