@@ -66,7 +66,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 use context::Context;
 use error::{CliError, Exit};
 use file::{cat, cp, du, get, lock, ls, mv, prove, put, restore, rm, stat, sync, tag, watch};
-use ipfs::{add, peers, pin, publications, publish, status};
+use ipfs::{add, peers, pin, publications, publish, pubsub, status};
 use output::{Colour, Format, Output};
 
 /// When a command has ended, tasks that still run get this long to clean up.
@@ -153,6 +153,7 @@ enum Command {
     #[command(name = "findprovs")]
     FindProvs(peers::FindprovsArgs),
     Dht(peers::DhtArgs),
+    Pubsub(pubsub::PubsubArgs),
     Bucket(bucket::BucketArgs),
     Node(node::NodeArgs),
     Cluster(cluster::ClusterArgs),
@@ -290,6 +291,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Peers(args) => peers::peers(args, &context).await,
         Command::FindProvs(args) => peers::findprovs(args, &context).await,
         Command::Dht(args) => peers::dht(args, &context).await,
+        Command::Pubsub(args) => pubsub::run(args, &context).await,
         Command::Bucket(args) => bucket::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
         Command::Cluster(args) => cluster::run(args, &context).await,

@@ -6,8 +6,8 @@ use std::time::Duration;
 use dfs_client::DfsError;
 use dfs_client::v1::bridge_client::BridgeClient;
 use dfs_client::v1::{
-    ConnectRequest, DhtStatusRequest, DhtStatusResponse, FindProvidersRequest, ListPeersRequest,
-    ListPeersResponse, Peer, ResolveNameRequest,
+    ConnectRequest, DhtStatusRequest, DhtStatusResponse, FindProvidersRequest, ListAnnouncementsRequest,
+    ListAnnouncementsResponse, ListPeersRequest, ListPeersResponse, Peer, ResolveNameRequest,
 };
 use dfs_proto::status::from_status;
 use ipfs_format::Cid;
@@ -64,6 +64,14 @@ impl Bridge {
     /// As [`resolve_name`](Self::resolve_name).
     pub async fn dht_status(&self) -> Result<DhtStatusResponse, DfsError> {
         answer(self.client.clone().dht_status(request(DhtStatusRequest {})).await)
+    }
+
+    /// The messages on the cluster's gossipsub topic behind a cursor.
+    ///
+    /// # Errors
+    /// As [`resolve_name`](Self::resolve_name), and `failed_precondition` if PubSub is off.
+    pub async fn announcements(&self, after: String) -> Result<ListAnnouncementsResponse, DfsError> {
+        answer(self.client.clone().list_announcements(request(ListAnnouncementsRequest { after })).await)
     }
 
     /// Connects to a peer.

@@ -183,6 +183,7 @@ const NOT_SHOWN: &[&str] = &[
     "peers",
     "findprovs",
     "dht",
+    "pubsub sub",
 ];
 
 /// Wrong inputs and the exit codes that scripts ask for.

@@ -34,7 +34,7 @@ pub(super) struct UpArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=99))]
     gateways: Option<u8>,
     /// Start a bridge to IPFS too, which exchanges published files with other programs on this machine. Without this, none is
-    /// started
+    /// started. DFS_PUBSUB=true makes it announce new CIDs, and DFS_WEBSOCKET_LISTEN=127.0.0.1:4002 lets browsers connect
     #[arg(long)]
     ipfs: bool,
     /// For tests: how long a day of a lifecycle rule is in a new cluster, such as 2s. It never changes, and locks keep real

@@ -11,6 +11,7 @@ pub(crate) mod peers;
 pub(crate) mod pin;
 pub(crate) mod publications;
 pub(crate) mod publish;
+pub(crate) mod pubsub;
 pub(crate) mod status;
 mod still_published;
 

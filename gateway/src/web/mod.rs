@@ -74,6 +74,7 @@ pub fn router(gateway: Gateway, bridge: Option<Bridge>) -> Router {
         .route("/ipfs-bridge/peers", get(peers::list))
         .route("/ipfs-bridge/providers/{cid}", get(peers::providers))
         .route("/ipfs-bridge/dht", get(peers::dht))
+        .route("/ipfs-bridge/pubsub", get(peers::announcements))
         .route("/ipfs-bridge/connect", post(peers::connect))
         .method_not_allowed_fallback(problem::method_not_allowed)
         .fallback(no_such_route)

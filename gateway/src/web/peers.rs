@@ -9,6 +9,7 @@ use http::StatusCode;
 use http::request::Parts;
 use ipfs_format::parse_cid;
 use serde::Serialize;
+use serde_json::json;
 use server_kit::Problem;
 
 use super::{Answer, Web, query};
@@ -92,6 +93,24 @@ pub async fn dht(State(web): State<Web>, request: Request) -> Answer {
         protocol: found.protocol,
     };
     Ok(Json(status).into_response())
+}
+
+pub async fn announcements(State(web): State<Web>, request: Request) -> Answer {
+    let (head, _) = request.into_parts();
+    let bridge = bridge(&web, &head).await?;
+    let [after] = query(&head, ["after"])?;
+    let page = bridge.announcements(after.unwrap_or_default()).await?;
+    let messages = page.messages.iter();
+    let messages =
+        messages.map(|one| json!({ "publisher": one.publisher, "unix_ms": one.unix_ms, "roots": one.roots }));
+    let page = json!({
+        "topic": page.topic,
+        "subscribers": page.subscribers,
+        "cursor": page.cursor,
+        "gap": page.gap,
+        "messages": messages.collect::<Vec<_>>(),
+    });
+    Ok(Json(page).into_response())
 }
 
 /// Only for administrators. The bridge stands in the network of the servers, and its answers would tell what else is there.
