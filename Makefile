@@ -2,7 +2,7 @@
 
 .DEFAULT_GOAL := help
 .PHONY: help dist images docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
-	test-integration test-abuse test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
+	test-integration test-abuse test-webrtc test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 26
@@ -35,7 +35,7 @@ images: $(if $(DFS_BIN_DIR),,build) ## container images with the same programs a
 build-metadata: doctor ## only metadata-server into ./bin/
 	@scripts/build.sh metadata-server
 
-build-bridge: doctor ## the bridge to IPFS into ./bin/
+build-bridge: doctor ## the bridge to IPFS into ./bin/ (WEBRTC=1: with WebRTC-direct for browsers)
 	@scripts/build.sh ipfs-bridge
 
 build-chaos: doctor ## the scenarios (bin/chaos list), and the programs that they run into ./bin/test/
@@ -51,6 +51,10 @@ test-integration: build-chaos ## scenarios on clusters of real processes (SET=ma
 
 test-abuse: build-chaos ## only the tests of what people try who mean harm
 	@scripts/test.sh abuse
+
+test-webrtc: doctor ## Helia in Chromium against a bridge with WebRTC-direct, which no other test compiles
+	@WEBRTC=1 scripts/build.sh chaos
+	@scripts/webrtc-test.sh
 
 test-upgrade: build-chaos ## a cluster of each release gets these programs under load (FROM=COMMIT for one)
 	@scripts/upgrade.sh $(FROM)

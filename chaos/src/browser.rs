@@ -29,6 +29,12 @@ impl Browser {
         })
     }
 
+    /// Tells a script where Chromium is. Profiles, caches and downloads go into `folder`.
+    pub fn lend_to(&self, script: &mut Command, folder: &Path) {
+        let folders = ["HOME", "TMPDIR", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"];
+        script.env("CHROMIUM", &self.chromium).envs(folders.map(|name| (name, folder)));
+    }
+
     pub fn journey(&self, cluster: &Cluster, name: &str, arguments: &[String]) -> Result<()> {
         let folder = cluster.scratch().join(name);
         std::fs::create_dir(&folder)?;
@@ -41,12 +47,8 @@ impl Browser {
         let mut node = Command::new(&self.node);
         node.arg(format!("{name}.mjs")).args(arguments).current_dir(&folder).stdin(Stdio::null());
         node.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
-        node.env("DFSCTL", dfsctl.get_program()).env("CHROMIUM", &self.chromium);
-        // Profiles, caches and downloads go with the cluster.
-        node.envs(
-            ["HOME", "TMPDIR", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"]
-                .map(|name| (name, &folder)),
-        );
+        node.env("DFSCTL", dfsctl.get_program());
+        self.lend_to(&mut node, &folder);
         ensure!(node.status()?.success(), "the journey {name} has failed: see above");
         Ok(())
     }

@@ -9,7 +9,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::checked;
@@ -62,14 +62,27 @@ pub struct Kubo {
 impl Kubo {
     /// `other` is the address of the only peer that it knows.
     pub fn start(programs: &Programs, name: &str, other: Option<&str>) -> Result<Self> {
+        // Without `dhtserver` it only asks others, until it knows that everybody can reach it.
+        let settings = [("Bootstrap", json!(Vec::from_iter(other))), ("Routing.Type", json!("dhtserver"))];
+        Self::with_settings(programs, name, &settings)
+    }
+
+    /// A node that looks for no peers, and so has only those that call it.
+    pub fn for_pubsub(programs: &Programs, name: &str) -> Result<Self> {
+        let settings =
+            [("Bootstrap", json!([])), ("Routing.Type", json!("none")), ("Pubsub.Enabled", json!(true))];
+        Self::with_settings(programs, name, &settings)
+    }
+
+    fn with_settings(programs: &Programs, name: &str, settings: &[(&str, Value)]) -> Result<Self> {
         let (program, repository) = (programs.folder.join("ipfs"), programs.place.path().join(name));
         let run = |args: &[&str]| -> Result<Vec<u8>> {
             checked(&format!("ipfs {args:?}"), kubo(&program, &repository, args).output()?)
         };
         run(&["init", "--profile=test,autoconf-off"])?;
-        run(&["config", "--json", "Bootstrap", &serde_json::json!(Vec::from_iter(other)).to_string()])?;
-        // Otherwise it only asks others, until it knows that everybody can reach it.
-        run(&["config", "Routing.Type", "dhtserver"])?;
+        for (key, value) in settings {
+            run(&["config", "--json", key, &value.to_string()])?;
+        }
         let log = repository.with_extension("log");
         let mut daemon = kubo(&program, &repository, &["daemon"]);
         let output = File::create(&log)?;
@@ -83,8 +96,12 @@ impl Kubo {
         Ok(node)
     }
 
+    pub fn command(&self, args: &[&str]) -> Command {
+        kubo(&self.program, &self.repository, args)
+    }
+
     pub fn run(&self, args: &[&str]) -> Result<String> {
-        let output = kubo(&self.program, &self.repository, args).output()?;
+        let output = self.command(args).output()?;
         Ok(String::from_utf8(checked(&format!("ipfs {args:?}"), output)?)?)
     }
 

@@ -349,6 +349,16 @@ pub const ROWS: &[Row] = &[
             "gateway/src/console/relay.rs::no_relayed_method_returns_a_chunk_secret",
         ],
     ),
+    row(
+        44,
+        "foreign, malformed and replayed PubSub messages, and WebSocket addresses that a peer names",
+        false,
+        &[
+            "ipfs/bridge/src/pubsub/mod.rs::only_fresh_messages_of_configured_publishers_pass",
+            "ipfs/bridge/src/pubsub/mod.rs::a_message_has_cids_and_nothing_else",
+            "ipfs/bridge/tests/exchange.rs::a_websocket_address_is_never_dialed",
+        ],
+    ),
 ];
 
 /// The two scenarios of this suite.
@@ -375,6 +385,7 @@ const ELSEWHERE: &[(u8, &str, &[&str])] = &[
     (41, "it needs gateways", &["events-streams", "events-webhooks"]),
     (42, "it needs identity providers", &["sso-checks", "sso-providers"]),
     (43, "it needs a browser", &["console-abuse"]),
+    (44, "it needs a bridge to IPFS", &["ipfs-pubsub"]),
 ];
 
 /// `tried` says how many inputs of each row this part has tried.
@@ -412,7 +423,7 @@ mod tests {
     #[test]
     fn every_row_stands_once_and_is_held() {
         let numbers: Vec<u8> = ROWS.iter().map(|row| row.number).collect();
-        assert_eq!(numbers, (1..=43).collect::<Vec<_>>());
+        assert_eq!(numbers, (1..=44).collect::<Vec<_>>());
         // cargo-deny holds row 38.
         assert!(ROWS.iter().all(|row| row.is_here || !row.tests.is_empty() || row.number == 38));
     }

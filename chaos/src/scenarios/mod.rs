@@ -37,9 +37,11 @@ mod identical;
 mod import;
 mod index;
 mod interrupted;
+mod ipfs_browser;
 mod ipfs_gateway;
 mod ipfs_helia;
 mod ipfs_peers;
+mod ipfs_pubsub;
 mod ipfs_sizes;
 mod ipfs_strangers;
 mod ipfs_unpublished;
@@ -155,9 +157,11 @@ pub const SCENARIOS: &[Scenario] = &[
     containers::KUBERNETES_WALK,
     interrupted::INTERRUPTED_SCENARIO,
     interrupted::INTERRUPTED_WALKS,
+    ipfs_browser::IPFS_BROWSER,
     ipfs_gateway::IPFS_GATEWAY,
     ipfs_helia::IPFS_HELIA,
     ipfs_peers::IPFS_PEERS,
+    ipfs_pubsub::IPFS_PUBSUB,
     ipfs_sizes::IPFS_SIZES,
     ipfs_strangers::IPFS_STRANGERS,
     ipfs_unpublished::IPFS_UNPUBLISHED,
@@ -325,6 +329,7 @@ pub const BUSY: &[&str] = &[
     "flipped-metadata",
     "fsync-fails",
     "growth",
+    "ipfs-browser",
     "ipfs-gateway",
     "ipfs-peers",
     "ipfs-sizes",
