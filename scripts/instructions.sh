@@ -73,7 +73,7 @@ dump() {
   done
 }
 
-# Runs a command. Sets `cost` to its instructions and those of the servers meanwhile.
+# Runs a command. Sets `cost` to its instructions and those of the servers meanwhile, and `elapsed_ms`.
 run() { # COMMAND...
   local begun sum
   begun=$(date +%s%3N)
@@ -88,7 +88,8 @@ run() { # COMMAND...
     dump
     sum=$(awk '/^totals:/ { sum += $2 } END { printf "%.0f", sum }' "$work"/counted.*)
   fi
-  cost=$((sum - idle * ($(date +%s%3N) - begun) / 1000))
+  elapsed_ms=$(($(date +%s%3N) - begun))
+  cost=$((sum - idle * elapsed_ms / 1000))
 }
 
 # Sets `cost` to that of one more file or MiB: the cost of many, less that of one.
@@ -106,14 +107,16 @@ each() { # MANY UNIT, and the benchmark up to the number
 
 # Sets `small` and `large` to the cost of a small put and of a GiB.
 measure() { # FOLDER
-  local turn
+  local turn rates=()
   say "Measuring $1"
   up "$1"
   idle=0 buckets=0
-  # In the first seconds servers still do what belongs to their start.
-  run sleep 5
-  run sleep 10
-  idle=$((cost / 10))
+  # The median leaves out the intervals in which servers still do what belongs to their start.
+  for ((turn = 0; turn < 5; turn++)); do
+    run sleep 10
+    rates+=($((cost * 1000 / elapsed_ms)))
+  done
+  idle=$(printf '%s\n' "${rates[@]}" | median)
   : > "$work/small"
   : > "$work/large"
   for ((turn = 0; turn < runs; turn++)); do
@@ -123,6 +126,7 @@ measure() { # FOLDER
     echo $((cost * 1024)) >> "$work/large"
   done
   small=$(median <"$work/small") large=$(median <"$work/large")
+  ((small > 0 && large > 0)) || die "the servers' idle work hides the cost: raise COUNT and SIZE, or use a quiet machine"
   down
 }
 
