@@ -4,7 +4,7 @@ import { rmSync } from "node:fs";
 import { administrator, dfsctl, journey, localFile, origin } from "./harness.mjs";
 
 const KEYS = Number(process.argv[2]);
-const BATCH = 20_000;
+const BATCH = Math.min(20_000, Math.ceil(KEYS / 2));
 const JUMPS = 20;
 const name = (n) => `key-${String(n).padStart(8, "0")}`;
 
@@ -12,7 +12,7 @@ const page = await administrator();
 await dfsctl("bucket", "create", "large");
 for (let first = 0; first < KEYS; first += BATCH) {
   for (let n = first; n < Math.min(KEYS, first + BATCH); n++) localFile(`keys/${name(n)}`, "");
-  await dfsctl("put", "-q", "-r", "keys", "dfs://large/keys/");
+  await dfsctl("put", "-q", "-r", "keys", "dfs://large/");
   rmSync("keys", { recursive: true });
 }
 
