@@ -115,6 +115,7 @@ await journey({
     await link(admin, "Cluster").click();
     await sees(admin, "Healthy.");
     await sees(region(admin, "Scrub"), "Oldest full pass");
+    await sees(region(admin, "Nodes"), /[1-9]\d % in /);
     const { nodeId } = (await api(admin, "ClusterStatus", {})).nodes.find((node) => node.chunks !== "0");
     // Otherwise the repair could be over between two polls.
     await dfsctl("cluster", "workers", "pause", "repair");

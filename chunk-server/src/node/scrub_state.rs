@@ -30,6 +30,8 @@ pub struct ScrubState {
     pub origin: Option<ChunkKey>,
     /// The current pass has covered the ring up to this key. None: between two passes.
     pub cursor: Option<ChunkKey>,
+    /// Read in the current pass. Realms differ in size, so the cursor does not tell what share is done.
+    pub chunks: u64,
     /// Of the current pass.
     pub started_unix_ms: u64,
     /// Of the last complete pass. 0: there was none.
@@ -44,6 +46,7 @@ struct ScrubFile {
     format: u32,
     origin: Option<String>,
     cursor: Option<String>,
+    chunks: u64,
     started_unix_ms: u64,
     previous_started_unix_ms: u64,
     finished_unix_ms: u64,
@@ -54,6 +57,7 @@ impl ScrubState {
         Self {
             origin: None,
             cursor: None,
+            chunks: 0,
             started_unix_ms: 0,
             previous_started_unix_ms: 0,
             finished_unix_ms: unix_ms,
@@ -65,8 +69,8 @@ impl ScrubState {
         self.cursor.or(self.origin).unwrap_or(LOWEST_KEY)
     }
 
-    /// A unit that began at `began_unix_ms` has read up to `last`. None: to the end of the store.
-    pub fn advance(&mut self, last: Option<ChunkKey>, began_unix_ms: u64, now_unix_ms: u64) {
+    /// A unit that began at `began_unix_ms` has read `chunks`, up to `last`. None: to the end of the store.
+    pub fn advance(&mut self, last: Option<ChunkKey>, chunks: u64, began_unix_ms: u64, now_unix_ms: u64) {
         if self.cursor.is_none() {
             self.started_unix_ms = began_unix_ms;
         }
@@ -77,7 +81,9 @@ impl ScrubState {
             Some(last) => Some(last),
             None => self.origin.map(|_| LOWEST_KEY),
         };
+        self.chunks = self.chunks.saturating_add(chunks);
         if self.cursor.is_none() {
+            self.chunks = 0;
             (self.previous_started_unix_ms, self.finished_unix_ms) = (self.started_unix_ms, now_unix_ms);
         }
     }
@@ -87,6 +93,7 @@ impl ScrubState {
         ScrubProgress {
             origin: self.origin.map(Into::into),
             cursor: self.cursor.map(Into::into),
+            chunks: self.chunks,
             started_unix_ms: self.started_unix_ms,
             previous_started_unix_ms: self.previous_started_unix_ms,
         }
@@ -117,6 +124,7 @@ impl ScrubState {
             format: FORMAT,
             origin: self.origin.map(|key| key.to_string()),
             cursor: self.cursor.map(|key| key.to_string()),
+            chunks: self.chunks,
             started_unix_ms: self.started_unix_ms,
             previous_started_unix_ms: self.previous_started_unix_ms,
             finished_unix_ms: self.finished_unix_ms,
@@ -136,6 +144,7 @@ impl ScrubState {
         Some(Self {
             origin: key(file.origin)?,
             cursor: key(file.cursor)?,
+            chunks: file.chunks,
             started_unix_ms: file.started_unix_ms,
             previous_started_unix_ms: file.previous_started_unix_ms,
             finished_unix_ms: file.finished_unix_ms,
@@ -193,7 +202,7 @@ mod tests {
         let origin = ChunkKey::new(RealmId([1; 16]), ChunkId([0xab; 32]));
         let golden = format!(
             "{{\"format\":1,\"origin\":\"01010101-0101-0101-0101-010101010101/{}\",\"cursor\":null,\
-             \"started_unix_ms\":3,\"previous_started_unix_ms\":1,\"finished_unix_ms\":2}}\n",
+             \"chunks\":0,\"started_unix_ms\":3,\"previous_started_unix_ms\":1,\"finished_unix_ms\":2}}\n",
             "ab".repeat(32)
         );
         let state = ScrubState {

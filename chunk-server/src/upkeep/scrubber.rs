@@ -107,7 +107,7 @@ impl Work for Scrubber {
             self.node.faults.report(*key, true);
         }
         telemetry::scrubbed(done.bytes);
-        state.advance(done.next, began_unix_ms, self.status.clock().unix_millis());
+        state.advance(done.next, done.chunks, began_unix_ms, self.status.clock().unix_millis());
         self.status.publish(state);
 
         let mut pause = pause_after(&self.pace, used, done.bytes, self.since(began));

@@ -36,9 +36,11 @@ function drainButton({ nodeId, state }) {
 export const age = (unixMs) => duration(Math.max(0, Date.now() - Number(unixMs)));
 
 /** @param {dfs.NodeInfo} node */
-function scrub({ scrubbedUnixMs, scrubbingSinceUnixMs }) {
-  if (scrubbingSinceUnixMs !== "0") return `Running for ${age(scrubbingSinceUnixMs)}`;
-  return scrubbedUnixMs === "0" ? "Not yet" : `${age(scrubbedUnixMs)} ago`;
+function scrub({ nodeId, chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceUnixMs }) {
+  if (scrubbingSinceUnixMs === "0") return scrubbedUnixMs === "0" ? "Not yet" : `${age(scrubbedUnixMs)} ago`;
+  // An estimate: chunks come and go during a pass.
+  const percent = Math.min(99, Math.floor((100 * Number(scrubbedChunks)) / Math.max(1, Number(chunks))));
+  return html`<div class="usage">${percent} % in ${age(scrubbingSinceUnixMs)}${meter(`Scrub of ${nodeId}`, percent, 100)}</div>`;
 }
 
 /** @param {dfs.NodeInfo} node */

@@ -31,6 +31,7 @@ async fn a_file_was_verified_when_its_oldest_copy_was() {
         cursor: cursor.map(Into::into),
         started_unix_ms,
         previous_started_unix_ms,
+        ..Default::default()
     };
     let becomes = async |of_n2: Option<v1::ScrubProgress>, expected: u64| {
         let all = [Some(progress(Some(key), 1_000, 7_000)), of_n2, Some(progress(Some(key), 2_000, 6_000))];

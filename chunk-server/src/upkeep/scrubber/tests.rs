@@ -138,6 +138,24 @@ async fn a_copy_is_reported_as_verified_when_it_was_read_and_not_before() {
     }
 }
 
+#[tokio::test]
+async fn a_pass_counts_its_chunks_across_restarts() {
+    let machine = Machine::new();
+    let keys = [machine.put(1, 5, 1 << 20), machine.put(2, 9, 1 << 20)].concat();
+    keys.iter().for_each(|key| machine.store.rot(key, 9));
+    loop {
+        let mut scrubber = machine.start(1);
+        let progress = machine.unit(&mut scrubber).await.progress();
+        scrubber.save().await;
+        let read = keys.iter().filter(|key| machine.is_quarantined(key)).count() as u64;
+        if progress.cursor.is_none() {
+            assert_eq!((progress.chunks, read), (0, 14));
+            break;
+        }
+        assert_eq!(progress.chunks, read);
+    }
+}
+
 #[test]
 fn nodes_begin_at_different_chunks() {
     let machine = Machine::new();

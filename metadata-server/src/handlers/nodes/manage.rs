@@ -55,6 +55,7 @@ impl Session {
             chunks_only_here: 0,
             scrubbed_unix_ms: scrub.previous_started_unix_ms,
             scrubbing_since_unix_ms: if scrub.cursor.is_some() { scrub.started_unix_ms } else { 0 },
+            scrubbed_chunks: scrub.chunks,
             version: life.map_or_else(String::new, |life| life.version),
             waits_for: self.waits_for(&at.node),
         })
