@@ -1,7 +1,9 @@
 """The scenario `events-webhooks`."""
 
+import pathlib
+
 import botocore.exceptions
-from clients import add_user, dfsctl, dfsctl_json, mc, s3_client, until
+from clients import add_user, cursor_now, dfsctl, dfsctl_json, mc, rest_changes, s3_client, until
 from receiver import WebhookReceiver
 
 PUT, DELETE = "s3:ObjectCreated:Put", "s3:ObjectRemoved:Delete"
@@ -97,11 +99,30 @@ def mc_sets_rules():
     assert dfsctl_json("bucket notify music")["rules"] == []
 
 
+def changes_that_expire_undelivered_are_announced_as_a_gap():
+    dfsctl("user disable ann")
+    before, delivered = cursor_now("photos"), len(receiver.deliveries)
+    admin.put_object(Bucket="photos", Key="in/expired.jpg")
+    # These keys alone outgrow the feeds' budget of 4 MiB.
+    pathlib.Path("filler").mkdir()
+    for number in range(4300):
+        pathlib.Path(f"filler/{number}").touch()
+    dfsctl(f"put -r filler dfs://photos/{('x' * 199 + '/') * 5}")
+    until("the trim", lambda: rest_changes(prefix="/photos/", after=before)[0] == 410)
+    put("in/kept.jpg")
+    dfsctl("user enable ann")
+    all_arrive()
+    first = receiver.deliveries[delivered].body
+    assert (first["EventName"], first["Gap"]["bucket"], first["Records"]) == ("dfs:Gap", "photos", []), first
+    assert int(first["Gap"]["after"]) <= int(before) < int(first["Gap"]["until"]), (first, before)
+
+
 for step in [
     users_name_only_targets_of_their_groups,
     changes_are_filtered,
     a_failing_receiver_loses_nothing,
     delivery_waits_for_the_rights_of_the_author,
     mc_sets_rules,
+    changes_that_expire_undelivered_are_announced_as_a_gap,
 ]:
     step()

@@ -22,7 +22,9 @@ pub const WEBHOOKS: Scenario = Scenario {
     name: "events-webhooks",
     about: "Bucket notifications are signed, filtered and kept in order while their receiver fails, hangs and redirects.",
     run: |context| {
-        run_script(context, "webhooks.py", ClusterOptions::default().patient_members().gateways(1))
+        // The feeds' budget follows that of the audit log.
+        let options = ClusterOptions::default().patient_members().gateways(1).set("DFS_AUDIT_BYTES", 4 << 20);
+        run_script(context, "webhooks.py", options)
     },
 };
 
