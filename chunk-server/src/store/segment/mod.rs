@@ -334,7 +334,10 @@ impl ChunkStore for SegmentStore {
                     .map_err(|error| io_error(row.place.segment, &error))?;
                 Ok::<_, StoreError>(bytes)
             };
-            let damaged = |why: String| StoreError::Damaged(format!("record at {:?}: {why}", row.place));
+            let damaged = |why: String| {
+                let name = state::segment_name(row.place.segment);
+                StoreError::Damaged(format!("record at byte {} of {name}: {why}", row.place.offset))
+            };
             let head = read(0, RECORD_HEADER_BYTES)?;
             let header = RecordHeader::decode(&head, None).map_err(|error| damaged(error.to_string()))?;
             if header.kind != RecordKind::Data

@@ -250,3 +250,13 @@ fn a_sealed_segment_is_not_written_to() {
     assert_eq!(report.chunks, 4);
     assert!(disk.bytes(FIRST) == before, "the segment was changed");
 }
+
+/// `dfsctl prove` shows this error, and an operator needs the file's name from it.
+#[test]
+fn a_damaged_record_is_named_by_file_and_offset() {
+    let (disk, index, samples) = world();
+    let (store, _) = open(&disk, &index);
+    disk.flip(FIRST, SEGMENT_HEADER_BYTES as u64 + 20);
+    let error = store.groups(&samples[0].key).unwrap_err().to_string();
+    assert!(error.contains(&format!("record at byte {SEGMENT_HEADER_BYTES} of {FIRST}: ")), "{error}");
+}
