@@ -5,6 +5,7 @@ mod buckets;
 pub mod calls;
 mod files;
 pub mod gateways;
+mod members;
 mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -53,6 +54,7 @@ pub struct State {
     pub deletes: u32,
     /// Where the metadata servers are, for clients that ask for it with a list of buckets.
     pub members: Vec<String>,
+    pub member_names: BTreeSet<String>,
     bucket_tags: HashMap<String, String>,
     cors: Vec<CorsRule>,
     /// As a server of an older release: what was signed is no credential.

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 
-use crate::{Client, Result};
+use crate::{Client, ErrorCode, Result};
 
 impl Client {
     pub async fn nodes(&self) -> Result<v1::ListNodesResponse> {
@@ -148,8 +148,14 @@ impl Client {
     }
 
     pub async fn remove_member(&self, name: &str) -> Result<v1::ListMembersResponse> {
+        let was_member = self.members().await?.members.iter().any(|member| member.name == name);
         let build = |mutation| v1::RemoveMemberRequest { mutation: Some(mutation), name: name.to_owned() };
-        self.change(build).await
+        match self.change(build).await {
+            // Raft's membership entries carry no request id, so a retry finds the member gone. That happens when a
+            // leader removes itself and steps down before it has answered.
+            Err(error) if was_member && error.code == ErrorCode::NotFound => self.members().await,
+            outcome => outcome,
+        }
     }
 
     /// Admin: the certificates that servers have shown to the leader, and those that are revoked.

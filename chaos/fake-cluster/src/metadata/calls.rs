@@ -25,7 +25,7 @@ macro_rules! answers {
     };
 }
 
-// Only what transfers call: the other methods answer `unimplemented`.
+// Only what tests call: the other methods answer `unimplemented`.
 answers! {
     who_am_i(WhoAmIRequest) -> PrincipalInfo;
     list_buckets(ListBucketsRequest) -> ListBucketsResponse;
@@ -59,6 +59,8 @@ answers! {
     unpublish(UnpublishRequest) -> UnpublishResponse;
     list_publications(ListPublicationsRequest) -> ListPublicationsResponse;
     report_replica(ReportReplicaRequest) -> ReportReplicaResponse;
+    list_members(ListMembersRequest) -> ListMembersResponse;
+    remove_member(RemoveMemberRequest) -> ListMembersResponse;
 }
 
 impl Shared {
