@@ -33,10 +33,12 @@ pub(crate) const RELEASE_0_6: u32 = 6;
 pub(crate) const RELEASE_0_7: u32 = 7;
 /// The level of release 0.8: a share link knows its version, and a completion is made of the parts that an upload has.
 pub(crate) const RELEASE_0_8: u32 = 8;
-/// The level of release 0.9. It is unreleased, so every change to `apply` since release 0.8 belongs to it.
+/// The level of release 0.9: erasure coding, joining, the change feed, single sign-on and proofs of possession.
 pub const RELEASE_0_9: u32 = 9;
+/// The level of release 0.10. It is unreleased, so every change to `apply` since release 0.9 belongs to it.
+pub const RELEASE_0_10: u32 = 10;
 /// The highest level this build knows.
-pub const LATEST: u32 = RELEASE_0_9;
+pub const LATEST: u32 = RELEASE_0_10;
 
 /// Refuses a kind that the cluster does not take yet. Before Bootstrap everything is allowed.
 pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
