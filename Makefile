@@ -46,7 +46,7 @@ build-chaos-ipfs: build-chaos
 test: doctor ## unit, property and in-process tests; no root, no fixed port
 	@scripts/test.sh unit
 
-test-integration: build-chaos ## scenarios on clusters of real processes (SET=mandatory or SET=affected for fewer)
+test-integration: build-chaos ## all scenarios on clusters of real processes (SET=ci or SET=mandatory for fewer)
 	@scripts/test.sh integration
 
 test-abuse: build-chaos ## only the tests of what people try who mean harm

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # scripts/test.sh unit|integration|abuse|upgrade|chaos|soak: runs the tests in a temporary folder of their own. Fails if they leave a
 # process or a file behind, or change the clone. T=NAME chooses tests by a part of the name, and
-# SET=mandatory|affected a set of scenarios.
+# SET=mandatory|ci|all a set of scenarios.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"

@@ -1,22 +1,22 @@
 //! `chaos list` names the scenarios, `chaos run NAME [--seed N]` runs some of them, and `chaos test` runs them as a suite of tests.
 
-mod coverage;
-mod selection;
 mod suite;
+mod tiers;
 mod turns;
 
 use std::io::Write as _;
-use std::path::Path;
 use std::process::ExitCode;
 
 use chaos::{Context, SCENARIOS, Scenario, is_usual};
-use clap::{Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand};
 use rustix::process::{Signal, set_parent_process_death_signal};
+
+use crate::tiers::Tier;
 
 /// Runs fault scenarios on clusters of real processes.
 #[derive(Parser)]
 #[command(
-    after_help = "Examples:\n  chaos list --set affected\n  chaos run kill-leader-mid-put --seed 7\n  chaos test flipped --seed 1"
+    after_help = "Examples:\n  chaos list --set ci\n  chaos run kill-leader-mid-put --seed 7\n  chaos test flipped --seed 1"
 )]
 struct Args {
     #[command(subcommand)]
@@ -29,7 +29,7 @@ enum Commands {
     List {
         /// Name only those of this set.
         #[arg(long)]
-        set: Option<ScenarioSet>,
+        set: Option<Tier>,
     },
     /// Run scenarios by name, or all that need no programs of a former release.
     Run {
@@ -46,7 +46,7 @@ enum Commands {
         filters: Vec<String>,
         /// Run only those of this set.
         #[arg(long)]
-        set: Option<ScenarioSet>,
+        set: Option<Tier>,
         /// One seed for all; each draws and prints its own if absent.
         #[arg(long)]
         seed: Option<u64>,
@@ -56,20 +56,8 @@ enum Commands {
     },
 }
 
-#[derive(Clone, Copy, ValueEnum)]
-enum ScenarioSet {
-    /// Consensus, durability and compatibility: those that every commit gets.
-    Mandatory,
-    /// The mandatory ones, and those that cover what changed in the 24 hours before the commit.
-    Affected,
-}
-
-fn scenarios_of(set: Option<ScenarioSet>) -> impl Iterator<Item = &'static Scenario> {
-    let names = set.map(|set| match set {
-        ScenarioSet::Mandatory => selection::mandatory(),
-        ScenarioSet::Affected => selection::for_commit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")),
-    });
-    SCENARIOS.iter().filter(move |scenario| names.as_ref().is_none_or(|names| names.contains(scenario.name)))
+fn scenarios_of(set: Option<Tier>) -> impl Iterator<Item = &'static Scenario> {
+    SCENARIOS.iter().filter(move |scenario| set.unwrap_or(Tier::All).has(scenario.name))
 }
 
 fn main() -> ExitCode {
