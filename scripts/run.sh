@@ -53,7 +53,7 @@ if [ -f "$data_dir/s3.env" ]; then cat <<LINES
 
 For S3 tools, after this line:  . $(q "$data_dir/s3.env")
 
-  aws s3 ls s3://$bucket/
+  aws --endpoint-url "\$AWS_ENDPOINT_URL" s3 ls s3://$bucket/
   env -u AWS_CA_BUNDLE rclone lsl :s3:$bucket --s3-env-auth --s3-provider Other --s3-endpoint "\$AWS_ENDPOINT_URL" --ca-cert "\$AWS_CA_BUNDLE"
   restic -r "s3:\$AWS_ENDPOINT_URL/backups" --cacert "\$AWS_CA_BUNDLE" init
 LINES
