@@ -30,7 +30,7 @@ const MAX_SCRUB_PERIOD_DAYS: u64 = 365;
 
 /// A chunk server: keeps sealed chunks for a cluster.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
-#[command(name = "chunk-server", version)]
+#[command(name = "chunk-server", version = dfs_types::build::VERSION)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
     /// Name of this node, as in its certificate: 1-63 of a-z 0-9 . -

@@ -39,6 +39,7 @@ mod password;
 mod pki;
 mod private_file;
 mod progress;
+mod quick_builds;
 mod quota;
 mod rest_connection;
 mod s3_remote;
@@ -93,7 +94,7 @@ Exit codes: 0 ok, 1 failed or done in part, 2 usage, 3 not found, 4 conflict, 5 
 
 /// Stores files in a Distribute cluster and looks after it.
 #[derive(Parser)]
-#[command(name = "dfsctl", version, after_help = EXAMPLES, max_term_width = 110)]
+#[command(name = "dfsctl", version = dfs_types::build::VERSION, after_help = EXAMPLES, max_term_width = 110)]
 struct Cli {
     /// The cluster: a dfsctl.toml [env: DFSCTL_CONFIG] [default: the current context, then the dev cluster]
     #[arg(long, global = true, value_name = "FILE")]

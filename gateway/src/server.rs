@@ -320,7 +320,8 @@ struct ReadinessProbe {
 impl ReadinessProbe {
     async fn heartbeat(&self, stopping: bool) -> Result<(), DfsError> {
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        let heartbeat = Some(GatewayHeartbeat { s3_listen: self.s3.to_string(), version, stopping });
+        let (s3_listen, quick_build) = (self.s3.to_string(), dfs_types::build::IS_QUICK);
+        let heartbeat = Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build });
         self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
     }
 }

@@ -22,7 +22,7 @@ use crate::{Behaviour, virtual_host};
 
 /// A gateway: serves S3 and files over HTTP for a cluster.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
-#[command(name = "gateway", version)]
+#[command(name = "gateway", version = dfs_types::build::VERSION)]
 #[serde(default)]
 pub struct Settings {
     /// Name of this gateway, as in its certificate: 1-63 of a-z 0-9 . -

@@ -132,6 +132,6 @@ impl LocalWorkers {
             last_error_unix_ms: status.last_error_unix_ms,
             ..Default::default()
         });
-        v1::WorkerReport { workers: workers.collect() }
+        v1::WorkerReport { workers: workers.collect(), quick_build: dfs_types::build::IS_QUICK }
     }
 }

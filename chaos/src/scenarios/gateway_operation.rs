@@ -171,6 +171,22 @@ fn stalled_access_log(cluster: &Cluster, url: &str) -> Result<()> {
         .context("with a full pipe as the access log")
 }
 
+/// Each program says which kind of build it is. A quick one is a warning, and the exit code stays 0.
+fn quick_builds_are_named(cluster: &Cluster) -> Result<()> {
+    let version = String::from_utf8(cluster.dfsctl(["--version"])?)?;
+    let is_quick = version.ends_with(" (quick build)\n");
+    ensure!(is_quick || version.ends_with(" (release build)\n"), "{version}");
+    for words in ["cluster check", "bench small-write --count 2 --no-raw --clean"] {
+        let output = cluster.command(words.split(' ')).output()?;
+        let warnings = String::from_utf8_lossy(&output.stderr);
+        let is_named =
+            |name: &&str| warnings.lines().any(|line| line.contains("quick") && line.contains(name));
+        let named = ["g1", "m1", "n2"].into_iter().filter(is_named).count();
+        ensure!(output.status.success() && named == if is_quick { 3 } else { 0 }, "{words}: {output:?}");
+    }
+    Ok(())
+}
+
 fn cluster_check(cluster: &Cluster, settings: &[(String, String)]) -> Result<()> {
     let finds = |wanted: &[&str]| {
         until(&format!("cluster check to find {wanted:?}"), PATIENCE, || {
@@ -187,6 +203,7 @@ fn cluster_check(cluster: &Cluster, settings: &[(String, String)]) -> Result<()>
         })
     };
     finds(&[])?;
+    quick_builds_are_named(cluster)?;
     cluster.dfsctl(["cluster", "workers", "pause", "scrub", "--node", "n2"])?;
     cluster.stop_process("n1")?;
     cluster.kill_and_wait("g1")?;

@@ -62,6 +62,6 @@ impl NodeWorkers {
             last_error_unix_ms: status.last_error_unix_ms,
             ..Default::default()
         });
-        WorkerReport { workers: workers.collect() }
+        WorkerReport { workers: workers.collect(), quick_build: dfs_types::build::IS_QUICK }
     }
 }

@@ -3,6 +3,7 @@
 
 pub mod actions;
 pub mod addresses;
+pub mod build;
 pub mod cache;
 pub mod doors;
 pub mod erasure;

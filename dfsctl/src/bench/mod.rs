@@ -121,6 +121,8 @@ struct Figures {
 }
 
 pub(crate) async fn run(args: BenchArgs, context: &Context) -> Result<(), CliError> {
+    let uses_cluster = !matches!(&args.command, BenchCommand::S3(s3) if s3.names_servers());
+    crate::quick_builds::warn_before_benchmark(context, uses_cluster).await;
     match &args.command {
         BenchCommand::RestList(list) => return rest::run(list, context).await,
         BenchCommand::Growth(growth) => return growth::run(growth, context).await,

@@ -59,6 +59,13 @@ pub(super) struct S3 {
     rows: RowArgs,
 }
 
+impl S3 {
+    /// Whether the servers are given, and so need not be the cluster of this dfsctl.
+    pub(super) fn names_servers(&self) -> bool {
+        !self.env.is_empty()
+    }
+}
+
 /// The processes of one server.
 #[derive(Clone, Debug, Default)]
 struct Pids(Vec<u32>);

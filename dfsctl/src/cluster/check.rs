@@ -28,6 +28,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
     let status = status::ask(client).await?;
     let (certificates, key, workers) =
         tokio::try_join!(client.certificates(), client.master_key(), client.workers(None, None))?;
+    crate::quick_builds::warn_of_servers(context, &workers, &status.gateways);
     let mut problems = Problems::default();
     status.members.iter().for_each(|member| problems.of_member(member));
     status.nodes.iter().for_each(|node| problems.of_node(node));

@@ -29,7 +29,7 @@ const CONNECTIONS_PER_PROXY: usize = 128;
 
 /// A bridge to IPFS: exchanges published blocks with other peers.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
-#[command(name = "ipfs-bridge", version)]
+#[command(name = "ipfs-bridge", version = dfs_types::build::VERSION)]
 #[serde(default)]
 pub struct Settings {
     /// Name of this bridge, as in its certificate, which is that of a gateway: 1-63 of a-z 0-9 . -

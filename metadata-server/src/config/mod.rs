@@ -22,7 +22,7 @@ const MAX_EXTRA_THREADS: usize = 8;
 
 /// One server of the replicated metadata service: the namespace, the planner, REST and gRPC.
 #[derive(clap::Parser, Serialize, Deserialize, Clone, Debug)]
-#[command(name = "metadata-server", version)]
+#[command(name = "metadata-server", version = dfs_types::build::VERSION)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
     /// This member's name (1-63 of a-z 0-9 . -); the id in its certificate

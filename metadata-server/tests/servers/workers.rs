@@ -103,7 +103,7 @@ async fn chunk_servers_get_their_pauses_and_those_without_a_report_do_not_fail_t
         .workers
         .lock()
         .unwrap()
-        .insert(NodeId::new("n1").unwrap(), v1::WorkerReport { workers: vec![scrub] });
+        .insert(NodeId::new("n1").unwrap(), v1::WorkerReport { workers: vec![scrub], ..Default::default() });
     server.fleet.unreachable.lock().unwrap().insert(NodeId::new("n3").unwrap());
     set(&server, "scrub", "n1", true).await.unwrap();
     set(&server, "compaction", "", true).await.unwrap();

@@ -67,6 +67,7 @@ impl Operations {
             state: if heartbeat.stopping { GatewayState::Stopped } else { GatewayState::Up }.into(),
             last_seen_unix_ms: self.parts.clock.unix_millis(),
             silent_ms: 0,
+            quick_build: heartbeat.quick_build,
         };
         self.seen_gateways().note(SeenGateway { info, certificate: certificate.fingerprint, at: self.now() });
     }

@@ -155,6 +155,7 @@ impl Server {
         only: &str,
         pauses: &[v1::WorkerPause],
     ) -> v1::ServerWorkers {
+        let quick_build = report.as_ref().is_ok_and(|report| report.quick_build);
         let (status, error, mut workers) = match report {
             Ok(report) => ("ok", String::new(), report.workers),
             Err(error) if error.code == ErrorCode::Unimplemented => (
@@ -180,6 +181,6 @@ impl Server {
             Self::Node(_) => "chunk-server",
         };
         let (server, role, status) = (self.name().to_owned(), role.to_owned(), status.to_owned());
-        v1::ServerWorkers { server, role, status, error, workers }
+        v1::ServerWorkers { server, role, status, error, workers, quick_build }
     }
 }
