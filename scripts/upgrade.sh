@@ -26,13 +26,19 @@ build() (
   # As far as both releases have the same dependencies, they are compiled already.
   mkdir "$work/target"
   use_target
-  if [ -d "$CARGO_TARGET_DIR/release" ] && room_for "$CARGO_TARGET_DIR/release"; then
-    cp -a "$CARGO_TARGET_DIR/release" "$work/target/"
+  # From release 0.9 on, the programs that a commit builds for its scenarios are fast enough, and take half the time.
+  profile=release options=() built=bin
+  if [ -e "$work/clone/scripts/rustc.sh" ]; then
+    profile=debug options=(chaos) built=bin/test
+    use_quick_build
+  fi
+  if [ -d "$CARGO_TARGET_DIR/$profile" ] && room_for "$CARGO_TARGET_DIR/$profile"; then
+    cp -a "$CARGO_TARGET_DIR/$profile" "$work/target/"
     forget_own_crates "$work/target"
   fi
-  env -u DFS_BUILD_COMMIT CARGO_TARGET_DIR="$work/target" "$work/clone/scripts/build.sh"
-  rm -f "$work/clone/bin/"*.debug
-  mv "$work/clone/bin" "$programs"
+  env -u DFS_BUILD_COMMIT CARGO_TARGET_DIR="$work/target" "$work/clone/scripts/build.sh" "${options[@]}"
+  rm -f "$work/clone/$built/"*.debug
+  mv "$work/clone/$built" "$programs"
 )
 
 releases=("$@")

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use metadata_core::apply::RELEASE_0_9;
 use serde_json::{Value, json};
 
 use super::{Context, Scenario};
@@ -57,6 +58,8 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     cluster.up_with(&former)?;
     let bench = Bench { cluster: &cluster, seed: context.seed, former, new: binaries()? };
     let old = bench.put_old_files()?;
+    let former_level = cluster.json(["cluster", "feature-level"])?["feature_level"].as_u64();
+    let reads_shards = former_level.context("feature_level")? >= u64::from(RELEASE_0_9);
 
     let members = cluster.names("metadata-server")?;
     bench.replace_all(&members)?;
@@ -73,7 +76,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
         bench.raise()?;
     }
     bench.check_old_files(&old)?;
-    bench.convert(&old)?;
+    bench.convert(&old, reads_shards)?;
     // Only now, because a gateway adds a key to dfsctl.toml that the dfsctl of a release without gateways refuses.
     if cluster.role("gateway")?.is_empty() {
         checked("dev up", cluster.up_command(&ClusterOptions::default().gateways(1)).output()?)?;
@@ -275,8 +278,8 @@ impl Bench<'_> {
         Ok(())
     }
 
-    /// The old files become 2+1, which the old client is told it cannot read, and three copies again, which it can.
-    fn convert(&self, old: &OldVersions) -> Result<()> {
+    /// The old files become 2+1, which the old client reads or is told it cannot read, and three copies again.
+    fn convert(&self, old: &OldVersions, former_reads_shards: bool) -> Result<()> {
         let set = |redundancy: &str| {
             let stop = &AtomicBool::new(false);
             std::thread::scope(|scope| {
@@ -289,9 +292,13 @@ impl Bench<'_> {
         set("--erasure=2+1")?;
         let (name, length) = OLD_FILES[3];
         self.check(&self.new, name, length, None)?;
-        let refusal =
-            self.check(&self.former, name, length, None).err().context("the old client read shards")?;
-        ensure!(format!("{refusal:#}").contains("up to release 0.8 cannot read"), "{refusal:#}");
+        let read = self.check(&self.former, name, length, None);
+        if former_reads_shards {
+            read?;
+        } else {
+            let refusal = read.err().context("the old client read shards")?;
+            ensure!(format!("{refusal:#}").contains("up to release 0.8 cannot read"), "{refusal:#}");
+        }
         set("--copies=3")?;
         for (name, length) in OLD_FILES {
             self.check(&self.former, name, length, None)?;
