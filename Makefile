@@ -7,11 +7,15 @@
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 26
 
-run: build ## check, build, start a local cluster, put a file in and get it back (IPFS=1: with a bridge to IPFS)
+# What `make run` builds: the quick build that `make test` shares, or with RELEASE=1 the release build.
+KIND = $(if $(filter 1,$(RELEASE)),,--quick)
+
+run: doctor ## quick build, a local cluster, a file in and out (IPFS=1: with a bridge to IPFS; RELEASE=1: release build)
+	@scripts/build.sh $(KIND)
 	@scripts/run.sh
 
 run-metadata: doctor ## one metadata server in the foreground on https://localhost:8080 (PORT=..)
-	@scripts/build.sh metadata-server dfsctl
+	@scripts/build.sh $(KIND) metadata-server dfsctl
 	@scripts/run-metadata.sh
 
 stop: ## stop the cluster, keep its data
@@ -23,7 +27,7 @@ reset: ## delete the cluster's data, after asking (YES=1 answers)
 doctor: ## check what a build needs, install it if allowed
 	@scripts/doctor.sh
 
-build: doctor ## metadata-server, chunk-server, gateway and dfsctl into ./bin/
+build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/
 	@scripts/build.sh
 
 dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb and their checksums into ./dist/ (IPFS=1: with the bridge)

@@ -5,7 +5,8 @@
 #   scripts/build.sh                    metadata-server, chunk-server, gateway and dfsctl
 #   scripts/build.sh metadata-server    only those that are named
 #   scripts/build.sh ipfs-bridge        the bridge to IPFS; also with IPFS=1 and no names
-#   scripts/build.sh chaos              the scenarios, and in ./bin/test/ the programs that they run
+#   scripts/build.sh --quick [NAME..]   the quick build, which the tests share, in place of the release build
+#   scripts/build.sh chaos              the scenarios, and in ./bin/test/ the programs that they run; always quick
 #
 # With WEBRTC=1 the bridge can listen on WebRTC-direct.
 #
@@ -16,18 +17,29 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 
 bin=$here/bin
+profile=release
+if [ "${1:-}" = --quick ]; then
+  profile=debug
+  shift
+fi
 names=("$@")
 if [ ${#names[@]} -eq 0 ]; then
   names=(metadata-server chunk-server gateway dfsctl)
   if [ "${IPFS:-0}" = 1 ]; then names+=(ipfs-bridge); fi
 fi
 
-# The scenarios and their programs are built like the tests, which have compiled all that they need by then. Cargo gives
-# libraries the features that tests want only if it builds a test, so it builds a small one too.
-profile=release options=(--release)
+programs=$bin
 if [ "${names[0]}" = chaos ]; then
-  profile=debug options=(--workspace --test=program)
+  profile=debug programs=$bin/test
   names=(chaos metadata-server chunk-server gateway dfsctl ipfs-bridge)
+fi
+
+# A quick build compiles each library exactly as the tests do. Cargo gives libraries the features that tests want only if it
+# builds a test, so it builds a small one too.
+options=(--release)
+if [ "$profile" = debug ]; then
+  options=(--workspace --test=program)
+  use_quick_build
 fi
 
 bridge_options=(--package=ipfs-bridge)
@@ -52,6 +64,7 @@ compile() { # NAME...
 }
 
 use_target
+if [ "$profile" = release ]; then limit_jobs "$release_job_mib"; fi
 cd "$here"
 stage "1/2 RocksDB"
 use_rocksdb
@@ -70,6 +83,7 @@ install_program() { # NAME FOLDER
     mv -f "$work/$1.debug" "$bin/$1.debug"
   else
     cp "$built" "$work/$1"
+    rm -f "$bin/$1.debug"
   fi
   chmod 755 "$work/$1"
   touch -r "$built" "$work/$1"
@@ -78,6 +92,6 @@ install_program() { # NAME FOLDER
 }
 
 for name in "${names[@]}"; do
-  if [ "$profile" = debug ] && [ "$name" != chaos ]; then install_program "$name" "$bin/test"; else install_program "$name" "$bin"; fi
+  if [ "$name" = chaos ]; then install_program "$name" "$bin"; else install_program "$name" "$programs"; fi
 done
 say "Built into $bin"

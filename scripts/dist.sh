@@ -11,6 +11,7 @@ umask 022
 programs=(metadata-server chunk-server gateway dfsctl)
 for program in "${programs[@]}"; do [ -x "$bin/$program" ] || die "$bin/$program is missing: make build"; done
 if [ -x "$bin/ipfs-bridge" ]; then programs+=(ipfs-bridge); fi
+refuse_quick_builds "${programs[@]}"
 version=$("$bin/dfsctl" --version | cut -d' ' -f2)
 name=distribute-$version-linux-$(uname -m)
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git -C "$here" log -1 --format=%ct 2>/dev/null || stat -c %Y "$bin/dfsctl")}

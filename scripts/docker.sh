@@ -43,6 +43,7 @@ build() {
     local name
     for name in "${programs[@]}"; do
       [ -x "$bin/$name" ] || die "$bin/$name is missing: make build, with IPFS=1 for the bridge"
+      refuse_quick_builds "$name"
       # As in dist.sh, so that images and packages have the same bytes.
       install -s -m 755 "$bin/$name" "$context/" 2>/dev/null || cp "$bin/$name" "$context/$name"
     done
@@ -228,7 +229,7 @@ For S3 tools:
 
   ${compose[*]} run --rm -T --entrypoint cat dfsctl /etc/dfs/ca.pem > ca.pem
   eval "\$(dfsctl s3key create tools --env --endpoint https://localhost:${DFS_S3_PORT:-9000})"; export AWS_CA_BUNDLE=ca.pem
-  aws s3 ls s3://demo/
+  aws --endpoint-url "\$AWS_ENDPOINT_URL" s3 ls s3://demo/
 
   make docker-down
 LINES

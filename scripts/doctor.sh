@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Checks that this machine has what a build needs: cargo, a C++ compiler, libclang and free disk space. Root gets missing
-# packages installed. A user with sudo is asked first. Everybody else gets the command to type, and exit code 1.
+# Checks that this machine has what a build needs: cargo, a C++ compiler, libclang, memory and free disk space. Root gets
+# missing packages installed. A user with sudo is asked first. Everybody else gets the command to type, and exit code 1.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 
 need_rust=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$here/Cargo.toml")
 need_gib=8
-# CPU minutes of a first build: RocksDB 7, dependencies and our own crates 20.
-first_build_cpu_minutes=27
+# CPU minutes of a first quick build with RocksDB, on a recent and on an older processor.
+quick_build_cpu_minutes=(16 40)
 
 at_least() { [ "$(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1)" = "$1" ]; }
 
@@ -110,14 +110,31 @@ check_disk() {
   done
 }
 
+check_memory() {
+  local free jobs
+  free=$(free_memory_mib) jobs=$(jobs_within_memory "$rocksdb_job_mib")
+  if [ "$jobs" -lt "$(nproc)" ]; then
+    say "$free MiB of memory are free, so builds use as few as $jobs of the $(nproc) cores. CARGO_BUILD_JOBS sets another number."
+  fi
+  if [ "$free" -lt "$rocksdb_job_mib" ]; then
+    say "warning: a build needs $rocksdb_job_mib MiB of memory and may be killed: end other programs, or add swap"
+  elif [ "$free" -lt "$release_job_mib" ]; then
+    say "That is enough for make run and make test. The release build of make build needs $release_job_mib MiB, or swap."
+  fi
+}
+
 say_how_long() {
-  if compgen -G "$cache/targets/*/release/metadata-server" >/dev/null || [ -x "$bin/metadata-server" ]; then return 0; fi
-  local cores
-  cores=$(nproc)
-  say "A first build takes about $(( (first_build_cpu_minutes + cores - 1) / cores + 1 )) minutes on these $cores cores; later ones take seconds."
+  if compgen -G "$cache/targets/*/*/metadata-server" >/dev/null || [ -x "$bin/metadata-server" ]; then return 0; fi
+  local jobs
+  jobs=$(jobs_within_memory "$quick_job_mib")
+  # The last crates are compiled one after the other, however many cores there are.
+  if [ "$jobs" -gt 6 ]; then jobs=6; fi
+  say "A first quick build takes $((quick_build_cpu_minutes[0] / jobs + 1)) to $((quick_build_cpu_minutes[1] / jobs + 1)) minutes" \
+    "here, and a release build twice as long."
 }
 
 check_cargo
 check_packages
 check_disk
+check_memory
 say_how_long

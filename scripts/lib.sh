@@ -14,10 +14,18 @@ die() { printf 'error: %s\n' "$*" >&2; exit 1; }
 # For what this machine cannot do, which is not a failure of the project (69 is EX_UNAVAILABLE of sysexits.h).
 lack() { printf 'error: %s\n' "$*" >&2; exit 69; }
 
+# shellcheck source=scripts/memory.sh
+. "$here/scripts/memory.sh"
+
+# `make run`, `make test` and CI share what they compile only if they agree on this. Incremental compilation makes a first build
+# slower and larger. Set CARGO_INCREMENTAL=1 if you edit and test in turns.
+use_quick_build() { export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}; }
+
 # Each clone has a target folder of its own. In a shared one a clone could get the other's servers, because cargo does not
 # tell the same crate of two clones apart if its files are older than the last build. The folder of a new clone begins as a
 # copy of another clone's without our own crates, so that some hundred dependencies need not be compiled again.
 use_target() {
+  limit_jobs "$quick_job_mib"
   if [ -z "${CARGO_TARGET_DIR:-}" ]; then
     local name
     name=$(basename "$here")-$(printf '%s' "$here" | sha256sum | cut -c1-8)
@@ -85,11 +93,12 @@ forget_own_crates() {
   done
 }
 
-# RocksDB is compiled once per machine. If that fails, cargo compiles it by itself, which takes longer.
+# RocksDB is compiled once per machine. If that fails, cargo compiles it by itself, which takes longer. The script
+# takes the number of its jobs from nproc, which OMP_THREAD_LIMIT caps.
 use_rocksdb() {
   local dir
   if [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
-    if dir=$("$here/scripts/rocksdb.sh"); then
+    if dir=$(OMP_THREAD_LIMIT=$(jobs_within_memory "$rocksdb_job_mib") "$here/scripts/rocksdb.sh"); then
       export ROCKSDB_LIB_DIR=$dir ROCKSDB_STATIC=1
     else
       # Not worth a quarter of an hour if only the lock file is out of date.
@@ -98,6 +107,16 @@ use_rocksdb() {
       say "RocksDB could not be compiled for the cache; cargo will compile it by itself (about 15 minutes on 2 cores)"
     fi
   fi
+}
+
+# Packages and images get no quick build that `make run` has left in ./bin. Whoever sets DFS_BIN_DIR has chosen the programs.
+refuse_quick_builds() { # NAME...
+  local name
+  for name in "$@"; do
+    [[ $("$bin/$name" --version) == *"(quick build)" ]] || continue
+    [ -n "${DFS_BIN_DIR:-}" ] || die "$bin/$name is a quick build: make build replaces it, with IPFS=1 for the bridge"
+    say "warning: $bin/$name is a quick build"
+  done
 }
 
 # The programs that go into images. They run on the release of Debian on which they were made.

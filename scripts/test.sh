@@ -10,6 +10,7 @@ chosen=()
 if [ -n "${T:-}" ]; then chosen=("$T"); fi
 if [ -n "${SET:-}" ] && [ "$kind" != unit ]; then chosen+=(--set "$SET"); fi
 use_target
+use_quick_build
 use_rocksdb
 cd "$here"
 

@@ -2,6 +2,7 @@
 
 mod abuse;
 mod authorization;
+mod build_jobs;
 mod documents;
 mod image_context;
 mod kubernetes;
