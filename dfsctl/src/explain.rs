@@ -58,6 +58,6 @@ pub(crate) fn run(args: ExplainArgs, context: &Context) -> Result<(), CliError> 
         CliError::usage(format!("{word:?} is not an error code")).with_hint("`dfsctl explain` lists them all")
     })?;
     let entry =
-        ErrorCode::from_word(code).map_or(meaning, |code| troubleshooting::entry(GUIDE, code).trim_end());
+        ErrorCode::from_word(code).map_or(meaning, |code| troubleshooting::entry_in(GUIDE, code).trim_end());
     context.output.result(&json!({"code": code, "meaning": meaning, "entry": entry}), || entry.to_owned())
 }

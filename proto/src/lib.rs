@@ -44,6 +44,9 @@ use prost::Message;
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/dfs.v1.rs"));
+
+    #[deprecated = "use `ChunkKey`"]
+    pub type ChunkRef = ChunkKey;
 }
 
 /// The compiled descriptors of every .proto file, for reflection.

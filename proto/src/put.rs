@@ -10,10 +10,11 @@ use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::codegen::http::StatusCode;
 use tonic::transport::Channel;
-use tonic::{IntoStreamingRequest, Status, Streaming};
+use tonic::{IntoStreamingRequest, Request, Status, Streaming};
 
 use crate::codec::SizedCodec;
 use crate::frames::{self, Encoded};
+use crate::v1::chunk_data_client::ChunkDataClient;
 use crate::v1::{PutRequest, PutResponse, put_request::Part};
 
 pub const PATH: &str = "/dfs.v1.ChunkData/Put";
@@ -24,18 +25,48 @@ const MAX_ANSWER_BYTES: usize = 320 * 1024;
 /// this time they are sent without an answer.
 pub const FIRST_ANSWER: Duration = Duration::from_millis(100);
 
+/// The connection to a node on which [`put`] can make its call.
+pub trait PutChannel {
+    /// Begins the call, and returns its responses.
+    fn open(
+        self,
+        request: Request<impl Stream<Item = PutRequest> + Send + 'static>,
+    ) -> impl Future<Output = Result<Streaming<PutResponse>, Status>> + Send;
+}
+
+impl PutChannel for Channel {
+    async fn open(
+        mut self,
+        request: Request<impl Stream<Item = PutRequest> + Send + 'static>,
+    ) -> Result<Streaming<PutResponse>, Status> {
+        let answers = frames::call(&mut self, PATH, request.map(body)).await?;
+        let decoder = SizedCodec::<PutRequest, PutResponse>::default().decoder();
+        Ok(Streaming::new_response(decoder, answers, StatusCode::OK, None, Some(MAX_ANSWER_BYTES)))
+    }
+}
+
+/// What programs for release 0.8 pass. It copies the bytes.
+impl PutChannel for &mut ChunkDataClient<Channel> {
+    async fn open(
+        self,
+        request: Request<impl Stream<Item = PutRequest> + Send + 'static>,
+    ) -> Result<Streaming<PutResponse>, Status> {
+        Ok(self.put(request).await?.into_inner())
+    }
+}
+
 /// Makes the call. The stream of `request` must give the header and then wait until `send_bytes` is called.
 /// `too_late` must end after [`FIRST_ANSWER`].
 ///
 /// # Errors
 /// The status of the call.
 pub async fn put(
-    mut node: Channel,
+    node: impl PutChannel,
     request: impl IntoStreamingRequest<Message = PutRequest>,
     too_late: impl Future<Output = ()>,
     send_bytes: impl Fn(),
 ) -> Result<PutResponse, Status> {
-    let call = frames::call(&mut node, PATH, request.into_streaming_request().map(body));
+    let call = node.open(request.into_streaming_request());
     let answer = match select(pin!(call), pin!(too_late)).await {
         Either::Left((answer, _)) => answer,
         Either::Right(((), answer)) => {
@@ -43,8 +74,7 @@ pub async fn put(
             answer.await
         }
     };
-    let decoder = SizedCodec::<PutRequest, PutResponse>::default().decoder();
-    let mut answers = Streaming::new_response(decoder, answer?, StatusCode::OK, None, Some(MAX_ANSWER_BYTES));
+    let mut answers = answer?;
     let mut result = None;
     // The answers are read to the end. Otherwise the call would be reset.
     while let Some(answer) = answers.message().await? {

@@ -8,7 +8,9 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use admission::network_of;
@@ -174,6 +176,15 @@ impl TlsListener {
     /// The next connection whose handshake is done. Cancel safe.
     pub async fn accept(&mut self) -> Option<PeerStream> {
         self.ready.recv().await
+    }
+}
+
+/// For `tonic`'s own server.
+impl futures::Stream for TlsListener {
+    type Item = io::Result<PeerStream>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.ready.poll_recv(cx).map(|stream| stream.map(Ok))
     }
 }
 

@@ -114,6 +114,15 @@ impl PeerStream {
     }
 }
 
+/// For `tonic`'s own server.
+impl tonic::transport::server::Connected for PeerStream {
+    type ConnectInfo = PeerInfo;
+
+    fn connect_info(&self) -> PeerInfo {
+        self.info.clone()
+    }
+}
+
 impl AsyncRead for PeerStream {
     fn poll_read(
         mut self: Pin<&mut Self>,

@@ -5,6 +5,7 @@ pub mod actions;
 pub mod addresses;
 pub mod build;
 pub mod cache;
+mod deprecated_limits;
 pub mod doors;
 pub mod erasure;
 pub mod error;

@@ -115,7 +115,7 @@ pub async fn error(code: Result<Path<String>, PathRejection>) -> Result<Response
     let code = code.ok_or_else(|| {
         Problem::new(ErrorCode::NotFound, "there is no such error code; /docs/errors lists them")
     })?;
-    let text = troubleshooting::entry(GUIDE, code);
+    let text = troubleshooting::entry_in(GUIDE, code);
     Ok(([(CONTENT_TYPE, "text/plain; charset=utf-8")], text).into_response())
 }
 
