@@ -7,4 +7,5 @@ mod prove;
 mod read_batch;
 mod released_0d2b0de1;
 mod released_2bbd186;
+mod released_api;
 mod transfer;
