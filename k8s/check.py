@@ -64,14 +64,11 @@ class Checker:
 
     def run(self):
         self.want(not self.of_kind("Secret"), "Secret", "keys are made by a command, never kept in manifests")
-        namespace = self.named("Namespace", NAMESPACE)
-        labels = (namespace or {}).get("metadata", {}).get("labels", {})
-        self.want(labels.get("pod-security.kubernetes.io/enforce") == "restricted", "Namespace",
-                  "does not enforce Pod Security restricted")
+        for kind in ("Namespace", "PersistentVolumeClaim"):
+            self.want(not self.of_kind(kind), kind, "`kubectl delete -k` would delete data with it")
         for document in self.documents:
-            if document["kind"] != "Namespace":
-                self.want(document["metadata"].get("namespace") == NAMESPACE,
-                          f"{document['kind']}/{document['metadata']['name']}", "is in no or another namespace")
+            self.want(document["metadata"].get("namespace") == NAMESPACE,
+                      f"{document['kind']}/{document['metadata']['name']}", "is in no or another namespace")
         for name, server in SERVERS.items():
             stateful_set = self.named("StatefulSet", name)
             if stateful_set:
@@ -387,7 +384,7 @@ def breakages(documents):
         "no budget": lambda d: drop(d, "PodDisruptionBudget"),
         "budget of two": lambda d: kind(d, "PodDisruptionBudget")["spec"].update(maxUnavailable=2),
         "open network": lambda d: drop(d, "NetworkPolicy"),
-        "namespace": lambda d: kind(d, "Namespace")["metadata"].pop("labels"),
+        "namespace": lambda d: d.append({"kind": "Namespace", "metadata": {"name": NAMESPACE, "namespace": NAMESPACE}}),
         "misspelt setting": lambda d: kind(d, "ConfigMap")["data"].update(DFS_CAPACTIY="1"),
         "wrong name": lambda d: env(d, "DFS_ID", {"valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}),
         "wrong address": lambda d: env(d, "DFS_ADVERTISE", {"value": "chunk:3001"}),

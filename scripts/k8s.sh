@@ -44,9 +44,10 @@ check() {
   done
   stage "kubernetes-validate --strict"
   for version in "${versions[@]}"; do
-    for name in "${overlays[@]}" client; do
+    for name in "${overlays[@]}" client namespaces; do
       local file=$work/$name.yaml
       [ "$name" != client ] || file=k8s/client/pod.yaml
+      [ "$name" != namespaces ] || file=k8s/namespaces.yaml
       out=$("$tools/bin/kubernetes-validate" --strict -k "$version" "$file" 2>&1) || { say "$out"; die "$name is not valid for Kubernetes $version"; }
       # Every document must have a schema. Only the Prometheus operator's ServiceMonitor has none.
       count=$(grep -c '^kind:' "$file")
@@ -60,6 +61,8 @@ check() {
   ! "$tools/bin/kubernetes-validate" --strict -k "${versions[0]}" "$work/broken.yaml" >/dev/null 2>&1 || die "the validator accepts a misspelt field"
   stage "scripts/k8s-rollout.sh"
   k8s/rollout-test.sh
+  stage "scripts/k8s-secrets.sh"
+  DFSCTL=$bin/dfsctl k8s/secrets-test.sh
   stage "rules of our own"
   for name in metadata-server chunk-server gateway ipfs-bridge; do
     [ -x "$bin/$name" ] || die "$bin/$name is missing: IPFS=1 make build"

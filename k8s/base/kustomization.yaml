@@ -1,5 +1,5 @@
 # Three metadata servers, three chunk servers, and as many gateways as are needed. Do not apply this folder itself, but an overlay (kubectl apply -k
-# k8s/overlays/small), after you have made the Secrets: see docs/operations/kubernetes.md.
+# k8s/overlays/small), after you have made the Namespaces and the Secrets: see docs/operations/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: dfs
@@ -10,7 +10,6 @@ labels:
     includeSelectors: false
     includeTemplates: true
 resources:
-  - namespace.yaml
   - settings.yaml
   - metadata.yaml
   - chunk.yaml
@@ -19,8 +18,8 @@ resources:
   - network.yaml
 images:
   - name: distribute/metadata-server
-    newTag: 0.8.0
+    newTag: 0.10.0
   - name: distribute/chunk-server
-    newTag: 0.8.0
+    newTag: 0.10.0
   - name: distribute/gateway
-    newTag: 0.8.0
+    newTag: 0.10.0

@@ -1,15 +1,6 @@
 # A pod with dfsctl for an administrator: kubectl apply -f k8s/client/pod.yaml, then
 #   kubectl -n dfs-client exec -it dfsctl -- dfsctl cluster status
-# Make the Secret dfsctl first: see docs/operations/kubernetes.md.
-apiVersion: v1
-kind: Namespace
-metadata:
-  name: dfs-client
-  labels:
-    dfs/client: "true"
-    pod-security.kubernetes.io/enforce: restricted
-    pod-security.kubernetes.io/enforce-version: latest
----
+# Make its Namespace and the Secret dfsctl first: see docs/operations/kubernetes.md.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -27,7 +18,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: dfsctl
-      image: distribute/dfsctl:0.8.0
+      image: distribute/dfsctl:0.10.0
       imagePullPolicy: IfNotPresent
       # Does nothing until somebody uses it.
       command: [sleep, infinity]

@@ -1,17 +1,5 @@
 # Made by scripts/k8s.sh render out of k8s/overlays/zones. Do not edit.
 apiVersion: v1
-kind: Namespace
-metadata:
-  labels:
-    app.kubernetes.io/name: distribute
-    app.kubernetes.io/part-of: distribute
-    pod-security.kubernetes.io/audit: restricted
-    pod-security.kubernetes.io/enforce: restricted
-    pod-security.kubernetes.io/enforce-version: latest
-    pod-security.kubernetes.io/warn: restricted
-  name: dfs
----
-apiVersion: v1
 automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
@@ -247,7 +235,7 @@ spec:
         envFrom:
         - configMapRef:
             name: gateway-settings
-        image: distribute/gateway:0.8.0
+        image: distribute/gateway:0.10.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -378,7 +366,7 @@ spec:
         envFrom:
         - configMapRef:
             name: chunk-settings
-        image: distribute/chunk-server:0.8.0
+        image: distribute/chunk-server:0.10.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -538,7 +526,7 @@ spec:
         envFrom:
         - configMapRef:
             name: metadata-settings
-        image: distribute/metadata-server:0.8.0
+        image: distribute/metadata-server:0.10.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

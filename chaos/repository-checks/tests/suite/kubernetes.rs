@@ -22,7 +22,9 @@ const FILES: &[&str] = &[
     "rendered/zones.yaml",
     "rendered/ipfs.yaml",
     "client/pod.yaml",
+    NAMESPACES,
 ];
+const NAMESPACES: &str = "namespaces.yaml";
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../k8s")
@@ -72,6 +74,31 @@ fn manifests_say_the_same_after_the_typed_bindings() {
     assert_eq!(kinds["Deployment"], 4, "{kinds:?}");
     assert_eq!(kinds["PodDisruptionBudget"], 12, "{kinds:?}");
     assert!(!kinds.contains_key("Secret"), "no key is kept in a manifest");
+}
+
+/// `kubectl delete -k` took the Namespace, and with it all claims and the master key.
+#[test]
+fn deleting_what_is_applied_leaves_claims_and_keys() {
+    for file in FILES.iter().filter(|file| **file != NAMESPACES) {
+        for document in documents(&folder().join(file)) {
+            let kind = document["kind"].as_str().unwrap();
+            assert!(!["Namespace", "PersistentVolumeClaim", "Secret"].contains(&kind), "{file} has a {kind}");
+            let retention = &document["spec"]["persistentVolumeClaimRetentionPolicy"];
+            assert!(kind != "StatefulSet" || retention["whenDeleted"] == "Retain", "{file}: {retention}");
+        }
+    }
+}
+
+#[test]
+fn namespaces_are_restricted_and_exempt_from_pruning() {
+    let namespaces = documents(&folder().join(NAMESPACES));
+    let names: Vec<_> = namespaces.iter().map(|namespace| &namespace["metadata"]["name"]).collect();
+    assert_eq!(names, ["dfs", "dfs-client"]);
+    for metadata in namespaces.iter().map(|namespace| &namespace["metadata"]) {
+        assert_eq!(metadata["labels"]["pod-security.kubernetes.io/enforce"], "restricted");
+        assert_eq!(metadata["annotations"]["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
+        assert_eq!(metadata["annotations"]["kustomize.toolkit.fluxcd.io/prune"], "disabled");
+    }
 }
 
 /// The round trip finds what it is for.

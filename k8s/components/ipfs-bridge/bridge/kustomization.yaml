@@ -13,4 +13,4 @@ resources:
   - network.yaml
 images:
   - name: distribute/ipfs-bridge
-    newTag: 0.8.0
+    newTag: 0.10.0
