@@ -47,6 +47,18 @@ impl Secrets {
     }
 }
 
+/// Refuses a folder that has a cluster's certificates while its `authority/` is kept offline. A new master key beside them
+/// would be taken for that cluster's.
+pub(super) fn check_unused(folder: &Folder) -> Result<(), CliError> {
+    let entries = std::fs::read_dir(folder.root())
+        .map_err(|error| CliError::io(format!("reading {}", folder.root().display()), error))?;
+    let certificates = entries.flatten().map(|entry| entry.path()).filter(|dir| previous(dir).is_some());
+    let Some(dir) = certificates.min() else { return Ok(()) };
+    let hint =
+        format!("put that cluster's {} back, or name another folder", folder.authority_dir().display());
+    Err(is_there(&dir.join("cert.pem"), &hint))
+}
+
 /// A new cluster's `authority/`.
 pub(super) fn authority(folder: &Folder) -> Result<Authority, CliError> {
     let secrets = Secrets::draw()?;

@@ -12,6 +12,7 @@ mod names;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde::Serialize;
@@ -118,7 +119,7 @@ struct ServerArgs {
     /// Gateways and the host each is reached at
     #[arg(long = "gateway", value_name = "NAME=HOST", value_delimiter = ',')]
     gateways: Vec<String>,
-    /// Another host name or IP address for the certificates that are made now
+    /// Another host name or IP address for all certificates that are made now, whatever their role
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     also: Vec<String>,
     /// Let this process's group read the servers' folders too, for servers that run as another user of
@@ -173,6 +174,9 @@ pub async fn run(args: PkiArgs, context: &Context) -> Result<(), CliError> {
             return approve(&fingerprints, &kit.master_key_file(), Some(&kit.root), &client, context).await;
         }
     };
+    if let Some(warning) = shared_names(&report) {
+        context.output.warning(warning);
+    }
     context.output.result(&report, || text(&report))
 }
 
@@ -187,7 +191,10 @@ fn init(args: InitArgs) -> Result<Report, CliError> {
     let authority = match folder.authority()? {
         Some(authority) if args.keep => authority,
         Some(_) => return Err(make::is_there(&folder.authority_dir(), "--keep makes only what is missing")),
-        None => make::authority(&folder)?,
+        None => {
+            make::check_unused(&folder)?;
+            make::authority(&folder)?
+        }
     };
     make::client(&folder, &authority, &servers)?;
     let existing = if args.keep { make::Existing::Keep } else { make::Existing::Refuse };
@@ -246,6 +253,28 @@ fn report(
         initial_members: members.map(|m| format!("{}={}", m.id, m.address())).collect::<Vec<_>>().join(","),
         then: Vec::new(),
         servers: issued,
+    })
+}
+
+/// Clients that check only the host name take a chunk server for any server whose name its certificate has. A server's own host
+/// is left out, because servers of several roles may share a machine.
+fn shared_names(report: &Report) -> Option<String> {
+    let (nodes, others): (Vec<_>, Vec<_>) =
+        report.servers.iter().partition(|server| server.role == transport::Role::ChunkServer.as_str());
+    let is_shared = |name: &&String| others.iter().any(|other| other.names.contains(name));
+    let shared: BTreeSet<_> = nodes
+        .iter()
+        .flat_map(|node| node.names.iter().skip(1))
+        .filter(is_shared)
+        .map(String::as_str)
+        .collect();
+    let names = Vec::from_iter(shared).join(",");
+    (!names.is_empty()).then(|| {
+        format!(
+            "the certificates of chunk servers are valid for {names} too, so their keys can pose as the other servers of that \
+             name. Unless that is meant: dfsctl pki issue {} --renew --without {names} --chunk-server NAME=HOST",
+            report.dir.display()
+        )
     })
 }
 

@@ -106,3 +106,28 @@ fn a_renewal_changes_no_role() {
     assert!(!pki.path("n1/master.key").exists());
     pki.run("issue --renew --metadata m2=m2.example").unwrap();
 }
+
+#[test]
+fn a_name_that_chunk_servers_share_with_other_roles_is_warned_of() {
+    let warning = |options: &str| {
+        let folder = tempfile::tempdir().unwrap();
+        let words = ["pki", "init"].into_iter().chain(options.split(' ')).chain(folder.path().to_str());
+        let PkiCommand::Init(args) = Line::parse_from(words).command else { panic!("{options}") };
+        shared_names(&init(args).unwrap())
+    };
+    let said = warning("--metadata m1=a --chunk-server n1=a,n2=b --also api.example").unwrap();
+    assert!(said.contains("--renew --without api.example "), "{said}");
+    assert_eq!(warning("--metadata m1=a --chunk-server n1=a"), None);
+    assert_eq!(warning("--metadata m1=a,m2=b --also api.example"), None);
+}
+
+#[test]
+fn no_second_authority_is_made_while_the_first_is_offline() {
+    let pki = Pki::new("");
+    fs::remove_dir_all(pki.path("authority")).unwrap();
+    for line in ["init --keep --metadata m1=m1.example", "init --metadata m9=m9.example"] {
+        let error = pki.run(line).unwrap_err();
+        assert!(!pki.path("authority").exists(), "{line}");
+        assert!(error.exit == Exit::Conflict && error.hint.unwrap().contains("authority back"));
+    }
+}
