@@ -134,6 +134,9 @@ fn check_installation(machines: &[Machine; 3]) -> Result<()> {
             .run("test -z \"$(find /etc/dfs/setup /etc/dfs/*-meta -name admin.key -o -path '*/setup/*')\"")?;
         machine.run("test -z \"$(find /etc/dfs '(' -name '*.key' -o -name key.pem ')' -perm /027)\"")?;
     }
+    let check = "gateway --config /etc/dfs/gateway.toml --check-config";
+    a.refuses(check, "leave it as it is, and run this as the server's user")?;
+    a.run(&format!("runuser -u dfs -- {check}"))?;
     a.refuses("dfsctl cluster init a.example --disk '/mnt/disk 2'", "made already")?;
     a.refuses("dfsctl cluster check", "recovery kit")?;
     a.run("mv /etc/dfs/recovery-kit $SHARED/ && systemctl start dfs-renew")?;

@@ -4,8 +4,8 @@
 //! not writable, for a group that this process is in. That is how an administrator gives a key to a server that runs as
 //! another user, and how Kubernetes mounts a secret (it belongs to root, with mode 0440 and the group `fsGroup`).
 
-use std::fs::OpenOptions;
-use std::io::Read;
+use std::fs::{Metadata, OpenOptions};
+use std::io::{ErrorKind, Read};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -30,22 +30,20 @@ pub fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, DfsError> {
         .read(true)
         .custom_flags(rustix::fs::OFlags::NONBLOCK.bits() as i32)
         .open(path)
-        .map_err(io)?;
+        .map_err(|error| {
+            let denied = std::fs::metadata(path).ok().filter(|_| error.kind() == ErrorKind::PermissionDenied);
+            match denied.and_then(|metadata| Reader::current().way_in(path, &Ownership::of(&metadata))) {
+                Some(advice) => io(std::io::Error::other(format!("{error}; {advice}"))),
+                None => io(error),
+            }
+        })?;
     // The open file is looked at, not the path, which might point elsewhere by now.
     let metadata = file.metadata().map_err(io)?;
     if !metadata.is_file() {
         return Err(refuse("is not a regular file".into()));
     }
-    let owner = metadata.uid();
-    if owner != 0 && owner != rustix::process::geteuid().as_raw() {
-        return Err(refuse(format!("belongs to user {owner}, not to the one running this")));
-    }
-    let rights = metadata.mode() & 0o7777;
-    if rights & !allowed(owner, metadata.gid()) & 0o077 != 0 {
-        return Err(refuse(format!(
-            "others may use it (mode {rights:04o}); run: chmod 600 {}",
-            path.display()
-        )));
+    if let Some(reason) = Reader::current().refusal(path, &Ownership::of(&metadata)) {
+        return Err(refuse(reason));
     }
     if metadata.len() > MAX_BYTES {
         return Err(refuse(format!("is {} bytes long, more than a key", metadata.len())));
@@ -59,18 +57,77 @@ pub fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, DfsError> {
     Ok(bytes)
 }
 
-/// The rights that a key file of this owner and group may grant.
-fn allowed(owner: u32, group: u32) -> u32 {
-    let us = rustix::process::geteuid().as_raw();
-    let mut groups = vec![rustix::process::getegid().as_raw()];
-    groups.extend(rustix::process::getgroups().iter().flatten().map(|group| group.as_raw()));
-    allowed_to(us, &groups, owner, group)
+struct Ownership {
+    owner: u32,
+    group: u32,
+    mode: u32,
 }
 
-/// [`allowed`] for a process of user `us` in `groups`.
-fn allowed_to(us: u32, groups: &[u32], owner: u32, group: u32) -> u32 {
-    // Root can read every file, so for a process of root the group does not count.
-    if owner == 0 && us != 0 && groups.contains(&group) { 0o640 } else { 0o600 }
+impl Ownership {
+    fn of(metadata: &Metadata) -> Self {
+        Self { owner: metadata.uid(), group: metadata.gid(), mode: metadata.mode() & 0o7777 }
+    }
+}
+
+/// The process that reads a key. It may be an operator's `--check-config` and not the server, so advice must not take the
+/// file away from a server that runs as another user.
+struct Reader {
+    user: u32,
+    /// The effective group first.
+    groups: Vec<u32>,
+}
+
+const AS_THE_SERVER: &str = "run this as the server's user, for example with `runuser -u dfs -- COMMAND`";
+
+impl Reader {
+    fn current() -> Self {
+        let mut groups = vec![rustix::process::getegid().as_raw()];
+        groups.extend(rustix::process::getgroups().iter().flatten().map(|group| group.as_raw()));
+        Self { user: rustix::process::geteuid().as_raw(), groups }
+    }
+
+    /// Why the file is no safe place for this reader's key, and what to do.
+    fn refusal(&self, path: &Path, &Ownership { owner, group, mode }: &Ownership) -> Option<String> {
+        if owner != 0 && owner != self.user {
+            return Some(format!("belongs to user {owner}, not to the one running this; {AS_THE_SERVER}"));
+        }
+        // Root can read every file, so for a process of root the group does not count.
+        let through_group = owner == 0 && self.user != 0 && self.groups.contains(&group);
+        if mode & 0o077 & !(if through_group { 0o040 } else { 0 }) == 0 {
+            return None;
+        }
+        let path = path.display();
+        let advice = match (owner, self.user, group) {
+            (1.., ..) => format!("run: chmod 600 {path}"),
+            _ if through_group => format!("run as root: chmod 640 {path}"),
+            (0, 1.., _) => format!("run as root: chgrp {} {path} && chmod 640 {path}", self.groups[0]),
+            (0, 0, 0) => format!(
+                "if the server runs as the user dfs, run: chgrp dfs {path} && chmod 640 {path}, and {AS_THE_SERVER}; \
+                 only if it runs as root: chmod 600 {path}"
+            ),
+            (0, 0, _) if mode & 0o077 == 0o040 => {
+                return Some(format!(
+                    "is for a server in the group {group} (mode {mode:04o}), not for root; leave it as it is, and {AS_THE_SERVER}"
+                ));
+            }
+            (0, 0, _) => {
+                format!("for a server in the group {group}, run: chmod 640 {path}, and {AS_THE_SERVER}")
+            }
+        };
+        Some(format!("others may use it (mode {mode:04o}); {advice}"))
+    }
+
+    /// What to do about a file of root's that this reader cannot open.
+    fn way_in(&self, path: &Path, file: &Ownership) -> Option<String> {
+        let path = path.display();
+        (file.owner == 0 && self.user != 0).then(|| {
+            if self.groups.contains(&file.group) {
+                format!("run as root: chmod 640 {path}")
+            } else {
+                format!("{AS_THE_SERVER}. A key of root's needs that user's group and mode 0640")
+            }
+        })
+    }
 }
 
 /// [`read`] as text without the white space around it.
@@ -107,13 +164,41 @@ mod tests {
         }
     }
 
+    const SERVER: u32 = 10001;
+    const GROUP: u32 = 20000;
+
+    fn refusal(user: u32, groups: &[u32], (owner, group, mode): (u32, u32, u32)) -> Option<String> {
+        Reader { user, groups: groups.to_vec() }.refusal(Path::new("key"), &Ownership { owner, group, mode })
+    }
+
     #[test]
     fn root_may_hand_a_key_to_a_group_of_ours() {
-        let (us, group) = (10001, 20000);
-        assert_eq!(allowed_to(us, &[10001, group], 0, group), 0o640);
-        assert_eq!(allowed_to(us, &[10001], 0, group), 0o600);
-        assert_eq!(allowed_to(us, &[10001, group], us, group), 0o600);
-        assert_eq!(allowed_to(0, &[0, group], 0, group), 0o600);
+        assert_eq!(refusal(SERVER, &[SERVER, GROUP], (0, GROUP, 0o640)), None);
+        assert!(refusal(SERVER, &[SERVER], (0, GROUP, 0o640)).is_some());
+        assert!(refusal(SERVER, &[SERVER, GROUP], (SERVER, GROUP, 0o640)).is_some());
+        assert!(refusal(0, &[0, GROUP], (0, GROUP, 0o640)).is_some());
+    }
+
+    /// `chmod 600` on a key of root's leaves the unit of a joined machine unable to read it.
+    #[test]
+    fn advice_leaves_a_key_of_root_readable_for_the_server() {
+        for mode in [0o640, 0o440] {
+            let said = refusal(0, &[0], (0, GROUP, mode)).unwrap();
+            assert!(said.contains("runuser -u dfs") && !said.contains("chmod"), "{said}");
+        }
+        for mode in [0o644, 0o660, 0o650, 0o604, 0o666] {
+            for (user, group) in [(0, 0), (SERVER, GROUP), (SERVER, SERVER)] {
+                let said = refusal(user, &[group], (0, GROUP, mode)).unwrap();
+                assert!(said.contains("chmod 640 key") && !said.contains("chmod 600"), "{said}");
+            }
+        }
+        let said = refusal(0, &[0], (SERVER, GROUP, 0o600)).unwrap();
+        assert!(said.contains("runuser -u dfs"), "{said}");
+        assert!(refusal(SERVER, &[GROUP], (SERVER, GROUP, 0o640)).unwrap().ends_with("run: chmod 600 key"));
+
+        let locked_out = Ownership { owner: 0, group: GROUP, mode: 0o600 };
+        let said = Reader { user: SERVER, groups: vec![GROUP] }.way_in(Path::new("key"), &locked_out);
+        assert_eq!(said.as_deref(), Some("run as root: chmod 640 key"));
     }
 
     #[test]
