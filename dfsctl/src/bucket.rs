@@ -387,7 +387,7 @@ fn public(bucket: &v1::Bucket) -> Option<String> {
     bucket.public_files.then(|| {
         format!(
             "{name} HAS PUBLIC FILES: the access lists of these files let everybody read them without a credential. S3 tools can \
-             change the lists, for example `aws s3api put-object-acl --acl private`"
+             change the lists, for example `aws --endpoint-url GATEWAY s3api put-object-acl --acl private`"
         )
     })
 }

@@ -3,6 +3,7 @@
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
 //! - `authorization.rs`: only `authz` reads the scope of a ticket;
 //! - `build_jobs.rs`: the scripts start no more compilers than fit into memory;
+//! - `aws_commands.rs`: commands of the AWS CLI that users copy name their endpoint;
 //! - `documents.rs`: what the documents name and link to exists;
 //! - `limits.rs`: the page of overload limits has the values of the code. Its template is `src/limits.md`;
 //! - `image_context.rs`: images are built from every file that the sources include;

@@ -312,7 +312,10 @@ fn greeting(layout: &Layout, report: &Report, seconds: f64, detach: bool) -> Str
     );
     let s3_env = layout.s3_env();
     if s3_env.is_file() {
-        lines.push(format!("For S3 tools: . {} && aws s3 ls", s3_env.display()));
+        lines.push(format!(
+            "For S3 tools: . {} && aws --endpoint-url \"$AWS_ENDPOINT_URL\" s3 ls",
+            s3_env.display()
+        ));
         lines.push("For a browser: dfsctl dev console".into());
     }
     lines.push(match (detach, layout.is_default()) {

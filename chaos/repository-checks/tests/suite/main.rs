@@ -3,6 +3,7 @@
 mod abuse;
 mod authorization;
 mod build_jobs;
+mod aws_commands;
 mod documents;
 mod image_context;
 mod kubernetes;
