@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use dfs_proto::v1::NodeState;
+use dfs_types::Position;
 
 use crate::commands::{Proposal, Redundancy, founding};
 use crate::configurations::Activity;
@@ -17,6 +18,8 @@ use crate::slots::{Node, SLOTS, Slot, SlotSet};
 #[derive(Clone)]
 pub struct Cluster {
     pub metadata: Arc<Snapshot>,
+    /// The metadata at the start, to which the state can go back.
+    backup: Arc<Snapshot>,
     /// The stored epoch of each slot. 0: empty.
     pub disks: [u64; SLOTS],
     /// The highest delete ticket ever issued for each slot. It can arrive at any time and any number of times, and deletes
@@ -30,7 +33,7 @@ pub struct Cluster {
     /// A bit for each file whose commit succeeded and that the user has not deleted.
     pub acknowledged: u32,
     pub redundancy: Redundancy,
-    /// Slots that lost their bytes to a fault.
+    /// Slots that lost their bytes to a fault, or to a history that the state has forgotten.
     pub wiped: SlotSet,
 }
 
@@ -42,7 +45,11 @@ pub enum Step {
     Command(Proposal),
     Repeat(Job),
     Wipe(Node),
+    /// A restore, a recovery from a member that was behind, or a disk from a snapshot.
+    GoBack,
     // Their consequences.
+    /// At any time, also before a node is counted.
+    EndRecovery(u64),
     TakeEpoch(Job),
     Deliver(Job, Slot),
     Conclude(Job),
@@ -69,8 +76,10 @@ impl Cluster {
             run(Proposal::AppendPage { file, receipts: stored, epoch }.kind());
             run(Proposal::CommitUpload { file }.kind());
         }
+        let metadata = Arc::new(Snapshot::new(rows));
         Self {
-            metadata: Arc::new(Snapshot::new(rows)),
+            backup: metadata.clone(),
+            metadata,
             disks,
             tickets: [0; SLOTS],
             jobs: Vec::new(),
@@ -95,6 +104,8 @@ impl Cluster {
                 steps.push(Step::TakeEpoch(*job));
             }
         }
+        let open = self.metadata.summary.recovery.as_ref().filter(|recovery| !recovery.ended);
+        steps.extend(open.map(|recovery| Step::EndRecovery(recovery.position)));
         if self.started < protocol.bounds.operations {
             // After the last operation, an abandoned job is the same as one that takes no further step.
             steps.extend(self.jobs.iter().copied().map(Step::Abandon));
@@ -146,6 +157,10 @@ impl Cluster {
                     steps.extend(jobs.into_iter().map(Step::Start));
                 }
             }
+            // The jobs of the lost leader end with it.
+            Activity::GoBack if self.jobs.is_empty() && summary.recovery.is_none() => {
+                steps.push(Step::GoBack)
+            }
             Activity::Repeat if has_room => steps.extend(self.jobs.iter().copied().map(Step::Repeat)),
             Activity::DiskLoss if self.wiped.is_empty() => {
                 steps.extend(nodes.filter(has_bytes).map(Step::Wipe))
@@ -163,11 +178,13 @@ impl Cluster {
     pub fn after(&self, protocol: &Protocol, step: Step) -> Option<Self> {
         let mut next = self.clone();
         match step {
-            Step::Start(_) | Step::Command(_) | Step::Repeat(_) | Step::Wipe(_) => next.started += 1,
+            Step::Start(_) | Step::Command(_) | Step::Repeat(_) | Step::Wipe(_) | Step::GoBack => {
+                next.started += 1
+            }
             Step::TakeEpoch(job) | Step::Deliver(job, _) | Step::Conclude(job) | Step::Abandon(job) => {
                 next.jobs.remove(self.jobs.binary_search(&job).expect("the job is under way"));
             }
-            Step::Ticket(_) => {}
+            Step::Ticket(_) | Step::EndRecovery(_) => {}
         }
         let mut job = None;
         match step {
@@ -178,6 +195,8 @@ impl Cluster {
                 next.wiped = self.wiped.with(self.on_disk().and(node.slots()));
                 node.slots().iter().for_each(|slot| next.disks[slot.index()] = 0);
             }
+            Step::GoBack => next.go_back(protocol),
+            Step::EndRecovery(position) => _ = next.propose(protocol, Proposal::EndRecovery { position }),
             Step::TakeEpoch(old) => job = Some(Job { epoch: self.metadata.summary.applied, ..old }),
             Step::Deliver(old, slot) => job = Some(next.deliver(protocol, old, slot)?),
             Step::Conclude(Job { task: Task::Moved(slot), .. }) => {
@@ -196,6 +215,15 @@ impl Cluster {
         Some(next)
     }
 
+    /// The disks stay as they are, and the tickets of the lost history can still arrive.
+    fn go_back(&mut self, protocol: &Protocol) {
+        let log_index = Position(self.metadata.summary.applied).log_index() + 1;
+        let deleted: SlotSet = SlotSet::ALL.iter().filter(|slot| self.tickets[slot.index()] != 0).collect();
+        self.wiped = self.wiped.with(deleted.and(self.backup.summary.listed));
+        (self.metadata, self.redundancy) = (self.backup.clone(), protocol.configuration.redundancy);
+        self.propose(protocol, Proposal::BeginRecovery { log_index });
+    }
+
     fn start(&mut self, protocol: &Protocol, job: Job) -> Job {
         match job.task {
             Task::Put { .. } => {
@@ -208,6 +236,11 @@ impl Cluster {
             }
             Task::Touch(Some(trim @ Reduction::Trim { .. })) if !protocol.has(Guard::TouchBeforeTrim) => {
                 Job::local(Task::Reduce(trim), 0)
+            }
+            Task::Touch(Some(stray @ Reduction::Stray { .. }))
+                if !protocol.has(Guard::ConfirmBeforeStray) =>
+            {
+                Job::local(Task::Reduce(stray), 0)
             }
             _ => job,
         }

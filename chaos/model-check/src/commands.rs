@@ -43,13 +43,16 @@ pub enum Proposal {
     SetNodeState(Node, v1::NodeState),
     RaiseEpochFloor(u64),
     PurgeChunks { since: u64 },
-    PurgeOrphans(Slot),
+    PurgeOrphans { slot: Slot, touched_since: u64 },
     AddLocations { receipts: SlotSet, epoch: u64 },
     TrimLocations { slot: Slot, touched_since: u64 },
     StrikeLocations { slot: Slot, epoch: u64 },
     DoubtLocations(Slot),
     AddStripes { receipts: SlotSet, epoch: u64 },
     DropForms { replicas: bool, touched_since: u64 },
+    // The first entry of a new history, behind the last one of the lost history.
+    BeginRecovery { log_index: u64 },
+    EndRecovery { position: u64 },
 }
 
 impl Proposal {
@@ -107,10 +110,11 @@ impl Proposal {
             Self::PurgeChunks { since } => {
                 Kind::PurgeChunks(v1::PurgeChunks { chunks: vec![v1::TrashedChunk { chunk, since }] })
             }
-            Self::PurgeOrphans(slot) => Kind::PurgeOrphans(v1::PurgeOrphans {
+            Self::PurgeOrphans { slot, touched_since } => Kind::PurgeOrphans(v1::PurgeOrphans {
                 node_id: slot.node.name().into(),
                 incarnation: slot.node.incarnation(),
                 chunks: vec![slot.key().into()],
+                touched_since,
             }),
             Self::AddLocations { receipts, epoch } => {
                 Kind::AddLocations(v1::AddLocations { changes: changes(receipts, epoch) })
@@ -131,6 +135,8 @@ impl Proposal {
                 let (replicas_of, stripe_of) = chunk.into_iter().partition(|_| replicas);
                 Kind::DropForms(v1::DropForms { replicas_of, stripe_of, touched_since })
             }
+            Self::BeginRecovery { .. } => Kind::BeginRecovery(v1::BeginRecovery { from_backup: true }),
+            Self::EndRecovery { position } => Kind::EndRecovery(v1::EndRecovery { position }),
         }
     }
 }
@@ -145,6 +151,7 @@ pub fn command(kind: Kind) -> v1::Command {
             | Kind::AppendPage(_)
             | Kind::CommitUpload(_)
             | Kind::DeleteFile(_)
+            | Kind::EndRecovery(_)
     );
     v1::Command { principal_id: id(if by_user { USER } else { 0 }), kind: Some(kind), ..Default::default() }
 }

@@ -39,6 +39,8 @@ pub(crate) enum Activity {
     DiskLoss,
     /// Any number of nodes do, while no job is under way and as long as the chunk stays readable.
     LatentLoss,
+    /// Once, the metadata goes back to what it was at the start. Not with `Put` or `Delete`, whose effects a recovery may lose.
+    GoBack,
 }
 
 pub struct Configuration {
@@ -154,6 +156,50 @@ pub const CONFIGURATIONS: &[Configuration] = &[
         ],
         small: Bounds { operations: 3, jobs: 2 },
         large: Bounds { operations: 5, jobs: 2 },
+    },
+    Configuration {
+        name: "back-moves",
+        nodes: 2,
+        redundancy: Replicas(1),
+        replicas: 1,
+        has_stripe: false,
+        activities: &[Rebalance, Trim, Probe, Inventory, GoBack],
+        must_reach: &[M::Move, M::Recovery, M::Orphan, M::StaleOrphan, M::Strike],
+        small: Bounds { operations: 4, jobs: 1 },
+        large: Bounds { operations: 5, jobs: 2 },
+    },
+    Configuration {
+        name: "back-repair",
+        nodes: 2,
+        redundancy: Replicas(1),
+        replicas: 1,
+        has_stripe: false,
+        activities: &[Repair, Trim, Outage(Draining), Inventory, GoBack],
+        must_reach: &[M::NewReplica, M::Trim, M::Recovery, M::Orphan, M::StaleOrphan],
+        small: Bounds { operations: 5, jobs: 1 },
+        large: Bounds { operations: 6, jobs: 2 },
+    },
+    Configuration {
+        name: "back-split",
+        nodes: 3,
+        redundancy: Coded,
+        replicas: 2,
+        has_stripe: false,
+        activities: &[Recode, Inventory, GoBack],
+        must_reach: &[M::Split, M::Recovery, M::Orphan],
+        small: Bounds { operations: 4, jobs: 1 },
+        large: Bounds { operations: 5, jobs: 2 },
+    },
+    Configuration {
+        name: "back-stripe",
+        nodes: 3,
+        redundancy: Coded,
+        replicas: 0,
+        has_stripe: true,
+        activities: &[Recode, SetPolicy(Replicas(1)), Inventory, GoBack],
+        must_reach: &[M::DropStripe, M::Recovery, M::Orphan, M::StaleOrphan],
+        small: Bounds { operations: 5, jobs: 1 },
+        large: Bounds { operations: 6, jobs: 2 },
     },
     Configuration {
         name: "split-gc",

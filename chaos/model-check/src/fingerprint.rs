@@ -34,6 +34,8 @@ pub struct Summary {
     pub open_uploads: Vec<u8>,
     pub node_states: Vec<v1::NodeState>,
     pub tickets: Vec<(Slot, u64)>,
+    /// Some: the state has gone back.
+    pub recovery: Option<v1::RecoveryRow>,
 }
 
 impl Summary {
@@ -68,6 +70,11 @@ impl Summary {
         kv.all::<rows::buckets::Buckets>().iter().for_each(|(_, row)| row.policy.hash(shape));
         summary.node_states = kv.all::<Nodes>().iter().map(|(_, row)| row.state()).collect();
         (&summary.node_states, &summary.files).hash(shape);
+        summary.recovery = kv.row::<rows::recovery::Recovery>(&rows::meta::Field);
+        if let Some(recovery) = &summary.recovery {
+            ("recovery", recovery.ended).hash(shape);
+            summary.positions.push(recovery.position);
+        }
         summary.shape = shape.finish();
         for ((number, key), row) in kv.all::<PendingPurges>() {
             summary.tickets.push((Slot::numbered(number, key), row.position));

@@ -25,6 +25,8 @@ pub enum Guard {
     TrashPosition,
     OrphanRecheck,
     OrphanTicketAtFloor,
+    ConfirmBeforeOrphan,
+    ConfirmBeforeStray,
     StrikeEpoch,
     TrimRecheck,
     TouchBeforeTrim,
@@ -56,6 +58,8 @@ pub const REMOVALS: &[Removal] = &[
     removal(Guard::TrashPosition, "gc-dedup", 4, 2),
     removal(Guard::OrphanRecheck, "orphans", 5, 2),
     removal(Guard::OrphanTicketAtFloor, "orphans", 4, 2),
+    removal(Guard::ConfirmBeforeOrphan, "back-moves", 3, 1),
+    removal(Guard::ConfirmBeforeStray, "back-split", 4, 1),
     removal(Guard::StrikeEpoch, "rebalance", 3, 2),
     removal(Guard::TrimRecheck, "rebalance", 2, 2),
     removal(Guard::TouchBeforeTrim, "trim-latent-loss", 3, 1),
@@ -93,10 +97,15 @@ impl Guard {
             (Self::EpochFloor, AppendPage { .. } | AddLocations { .. } | AddStripes { .. }) => {
                 seeing::<Clock>(&Field, floor_at(kv, 0), kv, proposal)
             }
-            (Self::OrphanTicketAtFloor, PurgeOrphans(_)) => {
+            (Self::OrphanTicketAtFloor, PurgeOrphans { .. }) => {
                 seeing::<Clock>(&Field, floor_at(kv, before.applied + 1), kv, proposal)
             }
-            (Self::OrphanRecheck, PurgeOrphans(slot)) => seeing::<Chunks>(&slot.key(), None, kv, proposal),
+            (Self::OrphanRecheck, PurgeOrphans { slot, .. }) => {
+                seeing::<Chunks>(&slot.key(), None, kv, proposal)
+            }
+            (Self::ConfirmBeforeOrphan, PurgeOrphans { slot, .. }) => {
+                kv.apply(PurgeOrphans { slot, touched_since: 0 }.kind())
+            }
             // Only for a plan from before the purge: a later one would not say "stored already".
             (Self::DedupRecheck, AppendPage { receipts, epoch, .. })
                 if receipts.is_empty() && before.tickets.iter().any(|(_, purged)| epoch < *purged) =>

@@ -39,11 +39,11 @@ pub enum Task {
     },
     /// `confirm.rs`.
     Touch(Option<Reduction>),
-    /// `trim.rs` and `recode.rs`, after their touches.
+    /// `trim.rs`, `recode.rs`, `unlisted_copies.rs` and `stray_shards.rs`, after their touches.
     Reduce(Reduction),
     /// `housekeeping.rs::purge_trash`.
     Purge,
-    /// `inventory_walk.rs`.
+    /// `inventory_walk.rs`, for a chunk that no file refers to.
     Orphan(Slot),
     /// `repair.rs::settle_fault`.
     Probe(Slot),
@@ -54,6 +54,10 @@ pub enum Task {
 pub enum Reduction {
     Trim { slot: Slot, wanted: u8 },
     DropForm { replicas: bool },
+    // An unlisted copy of a referenced chunk or shard. Apply counts the touched ones.
+    Unlisted(Slot),
+    // A shard without a row. Apply does not know its chunk, so only the leader counts.
+    Stray { slot: Slot, wanted: u8 },
 }
 
 impl Job {
@@ -70,7 +74,13 @@ impl Job {
         self.answered.is_empty()
             && matches!(
                 self.task,
-                Task::Copy { .. } | Task::Split { .. } | Task::Touch(None | Some(Reduction::DropForm { .. }))
+                Task::Copy { .. }
+                    | Task::Split { .. }
+                    | Task::Touch(
+                        None | Some(
+                            Reduction::DropForm { .. } | Reduction::Unlisted(_) | Reduction::Stray { .. }
+                        )
+                    )
             )
     }
 
@@ -92,7 +102,9 @@ impl Job {
                 Proposal::DropForms { replicas, touched_since: epoch }
             }
             Task::Purge => Proposal::PurgeChunks { since: epoch },
-            Task::Orphan(slot) => Proposal::PurgeOrphans(slot),
+            Task::Orphan(slot) | Task::Reduce(Reduction::Unlisted(slot) | Reduction::Stray { slot, .. }) => {
+                Proposal::PurgeOrphans { slot, touched_since: epoch }
+            }
             Task::Probe(slot) if receipts.is_empty() => Proposal::DoubtLocations(slot),
             Task::Probe(slot) => Proposal::StrikeLocations { slot, epoch },
         })
@@ -105,7 +117,9 @@ impl Job {
             Task::Copy { replaces: Some(old), .. } if !self.answered.is_empty() => {
                 Some(Self::local(Task::Moved(old), 0))
             }
-            Task::Touch(Some(Reduction::Trim { wanted, .. })) if self.answered.count() < wanted.into() => {
+            Task::Touch(Some(Reduction::Trim { wanted, .. } | Reduction::Stray { wanted, .. }))
+                if self.answered.count() < wanted.into() =>
+            {
                 None
             }
             Task::Touch(Some(reduction)) => Some(Self::local(Task::Reduce(reduction), self.epoch)),

@@ -65,9 +65,12 @@ impl SharedRows {
 
     /// Applies one command as the next log entry.
     pub fn apply(&mut self, kind: Kind) -> v1::CommandResult {
+        self.apply_at(query::applied(self).expect("rows decode").log_index() + 1, kind)
+    }
+
+    fn apply_at(&mut self, index: u64, kind: Kind) -> v1::CommandResult {
         let entry = v1::Entry { format: ENTRY_FORMAT, commands: vec![command(kind)] };
         validate(&entry.commands[0]).expect("the model sends well-formed commands");
-        let index = query::applied(self).expect("rows decode").log_index() + 1;
         let mut applied = apply_entry(self, index, &entry).expect("apply does not stop the member");
         assert!(applied.inconsistent.is_empty(), "{entry:?} met {:?}", applied.inconsistent);
         for ((space, key), value) in applied.writes.map {
@@ -148,7 +151,7 @@ impl Snapshot {
     fn apply(&self, proposal: Proposal, removed: Option<Guard>) -> Result<Outcome, DfsError> {
         let mut rows = self.rows.clone();
         // A pending ticket only makes PurgeOrphans do nothing, which a lost proposal covers. The network keeps the ticket.
-        if let Proposal::PurgeOrphans(slot) = proposal
+        if let Proposal::PurgeOrphans { slot, .. } = proposal
             && let Some(v1::PositionRow { position }) =
                 rows.row::<PendingPurges>(&(slot.node.0.into(), slot.key()))
         {
@@ -156,9 +159,10 @@ impl Snapshot {
                 v1::PurgedAt { chunk: Some(slot.key().into()), node_id: slot.node.name().into(), position };
             rows.apply(Kind::PurgeDone(v1::PurgeDone { done: vec![done] }));
         }
-        let result = match removed {
-            None => rows.apply(proposal.kind()),
-            Some(guard) => guard.bypass(&mut rows, &self.summary, proposal),
+        let result = match (proposal, removed) {
+            (Proposal::BeginRecovery { log_index }, _) => rows.apply_at(log_index, proposal.kind()),
+            (_, None) => rows.apply(proposal.kind()),
+            (_, Some(guard)) => guard.bypass(&mut rows, &self.summary, proposal),
         };
         rows.drain_queues()?;
         if matches!(proposal, Proposal::SetNodeState(..)) {
@@ -167,7 +171,7 @@ impl Snapshot {
         rows.0.shrink_to_fit();
         let next = Self::new(rows);
         let has_changed = match proposal {
-            Proposal::PurgeOrphans(_) => result.count > 0,
+            Proposal::PurgeOrphans { .. } => result.count > 0,
             _ => next.summary.differs(&self.summary),
         };
         Ok(Outcome { is_refused: result.error.is_some(), next: has_changed.then(|| Arc::new(next)) })

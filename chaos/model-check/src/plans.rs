@@ -62,11 +62,24 @@ pub fn shed(view: &Snapshot, slot: Slot) -> Option<Job> {
 pub fn unlisted(view: &Snapshot, slot: Slot, epoch: u64) -> Result<Vec<Job>, DfsError> {
     let found = Page { items: &[FoundChunk { key: slot.key(), epoch, quarantined: false }], end: true };
     let compared = inventory::compare(None, found, Page { items: &[], end: true }, view.summary.floor)?;
-    let mut jobs: Vec<_> = compared.orphans.iter().map(|_| Job::local(Task::Orphan(slot), 0)).collect();
-    for key in compared.spare {
-        if query::chunk(&view.rows, key)?.is_some_and(|chunk| chunk.present < chunk.wanted) {
-            jobs.push(Job::new(Task::Touch(None), slot, view.summary.applied));
-        }
+    let is_orphan = !compared.orphans.is_empty();
+    let touch = |reduction, asked: SlotSet| Job::new(Task::Touch(reduction), asked, view.summary.applied);
+    let (own, parent) = (query::chunk(&view.rows, slot.key())?, query::chunk(&view.rows, CHUNK)?);
+    let has_row = own.is_some();
+    let Some(chunk) = own.or(parent).filter(|chunk| chunk.wanted > 0) else {
+        return Ok(is_orphan.then(|| Job::local(Task::Orphan(slot), 0)).into_iter().collect());
+    };
+    let mut jobs = Vec::new();
+    if is_orphan {
+        let reduction = match has_row {
+            true => Reduction::Unlisted(slot),
+            false => Reduction::Stray { slot, wanted: chunk.wanted as u8 },
+        };
+        jobs.push(touch(Some(reduction), counting(chunk.pieces())));
+    }
+    // An orphan is listed if the others are not confirmed, which lost messages can bring about at any time.
+    if has_row && (is_orphan || chunk.present < chunk.wanted) {
+        jobs.push(touch(None, slot.into()));
     }
     Ok(jobs)
 }

@@ -13,7 +13,9 @@ use crate::slots::SlotSet;
 pub fn violation(protocol: &Protocol, cluster: &Cluster) -> Option<String> {
     let (summary, on_disk) = (&cluster.metadata.summary, cluster.on_disk());
     // A reader finds only listed pieces. It can wait for a node that is down.
-    let is_readable = summary.listed.and(on_disk).yields(0);
+    // A state that went back has to find the pieces again, so there it is enough that they exist.
+    let findable = if summary.recovery.is_some() { on_disk } else { summary.listed.and(on_disk) };
+    let is_readable = findable.yields(0);
     let mut committed = (1..=cluster.uploads).filter(|file| cluster.acknowledged & (1 << file) != 0);
     if let Some(file) = committed.find(|file| !is_readable || !summary.files.contains(file)) {
         return Some(format!("the committed version of f{file} is unreadable"));
@@ -48,6 +50,7 @@ pub enum Mechanism {
     StalePurge,
     Orphan,
     StaleOrphan,
+    Recovery,
     Deletion,
     /// A node keeps a copy that is newer than the ticket.
     LateTicket,
@@ -86,7 +89,8 @@ impl Mechanism {
             Proposal::AppendPage { receipts, .. } if receipts.is_empty() => Self::Dedup,
             Proposal::CommitUpload { .. } => Self::Commit,
             Proposal::PurgeChunks { .. } => either(Self::Purge, Self::StalePurge),
-            Proposal::PurgeOrphans(_) => either(Self::Orphan, Self::StaleOrphan),
+            Proposal::EndRecovery { .. } => Self::Recovery,
+            Proposal::PurgeOrphans { .. } => either(Self::Orphan, Self::StaleOrphan),
             Proposal::AddLocations { .. } if adds_shards => Self::NewShard,
             Proposal::AddLocations { .. } if !added.is_empty() => Self::NewReplica,
             Proposal::AddLocations { receipts, .. } if !receipts.without(listed).is_empty() => {

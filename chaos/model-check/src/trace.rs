@@ -39,6 +39,8 @@ fn describe(step: Step, before: &Cluster) -> String {
         Step::Command(proposal) => command(proposal),
         Step::Repeat(job) => format!("{}: its messages are duplicated", name(job)),
         Step::Wipe(node) => format!("{} silently loses its data", node.name()),
+        Step::GoBack => "the state goes back to the start, and a recovery opens".into(),
+        Step::EndRecovery(_) => "end_recovery".into(),
         Step::TakeEpoch(job) => format!("{}: takes epoch {}", name(job), at(before.metadata.summary.applied)),
         Step::Deliver(job, slot) => match job.task {
             Task::Probe(_) if before.disks[slot.index()] == 0 => format!("{}: absent", name(job)),
@@ -67,6 +69,7 @@ fn name(job: Job) -> String {
         Task::Touch(None) => "confirm".into(),
         Task::Touch(Some(reduction)) | Task::Reduce(reduction) => match reduction {
             Reduction::Trim { slot, .. } => format!("trim {slot}"),
+            Reduction::Unlisted(slot) | Reduction::Stray { slot, .. } => format!("orphan {slot}"),
             Reduction::DropForm { replicas: true } => "drop replicas".into(),
             Reduction::DropForm { replicas: false } => "drop stripe".into(),
         },

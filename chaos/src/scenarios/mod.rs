@@ -90,6 +90,7 @@ mod slow_follower;
 mod snapshots;
 mod sso;
 mod start_order;
+mod state_goes_back;
 mod store_once;
 mod sync_watch;
 mod syncs;
@@ -241,6 +242,7 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,
+    state_goes_back::STATE_GOES_BACK,
     content_backup::TOTAL_LOSS,
     content_backup::UPKEEP,
     mirror::MIRROR,

@@ -185,7 +185,7 @@ impl Client {
     }
 
     /// Admin: ends the recovery at `position` (`status().recovery`). From then on the cluster deletes chunks again that
-    /// no file uses.
+    /// no file uses. It fails with `unavailable` until the nodes that are up are counted (`status().recovery_progress`).
     pub async fn end_recovery(&self, position: u64) -> Result<v1::CommitPosition> {
         let build = |mutation| v1::EndRecoveryRequest { mutation: Some(mutation), position };
         self.change(build).await

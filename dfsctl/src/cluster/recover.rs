@@ -28,7 +28,8 @@ pub(crate) struct RecoverArgs {
 /// After a recovery: allow the cluster again to delete chunks that no file uses
 ///
 /// Until then chunk servers keep everything, because a newer backup or the disk of a lost metadata server may
-/// still turn up. `dfsctl cluster status` says how much that is.
+/// still turn up. `dfsctl cluster status` says how much that is. The command first waits until the chunks of all
+/// chunk servers that are up are counted, and names those that are down.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Example: dfsctl cluster end-recovery")]
 pub(crate) struct EndRecoveryArgs {}
@@ -188,18 +189,74 @@ fn done(best: &Left, files: u64) -> String {
 
 pub(crate) async fn end(_: EndRecoveryArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let Some(open) = client.status().await?.recovery else {
-        let value = json!({ "ended": false, "kept_copies": 0, "kept_bytes": 0 });
+    let Some((open, down)) = until_counted(&client, context).await? else {
+        let value = json!({ "ended": false, "kept_copies": 0, "kept_bytes": 0, "nodes_not_counted": [] });
         return context.output.result(&value, || "no recovery is open".to_owned());
     };
+    context.set_interrupt_message(
+        "interrupted; `dfsctl cluster status` says whether the recovery is still open",
+    );
     client.end_recovery(open.position).await?;
-    let value = json!({ "ended": true, "kept_copies": open.kept_copies, "kept_bytes": open.kept_bytes });
+    if !down.is_empty() {
+        context.output.warning(format!(
+            "not counted, because down: {}. When such a node is back, it keeps what files need and loses the rest; \
+             `dfsctl cluster check` then says whether it lacks chunks",
+            down.join(", ")
+        ));
+    }
+    let value = json!({
+        "ended": true,
+        "kept_copies": open.kept_copies,
+        "kept_bytes": open.kept_bytes,
+        "nodes_not_counted": down,
+    });
     context.output.result(&value, || {
         format!(
-            "the recovery is over: the cluster deletes again what no file refers to ({} counted so far)",
-            format::size(open.kept_bytes)
+            "the recovery is over: the cluster deletes again what no file refers to ({} on {} nodes)",
+            format::size(open.kept_bytes),
+            open.nodes_counted,
         )
     })
+}
+
+/// The open recovery as soon as it can end, and the nodes that are down and not counted. None: none is open.
+async fn until_counted(
+    client: &Client,
+    context: &Context,
+) -> Result<Option<(v1::OpenRecovery, Vec<String>)>, CliError> {
+    context.set_interrupt_message("interrupted; the recovery stays open");
+    let (mut position, mut told) = (None, Vec::new());
+    loop {
+        let status = client.status().await?;
+        let Some(open) = status.recovery else { return Ok(None) };
+        if *position.get_or_insert(open.position) != open.position {
+            let message = "another recovery has begun meanwhile, and stays open";
+            return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
+                .with_hint("look at it with `dfsctl cluster status`"));
+        }
+        let progress = status.recovery_progress.unwrap_or_else(|| estimated_progress(&open, &status.nodes));
+        if !progress.listening && progress.counting.is_empty() {
+            return Ok(Some((open, progress.down)));
+        }
+        if !progress.counting.is_empty() && progress.counting != told {
+            context.output.note(format!(
+                "waiting until the chunks of {} are counted; a chunk server that is stopped is left out",
+                progress.counting.join(", ")
+            ));
+            told = progress.counting;
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+/// A leader before release 0.10 says only how many nodes are counted.
+fn estimated_progress(open: &v1::OpenRecovery, nodes: &[v1::NodeInfo]) -> v1::RecoveryProgress {
+    let names = |is_down: bool| -> Vec<String> {
+        let chosen = nodes.iter().filter(|node| (node.state() == v1::NodeState::Down) == is_down);
+        chosen.map(|node| node.node_id.clone()).collect()
+    };
+    let counting = Some(names(false)).filter(|up| up.len() > open.nodes_counted as usize).unwrap_or_default();
+    v1::RecoveryProgress { listening: false, counting, down: names(true) }
 }
 
 /// What `cluster status` says of an open recovery.

@@ -6,7 +6,7 @@
 //!
 //! - A node has a chunk that the state does not list there, with an epoch below the floor: the chunk is proposed as an
 //!   orphan. crates/metadata-core/src/ops/purge_orphans.rs explains why this deletes nothing that is wanted.
-//!   A shard of a chunk that a file refers to is no orphan yet ([`super::stray_shards`]).
+//!   A copy or shard of a chunk that a file refers to is no orphan yet ([`super::unlisted_copies`], [`super::stray_shards`]).
 //! - A node has such a chunk, and the chunk lacks copies: the copy is probed, touched and listed.
 //! - A listed copy is quarantined, or has an older epoch than the state has seen: the node is asked about it
 //!   ([`super::repair::settle_faults`]).
@@ -158,8 +158,7 @@ impl Inventory {
         let was_held = registry.holds_absence(node, walk.incarnation);
         walk.stage = Stage::Striking { left: 0 };
         let Some(mut absence) = registry.inventoried(node, walk.incarnation, listed, absent) else { return };
-        if let Some(unclaimed) = walk.unclaimed {
-            self.operations.parts.nodes.unclaimed.note(node, unclaimed);
+        if walk.unclaimed.is_some() {
             // The state is older than the disks, so it lists chunks that were purged since. To strike them off hurts
             // nothing: while a recovery is open no copy is deleted, and one that turns up again is listed again.
             absence = registry.confirm_loss(node).unwrap_or(absence);
@@ -195,6 +194,9 @@ impl Inventory {
             }
         }
         registry.compared(&walk.node, walk.incarnation);
+        if let Some(unclaimed) = walk.unclaimed {
+            self.operations.parts.nodes.unclaimed.note(&walk.node, unclaimed);
+        }
     }
 }
 

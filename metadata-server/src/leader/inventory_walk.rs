@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::challenge_round::{ChallengeRound, ChallengeSchedule};
 use super::propose;
 use super::stray_shards::set_apart;
+use super::unlisted_copies::{keep_needed, referenced};
 use crate::handlers::nodes::chunks::{Found, location_change};
 use crate::handlers::nodes::grants::NodeAt;
 use crate::node_registry::unclaimed::Unclaimed;
@@ -146,19 +147,21 @@ pub(super) async fn page(
     let answer = operations.parts.nodes.control.inventory(&at.target(), request, PAGE_LIMIT).await?;
     let mut node_micros = asked.elapsed().as_micros() as u64;
 
-    let (after, number) = (walk.after, at.row.incarnation_number);
+    let (after, number, is_counting) = (walk.after, at.row.incarnation_number, walk.stage == Stage::Counting);
     // This reads thousands of rows, so it does not run on a thread that other tasks wait for.
     let comparing = tokio::task::spawn_blocking(move || {
         let began = Instant::now();
-        let (compared, listed) = compared(&view, number, after, &answer)?;
-        let suspects = may_be_shards(&view, &compared.orphans)?;
+        let (mut compared, listed) = compared(&view, number, after, &answer)?;
+        compared.orphans.retain(|_| is_counting);
+        let suspects = (may_be_shards(&view, &compared.orphans)?, referenced(&view, &compared.orphans)?);
         Ok::<_, DfsError>((compared, listed, suspects, view, answer, began.elapsed().as_micros() as u64))
     });
-    let (mut compared, listed, suspects, view, answer, leader_micros) = comparing
+    let (mut compared, listed, (shards, referenced), view, answer, leader_micros) = comparing
         .await
         .map_err(|error| DfsError::new(ErrorCode::Internal, format!("comparing inventories: {error}")))??;
-    let kept: BTreeSet<ChunkKey> = set_apart(operations, &at, &suspects).await?.into_iter().collect();
+    let kept: BTreeSet<ChunkKey> = set_apart(operations, &at, &shards).await?.into_iter().collect();
     compared.orphans.retain(|key| !kept.contains(key));
+    let touched_since = keep_needed(operations, &at, referenced, &mut compared.orphans).await?;
     if let Some(unclaimed) = hold_back_orphans(&view, &answer, &mut compared.orphans)? {
         walk.unclaimed.get_or_insert_default().add(unclaimed);
     }
@@ -172,7 +175,7 @@ pub(super) async fn page(
             return Ok(PageCost { node_micros, leader_micros });
         }
     }
-    note(operations, &at, walk, compared).await?;
+    note(operations, &at, walk, compared, touched_since).await?;
     Ok(PageCost { node_micros, leader_micros })
 }
 
@@ -302,6 +305,7 @@ async fn note(
     at: &NodeAt,
     walk: &mut Walk,
     compared: Compared,
+    touched_since: u64,
 ) -> Result<(), DfsError> {
     walk.after = compared.next;
     walk.is_over = compared.next.is_none();
@@ -321,6 +325,7 @@ async fn note(
             node_id: at.node.to_string(),
             incarnation: at.incarnation.to_vec().into(),
             chunks: orphans.iter().copied().map(Into::into).collect(),
+            touched_since,
         });
         let count = propose(operations, kind).await?.count;
         telemetry::orphans_found(count);

@@ -34,6 +34,7 @@ mod split;
 mod stray_shards;
 pub mod tickets;
 pub mod trim;
+mod unlisted_copies;
 mod usage;
 
 use std::future::Future;

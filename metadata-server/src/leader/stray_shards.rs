@@ -133,6 +133,7 @@ impl StrayShardCheck {
                 node_id: node.to_string(),
                 incarnation: at.incarnation.to_vec().into(),
                 chunks,
+                touched_since: confirmed.epoch,
             };
             crate::telemetry::orphans_found(propose(operations, Kind::PurgeOrphans(orphans)).await?.count);
         }

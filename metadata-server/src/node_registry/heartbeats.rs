@@ -95,6 +95,11 @@ impl NodeRegistry {
         self.lock().listening_since = now;
     }
 
+    /// Whether every node that runs has had the time to register with this leader.
+    pub fn has_listened(&self, times: LivenessTimes, now: MonotonicMillis) -> bool {
+        now.saturating_sub(self.lock().listening_since) >= times.suspect_ms
+    }
+
     /// What the silence of a node says now. Silence counts only while this leader has been listening.
     pub fn verdict(
         &self,

@@ -28,6 +28,10 @@ impl UnclaimedByNode {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node.clone(), unclaimed);
     }
 
+    pub fn is_counted(&self, node: &NodeId) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(node)
+    }
+
     /// A new leadership, or the recovery is over.
     pub fn forget(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();

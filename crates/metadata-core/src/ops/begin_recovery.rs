@@ -97,6 +97,7 @@ mod tests {
             node_id: "n1".into(),
             incarnation: node.incarnation,
             chunks: vec![world.chunk_key(ann, 9).into()],
+            touched_since: 0,
         });
         assert_eq!(world.ok(CLUSTER, orphans.clone()).count, 0);
         assert_eq!(world.purge_trash(), 0);

@@ -21,6 +21,9 @@
 //! If there is an order for the chunk already, it stays as it is, because its position may be higher. If the
 //! chunk lacks copies, this one is left alone whatever its epoch, because it may be the last one.
 //!
+//! A state that went back in time lists copies that have moved since, and the unlisted ones are all that is left.
+//! So the leader first has the listed copies touched. From feature level 10 on, only those count here.
+//!
 //! While a recovery is open, nothing is an orphan (`begin_recovery.rs`).
 
 use dfs_proto::v1;
@@ -30,6 +33,7 @@ use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::purged::PendingPurges;
 use crate::rules::chunks::{key_of, location, wanted};
+use crate::rules::features::RELEASE_0_10;
 use crate::rules::forms::{self, Check};
 use crate::rules::purges;
 use crate::rules::recovery;
@@ -53,13 +57,15 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeOrphans) -> OpResult {
         Some(number) if floor > 0 && ctx.holder(number)?.current => number,
         _ => return Ok(v1::CommandResult::default()),
     };
+    let touched_since = if ctx.feature_level()? >= RELEASE_0_10 { c.touched_since } else { 0 };
     for chunk in &c.chunks {
         let key = key_of(chunk)?;
         if ctx.get::<PendingPurges>(&(number, key))?.is_some() {
             continue;
         }
         if let Some(mut row) = ctx.get::<Chunks>(&key)? {
-            let copies = ctx.view(key, &row)?.present;
+            let copies =
+                ctx.view(key, &row)?.copies_where(|_, copy| copy.counts() && copy.epoch >= touched_since);
             if location(&mut row, number).is_some() || copies < wanted(&row) {
                 continue;
             }
@@ -85,6 +91,7 @@ mod tests {
             node_id: node.into(),
             incarnation: world.at(node).incarnation,
             chunks: keys.iter().copied().map(Into::into).collect(),
+            touched_since: 0,
         })
     }
 
@@ -143,6 +150,27 @@ mod tests {
         world.set_state("n3", v1::NodeState::Down);
         let unlisted = order(&world, "n4", &[world.chunk_key(ann, 1)]);
         assert_eq!(world.ok(CLUSTER, unlisted).count, 0);
+    }
+
+    /// The chunk moved to n4 after a backup, and the restored state lists it where it was.
+    #[test]
+    fn an_unlisted_copy_goes_only_for_listed_ones_that_were_touched() {
+        for level in [RELEASE_0_10 - 1, RELEASE_0_10] {
+            let (mut world, ann, bucket) = World::at_level(level).and_nodes(&["a", "b", "c", "d"], 3);
+            world.file(ann, &bucket, "a", &[1], &["n1", "n2", "n3"]);
+            world.tick(10);
+            let (key, touched_since) = (world.chunk_key(ann, 1), raise_floor(&mut world));
+            let Kind::PurgeOrphans(orphans) = order(&world, "n4", &[key]) else { unreachable!() };
+            let purge = Kind::PurgeOrphans(v1::PurgeOrphans { touched_since, ..orphans });
+            let mut orders = Vec::new();
+            for node in ["n1", "n2", "n3"] {
+                let changes = vec![change(key, world.at(node))];
+                world.ok(CLUSTER, Kind::AddLocations(v1::AddLocations { changes }));
+                orders.push(world.ok(CLUSTER, purge.clone()).count);
+            }
+            // Below level 10 apply does what a member of release 0.9 does, and the leader's check stands alone.
+            assert_eq!(orders, if level == RELEASE_0_10 { [0, 0, 1] } else { [1, 0, 0] });
+        }
     }
 
     /// Goes step by step through what the head of this file explains. An upload stores a chunk and pauses

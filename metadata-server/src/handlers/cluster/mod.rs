@@ -11,6 +11,7 @@ pub(crate) mod workers;
 mod gateways;
 mod master_key;
 mod member_questions;
+mod open_recovery;
 mod status;
 
 use std::sync::Mutex;

@@ -83,6 +83,7 @@ impl Session {
         if !self.viewer()?.is_admin() {
             inconsistencies.rows.clear();
         }
+        let recovery = query::open_recovery(&view)?;
         Ok(v1::ClusterStatusResponse {
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
@@ -110,7 +111,8 @@ impl Session {
             members,
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
-            recovery: query::open_recovery(&view)?.map(|open| self.recovery_info(&open)),
+            recovery_progress: recovery.as_ref().map(|_| self.recovery_progress(&view)).transpose()?,
+            recovery: recovery.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,
             paused_workers: query::paused_workers(&view)?,
         })
@@ -142,32 +144,6 @@ impl Session {
         let kind = Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::RaiseFeatureLevelResponse { level, position: result.position })
-    }
-
-    fn recovery_info(&self, open: &v1::RecoveryRow) -> v1::OpenRecovery {
-        let (nodes_counted, unclaimed) = self.parts().nodes.unclaimed.sum();
-        v1::OpenRecovery {
-            position: open.position,
-            from_position: open.from_position,
-            from_backup: open.from_backup,
-            unix_ms: open.unix_ms,
-            kept_copies: unclaimed.copies,
-            kept_bytes: unclaimed.bytes,
-            nodes_counted,
-        }
-    }
-
-    pub(crate) async fn end_recovery(
-        &self,
-        request: v1::EndRecoveryRequest,
-    ) -> Result<v1::CommitPosition, DfsError> {
-        let kind = Kind::EndRecovery(v1::EndRecovery { position: request.position });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.parts().nodes.unclaimed.forget();
-        tracing::warn!(
-            "an operator ended the recovery: from now on, chunks that no file refers to are deleted"
-        );
-        Ok(v1::CommitPosition { position: result.position })
     }
 
     pub(crate) async fn list_members(

@@ -1,0 +1,235 @@
+//! Chunks move after the metadata was saved, and then the cluster goes on from the saved state. It lists the chunks where they
+//! are not, and their only copies look like orphans.
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+
+use super::{Context, Scenario, is_full_size};
+use crate::cluster::{Cluster, ClusterOptions, checked, timed};
+use crate::coded::{PATIENCE, at_rest};
+use crate::membership::{lose_others, replace_all_members};
+use crate::wait::until;
+use crate::{census, content, disks};
+
+pub const STATE_GOES_BACK: Scenario = Scenario {
+    name: "state-goes-back",
+    about: "Rebalancing, a drain, repair or a conversion moves chunks. Then a restore, `recover --lost` or a snapshot of \
+            the metadata disk undoes that in the state, and the recovery is ended at once. No file is lost.",
+    run: state_goes_back,
+};
+
+const FILES: usize = 8;
+/// Shorter chunks are not coded.
+const LENGTH: u64 = MIB + 1000;
+const MIB: u64 = 1 << 20;
+const FIRST_NODES: [&str; 3] = ["n1", "n2", "n3"];
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Mover {
+    Rebalancing,
+    Drain,
+    Repair,
+    Encoding,
+    Decoding,
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum WayBack {
+    Restore,
+    LostMajority,
+}
+
+/// What the chunk servers do while the state goes back.
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Nodes {
+    Running,
+    /// If an operator opens the recovery, they start only after its end.
+    Stopped,
+}
+
+type Case = (Mover, WayBack, Nodes);
+
+/// `CHAOS_CASE=Drain,Restore` takes those of all cases whose names have these words.
+fn cases() -> Vec<Case> {
+    use {Mover::*, Nodes::*, WayBack::*};
+    let words = std::env::var("CHAOS_CASE").unwrap_or_default();
+    if words.is_empty() && !is_full_size() {
+        return vec![(Rebalancing, Restore, Stopped), (Decoding, LostMajority, Running)];
+    }
+    let mut all = Vec::new();
+    for mover in [Rebalancing, Drain, Repair, Encoding, Decoding] {
+        for way in [Restore, LostMajority] {
+            all.extend([(mover, way, Running), (mover, way, Stopped)]);
+        }
+    }
+    all.retain(|case| words.split(',').all(|word| format!("{case:?}").contains(word)));
+    all
+}
+
+fn state_goes_back(context: &Context) -> Result<()> {
+    let cases = cases();
+    ensure!(!cases.is_empty(), "CHAOS_CASE names no case");
+    for case in cases {
+        println!("  {case:?}");
+        let options = ClusterOptions::default()
+            .metadata(if case.1 == WayBack::LostMajority { 3 } else { 1 })
+            .set("DFS_CAPACITY", 64 * MIB)
+            .set("DFS_SEGMENT_BYTES", 4 * MIB)
+            .set("DFS_BACKGROUND_MS", 100)
+            .set("DFS_NODE_SUSPECT_MS", 3000)
+            .set("DFS_NODE_DOWN_MS", 5000)
+            .set("DFS_REPAIR_DELAY_MS", 500)
+            .set("DFS_INVENTORY_INTERVAL_MS", 500);
+        let cluster = Cluster::start(&options)?;
+        run(&cluster, context.seed, case).with_context(|| format!("{case:?}\n{}", cluster.log_tails(12)))?;
+    }
+    Ok(())
+}
+
+fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
+    let policy = if mover == Mover::Decoding { "--erasure=2+1" } else { "--copies=2" };
+    cluster.dfsctl(["bucket", "create", "kept", policy])?;
+    put(cluster, seed, "kept", FILES)?;
+    settled(cluster, if mover == Mover::Decoding { (3 * FILES, 1) } else { (FILES, 2) }, &[])?;
+    save(cluster, way)?;
+
+    let dead = move_chunks(cluster, mover)?;
+    let known = disks::copies(cluster, &[])?;
+    cluster.dfsctl(["bucket", "create", "later"])?;
+    put(cluster, seed, "later", 2)?;
+    let cursor = cluster.json(["watch", "dfs://kept/", "--once"])?["cursor"].clone();
+
+    let mut running = cluster.names("chunk-server")?;
+    running.retain(|node| !dead.contains(&node.as_str()));
+    if nodes == Nodes::Stopped {
+        cluster.kill_these(&running)?;
+    }
+    go_back(cluster, way)?;
+    let ended = cluster.json(["cluster", "end-recovery"])?;
+    let down = if nodes == Nodes::Stopped { &FIRST_NODES[..] } else { dead };
+    if nodes == Nodes::Stopped {
+        // The nodes that the state knows come first, so that the copies which it lists count.
+        let (first, added): (Vec<_>, Vec<_>) =
+            running.iter().cloned().partition(|node| FIRST_NODES.contains(&node.as_str()));
+        [first, added].iter().filter(|ids| !ids.is_empty()).try_for_each(|ids| cluster.start_all(ids))?;
+    }
+    until("the chunks of the lost time to be collected", PATIENCE, || {
+        ensure!(disks::copies(cluster, dead)?.keys().all(|chunk| known.contains_key(chunk)));
+        Ok(())
+    })?;
+    until("all files to be readable", PATIENCE, || {
+        for node in running.iter().filter(|node| down.contains(&node.as_str())) {
+            // It fails unless the node lacks so much that the leader waits for an operator.
+            cluster.command(["node", "confirm-loss", node]).output()?;
+        }
+        check_files(cluster, seed)
+    })?;
+    ensure!(ended["ended"] == true && ended["nodes_not_counted"] == json!(down), "{ended}");
+    let after = format!("--after={}", cursor.as_str().context("a cursor")?);
+    let resumed = cluster.command(["watch", "dfs://kept/", "--once", &after]).output()?;
+    ensure!(String::from_utf8_lossy(&resumed.stderr).contains("recovered"), "the old cursor: {resumed:?}");
+
+    // The nodes take this leader's orders to copy and to delete, and the lists become true.
+    cluster.dfsctl(["bucket", "set", "kept", "--copies=3"])?;
+    until("three copies of each chunk, and nothing else", PATIENCE, || {
+        for node in running.iter().filter(|node| down.contains(&node.as_str())) {
+            cluster.command(["node", "confirm-loss", node]).output()?;
+        }
+        on_disks(cluster, (FILES, 3), dead)
+    })?;
+    check_files(cluster, seed)
+}
+
+/// Each file is one chunk.
+fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
+    let folder = cluster.scratch().join(bucket);
+    std::fs::create_dir(&folder)?;
+    for number in 0..count {
+        let (file, address) = (folder.join(number.to_string()), format!("dfs://{bucket}/{number}"));
+        content::write_file(&file, seed, &address, LENGTH)?;
+        cluster.dfsctl([Path::new("put"), &file, Path::new(&address)])?;
+    }
+    Ok(())
+}
+
+fn check_files(cluster: &Cluster, seed: u64) -> Result<()> {
+    (0..FILES).try_for_each(|number| {
+        let address = format!("dfs://kept/{number}");
+        content::check_reader(&cluster.dfsctl(["cat", &address, "--timeout=5"])?[..], seed, &address, LENGTH)
+    })
+}
+
+/// Fails unless the disks have so many replicas or shards, with so many copies each.
+fn on_disks(cluster: &Cluster, (pieces, each): (usize, usize), except: &[&str]) -> Result<()> {
+    let copies: Vec<usize> = disks::copies(cluster, except)?.into_values().collect();
+    ensure!(copies == vec![each; pieces], "the disks have {copies:?}, not {pieces} times {each}");
+    Ok(())
+}
+
+fn settled(cluster: &Cluster, expected: (usize, usize), except: &[&str]) -> Result<()> {
+    until("the chunks to be in place", PATIENCE, || on_disks(cluster, expected, except))?;
+    at_rest(cluster).map(drop)
+}
+
+/// Returns the nodes that stay dead.
+fn move_chunks(cluster: &Cluster, mover: Mover) -> Result<&'static [&'static str]> {
+    for _ in (0..3).filter(|_| !matches!(mover, Mover::Encoding | Mover::Decoding)) {
+        let mut add = cluster.command(["dev", "add", "--data-dir"]);
+        add.arg(cluster.data_dir()).env("DFS_CAPACITY", (1024 * MIB).to_string());
+        checked("dev add", timed(&mut add)?)?;
+    }
+    let (mut expected, mut dead) = ((FILES, 2), &FIRST_NODES[..0]);
+    match mover {
+        Mover::Rebalancing => drop(cluster.dfsctl(["cluster", "balance", "--now", "--wait"])?),
+        Mover::Drain => {
+            for node in FIRST_NODES {
+                cluster.dfsctl(["node", "drain", node, "--wait"])?;
+            }
+        }
+        Mover::Repair => {
+            for lost in 1..=2 {
+                cluster.kill_and_wait(FIRST_NODES[lost - 1])?;
+                settled(cluster, expected, &FIRST_NODES[..lost])?;
+            }
+            // It is the fullest node, so the surplus copies are taken from it.
+            cluster.start_process("n2")?;
+            dead = &FIRST_NODES[..1];
+        }
+        Mover::Encoding => {
+            cluster.dfsctl(["bucket", "set", "kept", "--erasure=2+1", "--wait"])?;
+            expected = (3 * FILES, 1);
+        }
+        Mover::Decoding => drop(cluster.dfsctl(["bucket", "set", "kept", "--copies=2", "--wait"])?),
+    }
+    settled(cluster, expected, dead)?;
+    Ok(dead)
+}
+
+fn save(cluster: &Cluster, way: WayBack) -> Result<()> {
+    let saved = cluster.scratch().join("saved");
+    match way {
+        WayBack::Restore => cluster.dfsctl([Path::new("cluster"), Path::new("backup"), &saved]).map(drop),
+        WayBack::LostMajority => {
+            census::at_rest(cluster)?;
+            cluster.stop_process("m1")
+        }
+    }
+}
+
+fn go_back(cluster: &Cluster, way: WayBack) -> Result<()> {
+    let saved = cluster.scratch().join("saved");
+    match way {
+        WayBack::Restore => {
+            replace_all_members(cluster)?;
+            cluster.dfsctl([Path::new("cluster"), Path::new("restore"), &saved]).map(drop)
+        }
+        WayBack::LostMajority => {
+            let lost = lose_others(cluster, "m1")?.join(",");
+            let _starting = cluster.begin_start("m1")?;
+            until("the recovery", PATIENCE, || cluster.dfsctl(["cluster", "recover", "--lost", &lost]))
+                .map(drop)
+        }
+    }
+}
