@@ -1,11 +1,13 @@
 //! What scenarios do with metadata members: choose one, see whether it votes, and bring one back that lost its disk.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::cluster::{Cluster, Health, Starting};
 use crate::content;
+use crate::disks::copy_tree;
 use crate::ledger::Ledger;
 use crate::wait::until;
 
@@ -163,4 +165,27 @@ pub fn replace_all_members(cluster: &Cluster) -> Result<()> {
         std::fs::remove_dir_all(cluster.process(name)?.data_dir)?;
     }
     cluster.start_all(&names).with_context(|| cluster.log_tails(12))
+}
+
+/// Copies the data directories of all metadata servers into a folder, while they are stopped.
+pub fn snapshot_disks(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let names = cluster.names("metadata-server")?;
+    cluster.kill_these(&names)?;
+    std::fs::create_dir(folder)?;
+    for name in &names {
+        copy_tree(&cluster.process(name)?.data_dir, &folder.join(name))?;
+    }
+    cluster.start_all(&names)
+}
+
+/// Starts all metadata servers again on what [`snapshot_disks`] has copied.
+pub fn put_disks_back(cluster: &Cluster, folder: &Path) -> Result<()> {
+    let names = cluster.names("metadata-server")?;
+    cluster.kill_these(&names)?;
+    for name in &names {
+        let data = cluster.process(name)?.data_dir;
+        std::fs::remove_dir_all(&data)?;
+        copy_tree(&folder.join(name), &data)?;
+    }
+    cluster.start_all(&names)
 }

@@ -243,6 +243,7 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,
     state_goes_back::STATE_GOES_BACK,
+    state_goes_back::ROLLED_BACK_CLUSTER,
     content_backup::TOTAL_LOSS,
     content_backup::UPKEEP,
     mirror::MIRROR,

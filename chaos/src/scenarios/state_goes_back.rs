@@ -9,7 +9,9 @@ use serde_json::json;
 use super::{Context, Scenario, is_full_size};
 use crate::cluster::{Cluster, ClusterOptions, checked, timed};
 use crate::coded::{PATIENCE, at_rest};
-use crate::membership::{lose_others, replace_all_members};
+use crate::membership::{
+    answering_members, lose_others, put_disks_back, replace_all_members, snapshot_disks,
+};
 use crate::wait::until;
 use crate::{census, content, disks};
 
@@ -18,6 +20,13 @@ pub const STATE_GOES_BACK: Scenario = Scenario {
     about: "Rebalancing, a drain, repair or a conversion moves chunks. Then a restore, `recover --lost` or a snapshot of \
             the metadata disk undoes that in the state, and the recovery is ended at once. No file is lost.",
     run: state_goes_back,
+};
+
+pub const ROLLED_BACK_CLUSTER: Scenario = Scenario {
+    name: "rolled-back-cluster",
+    about: "One chunk server that claims a later state is only a finding. Then the disks of all three members go back to a \
+            snapshot: a recovery opens, all members come back, and repair works.",
+    run: rolled_back_cluster,
 };
 
 const FILES: usize = 8;
@@ -39,6 +48,7 @@ enum Mover {
 enum WayBack {
     Restore,
     LostMajority,
+    Snapshot,
 }
 
 /// What the chunk servers do while the state goes back.
@@ -56,11 +66,15 @@ fn cases() -> Vec<Case> {
     use {Mover::*, Nodes::*, WayBack::*};
     let words = std::env::var("CHAOS_CASE").unwrap_or_default();
     if words.is_empty() && !is_full_size() {
-        return vec![(Rebalancing, Restore, Stopped), (Decoding, LostMajority, Running)];
+        return vec![
+            (Rebalancing, Restore, Stopped),
+            (Decoding, LostMajority, Running),
+            (Drain, Snapshot, Stopped),
+        ];
     }
     let mut all = Vec::new();
     for mover in [Rebalancing, Drain, Repair, Encoding, Decoding] {
-        for way in [Restore, LostMajority] {
+        for way in [Restore, LostMajority, Snapshot] {
             all.extend([(mover, way, Running), (mover, way, Stopped)]);
         }
     }
@@ -107,9 +121,14 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         cluster.kill_these(&running)?;
     }
     go_back(cluster, way)?;
+    let stay_away = nodes == Nodes::Stopped && way != WayBack::Snapshot;
+    if nodes == Nodes::Stopped && !stay_away {
+        cluster.start_all(&running)?;
+    }
+    until_recovery_opens(cluster)?;
     let ended = cluster.json(["cluster", "end-recovery"])?;
-    let down = if nodes == Nodes::Stopped { &FIRST_NODES[..] } else { dead };
-    if nodes == Nodes::Stopped {
+    let down = if stay_away { &FIRST_NODES[..] } else { dead };
+    if stay_away {
         // The nodes that the state knows come first, so that the copies which it lists count.
         let (first, added): (Vec<_>, Vec<_>) =
             running.iter().cloned().partition(|node| FIRST_NODES.contains(&node.as_str()));
@@ -139,6 +158,55 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         }
         on_disks(cluster, (FILES, 3), dead)
     })?;
+    check_files(cluster, seed)
+}
+
+fn until_recovery_opens(cluster: &Cluster) -> Result<()> {
+    until("a recovery to open", crate::membership::PATIENCE, || {
+        ensure!(!cluster.json(["cluster", "status"])?["recovery"].is_null());
+        Ok(())
+    })
+}
+
+fn rolled_back_cluster(context: &Context) -> Result<()> {
+    let cluster =
+        Cluster::start(&ClusterOptions::default().set("DFS_BACKGROUND_MS", 100).set("DFS_TICK_MS", 100))?;
+    roll_back_all(&cluster, context.seed).with_context(|| cluster.log_tails(12))
+}
+
+fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
+    cluster.dfsctl(["bucket", "create", "kept", "--copies=2"])?;
+    put(cluster, seed, "kept", FILES)?;
+    let saved = cluster.scratch().join("saved");
+    snapshot_disks(cluster, &saved)?;
+    // The nodes take orders of a term that the snapshot does not reach.
+    for _ in 0..2 {
+        let leader = cluster.leader()?;
+        cluster.stop_process(&leader)?;
+        cluster.start_process(&leader)?;
+    }
+    cluster.dfsctl(["bucket", "set", "kept", "--copies=1"])?;
+    settled(cluster, (FILES, 1), &[])?;
+
+    let file = cluster.process("n1")?.data_dir.join("POSITION");
+    for is_ahead in [true, false] {
+        cluster.stop_process("n1")?;
+        if is_ahead { std::fs::write(&file, u64::MAX.to_string()) } else { std::fs::remove_file(&file) }?;
+        cluster.start_process("n1")?;
+        let found = cluster.command(["cluster", "check", "--output=json"]).output()?;
+        ensure!(String::from_utf8_lossy(&found.stdout).contains("node_ahead") == is_ahead, "{found:?}");
+        ensure!(cluster.json(["cluster", "status"])?["recovery"].is_null(), "one node opened a recovery");
+    }
+
+    put_disks_back(cluster, &saved)?;
+    until_recovery_opens(cluster)?;
+    until("three members again", PATIENCE, || {
+        let all = answering_members(cluster)?;
+        ensure!(all.len() == 3 && all.iter().all(|member| member.votes), "{all:?}");
+        Ok(())
+    })?;
+    cluster.kill_and_wait(&cluster.leader()?)?;
+    settled(cluster, (FILES, 2), &[]).context("repair after the rollback")?;
     check_files(cluster, seed)
 }
 
@@ -215,6 +283,7 @@ fn save(cluster: &Cluster, way: WayBack) -> Result<()> {
             census::at_rest(cluster)?;
             cluster.stop_process("m1")
         }
+        WayBack::Snapshot => snapshot_disks(cluster, &saved),
     }
 }
 
@@ -225,6 +294,7 @@ fn go_back(cluster: &Cluster, way: WayBack) -> Result<()> {
             replace_all_members(cluster)?;
             cluster.dfsctl([Path::new("cluster"), Path::new("restore"), &saved]).map(drop)
         }
+        WayBack::Snapshot => put_disks_back(cluster, &saved),
         WayBack::LostMajority => {
             let lost = lose_others(cluster, "m1")?.join(",");
             let _starting = cluster.begin_start("m1")?;

@@ -21,6 +21,7 @@ use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
 use super::scrub_state::ScrubStatus;
+use super::seen_position::SeenPosition;
 use super::workers::NodeWorkers;
 use super::{disk_state, mounts, revoked};
 use crate::blocking::BlockingPool;
@@ -74,6 +75,7 @@ pub struct Heartbeats {
     revoked_position: u64,
     /// What the last heartbeats said about the founding of the cluster.
     founding: Option<RealmId>,
+    seen: SeenPosition,
     usage: Usage,
     disk_state: DiskState,
     interval: Duration,
@@ -84,6 +86,7 @@ pub struct Heartbeats {
 impl Heartbeats {
     pub fn new(membership: Membership) -> Self {
         Self {
+            seen: SeenPosition::load(membership.data_dir.clone()),
             membership,
             failures_in_a_row: 0,
             registered: None,
@@ -219,6 +222,8 @@ impl Heartbeats {
             cluster_id: joined.map(ClusterId::to_vec).unwrap_or_default().into(),
             founding_id: founding.map(RealmId::to_vec).unwrap_or_default().into(),
             empty_directory: None,
+            seen_position: self.seen.highest().0,
+            seen_term: node.term(),
         };
         let mut client = peers.cluster(address)?;
         let asked_at = node.asking();
@@ -300,6 +305,10 @@ impl Heartbeats {
         self.learn_revoked(answer.revoked).await?;
         self.learn_members(answer.members).await;
         self.learn_founding(&answer.founding_id).await;
+        // A cluster without a bucket may be made again, with positions of its own.
+        if !answer.founding_id.is_empty() {
+            self.seen.raise(Position(answer.position), &self.membership.pool).await;
+        }
         if let Some(redundancy) = &answer.redundancy {
             telemetry::redundancy(redundancy);
         }

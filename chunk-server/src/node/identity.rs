@@ -277,7 +277,7 @@ pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+pub(super) fn regular(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let file = options.custom_flags(flags.bits().cast_signed()).open(path)?;
     match file.metadata()?.is_file() {
@@ -359,7 +359,7 @@ fn refusal(message: String) -> DfsError {
     DfsError::new(ErrorCode::FailedPrecondition, message)
 }
 
-fn io_error(path: &Path, error: io::Error) -> DfsError {
+pub(super) fn io_error(path: &Path, error: io::Error) -> DfsError {
     DfsError::new(ErrorCode::Io, format!("{}: {error}", path.display()))
 }
 

@@ -12,6 +12,7 @@ mod mounts;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
+mod seen_position;
 pub mod workers;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -163,6 +164,11 @@ impl Node {
 
     pub fn epoch_floor(&self) -> Position {
         Position(self.epoch_floor.load(Ordering::Relaxed))
+    }
+
+    /// The highest term of an order since this server started.
+    pub fn term(&self) -> u64 {
+        self.term.load(Ordering::Acquire)
     }
 
     /// Notes the term of an order.

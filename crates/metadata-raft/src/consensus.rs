@@ -120,6 +120,11 @@ impl Consensus {
             });
         }
         let answer = self.inner.proposer.propose(command, deadline).await;
+        if answer.is_ok() && self.inner.local.replaced.load(std::sync::atomic::Ordering::Acquire) {
+            // The new group may have read the log before this command got into it.
+            let why = "a recovery began while the write was under way: check whether it took effect";
+            return Err(DfsError::new(ErrorCode::UnknownOutcome, why));
+        }
         if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Inconsistent) {
             let local = &self.inner.local;
             agreement::confirm(&local.raft, &local.greeter, &local.state, deadline).await?;

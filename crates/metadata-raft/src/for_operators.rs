@@ -62,6 +62,19 @@ impl Consensus {
         lost_majority::recover(&self.inner.local, lost, first, unix_ms).await
     }
 
+    /// The same for the only member, whose state went back in time. The new log begins far above the index `reached`.
+    ///
+    /// # Errors
+    /// `failed_precondition` if there are other members.
+    pub async fn recover_from_rollback(
+        &self,
+        reached: u64,
+        first: v1::Entry,
+        unix_ms: u64,
+    ) -> Result<Recovered, DfsError> {
+        lost_majority::recover_from_rollback(&self.inner.local, reached, first, unix_ms).await
+    }
+
     /// A copy of the state for a backup, with everything up to `least`.
     ///
     /// # Errors

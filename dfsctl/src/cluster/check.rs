@@ -191,6 +191,15 @@ impl Problems {
             let message = format!("the metadata is inconsistent at {} rows", status.inconsistent_count);
             self.add("inconsistent", message, "`dfsctl explain inconsistent` says what to do");
         }
+        for name in &status.nodes_ahead {
+            let message = format!(
+                "chunk server {name} has heard of a later state of the metadata than the cluster has"
+            );
+            let remedy = "if the metadata was put back from a snapshot, start all chunk servers and metadata servers: a recovery \
+                          opens when most chunk servers agree. If not, stop this one, delete the file POSITION in its data \
+                          directory, and start it";
+            self.add("node_ahead", message, remedy);
+        }
         if status.recovery.is_some() {
             let message = "a recovery is open, and chunk servers keep what no file refers to".to_owned();
             self.add("recovery_open", message, "check the files, then `dfsctl cluster end-recovery`");

@@ -261,7 +261,7 @@ fn estimated_progress(open: &v1::OpenRecovery, nodes: &[v1::NodeInfo]) -> v1::Re
 
 /// What `cluster status` says of an open recovery.
 pub(super) fn described(open: &v1::OpenRecovery, nodes: usize) -> String {
-    let of = if open.from_backup { "a backup" } else { "the member that was left" };
+    let of = if open.from_backup { "a backup" } else { "the older state of a metadata server" };
     format!(
         "{} out of {of}; chunk servers keep {} copies ({}) that no file refers to, counted on {} of {nodes} nodes: \
          `dfsctl cluster end-recovery` lets them go",

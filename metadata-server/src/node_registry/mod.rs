@@ -9,6 +9,7 @@
 //! - [`reservations`]: room on nodes that was promised to uploads and copies
 //! - [`read_load`]: which copy a reader is sent to first
 //! - [`waiting`]: servers that the cluster does not take in
+//! - [`nodes_ahead`]: nodes that show that the metadata went back in time
 //! - [`certificates`]: the certificates that servers have shown
 //! - [`unclaimed`]: what nodes keep while a recovery is open
 //!
@@ -18,6 +19,7 @@ pub mod census;
 pub mod certificates;
 pub mod heartbeats;
 pub mod known_copies;
+pub mod nodes_ahead;
 pub mod read_load;
 pub mod registry;
 pub mod reservations;

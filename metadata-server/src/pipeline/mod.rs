@@ -49,6 +49,7 @@ use crate::handlers::nodes::NodeParts;
 use crate::handlers::sharing::SharingParts;
 use crate::handlers::users::UserParts;
 use crate::keyring::Keyring;
+use crate::node_registry::nodes_ahead::LogMark;
 use crate::node_registry::registry::{KnownNode, NodeRegistry};
 use crate::raft::Consensus;
 use crate::workers::LocalWorkers;
@@ -135,7 +136,8 @@ impl Operations {
         }
         self.follow_master_key()?;
         let mut up = Vec::new();
-        for found in query::nodes(&self.parts.consensus.local_view()?)? {
+        let view = self.parts.consensus.local_view()?;
+        for found in query::nodes(&view)? {
             if found.row.state() == NodeState::Up {
                 up.push(KnownNode {
                     node: NodeId::new(found.row.node_id.as_str())?,
@@ -145,6 +147,7 @@ impl Operations {
                 });
             }
         }
+        self.parts.nodes.ahead.begin_leading(LogMark { term, index: view.position().log_index() });
         self.parts.nodes.unclaimed.forget();
         self.parts.nodes.strays.clear();
         registry.begin_leading(term, self.now(), up);

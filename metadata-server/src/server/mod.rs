@@ -9,6 +9,7 @@
 //! [`StartAgain`] asked for the end, the program then starts another server on the same directory.
 
 mod rejoin;
+mod rollback;
 mod router;
 mod tasks;
 
@@ -181,7 +182,12 @@ impl Server {
         tasks.spawn(leave(asked.clone(), shutdown.clone(), consensus.clone(), health.clone()));
         tasks.spawn(watch_readiness(operations.clone(), health.clone(), shutdown.clone()));
         tasks.spawn(needed_keys::record(operations.clone(), setup.data_dir, shutdown.clone()));
-        tasks.spawn(rejoining);
+        // Both change the members, so one follows the other.
+        let watching = rollback::watch(operations.clone(), again.clone(), shutdown.clone());
+        tasks.spawn(async move {
+            rejoining.await?;
+            watching.await
+        });
         tasks.spawn(waiting::wake_waiters(operations.clone()));
         tasks.spawn(space::watch(space, shutdown.clone()));
         let workers = operations.parts.workers.member.clone();

@@ -1,4 +1,4 @@
-//! Adds the other metadata servers after a restore. The restored server does this itself, because the API key that asked
+//! Adds the other metadata servers after a restore or a rollback. The restored server does this itself, because the API key that asked
 //! for the restore may be revoked in the backup, and the cluster must not be left with one member.
 //!
 //! The list is in memory only. After a crash, `dfsctl cluster restore` adds those that are missing.
@@ -8,6 +8,7 @@ use std::time::Duration;
 use dfs_proto::v1::RejoiningMember;
 use dfs_types::DfsError;
 use metadata_core::apply::LATEST_FEATURE_LEVEL;
+use metadata_core::query;
 use server_kit::{Health, Shutdown};
 use tokio::time::{Instant, sleep};
 
@@ -49,9 +50,10 @@ pub(super) fn begin(
 async fn add(member: &RejoiningMember, consensus: &Consensus, health: &Health) -> Result<(), DfsError> {
     let RejoiningMember { name, address } = member;
     let (mut furthest, mut idle) = ((0, 0), 0);
+    let cluster = consensus.own_state(|view| query::cluster(view)).ok().flatten();
+    let level = cluster.map_or(LATEST_FEATURE_LEVEL, |row| row.feature_level);
     loop {
-        // A restored cluster is at the level of this build.
-        let added = consensus.add_member(name, address, LATEST_FEATURE_LEVEL, Instant::now() + ATTEMPT).await;
+        let added = consensus.add_member(name, address, level, Instant::now() + ATTEMPT).await;
         if added.is_ok() || idle == MAX_IDLE_ATTEMPTS {
             return added;
         }

@@ -174,17 +174,40 @@ pub async fn recover(
     first: v1::Entry,
     unix_ms: u64,
 ) -> Result<Recovered, DfsError> {
+    replace_group(local, |survey| refusal(survey, &local.name, lost), first, 0, unix_ms).await
+}
+
+/// The same for the only member of a group whose state went back in time from the index `reached`.
+pub async fn recover_from_rollback(
+    local: &Arc<Local>,
+    reached: u64,
+    first: v1::Entry,
+    unix_ms: u64,
+) -> Result<Recovered, DfsError> {
+    let has_others = |survey: &Survey| {
+        let is_alone = matches!(&survey.members[..], [only] if only.name == local.name);
+        (!is_alone).then(|| format!("{} is not the only member", local.name))
+    };
+    replace_group(local, has_others, first, reached, unix_ms).await
+}
+
+async fn replace_group(
+    local: &Arc<Local>,
+    refusal: impl FnOnce(&Survey) -> Option<String>,
+    first: v1::Entry,
+    reached: u64,
+    unix_ms: u64,
+) -> Result<Recovered, DfsError> {
     if local.replaced.swap(true, Ordering::AcqRel) {
         return Err(DfsError::new(ErrorCode::FailedPrecondition, "this server is being recovered already"));
     }
     local.leaving.set(FOR_GOOD);
-    let survey = survey(local).await;
-    let made = match refusal(&survey, &local.name, lost) {
+    let made = match refusal(&survey(local).await) {
         Some(why) => Err(DfsError::new(ErrorCode::FailedPrecondition, why)),
         None => {
-            tracing::warn!(?lost, "making a new group of this member alone");
+            tracing::warn!("making a new group of this member alone");
             let local = Arc::clone(local);
-            let made = tokio::task::spawn_blocking(move || make(&local, &first, unix_ms)).await;
+            let made = tokio::task::spawn_blocking(move || make(&local, &first, reached, unix_ms)).await;
             made.map_err(|panic| DfsError::new(ErrorCode::Internal, panic.to_string()))
                 .and_then(|made| Ok(made?.into()))
         }
@@ -196,8 +219,8 @@ pub async fn recover(
     made
 }
 
-fn make(local: &Local, first: &v1::Entry, unix_ms: u64) -> Result<Founded, NewGroupError> {
-    let founder = Founder::of(local, unix_ms);
+fn make(local: &Local, first: &v1::Entry, reached: u64, unix_ms: u64) -> Result<Founded, NewGroupError> {
+    let founder = Founder { reached, ..Founder::of(local, unix_ms) };
     let machine = local.state.machine();
     let group = NewGroup::begin(&founder, |path| Ok(local.state.copy_to(path)?))?;
     let replayed = group.replay(&local.log, machine)?;

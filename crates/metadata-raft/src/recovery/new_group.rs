@@ -88,6 +88,8 @@ pub struct Founder<'a> {
     pub cluster: ClusterId,
     pub compression: Compression,
     pub unix_ms: u64,
+    /// An index that the lost history is known to have reached.
+    pub reached: u64,
 }
 
 impl<'a> Founder<'a> {
@@ -99,6 +101,7 @@ impl<'a> Founder<'a> {
             cluster: local.cluster,
             compression: local.compression,
             unix_ms,
+            reached: 0,
         }
     }
 }
@@ -188,7 +191,7 @@ impl NewGroup {
         let raft_id = identity.raft_id;
         let (from, old) = state_rows::applied_state(&db).map_err(StateError::from)?;
         let mut fence = state_rows::fence(&db).map_err(StateError::from)?;
-        let index = first_index(from.map_or(0, |id| id.index), founder.unix_ms)?;
+        let index = first_index(from.map_or(0, |id| id.index).max(founder.reached), founder.unix_ms)?;
         // Terms follow the index too, so that chunk servers refuse orders of leaders from before.
         let leader = LeaderId::new(index.max(from.map_or(0, |id| id.leader_id.term + 1)), raft_id);
         let start = LogId::new(leader, index);

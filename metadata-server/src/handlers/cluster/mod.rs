@@ -12,6 +12,7 @@ mod gateways;
 mod master_key;
 mod member_questions;
 mod open_recovery;
+mod rollback;
 mod status;
 
 use std::sync::Mutex;

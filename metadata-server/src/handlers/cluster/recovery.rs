@@ -135,7 +135,7 @@ impl RecoveryService {
             if row.feature_level > LATEST_FEATURE_LEVEL {
                 return refuse("the backup was made by a newer release: start that");
             }
-            Ok(entry_from(row.feature_level, now, true))
+            Ok(entry_from(row.feature_level, LATEST_FEATURE_LEVEL, now, true))
         };
         let received = parts.consensus.receive_backup(head.total_bytes, &mut stream).await?;
         let (consensus, again) = (parts.consensus.clone(), self.again.clone());
@@ -154,6 +154,7 @@ impl RecoveryService {
         let now = parts.clock.unix_millis();
         let first = first_entry(&self.operations, false)?;
         let recovered = parts.consensus.recover(&lost, first, now).await?;
+        tracing::warn!(?lost, "this member goes on without the others");
         self.again.now();
         Ok(recovered)
     }
@@ -193,14 +194,13 @@ async fn to_the_end(
 fn first_entry(operations: &Operations, from_backup: bool) -> Result<v1::Entry, DfsError> {
     let row = query::cluster(&operations.parts.consensus.local_view()?)?;
     let level = row.map_or(LATEST_FEATURE_LEVEL, |row| row.feature_level);
-    Ok(entry_from(level, operations.parts.clock.unix_millis(), from_backup))
+    Ok(entry_from(level, LATEST_FEATURE_LEVEL, operations.parts.clock.unix_millis(), from_backup))
 }
 
-fn entry_from(level: u32, unix_ms: u64, from_backup: bool) -> v1::Entry {
+pub(super) fn entry_from(level: u32, least_level: u32, unix_ms: u64, from_backup: bool) -> v1::Entry {
     let raise = |level| Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level });
-    let kinds = (level + 1..=LATEST_FEATURE_LEVEL)
-        .map(raise)
-        .chain([Kind::BeginRecovery(v1::BeginRecovery { from_backup })]);
+    let kinds =
+        (level + 1..=least_level).map(raise).chain([Kind::BeginRecovery(v1::BeginRecovery { from_backup })]);
     let command = |kind| v1::Command {
         principal_id: vec![0; 16].into(),
         unix_ms,

@@ -111,6 +111,7 @@ impl Session {
             members,
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
+            nodes_ahead: self.operations.nodes_ahead(&nodes),
             recovery_progress: recovery.as_ref().map(|_| self.recovery_progress(&view)).transpose()?,
             recovery: recovery.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,

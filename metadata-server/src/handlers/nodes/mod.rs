@@ -20,6 +20,7 @@ use self::balance::Rebalancing;
 use self::grants::NodeKeyCache;
 use self::node_control::NodeControl;
 use crate::node_registry::heartbeats::LivenessTimes;
+use crate::node_registry::nodes_ahead::NodesAhead;
 use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
@@ -29,6 +30,7 @@ pub struct NodeParts {
     pub(crate) control: Arc<dyn NodeControl>,
     pub(crate) liveness: LivenessTimes,
     pub(crate) unclaimed: UnclaimedByNode,
+    pub(crate) ahead: NodesAhead,
     pub(crate) strays: StrayShards,
     /// Chunk servers that were refused just now.
     pub(crate) waiting: WaitingServers,
@@ -51,6 +53,7 @@ impl NodeParts {
             control,
             liveness,
             unclaimed: UnclaimedByNode::default(),
+            ahead: NodesAhead::default(),
             strays: StrayShards::default(),
             waiting: WaitingServers::default(),
             ticket_gate,

@@ -265,6 +265,7 @@ impl Session {
                 ),
             ));
         }
+        self.operations.compare_history(node, &request, view.position());
         let known = query::node(&view, node.as_str())?.map(|found| found.row);
         let same = known.as_ref().filter(|row| row.incarnation == request.incarnation);
         // Checked here too, so that a server that asks every second does not fill the log.
