@@ -43,6 +43,7 @@ mod room;
 mod scrub;
 mod support;
 mod tags;
+mod unlisted_copies;
 mod unreadable;
 mod workers;
 mod zones;
