@@ -1,6 +1,6 @@
 //! The rules of a restore. Servers apply them to a listing, and clients to the files that it leaves out.
 
-use crate::v1::{self, BatchedCopy, EarlierVersion, FileInfo, RestorePoint};
+use crate::v1::{self, BatchedCopy, EarlierVersion, Evidence, FileInfo, RestorePoint};
 
 impl RestorePoint {
     /// Whether a file with this current version may need a change.
@@ -16,14 +16,35 @@ impl RestorePoint {
         self.as_of_unix_ms.map_or(!version.deleted, |unix_ms| version.updated_unix_ms <= unix_ms)
     }
 
-    /// The outcome of that search. None: the file existed then, but that version has expired.
+    /// The outcome of that search, without its [`evidence`](Self::evidence). None: the file is older than the restore point, and
+    /// all versions from before have expired.
     pub fn earlier(self, head: &FileInfo, selected: Option<&FileInfo>) -> Option<EarlierVersion> {
         let (version, unix_ms) = match selected {
             Some(found) if !found.deleted => (found.version, found.updated_unix_ms),
             None if self.as_of_unix_ms.is_some_and(|unix_ms| head.created_unix_ms <= unix_ms) => return None,
             _ => (0, 0),
         };
-        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, same_as_current: false })
+        let same_as_current = version == head.version;
+        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, same_as_current, evidence: 0 })
+    }
+
+    /// Whether the history shows that the selected version was still current at the restore point. `next_unix_ms` is the time of
+    /// the entry above it.
+    pub fn evidence(self, selected: Option<&FileInfo>, next_unix_ms: u64) -> Evidence {
+        let Some(selected) = selected else { return Evidence::Recorded };
+        let Some(succession) = selected.succession else { return Evidence::Unspecified };
+        let was_displaced = (self.as_of_unix_ms.zip(succession.displaced))
+            .is_some_and(|(unix_ms, span)| (span.from_unix_ms..span.until_unix_ms).contains(&unix_ms));
+        let needed_until = self.as_of_unix_ms.map_or(next_unix_ms, |unix_ms| unix_ms.saturating_add(1));
+        if was_displaced {
+            Evidence::None
+        } else if selected.current || succession.replaced_unix_ms >= needed_until {
+            Evidence::Recorded
+        } else if succession.followed_directly {
+            Evidence::Inferred
+        } else {
+            Evidence::None
+        }
     }
 }
 
