@@ -61,8 +61,8 @@ impl DfsObjectStore {
                 }
             };
             match coalesce_ranges(ranges, fetch, OBJECT_STORE_COALESCE_DEFAULT).await {
-                // The version was replaced, and its bucket keeps no old ones.
-                Err(Error::NotFound { .. }) if round < MAX_ROUNDS => {}
+                // The version was replaced, and its bucket keeps no old ones, or the caller may not read them.
+                Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) if round < MAX_ROUNDS => {}
                 other => return other,
             }
         }
@@ -117,7 +117,7 @@ impl DfsObjectStore {
                     return Ok((stream, info));
                 }
                 Err(failed)
-                    if failed.code == ErrorCode::NotFound
+                    if matches!(failed.code, ErrorCode::NotFound | ErrorCode::PermissionDenied)
                         && matches!(range, Some(GetRange::Suffix(_)))
                         && round < MAX_ROUNDS => {}
                 Err(failed) => return Err(error(failed, location.to_string())),

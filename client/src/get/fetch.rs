@@ -20,7 +20,7 @@ use tracing::Instrument;
 
 use super::receive::{Asked, Failed, name_of, receive, report};
 use super::shards::read_stripe;
-use super::window::{Part, open};
+use super::window::{Part, PinnedVersion};
 use crate::awake::Deadline;
 use crate::meter::Meter;
 use crate::put::blocking;
@@ -41,7 +41,7 @@ const OPEN_IN_TASK_BYTES: u64 = 3 * GROUP_BYTES;
 pub(crate) struct Reading {
     pub client: Client,
     pub realm: Bytes,
-    pub pinned: v1::FileSelector,
+    pub pinned: PinnedVersion,
     /// Of the file.
     pub size: u64,
     pub customer_key: Option<crate::CustomerKey>,
@@ -125,9 +125,9 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         refreshes += 1;
-        let fresh = open(&reading.client, reading.pinned.clone(), chunk.offset + offset, length);
+        let fresh = reading.pinned.plan(&reading.client, chunk.offset + offset, length);
         let fresh = patience.bound(fresh).await?;
-        let same = fresh.chunks.into_iter().find(|fresh| fresh.chunk_id == chunk.chunk_id);
+        let same = fresh.into_iter().find(|fresh| fresh.chunk_id == chunk.chunk_id);
         chunk = same.ok_or(error)?;
     }
 }

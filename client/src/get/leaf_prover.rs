@@ -15,7 +15,7 @@ use super::fetch::{MAX_REFRESHES, Nobody, preferred};
 use super::internal;
 use super::receive::{Failed, report};
 use super::shards::read_sealed_stripe;
-use super::window::{self, Windows};
+use super::window::{self, PinnedVersion, Windows};
 use crate::put::blocking;
 use crate::{Client, FileRef, Progress, Result};
 
@@ -24,6 +24,7 @@ pub struct LeafProver {
     client: Client,
     realm: Bytes,
     info: v1::FileInfo,
+    pinned: PinnedVersion,
     chunks: Vec<SealedExtent>,
 }
 
@@ -65,7 +66,7 @@ impl LeafProver {
                 offset += length;
                 progress.add_done(chunk.size);
             }
-            Ok(Self { client, realm: windows.realm, info, chunks })
+            Ok(Self { client, pinned: windows.pinned().clone(), realm: windows.realm, info, chunks })
         })
     }
 
@@ -94,9 +95,7 @@ impl LeafProver {
         })?;
         let mut refreshes = 0;
         loop {
-            let plan =
-                window::chunk_at(&self.client, &window::pin(&self.info), chunk.plain_offset, &chunk.id)
-                    .await?;
+            let plan = self.pinned.chunk_at(&self.client, chunk.plain_offset, &chunk.id).await?;
             match self.prove_planned(plan, offset - chunk.offset).await {
                 Ok(proof) => return Ok((index, proof)),
                 Err(_) if refreshes < MAX_REFRESHES => refreshes += 1,

@@ -107,7 +107,7 @@ impl Stream for ReadStream {
 
 impl Client {
     /// Opens a file for reading; `ReadRange::default()` is all of it. Up to 256 KiB of one chunk are fetched before this
-    /// returns.
+    /// returns. The stream goes on if the file is overwritten, deleted or renamed, as long as the bucket keeps that version.
     ///
     /// ```no_run
     /// use dfs_client::{Client, ReadRange};

@@ -18,7 +18,7 @@ use super::challenge::StoredCopy;
 use super::internal;
 use super::possession_report::{ChallengeOutcome, ChallengedCopy, PossessionReport};
 use super::receive::{Failed, send_report};
-use super::window::{self, Windows};
+use super::window::{self, PinnedVersion, Windows};
 use crate::{Client, FileRef, Progress, Result};
 
 /// Chunks that are challenged at once, each on all its nodes.
@@ -99,7 +99,7 @@ impl Client {
 struct Challenger {
     client: Client,
     realm: Bytes,
-    pinned: v1::FileSelector,
+    pinned: PinnedVersion,
     options: ProveOptions,
     /// The groups follow from it, so no node can foresee them, and a second try asks for the same ones.
     secret: [u8; 32],
@@ -135,7 +135,7 @@ impl Challenger {
                 self.options.progress.add_done(plan.size);
                 return Ok((self.proven_copies(&plan, &outcomes)?, outcomes.into_values().collect()));
             }
-            plan = window::chunk_at(&self.client, &self.pinned, plan.offset, &chunk).await?;
+            plan = self.pinned.chunk_at(&self.client, plan.offset, &chunk).await?;
         }
         let message = format!("the copies of chunk {index} of the file keep moving: try again later");
         Err(DfsError::new(ErrorCode::Unavailable, message))
@@ -154,7 +154,7 @@ impl Challenger {
         }
         if self.sample(copy).await.is_err() {
             // At once: a node that has noticed its loss tells the leader, and then the loss looks like a move.
-            let plan = window::chunk_at(&self.client, &self.pinned, offset, chunk).await?;
+            let plan = self.pinned.chunk_at(&self.client, offset, chunk).await?;
             let listed = StoredCopy::all_of(&self.realm, &plan)?;
             let Some(fresh) = listed.iter().find(|fresh| entry_of(fresh) == entry_of(copy)) else {
                 return Ok((ChallengeOutcome::Moved, String::new()));

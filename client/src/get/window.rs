@@ -2,8 +2,10 @@
 //! the first answer named, and asks again when the grants in an answer grow old.
 
 use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use chunk_format::tree::GROUP_BYTES;
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErrorCode};
@@ -31,15 +33,14 @@ pub(crate) struct Part {
 
 pub(crate) struct Windows {
     client: Client,
-    /// The file by id in the version that is read.
-    pinned: v1::FileSelector,
+    pinned: PinnedVersion,
     /// Where the read begins, the next plaintext byte to plan, and the end.
     begin: u64,
     next: u64,
     end: u64,
     planned: VecDeque<v1::ReadChunk>,
     asked: Instant,
-    pub realm: bytes::Bytes,
+    pub realm: Bytes,
 }
 
 /// Opens a read; with the answer's inline content, if it has any, still in it.
@@ -68,37 +69,61 @@ pub(super) fn request(
         reads_stripes: true,
         knows_customer_keys: true,
         with_shared_realm: false,
+        read_token: Bytes::new(),
     }
 }
 
-/// Where the chunk at this offset of a pinned version is now, with fresh grants.
-pub(super) async fn chunk_at(
-    client: &Client,
-    pinned: &v1::FileSelector,
-    offset: u64,
-    id: &ChunkId,
-) -> Result<v1::ReadChunk> {
-    let plan = open(client, pinned.clone(), offset, 1).await?;
-    plan.chunks.into_iter().find(|chunk| chunk.chunk_id == id.0[..]).ok_or_else(gap)
+/// The version with which a read began, and the latest read token for it. Clones share the token.
+#[derive(Clone)]
+pub(crate) struct PinnedVersion {
+    file: v1::FileSelector,
+    token: Arc<Mutex<Bytes>>,
 }
 
-/// Selects the version with which the read began.
-pub(crate) fn pin(info: &v1::FileInfo) -> v1::FileSelector {
-    v1::FileSelector {
-        by: Some(v1::file_selector::By::FileId(info.file_id.clone())),
-        version: Some(info.version),
+impl PinnedVersion {
+    fn of(first: &v1::OpenReadResponse) -> Self {
+        let (id, version) =
+            first.info.as_ref().map(|info| (info.file_id.clone(), info.version)).unwrap_or_default();
+        let file = v1::FileSelector { by: Some(v1::file_selector::By::FileId(id)), version: Some(version) };
+        Self { file, token: Arc::new(Mutex::new(first.read_token.clone())) }
+    }
+
+    /// Where the chunks of a range are now, with fresh grants.
+    pub async fn plan(&self, client: &Client, offset: u64, length: u64) -> Result<Vec<v1::ReadChunk>> {
+        let read_token = self.token().clone();
+        let request =
+            v1::OpenReadRequest { read_token, ..request(client, self.file.clone(), offset, length) };
+        let plan = client.inner.rpc.read(&client.inner.dials, client.patience(), request).await?;
+        // A member of an older release gives none, and the next one may be newer.
+        if !plan.read_token.is_empty() {
+            *self.token() = plan.read_token;
+        }
+        Ok(plan.chunks)
+    }
+
+    /// The same for the chunk at this offset.
+    pub async fn chunk_at(&self, client: &Client, offset: u64, id: &ChunkId) -> Result<v1::ReadChunk> {
+        self.plan(client, offset, 1)
+            .await?
+            .into_iter()
+            .find(|chunk| chunk.chunk_id == id.0[..])
+            .ok_or_else(gap)
+    }
+
+    fn token(&self) -> MutexGuard<'_, Bytes> {
+        self.token.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Windows {
     /// Goes on from the first answer, for the bytes `[offset, end)`.
     pub fn new(client: Client, first: v1::OpenReadResponse, offset: u64, end: u64) -> Self {
-        let pinned = pin(first.info.as_ref().unwrap_or(&v1::FileInfo::default()));
+        let pinned = PinnedVersion::of(&first);
         let (planned, realm) = (first.chunks.into(), first.realm_id);
         Self { client, pinned, begin: offset, next: offset, end, planned, asked: Instant::now(), realm }
     }
 
-    pub fn pinned(&self) -> &v1::FileSelector {
+    pub fn pinned(&self) -> &PinnedVersion {
         &self.pinned
     }
 
@@ -118,8 +143,7 @@ impl Windows {
             return Ok(None);
         }
         if self.planned.is_empty() || self.asked.elapsed() > FRESH {
-            let answer = open(&self.client, self.pinned.clone(), self.next, self.end - self.next).await?;
-            self.planned = answer.chunks.into();
+            self.planned = self.pinned.plan(&self.client, self.next, self.end - self.next).await?.into();
             self.asked = Instant::now();
         }
         let chunk = self.planned.pop_front().ok_or_else(gap)?;

@@ -119,11 +119,16 @@ impl Call {
         principal: PrincipalId,
         credential: CredentialId,
     ) -> Result<Viewer, DfsError> {
-        let viewer = Viewer::load(kv, principal, credential)?.with_facts(self.facts.clone());
-        Ok(match &self.scope {
+        Ok(self.confine(Viewer::load(kv, principal, credential)?))
+    }
+
+    /// Adds the facts and the ticket of this call.
+    pub(super) fn confine(&self, viewer: Viewer) -> Viewer {
+        let viewer = viewer.with_facts(self.facts.clone());
+        match &self.scope {
             Some(scope) => viewer.within(scope.clone()),
             None => viewer,
-        })
+        }
     }
 
     pub fn time_left(&self) -> Duration {

@@ -64,7 +64,8 @@ impl Session {
         let who = match &call.who {
             Who::Principal(id, credential) => {
                 let view = operations.parts.consensus.local_view()?;
-                let viewer = call.viewer(&view, *id, *credential)?.with_tags(Arc::clone(&compared));
+                let load = if method == Method::OpenRead { Viewer::load_reader } else { Viewer::load };
+                let viewer = call.confine(load(&view, *id, *credential)?).with_tags(Arc::clone(&compared));
                 method.require(&view, &viewer)?;
                 if let Some(address) =
                     call.from.filter(|_| viewer.credential_kind() == v1::CredentialKind::ApiKey)

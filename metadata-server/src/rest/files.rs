@@ -150,14 +150,17 @@ async fn show(
     let mut offset = 0;
     // Reads go by offset, always of the version that was found. Chunks before `first_chunk` are skipped.
     let mut passed = 0u32;
+    let mut read_token = bytes::Bytes::new();
     while !inline && offset < size {
         let request = v1::OpenReadRequest {
             file: by_id(id, Some(version)),
             offset,
             reads_stripes: true,
+            read_token,
             ..Default::default()
         };
         let window = asked.call(request).await?;
+        read_token = window.read_token;
         let Some(last) = window.chunks.last() else { break };
         offset = last.offset + last.size;
         for chunk in window.chunks.iter().filter(|chunk| chunk.index >= first) {

@@ -31,6 +31,7 @@ mod possession;
 mod program;
 mod published;
 mod quota;
+mod read_tokens;
 mod recovery;
 mod request_ids;
 mod request_memory;

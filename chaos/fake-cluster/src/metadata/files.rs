@@ -265,6 +265,7 @@ impl Shared {
             inline_secret,
             chunks,
             shared_realm: None,
+            read_token: Default::default(),
             position: world.metadata.position,
         }))
     }

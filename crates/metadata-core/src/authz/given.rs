@@ -60,6 +60,8 @@ pub(crate) struct Given {
     /// Of a folder: what the keys in it begin with.
     key: String,
     what: What,
+    /// Of a link to a file that has lost its name. It covers nothing, except in `begun_read.rs`.
+    pub(super) lapsed: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -79,6 +81,14 @@ enum What {
 impl Given {
     /// None: this principal was given no such thing, it has expired, or what it was for is not there any more.
     pub fn load(kv: &dyn KvRead, owner: PrincipalId, id: CredentialId) -> Result<Option<Self>, DfsError> {
+        Ok(Self::load_also_lapsed(kv, owner, id)?.filter(|given| !given.lapsed))
+    }
+
+    pub(super) fn load_also_lapsed(
+        kv: &dyn KvRead,
+        owner: PrincipalId,
+        id: CredentialId,
+    ) -> Result<Option<Self>, DfsError> {
         // Clients choose the ids of their links. So links come first, as in older releases, which know nothing else.
         let link = rows::get::<Links>(kv, &id)?;
         if let Some(row) = link.filter(|row| row.principal_id.as_ref() == owner.as_bytes()) {
@@ -104,6 +114,7 @@ impl Given {
         let bucket_id = BucketId::from_slice(&row.bucket_id)?;
         let Some(bucket) = rows::get::<Buckets>(kv, &bucket_id)? else { return Ok(None) };
         let is_folder = row.file_id.is_empty();
+        let mut lapsed = false;
         if !is_folder {
             // Another file may have taken the name, and nobody has shared that one. A file that is put after the shared one was
             // deleted has the same id, because it continues the history. `since` tells them apart.
@@ -112,12 +123,10 @@ impl Given {
             let file = rows::get::<Files>(kv, &FileId::from_slice(&row.file_id)?)?;
             let is_same = head.is_some_and(|head| head.file_id == row.file_id && head.version >= row.version)
                 && file.is_some_and(|file| file.since <= row.position);
-            if !is_same {
-                return Ok(None);
-            }
+            lapsed = !is_same;
         }
         let what = if is_folder { What::Folder } else { What::File };
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what }))
+        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed }))
     }
 
     fn by_publication(kv: &dyn KvRead, publication: u64) -> Result<Option<Self>, DfsError> {
@@ -133,7 +142,7 @@ impl Given {
             true => What::PublishedNames,
             false => What::Published(FileId::from_slice(&row.file_id)?, row.version),
         };
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what }))
+        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed: false }))
     }
 
     fn to_publish(kv: &dyn KvRead, owner: PrincipalId, version: u64) -> Result<Option<Self>, DfsError> {
@@ -143,7 +152,13 @@ impl Given {
             return Ok(None);
         }
         let what = What::ToPublish(waiting.file_id, version);
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: waiting.bucket.name, key: waiting.key, what }))
+        Ok(Some(Self {
+            bucket_id: row.bucket_id,
+            bucket: waiting.bucket.name,
+            key: waiting.key,
+            what,
+            lapsed: false,
+        }))
     }
 
     /// What can be done in its bucket at most. If a file is written over while somebody reads it, the read continues with the
@@ -190,7 +205,7 @@ impl Given {
             What::File | What::Published(..) | What::ToPublish(..) => key == self.key,
             What::PublishedNames => false,
         };
-        is_inside && bucket == self.bucket && self.actions().has(action)
+        is_inside && !self.lapsed && bucket == self.bucket && self.actions().has(action)
     }
 
     /// Whether it is good for this version of a file that it covers.

@@ -15,6 +15,7 @@
 //! An allowed request yields an [`Authorized`], which the queries about buckets and files require. `lookup.rs` turns the
 //! name or id in a request into one.
 
+pub(crate) mod begun_read;
 mod confinement;
 pub(crate) mod feed;
 pub(crate) mod given;

@@ -42,6 +42,15 @@ impl Viewer {
     /// `unauthenticated` if it was revoked, has expired or never existed; `permission_denied` if the user is disabled or
     /// paused.
     pub fn load(kv: &dyn KvRead, id: PrincipalId, credential: CredentialId) -> Result<Self, DfsError> {
+        let viewer = Self::load_reader(kv, id, credential)?;
+        if viewer.given.as_ref().is_some_and(|given| given.lapsed) {
+            return Err(DfsError::new(ErrorCode::Unauthenticated, "this credential was revoked"));
+        }
+        Ok(viewer)
+    }
+
+    /// The same for `OpenRead`. It also admits a link whose file has lost its name, for a read that began before.
+    pub fn load_reader(kv: &dyn KvRead, id: PrincipalId, credential: CredentialId) -> Result<Self, DfsError> {
         if id == EVERYONE
             && let Some(stranger) = Self::stranger(kv)?
         {
@@ -61,7 +70,9 @@ impl Viewer {
         } else {
             let row = rows::get::<Credentials>(kv, &credential)?;
             let Some(row) = row.filter(|row| row.principal_id.as_ref() == id.as_bytes()) else {
-                return match Given::load(kv, id, credential)?.filter(|_| !principal.disabled && !is_paused) {
+                return match Given::load_also_lapsed(kv, id, credential)?
+                    .filter(|_| !principal.disabled && !is_paused)
+                {
                     given @ Some(_) => Ok(Self { given, ..Self::new(principal, id, credential) }),
                     None => gone("this credential was revoked"),
                 };
@@ -168,6 +179,15 @@ impl Viewer {
     /// The same caller, whatever the ticket was given for.
     pub(super) fn unscoped(&self) -> Self {
         Self { scope: None, ..self.clone() }
+    }
+
+    /// The same caller in a read that has begun, for which a lapsed link is still good.
+    pub(super) fn in_begun_read(&self) -> Self {
+        let mut viewer = self.clone();
+        if let Some(given) = &mut viewer.given {
+            given.lapsed = false;
+        }
+        viewer
     }
 
     /// Whether the caller has only a share link, or what takes the place of one for published files.

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use dfs_client::{Client, FileRef, Progress, ReadRange, v1};
+use dfs_client::{Client, ErrorCode, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
 use serde_json::json;
 
@@ -20,6 +20,8 @@ use crate::{CliError, Context, blocking};
 /// A file to fetch, and where under the root it goes.
 struct Job {
     file: FileRef,
+    /// The user has not asked for this version, so a newer one will do.
+    is_listed: bool,
     address: String,
     key: String,
     size: u64,
@@ -48,7 +50,8 @@ pub(super) async fn get_trees(
             if !into && sources.len() == 1 {
                 return get_file(args, client, source, target, context).await;
             }
-            jobs.push(job(source.to_string(), plain_name(source)?.to_owned(), &info));
+            let named = job(source.to_string(), plain_name(source)?.to_owned(), &info);
+            jobs.push(Job { is_listed: args.version.is_none(), ..named });
         }
     }
     drop_empty_names(jobs.iter_mut().map(|job| &mut job.key).collect());
@@ -124,7 +127,7 @@ async fn collect(
 fn job(address: String, key: String, info: &v1::FileInfo) -> Job {
     // The version that was listed is fetched, even if the file is overwritten meanwhile.
     let file = FileRef::from(address.as_str()).at_version(info.version);
-    Job { file, address, key, size: info.size }
+    Job { file, is_listed: true, address, key, size: info.size }
 }
 
 async fn get_one(
@@ -137,7 +140,15 @@ async fn get_one(
     let failed = |error: CliError| Failure::new(job.address.clone(), error);
     let parts = local_parts(&job.key).map_err(|why| failed(CliError::failed(why)))?;
     let client = share_memory(client, job.size);
-    let stream = client.open_read(job.file.clone(), ReadRange::default()).await;
+    let stream = match client.open_read(job.file.clone(), ReadRange::default()).await {
+        // The listed version was replaced, and is not kept or only for those who may see the history.
+        Err(error)
+            if job.is_listed && matches!(error.code, ErrorCode::NotFound | ErrorCode::PermissionDenied) =>
+        {
+            client.open_read(&job.address, ReadRange::default()).await
+        }
+        opened => opened,
+    };
     let stream = stream.map_err(|error| failed(error.into()))?;
     let info = fetch(stream, root, &parts, progress).await.map_err(failed)?;
     progress.add_file();

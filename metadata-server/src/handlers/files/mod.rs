@@ -8,4 +8,5 @@ pub(crate) mod tags;
 mod earlier_versions;
 mod listed_metadata;
 mod locks;
+mod read_token;
 mod versions;

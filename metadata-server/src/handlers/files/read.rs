@@ -59,6 +59,13 @@ pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
     }
 }
 
+/// The same for an entry of a file's history, which has the time since which the file has it.
+pub(super) fn history_info(entry: &FileView, position: u64) -> v1::FileInfo {
+    let info = clear_info(entry, position);
+    let first = entry.row.as_ref().map(|row| row.first_unix_ms).filter(|unix_ms| *unix_ms != 0);
+    v1::FileInfo { updated_unix_ms: first.unwrap_or(info.updated_unix_ms), ..info }
+}
+
 impl Session {
     /// All facts about a version. The sealed ones are opened, because this caller may read the content.
     pub(super) fn full_info(
@@ -150,10 +157,11 @@ impl Session {
         request: v1::OpenReadRequest,
     ) -> Result<v1::OpenReadResponse, DfsError> {
         let view = self.view().await?;
-        let (found, row) = self.find_content(&view, &request.file)?;
+        let target = self.read_target(&view, &request).await?;
+        let (found, row) = (&target.found, &target.row);
         let position = view.position().0;
-        let opened = self.open_version(&view, &found.bucket, &row)?;
-        let info = self.info_with_key(&view, &found, position, Some(&opened))?;
+        let opened = self.open_version(&view, &found.bucket, row)?;
+        let info = self.info_with_key(&view, found, position, Some(&opened))?;
         if info.user_metadata.contains_key(customer_key::METADATA_NAME) && !request.knows_customer_keys {
             return Err(customer_key::missing());
         }
@@ -165,6 +173,7 @@ impl Session {
             chunks: Vec::new(),
             position,
             shared_realm: None,
+            read_token: bytes::Bytes::new(),
         };
         if request.with_shared_realm {
             response.shared_realm =
@@ -178,17 +187,18 @@ impl Session {
         // same key, wrapped for itself.
         let key = opened.key;
         if row.inline {
-            let inline = query::inline(&view, &row)?;
+            let inline = query::inline(&view, row)?;
             let secret = open_inline(&key, &manifest, row.size, &inline)?;
             response.inline_sealed = inline.sealed;
             response.inline_secret = bytes::Bytes::copy_from_slice(secret.expose());
             return Ok(response);
         }
+        response.read_token = self.read_token(&view, &request, &target)?;
         let max = match request.max_chunks {
             0 => MAX_PLAN_CHUNKS,
             max => (max as usize).min(MAX_PLAN_CHUNKS),
         };
-        let window = query::window(&view, &row, request.offset, request.length, max)?;
+        let window = query::window(&view, row, request.offset, request.length, max)?;
         let secrets = open_pages(&key, &manifest, &window)?;
         let realm = RealmId::from_slice(&row.realm_id)?;
         let mut table = NodeTable::load(&self.operations, &view)?;

@@ -159,7 +159,12 @@ impl Session {
     }
 
     /// A hash of the caller's id and `bytes`, under a key that all members have.
-    fn keyed_hash(&self, view: &StateView, context: &str, bytes: &[u8]) -> Result<blake3::Hash, DfsError> {
+    pub(crate) fn keyed_hash(
+        &self,
+        view: &StateView,
+        context: &str,
+        bytes: &[u8],
+    ) -> Result<blake3::Hash, DfsError> {
         let key = Zeroizing::new(blake3::derive_key(context, self.operations.pepper(view)?.expose()));
         Ok(blake3::Hasher::new_keyed(&key).update(self.principal_id()?.as_bytes()).update(bytes).finalize())
     }
