@@ -27,8 +27,12 @@ impl Client {
     /// Follows the changes of the keys that begin with `prefix`, behind the cursor `after`, or from the first call of
     /// [`Watcher::next`] on. To keep a copy, make that call, then list the files, then apply the changes.
     pub fn watch(&self, bucket: &str, prefix: &str, after: Option<u64>) -> Watcher {
-        let request =
-            v1::ListChangesRequest { bucket: bucket.to_owned(), prefix: prefix.to_owned(), after, limit: 0 };
+        let request = v1::ListChangesRequest {
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            after,
+            ..Default::default()
+        };
         Watcher { client: self.clone(), request, subscription: None, idle_until: None }
     }
 }
@@ -38,6 +42,14 @@ impl Watcher {
     #[must_use]
     pub fn with_limit(mut self, limit: u32) -> Self {
         self.request.limit = limit;
+        self
+    }
+
+    /// Begins behind this time at the earliest, and with the oldest change that is kept if the feed does not reach back so far.
+    /// The first page says in `reaches_back` which it is. Servers of release 0.9 ignore this.
+    #[must_use]
+    pub fn since(mut self, unix_ms: u64) -> Self {
+        self.request.since_unix_ms = Some(unix_ms);
         self
     }
 
@@ -69,7 +81,7 @@ impl Watcher {
     pub async fn read(&mut self) -> Result<v1::ListChangesResponse> {
         self.idle_until = None;
         let page = self.client.ask(self.request.clone()).await?;
-        self.request.after = Some(page.cursor);
+        (self.request.after, self.request.since_unix_ms) = (Some(page.cursor), None);
         if !page.more {
             self.idle_until = Some(Instant::now() + POLL_INTERVAL);
             self.subscription.get_or_insert_with(|| {

@@ -1,5 +1,7 @@
 //! Whole folders with dfsctl: `sync` in both directions, and undoing `rm -r`, overwrites and `mv -r`.
 
+pub(super) mod gaps;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};

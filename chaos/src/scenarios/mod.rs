@@ -11,6 +11,7 @@ mod abuse_starts;
 mod alert_rules;
 mod alerts;
 mod audit;
+mod begun_reads;
 mod catch_up;
 mod check_config;
 mod clocks;
@@ -172,6 +173,7 @@ pub const SCENARIOS: &[Scenario] = &[
     events::WEBHOOKS,
     events::FAILOVER,
     folders::RESTORE,
+    folders::gaps::RESTORE_GAPS,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,
     packages::PACKAGES,
@@ -238,6 +240,7 @@ pub const SCENARIOS: &[Scenario] = &[
     plain_gateway::PLAIN_GATEWAY,
     quotas::QUOTA_EDGE,
     reads::READS_SPREAD,
+    begun_reads::READS_COMPLETE,
     rebalance::REBALANCE,
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,

@@ -2,15 +2,19 @@
 //! dropped, and a restore can be undone in turn.
 
 mod copies;
+mod feed;
+mod history;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use dfs_client::v1::{EarlierVersion, RestorePoint};
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
+use dfs_client::v1::RestorePoint;
+use dfs_client::{Client, Condition, DfsError, ErrorCode, Listing, Progress, v1};
 use dfs_types::{Clock as _, SystemClock};
 use serde::Serialize;
 
+use self::feed::FeedScope;
+use self::history::{Candidate, Gap, shows_a_file_at};
 use super::address::Address;
 use super::batch::{Failure, Report, files, run_calls};
 use super::not_found::explained;
@@ -27,7 +31,8 @@ Examples:
   dfsctl restore -r --as-of 2h dfs://docs/                   also overwritten files, as they were two hours ago
 
 A bucket has older versions for its trash retention (`dfsctl bucket set --keep`), or with versioning until they are
-deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.";
+deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
+A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.";
 
 /// Bring back deleted or overwritten files
 #[derive(clap::Args, Debug)]
@@ -48,16 +53,23 @@ pub(crate) struct RestoreArgs {
     /// With --as-of: also delete the files that did not exist then, as rm does
     #[arg(long, requires = "as_of")]
     delete: bool,
+    /// Where the version of that time is gone or in doubt, take the newest one from before, with a warning
+    #[arg(long)]
+    allow_gaps: bool,
     /// Show what would be restored, and change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
 }
 
-/// A file that has changed since the restore point.
-struct ChangedFile {
-    head: v1::FileInfo,
-    /// None: the listing does not say.
-    earlier: Option<EarlierVersion>,
+/// What the arguments name.
+#[derive(Default)]
+struct Selection {
+    changed: Vec<Candidate>,
+    /// Paths that had a file at the restore point, and have not even a history now.
+    vanished: BTreeSet<String>,
+    scopes: Vec<FeedScope>,
+    /// Some paths may be missing in `vanished`.
+    is_partial: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -106,26 +118,40 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let point = RestorePoint { as_of_unix_ms: as_of, deleted_since_unix_ms };
     let started = Instant::now();
     let client = context.client().await?;
-    let mut changed = Vec::new();
+    let mut selection = Selection::default();
     for file in &args.files {
-        collect(&client, &Address::parse(file)?, args.recursive, point, &mut changed).await?;
+        collect(&client, &Address::parse(file)?, args.recursive, point, &mut selection).await?;
     }
+    let Selection { mut changed, vanished, scopes, is_partial } = selection;
     changed.sort_by(|a, b| a.head.path.cmp(&b.head.path));
     changed.dedup_by(|a, b| a.head.path == b.head.path);
+    let moved = changed.iter().filter(|file| file.was_moved_here()).count();
+    let searched = run_calls(changed, async |mut file: Candidate| match file.search(&client, point).await {
+        Ok(()) => Ok(file),
+        Err(error) => Err(Failure::new(format!("dfs:/{}", file.head.path), error)),
+    });
+    let Report { files: mut changed, mut failed, .. } = searched.await;
+    failed
+        .extend(vanished.iter().map(|path| Failure::new(format!("dfs:/{path}"), Gap::FileGone.error(point))));
+    for scope in &scopes {
+        scope.add_last_changes(&client, point, &mut changed).await?;
+    }
 
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, Some(changed.len() as u64));
     context.set_interrupt_message("interrupted; what was restored stays, and the same command goes on");
     let needs_copy = |file: &RestoredFile| file.action == Action::Restored && !args.dry_run;
-    let mut report = run_calls(changed, async |file: ChangedFile| {
+    let mut report = run_calls(changed, async |file: Candidate| {
         let path = format!("dfs:/{}", file.head.path);
-        let done = prepare(&client, file, point, &args).await.map_err(|error| Failure::new(path, error));
+        let done =
+            prepare(&client, file, point, &args, context).await.map_err(|error| Failure::new(path, error));
         if !done.as_ref().is_ok_and(needs_copy) {
             progress.add_file();
         }
         done
     })
     .await;
+    report.failed.append(&mut failed);
     let to_copy = report.files.extract_if(.., |file| needs_copy(file)).collect();
     copies::make(&client, to_copy, &progress, &mut report).await;
     report.seconds = started.elapsed().as_secs_f64();
@@ -139,6 +165,17 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     if as_of.is_none() && all.report.files.is_empty() && all.report.failed.is_empty() {
         context.output.note("nothing there was deleted; --as-of also brings back what was overwritten");
     }
+    if moved > 0 {
+        context
+            .output
+            .warning(format!("{} had another name then: renames are not undone", files(moved as u64)));
+    }
+    if is_partial {
+        context.output.warning(
+            "the change feed does not reach back to that time, so files that were renamed, purged or not kept since may be \
+             missing without being named",
+        );
+    }
     all.report.outcome(context.output, "restored")
 }
 
@@ -148,9 +185,9 @@ async fn collect(
     address: &Address,
     recursive: bool,
     point: RestorePoint,
-    changed: &mut Vec<ChangedFile>,
+    selection: &mut Selection,
 ) -> Result<(), CliError> {
-    if recursive && collect_under(client, address, point, changed).await? {
+    if recursive && collect_under(client, address, point, selection).await? {
         return Ok(());
     }
     if recursive && address.is_directory() {
@@ -161,7 +198,14 @@ async fn collect(
     }
     let head = client.stat(&address.file()?).await;
     let head = explained(client, address, head, "use -r to restore all of it").await?;
-    changed.extend(point.concerns(&head).then_some(ChangedFile { head, earlier: None }));
+    let scope = FeedScope { bucket: address.bucket.clone(), prefix: address.key.clone() };
+    let mut next = scope.next_changes(client, point).await?;
+    let next_change = next.by_path.remove(&head.path);
+    if point.concerns(&head) || next_change.is_some() {
+        selection.changed.push(Candidate { head, next_change, ..Default::default() });
+    }
+    selection.is_partial |= next.is_partial;
+    selection.scopes.push(scope);
     Ok(())
 }
 
@@ -170,10 +214,12 @@ async fn collect_under(
     client: &Client,
     directory: &Address,
     point: RestorePoint,
-    changed: &mut Vec<ChangedFile>,
+    selection: &mut Selection,
 ) -> Result<bool, CliError> {
     let mut listing = Listing::under(&directory.bucket, directory.prefix());
     listing.include_deleted = true;
+    let scope = FeedScope { bucket: directory.bucket.clone(), prefix: directory.prefix() };
+    let mut next = scope.next_changes(client, point).await?;
     let mut any = false;
     loop {
         let page = client.list_with_earlier(listing.clone(), Some(point)).await?;
@@ -181,29 +227,43 @@ async fn collect_under(
         let mut earlier: BTreeMap<_, _> =
             page.earlier.into_iter().map(|one| (one.path.clone(), one)).collect();
         for entry in page.entries {
-            if let Some(v1::list_entry::Kind::File(head)) = entry.kind
-                && point.concerns(&head)
-            {
-                changed.push(ChangedFile { earlier: earlier.remove(&head.path), head });
+            let Some(v1::list_entry::Kind::File(head)) = entry.kind else { continue };
+            let (earlier, next_change) = (earlier.remove(&head.path), next.by_path.remove(&head.path));
+            if point.concerns(&head) || next_change.is_some() {
+                selection.changed.push(Candidate { head, earlier, next_change, last_change: None });
             }
         }
         if page.next_cursor.is_empty() {
-            return Ok(any);
+            break;
         }
         listing.cursor = page.next_cursor;
     }
+    next.by_path.retain(|_, change| shows_a_file_at(change, point.as_of_unix_ms()));
+    any |= !next.by_path.is_empty();
+    selection.vanished.extend(next.by_path.into_keys());
+    selection.is_partial |= next.is_partial;
+    selection.scopes.push(scope);
+    Ok(any)
 }
 
 /// Decides what the file needs, and deletes it if that is it. Copies are left to [`copies`].
 async fn prepare(
     client: &Client,
-    ChangedFile { head, earlier }: ChangedFile,
+    file: Candidate,
     point: RestorePoint,
     args: &RestoreArgs,
+    context: &Context,
 ) -> Result<RestoredFile, CliError> {
-    let earlier = match earlier {
-        Some(earlier) => earlier,
-        None => search_history(client, &head, point).await?,
+    let resolved = file.resolve(client, point).await?;
+    let head = file.head;
+    let earlier = match (resolved, file.earlier) {
+        (Ok(earlier), _) => earlier,
+        (Err(gap), Some(older)) if args.allow_gaps && gap != Gap::FileGone && older.version != 0 => {
+            let (why, written) = (gap.error(point).message, format::time(older.unix_ms));
+            context.output.warning(format!("dfs:/{}: {why}; taking the version of {written}", head.path));
+            older
+        }
+        (Err(gap), _) => return Err(gap.error(point)),
     };
     let action = match earlier.version {
         0 if head.deleted => Action::Unchanged,
@@ -229,33 +289,6 @@ async fn prepare(
         written_at,
         if_version,
     })
-}
-
-async fn search_history(
-    client: &Client,
-    head: &v1::FileInfo,
-    point: RestorePoint,
-) -> Result<EarlierVersion, CliError> {
-    let mut cursor = String::new();
-    let selected = loop {
-        let page = client.versions(&head.path, &cursor).await?;
-        let selected = page.versions.into_iter().find(|version| point.selects(version));
-        cursor = page.next_cursor;
-        if selected.is_some() || cursor.is_empty() {
-            break selected;
-        }
-    };
-    let mut earlier = point.earlier(head, selected.as_ref()).ok_or_else(|| {
-        let message = format!("its version of {} is no longer kept", format::time(point.as_of_unix_ms()));
-        let error = CliError::from(DfsError::new(ErrorCode::NotFound, message));
-        error.with_hint("`dfsctl stat --versions` shows the versions that are")
-    })?;
-    if selected.is_some_and(|then| head.may_be_same_as(&then)) {
-        let stat = |version| client.stat(FileRef::from(&head.path).at_version(version));
-        let (now, then) = tokio::try_join!(stat(head.version), stat(earlier.version))?;
-        earlier.same_as_current = now.is_same_as(&then);
-    }
-    Ok(earlier)
 }
 
 fn text(all: &RestoreReport) -> String {

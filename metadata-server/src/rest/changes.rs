@@ -30,6 +30,7 @@ pub async fn list_changes(asked: Asked) -> Answer<ChangeList> {
         prefix: prefix.to_owned(),
         after: query.parse("after")?,
         limit: query.limit()?,
+        since_unix_ms: None,
     };
     let page = asked.call(request).await?;
     let changes = page.changes.into_iter().map(|change| Change::new(bucket.as_str(), change)).collect();

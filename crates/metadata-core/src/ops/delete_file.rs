@@ -17,7 +17,7 @@ use crate::rules::features::RELEASE_0_5;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
 use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
-use crate::rules::{buckets, imports, locks, lower, versioning};
+use crate::rules::{buckets, imports, locks, lower, version_times, versioning};
 
 pub(super) fn check(c: &v1::DeleteFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -181,6 +181,11 @@ fn bring_back(
         let content = Content { bucket: bucket_id, file: file_id, version: older, bytes: row.size };
         usage::remove(ctx, kept_as(&row), &content)?;
         (row.expires_ms, row.protected) = (0, false);
+        version_times::revive(ctx, &mut row)?;
+        // An import knows its versions by their origin.
+        if row.origin.is_none() {
+            version_times::arrive(ctx, &mut row)?;
+        }
         ctx.put::<Versions>(&(file_id, Newest(older)), &row);
         usage::add(ctx, Part::Stored, &content)?;
         let file = ctx.must_get::<Files>(&file_id)?;

@@ -141,6 +141,8 @@ mod session_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
+mod version_time_tests;
+#[cfg(test)]
 mod versioning_tests;
 
 use dfs_proto::v1;

@@ -10,8 +10,8 @@
 //! From feature level 7 on the same happens where a bucket policy protects the versions of the old name. They stay there for the
 //! bucket's keep time.
 //!
-//! Lifecycle rules are about names, so the days of a rule begin when a file gets its name. Publications are about content, so
-//! they go along.
+//! Lifecycle rules and `Last-Modified` are about names, so they count from the rename (`rules/version_times.rs`). Publications
+//! are about content, so they go along.
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
@@ -27,9 +27,10 @@ use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7};
 use crate::rules::forms::{self, Check};
 use crate::rules::versions::{
-    self, Target, check_version, detach, drop_version, file_of, install, mark, policy_for, unused_id,
+    self, Target, check_version, detach, drop_version, file_of, head_for, install, mark, policy_for,
+    unused_id,
 };
-use crate::rules::{access_lists, buckets, manifests, published, tags, versioning};
+use crate::rules::{access_lists, buckets, manifests, published, tags, version_times, versioning};
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -43,7 +44,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     // The old name goes.
     let may_go = buckets::may(ctx, Wanted::file(&bucket, &c.from), S3Action::DeleteObject)?;
     let from = versions::head(ctx, bucket_id, &c.from)?.filter(|head| !head.deleted && may_go);
-    let Some(head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
+    let Some(mut head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
     if bucket.has_access_row {
         // Under another name others may read the file, and the caller could be one of them.
         let row = ctx.must_get::<Versions>(&(file_of(&head)?, Newest(head.version)))?;
@@ -81,6 +82,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
             let current = (file_id, Newest(version));
             let mut row = ctx.must_get::<Versions>(&current)?;
             row.written_ms = ctx.clock.cluster_ms;
+            if version_times::are_recorded(ctx)? {
+                version_times::arrive(ctx, &mut row)?;
+                head = head_for(file_id, &file, version, &row);
+            }
             ctx.put::<Versions>(&current, &row);
         }
         if let Some(target) = target {
@@ -122,6 +127,7 @@ fn write_over(
     row.policy = policy_for(ctx, bucket, row.own_policy, row.policy)?;
     // Under the new name it is a new version, which gets what the bucket gives to each.
     row.lock = None;
+    version_times::arrive(ctx, &mut row)?;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
     manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;
     let new = unused_id(ctx.position);

@@ -3,7 +3,8 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, ErrorCode};
 
-use super::{ChangeFeed, applied, cluster, recovered_at};
+use super::feed_retention::FEED_RETENTION_MS;
+use super::{ChangeFeed, applied, clock, cluster, recovered_at};
 use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows;
@@ -13,6 +14,8 @@ use crate::rows::feed::{FeedEntries, Feeds, Notifications};
 const MAX_SCANNED_CHANGES: usize = 4096;
 /// Few, because an entry can have hundreds of changes.
 const ENTRIES_PER_SCAN: usize = 64;
+/// The budget of all feeds cuts the largest ones, so a feed below this size was trimmed only by age.
+const SMALL_FEED_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub struct FeedPage {
@@ -23,6 +26,26 @@ pub struct FeedPage {
 }
 
 impl Authorized<ChangeFeed> {
+    /// The cursor before the first change after a time, or the oldest one that is valid. Also whether the feed reaches back to
+    /// that time.
+    pub fn cursor_at(&self, kv: &dyn KvRead, unix_ms: u64) -> Result<(u64, bool), DfsError> {
+        let bucket = self.listing.bucket_id;
+        let row = feed(kv, bucket)?;
+        let oldest = oldest_cursor(kv, &row)?.max(self.visible_after);
+        let (mut low, mut high) = (oldest, row.newest);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match rows::scan::<FeedEntries>(kv, &bucket, Some(&(bucket, middle)), 1)?.pop() {
+                Some(((_, position), entry)) if entry.unix_ms <= unix_ms => low = position,
+                _ => high = middle,
+            }
+        }
+        let is_retained = oldest == row.trimmed
+            && row.bytes < SMALL_FEED_BYTES
+            && unix_ms.saturating_add(FEED_RETENTION_MS) >= clock(kv)?.unix_ms;
+        Ok((low, low > oldest || oldest == row.start || is_retained))
+    }
+
     /// The changes behind a cursor, or none and a cursor for now. Errors: `cursor_expired` if some could be missing.
     pub fn page(&self, kv: &dyn KvRead, after: Option<u64>, limit: usize) -> Result<FeedPage, DfsError> {
         let (bucket, now) = (self.listing.bucket_id, applied(kv)?.0);

@@ -30,12 +30,14 @@ mod published;
 mod read;
 mod sessions;
 mod stripes;
+mod succession;
 mod tolerance;
 mod unlisted;
 mod uploads;
 mod usage;
 mod work;
 
+pub use crate::authz::begun_read::{find_begun, follow_renames, is_in_place};
 pub use crate::authz::feed::{ChangeFeed, change_feed, notified_feed};
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
@@ -115,6 +117,7 @@ pub use sessions::{
     identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
 };
 pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
+pub use succession::succession;
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
 pub use unlisted::{DeficitTotals, deficit_totals};
 pub use uploads::{parts_page, upload_chunks, upload_entries, upload_head, upload_now};

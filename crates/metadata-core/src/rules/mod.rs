@@ -39,6 +39,7 @@ pub(crate) mod stripes;
 pub(crate) mod tags;
 pub(crate) mod uploads;
 pub(crate) mod usage;
+pub(crate) mod version_times;
 pub(crate) mod versioning;
 pub(crate) mod versions;
 pub(crate) mod wrapped_keys;

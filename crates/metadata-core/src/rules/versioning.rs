@@ -18,7 +18,7 @@ use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 use super::features::needs_0_5;
 use super::usage::{self, Content, Part};
 use super::versions::{drop_version, file_of, head_for, retire, unused_id};
-use super::{lower, versions};
+use super::{lower, version_times, versions};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -67,6 +67,9 @@ pub(crate) fn replace(
     file_id: FileId,
     old: &v1::HeadRow,
 ) -> Result<(), RowError> {
+    if !old.deleted || old.marker {
+        version_times::replace(ctx, file_id, old.version)?;
+    }
     if !has_versions(bucket) {
         return match old.deleted {
             true => Ok(()),
@@ -158,6 +161,7 @@ pub(crate) fn delete_with_origin(
     if let Some(head) = head.filter(|_| !has_versions(bucket)) {
         let file_id = file_of(head)?;
         versions::mark(ctx, bucket_id, key, head);
+        version_times::replace(ctx, file_id, head.version)?;
         retire(ctx, bucket_id, file_id, head.version, bucket.keep_ms)?;
         return Ok(file_id);
     }
@@ -227,7 +231,10 @@ pub(crate) fn drop_one(
     let name = (bucket_id, Tail(key.to_owned()));
     let next = match rows::first::<PastVersions>(ctx.kv(), &file_id)? {
         Some(((_, Newest(past)), ())) => {
-            let row = take_from_past(ctx, file_id, past)?;
+            // It keeps its time, as in S3.
+            let mut row = take_from_past(ctx, file_id, past)?;
+            version_times::revive(ctx, &mut row)?;
+            ctx.put::<Versions>(&(file_id, Newest(past)), &row);
             head_for(file_id, &ctx.must_get::<Files>(&file_id)?, past, &row)
         }
         None => versions::delete_marker(ctx, head),

@@ -207,6 +207,9 @@ pub(crate) fn install_with_origin(
         own_id,
         past_since: None,
         written_ms,
+        first_unix_ms: 0,
+        replaced_unix_ms: 0,
+        displaced: None,
         published: is_published,
         origin,
         ..row.clone()

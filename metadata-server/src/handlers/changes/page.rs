@@ -31,7 +31,10 @@ impl Session {
             // The view is newer than the admission, and must have no change from behind a revocation.
             let viewer = session.viewer()?.reloaded(&view)?;
             let feed = query::change_feed(&view, &viewer, name.as_str(), &request.prefix)?;
-            let page = read_page(&session.parts().keyring, &view, &feed, request.after, limit)?;
+            let since = request.since_unix_ms.map(|unix_ms| feed.cursor_at(&view, unix_ms)).transpose()?;
+            let after = request.after.max(since.map(|(cursor, _)| cursor));
+            let mut page = read_page(&session.parts().keyring, &view, &feed, after, limit)?;
+            page.reaches_back = since.is_some_and(|(_, reaches_back)| reaches_back);
             if page.changes.is_empty() && request.after.is_some() {
                 // Idle watchers would fill the audit log.
                 session.noted.continues();
@@ -78,5 +81,12 @@ pub(crate) fn read_page(
         }
     }
     let (bucket_id, position) = (bucket.bucket_id.clone(), view.position().0);
-    Ok(v1::ListChangesResponse { changes, cursor: page.cursor, more: page.more, bucket_id, position })
+    Ok(v1::ListChangesResponse {
+        changes,
+        cursor: page.cursor,
+        more: page.more,
+        bucket_id,
+        position,
+        reaches_back: false,
+    })
 }

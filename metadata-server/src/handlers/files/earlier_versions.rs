@@ -5,7 +5,7 @@ use dfs_types::{DfsError, DfsPath};
 use metadata_core::authz::Action;
 use metadata_core::query;
 
-use super::read::clear_info;
+use super::read::history_info;
 use crate::pipeline::Method;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
@@ -45,13 +45,21 @@ impl Session {
         };
         for depth in HISTORY_DEPTHS {
             let history = query::history(view, &found, None, depth)?;
-            let selected =
-                history.iter().map(|version| clear_info(version, 0)).find(|info| point.selects(info));
-            if selected.is_none() && history.len() == depth {
+            let infos: Vec<_> = history.iter().map(|entry| history_info(entry, 0)).collect();
+            let index = infos.iter().position(|info| point.selects(info));
+            if index.is_none() && history.len() == depth {
                 continue;
             }
+            let next = index.and_then(|index| infos[..index].last());
+            let mut selected = index.map(|index| infos[index].clone());
+            if let Some(selected) = &mut selected {
+                let next = next.map(|next| next.version);
+                selected.succession = Some(query::succession(view, &found, selected.version, next)?);
+            }
             let Some(mut earlier) = point.earlier(head, selected.as_ref()) else { break };
-            if selected.is_some_and(|then| head.may_be_same_as(&then)) {
+            earlier
+                .set_evidence(point.evidence(selected.as_ref(), next.map_or(0, |next| next.updated_unix_ms)));
+            if !earlier.same_as_current && selected.is_some_and(|then| head.may_be_same_as(&then)) {
                 earlier.same_as_current = stat(head.version)?.is_same_as(&stat(earlier.version)?);
             }
             return Ok(Some(earlier));

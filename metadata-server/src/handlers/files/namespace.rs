@@ -15,7 +15,7 @@ use metadata_core::query::{self, FileView, ListParams, Listed};
 
 use super::labels::{Etags, seal_etag};
 use super::listed_metadata::page_limit;
-use super::read::clear_info;
+use super::read::history_info;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::uploads::transaction::check_metadata;
 use crate::handlers::users::principals::name_of;
@@ -143,9 +143,16 @@ impl Session {
         let position = view.position().0;
         let mut etags = Etags::of(self, &found.bucket);
         let mut versions = Vec::with_capacity(page.len());
+        let mut next = before;
         for version in &page {
+            let succession = Some(query::succession(view, &found, version.version, next)?);
+            next = Some(version.version);
             let sealed = version.row.as_ref().map_or(&[][..], |row| &row.sealed_etag[..]);
-            versions.push(v1::FileInfo { etag: etags.open(sealed)?, ..clear_info(version, position) });
+            versions.push(v1::FileInfo {
+                etag: etags.open(sealed)?,
+                succession,
+                ..history_info(version, position)
+            });
         }
         Ok(v1::ListVersionsResponse { versions, next_cursor, position })
     }

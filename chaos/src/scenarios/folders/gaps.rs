@@ -1,0 +1,101 @@
+//! `dfsctl restore` where versions came by a rename, or are missing in a history.
+
+use anyhow::{Result, ensure};
+
+use super::{Context, Scenario, Shell};
+
+pub const RESTORE_GAPS: Scenario = Scenario {
+    name: "restore-gaps",
+    about: "A version that arrives by a rename has the time of the rename. A restore names each file whose version is gone, and \
+            installs no older one.",
+    run,
+};
+
+/// Its name, the options of its bucket, and its steps. `mark` notes the restore point, `A=x` puts, and `A?x` checks content.
+/// `!WORDS` and `+ACTIONS` restore the bucket and check how it fails, or what it does. `@` stands for the bucket.
+type Case = (&'static str, &'static str, &'static [&'static str]);
+
+const TRASH: &str = "--keep 1d";
+const VERSIONS: &str = "--versioning on";
+const CASES: &[Case] = &[
+    (
+        "onto",
+        TRASH,
+        &["final=old", "draft=new", "mark", "mv @draft @final", "!draft: its version", "final?old"],
+    ),
+    ("onto-versions", VERSIONS, &["a=old", "b=new", "mark", "mv @b @a", "+restored a,restored b", "a?old"]),
+    ("swap", TRASH, &["a=old", "b=new", "mark", "mv @a @c", "mv @b @a", "!a: its version", "a?new", "c?old"]),
+    ("moved", TRASH, &["a=1", "a=2", "mark", "mv @a @b", "!a: its version", "b?2"]),
+    ("moved-back", TRASH, &["a=1", "mark", "a=2", "mv @a @b", "mv @b @a", "+restored a", "a?1"]),
+    ("away", TRASH, &["a=1", "a=2", "b=x", "mark", "mv @a @b", "a=3", "!a: its version", "a?3", "b?x"]),
+    ("keep-0", TRASH, &["a=1", "a=2", "bucket set $ --keep 0", "mark", "a=3", "!no longer kept", "a?3"]),
+    ("before-gap", TRASH, &["a=1", "mark", "a=2", "bucket set $ --keep 0", "a=3", "+restored a", "a?1"]),
+    ("dropped", VERSIONS, &["a=1", "a=2", "note a", "mark", "a=3", "drop a", "!no longer kept", "a?3"]),
+    ("back", VERSIONS, &["a=1", "a=2", "note a", "mark", "drop a", "!no longer kept"]),
+    ("purged", TRASH, &["a=1", "mark", "a=2", "rm --purge @a", "!a: its version"]),
+    ("put-again", "--keep 0", &["a=1", "mark", "rm @a", "a=2", "!a: its version", "a?2"]),
+    ("between", TRASH, &["a=1", "rm @a", "mark", "a=2", "+deleted a"]),
+    ("temporary", TRASH, &["a=1", "mark", "tmp=2", "mv @tmp @a", "+restored a", "a?1"]),
+];
+
+fn run(_: &Context) -> Result<()> {
+    let shell = Shell::start()?;
+    let mut results: Vec<_> = CASES.iter().map(|case| (case.0, play(&shell, case))).collect();
+    results.push(("undelete", undelete(&shell)));
+    results.push(("times", times(&shell)));
+    let failed: Vec<_> = results
+        .iter()
+        .filter_map(|(name, result)| Some(format!("{name}: {:#}", result.as_ref().err()?)))
+        .collect();
+    ensure!(failed.is_empty(), "{}", failed.join("\n"));
+    Ok(())
+}
+
+fn play(shell: &Shell, (name, options, steps): &Case) -> Result<()> {
+    shell.text(&format!("bucket create {name} {options}"))?;
+    let (bucket, mut restore, mut noted) = (format!("dfs://{name}/"), String::new(), String::new());
+    for step in *steps {
+        if *step == "mark" {
+            restore = format!("restore -r {bucket} --delete --as-of {}", shell.moment()?);
+        } else if let Some(words) = step.strip_prefix('!') {
+            let output = shell.run(&restore)?;
+            let said = String::from_utf8_lossy(&output.stderr);
+            ensure!(!output.status.success() && said.contains(words), "{}: {said}", output.status);
+        } else if let Some(actions) = step.strip_prefix('+') {
+            shell.does(&restore, &actions.split(',').collect::<Vec<_>>())?;
+        } else if let Some(key) = step.strip_prefix("note ") {
+            noted = shell.json(&format!("stat {bucket}{key}"))?["version"].to_string().replace('"', "");
+        } else if let Some(key) = step.strip_prefix("drop ") {
+            shell.text(&format!("rm --version {noted} {bucket}{key}"))?;
+        } else if let Some((key, content)) = step.split_once('=') {
+            shell.write("file", content)?;
+            shell.text(&format!("put file {bucket}{key}"))?;
+        } else if let Some((key, content)) = step.split_once('?') {
+            shell.has(&format!("{bucket}{key}"), content)?;
+        } else {
+            shell.text(&step.replace('@', &bucket).replace('$', name))?;
+        }
+    }
+    Ok(())
+}
+
+fn undelete(shell: &Shell) -> Result<()> {
+    play(shell, &("undelete", TRASH, &["a=1", "a=2", "bucket set $ --keep 0", "rm @a"]))?;
+    shell.fails("restore dfs://undelete/a", 3, "no longer kept")?;
+    shell.does("restore dfs://undelete/a --allow-gaps", &["restored a"])?;
+    shell.has("dfs://undelete/a", "1")
+}
+
+/// These times are `Last-Modified`.
+fn times(shell: &Shell) -> Result<()> {
+    play(shell, &("times", TRASH, &["a=1", "b=2", "taken=3"]))?;
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let client = dfs_client::Client::connect(shell.0.config()?).await?;
+        let before = client.stat("/times/taken").await?.last_modified_ms();
+        for (from, to) in [("/times/a", "/times/taken"), ("/times/b", "/times/free")] {
+            let renamed = client.rename(from, to, Default::default()).await?.last_modified_ms();
+            ensure!(renamed >= before, "{to} is {} ms older than a put before its rename", before - renamed);
+        }
+        Ok(())
+    })
+}

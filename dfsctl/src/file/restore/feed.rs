@@ -1,0 +1,108 @@
+//! What the change feed adds to the histories of files: names that are gone, and which version a file had where its history
+//! does not say. Without a feed, a restore has only the histories.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use dfs_client::v1::{FileChange, FileChangeKind, RestorePoint};
+use dfs_client::{Client, ErrorCode, Result, Watcher};
+
+use super::history::Candidate;
+
+/// Times in a feed are in order, except for commands that are proposed together, or by leaders with different clocks.
+const DISORDER_MS: u64 = 60_000;
+
+/// The keys of a bucket that begin with a prefix.
+pub(super) struct FeedScope {
+    pub bucket: String,
+    pub prefix: String,
+}
+
+/// The first change of each path after a time.
+#[derive(Default)]
+pub(super) struct NextChanges {
+    pub by_path: BTreeMap<String, FileChange>,
+    /// The feed may lack some.
+    pub is_partial: bool,
+}
+
+impl FeedScope {
+    pub async fn next_changes(&self, client: &Client, point: RestorePoint) -> Result<NextChanges> {
+        let Some(unix_ms) = point.as_of_unix_ms else { return Ok(NextChanges::default()) };
+        let mut by_path = BTreeMap::new();
+        let watcher = client.watch(&self.bucket, &self.prefix, None).since(unix_ms);
+        let is_complete = read(watcher, |change| {
+            if change.unix_ms > unix_ms {
+                by_path.entry(format!("/{}/{}", self.bucket, change.key)).or_insert(change);
+            }
+            ControlFlow::Continue(())
+        });
+        let is_partial = !is_complete.await?;
+        Ok(NextChanges { by_path, is_partial })
+    }
+
+    /// Gives the files whose history leaves a doubt their last change before the restore point.
+    pub async fn add_last_changes(
+        &self,
+        client: &Client,
+        point: RestorePoint,
+        files: &mut [Candidate],
+    ) -> Result<()> {
+        let under = format!("/{}/{}", self.bucket, self.prefix);
+        let doubtful =
+            files.iter_mut().filter(|file| file.is_doubtful() && file.head.path.starts_with(&under));
+        let mut by_id: BTreeMap<_, _> = doubtful.map(|file| (file.head.file_id.clone(), file)).collect();
+        let versions = by_id.values().map(|file| file.earlier.as_ref().map_or(0, |earlier| earlier.version));
+        let Some(oldest) = versions.min() else { return Ok(()) };
+        let watcher = client.watch(&self.bucket, &self.prefix, Some(oldest.saturating_sub(1))).since(0);
+        let until = point.as_of_unix_ms.unwrap_or(u64::MAX);
+        let mut last = BTreeMap::new();
+        let reading = read(watcher, |change| {
+            if change.unix_ms > until.saturating_add(DISORDER_MS) {
+                return ControlFlow::Break(());
+            }
+            let is_before = |file: &&mut Candidate| match point.as_of_unix_ms {
+                Some(unix_ms) => change.unix_ms <= unix_ms,
+                None => change.position < file.head.version,
+            };
+            if by_id.get(&change.file_id).is_some_and(is_before) {
+                last.insert(change.file_id.clone(), change);
+            }
+            ControlFlow::Continue(())
+        });
+        reading.await?;
+        for (id, file) in &mut by_id {
+            if let Some(change) = last.remove(id) {
+                file.last_change = Some(change);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Reads the puts and deletes up to now. False: the feed does not reach back as far as asked, or the caller has none.
+async fn read(mut watcher: Watcher, mut each: impl FnMut(FileChange) -> ControlFlow<()>) -> Result<bool> {
+    use ErrorCode::{CursorExpired, FailedPrecondition, PermissionDenied, Unimplemented};
+    let mut page = match watcher.read().await {
+        Ok(page) => page,
+        Err(error)
+            if matches!(
+                error.code,
+                CursorExpired | FailedPrecondition | PermissionDenied | Unimplemented
+            ) =>
+        {
+            return Ok(false);
+        }
+        Err(error) => return Err(error),
+    };
+    // A busy bucket must not keep this going.
+    let (reaches_back, end) = (page.reaches_back, page.position);
+    loop {
+        let mut changes =
+            page.changes.into_iter().filter(|change| change.kind() != FileChangeKind::Attributes);
+        if changes.try_for_each(&mut each).is_break() || !page.more || page.cursor >= end {
+            return Ok(reaches_back);
+        }
+        page = watcher.read().await?;
+    }
+}
