@@ -128,6 +128,13 @@ impl v1::RenewCertificateRequest {
     }
 }
 
+impl v1::SetIssuerRequest {
+    /// What the MAC covers.
+    pub fn transcript(&self) -> Vec<u8> {
+        framed([self.certificate_pem.as_bytes(), &self.wrapped_key[..], self.root_pem.as_bytes()])
+    }
+}
+
 impl v1::ApproveJoinRequest {
     /// What the MAC covers.
     pub fn transcript(&self) -> Vec<u8> {

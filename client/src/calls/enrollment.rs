@@ -40,7 +40,8 @@ impl Client {
         self.change(|mutation| v1::ApproveJoinRequest { mutation: Some(mutation), ..request.clone() }).await
     }
 
-    /// Admin, with the master key and the root's key: replaces the issuing CA. The request needs no `mutation`.
+    /// Admin, with the master key and the root's key: replaces the issuing CA. The request needs a `mac`
+    /// (docs/reference/formats.md, joining), and no `mutation`.
     pub async fn set_issuer(&self, request: &v1::SetIssuerRequest) -> Result<v1::CommitPosition> {
         self.change(|mutation| v1::SetIssuerRequest { mutation: Some(mutation), ..request.clone() }).await
     }

@@ -1,4 +1,4 @@
-//! The hashes and the MAC with which a machine joins a cluster (docs/reference/formats.md, joining).
+//! The hashes and the MACs with which a machine joins a cluster (docs/reference/formats.md, joining).
 
 use crate::aead::expand;
 use crate::keys::Master;
@@ -18,6 +18,12 @@ pub fn claim_fingerprint(transcript: &[u8]) -> [u8; 16] {
 /// Proves that the approver has the master key.
 pub fn approval_mac(master: &Master, transcript: &[u8]) -> [u8; 32] {
     let key = expand::<32>(&master.secret, &[b"dfs master v1 join-approval\0"]);
+    *blake3::keyed_hash(key.expose(), transcript).as_bytes()
+}
+
+/// Proves that whoever installs an issuing CA has the master key.
+pub fn issuer_mac(master: &Master, transcript: &[u8]) -> [u8; 32] {
+    let key = expand::<32>(&master.secret, &[b"dfs master v1 set-issuer\0"]);
     *blake3::keyed_hash(key.expose(), transcript).as_bytes()
 }
 

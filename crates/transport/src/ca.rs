@@ -128,6 +128,27 @@ pub fn pinned_root(cluster: ClusterId, key: &PublicKey) -> Result<String, Transp
         .pem())
 }
 
+/// Of all that `pem` holds, only the certificate that `key` has signed for itself; of several, the one that lasts longest.
+///
+/// Anybody can make a certificate for a root's public key, with another subject or end, so the signature is verified. Text
+/// around it is dropped, because OpenSSL also trusts kinds of PEM sections that rustls skips.
+pub fn root_of_key(pem: &str, key: &PublicKey) -> Option<String> {
+    const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+    const END: &str = "-----END CERTIFICATE-----";
+    let roots = pem.split(BEGIN).skip(1).filter_map(|rest| {
+        let (base64, _) = rest.split_once(END).filter(|(base64, _)| !base64.contains('-'))?;
+        let section = format!("{BEGIN}{base64}{END}\n");
+        let der = certificates(section.as_bytes()).ok()?.pop()?;
+        let (behind, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
+        let is_root = behind.is_empty()
+            && parsed.public_key().subject_public_key.data[..] == key.0[..]
+            && key.has_signed(parsed.tbs_certificate.as_ref(), &parsed.signature_value.data);
+        let end = parsed.validity().not_after.timestamp();
+        is_root.then_some((end, section))
+    });
+    roots.max().map(|(_, section)| section)
+}
+
 fn self_signed(cluster: ClusterId, key: &KeyPair, clock: &dyn Clock) -> Result<String, TransportError> {
     let mut params = authority_params(cluster)?;
     set_validity(&mut params, clock.unix_millis(), AUTHORITY_DAYS);

@@ -10,7 +10,9 @@ use dfs_client::v1::{self, ServerRole};
 use dfs_types::NodeId;
 use dfs_types::ids::hex;
 use serde_json::json;
+use transport::ca::root_of_key;
 use transport::envelope::EnvelopeKey;
+use transport::{ChainSummary, PublicKey};
 use zeroize::Zeroizing;
 
 use super::enrollment::EnrollmentCaller;
@@ -135,13 +137,20 @@ async fn enroll(
         claim.servers.into_iter().map(|server| NodeId::new(server.name)).collect::<Result<_, _>>()?;
     let certificates = names.into_iter().zip(response.certificates).collect();
     let offer = response.offer.unwrap_or_default();
-    Ok(Installation {
-        plan,
-        offer,
-        certificates,
-        root_pem: response.root_pem,
-        metadata: response.metadata,
-        master_key,
+    let root_pem = root_to_install(&response.root_pem, &token.root_key)?;
+    if ChainSummary::read(&response.root_pem).is_ok_and(|sent| sent.length > 1) {
+        output.warning(
+            "the cluster has sent several root CAs; this machine trusts only the one that the token pins",
+        );
+    }
+    Ok(Installation { plan, offer, certificates, root_pem, metadata: response.metadata, master_key })
+}
+
+/// The token decides what this machine trusts. The cluster only supplies the certificate of that key.
+fn root_to_install(sent: &str, pinned: &PublicKey) -> Result<String, CliError> {
+    root_of_key(sent, pinned).ok_or_else(|| {
+        CliError::failed("the cluster has not sent the root CA that the token pins: nothing was installed")
+            .with_hint("`dfsctl pki rotate-issuer` with the recovery kit gives the cluster its root again")
     })
 }
 
@@ -200,4 +209,28 @@ fn with_remedy(error: DfsError) -> CliError {
         "`dfsctl cluster token create` makes another token"
     };
     CliError::from(error).with_hint(hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use dfs_types::{ClusterId, SystemClock};
+    use transport::Authority;
+
+    use super::*;
+
+    #[test]
+    fn a_joiner_installs_only_the_pinned_root() {
+        let cluster = ClusterId([1; 16]);
+        let [own, other] = [(); 2].map(|()| Authority::create(cluster, &SystemClock::new()).unwrap());
+        let (own, other) = (own.cert_pem(), other.cert_pem());
+        let key = ChainSummary::read(own).unwrap().key;
+        let for_openssl = other.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+        let forged = transport::ca::pinned_root(cluster, &key).unwrap();
+        for extra in ["", other, &for_openssl, &forged] {
+            for sent in [format!("{own}{extra}"), format!("{extra}{own}")] {
+                assert_eq!(root_to_install(&sent, &key).ok().as_deref(), Some(own));
+            }
+            assert!(root_to_install(extra, &key).is_err());
+        }
+    }
 }

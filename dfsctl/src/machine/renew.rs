@@ -11,6 +11,7 @@ use dfs_client::v1;
 use serde::Serialize;
 use serde_json::json;
 use tokio::process::Command;
+use transport::ca::root_of_key;
 use transport::{Certificate, ChainSummary, ServerKey, Tls};
 
 use super::enrollment::EnrollmentCaller;
@@ -110,11 +111,11 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
     let mut caller = EnrollmentCaller::new(&root, addresses)?;
     let response = caller.renew(&request(server, &chain)?).await?;
     follow_members(&server.file, &response.metadata)?;
-    if is_renewed_root(&root, &response.root_pem) {
+    if let Some(renewed) = renewed_root(&root, &response.root_pem) {
         if text_file::read(&admin::root_file()).is_ok_and(|copy| copy == root) {
-            write_public(&admin::root_file(), &response.root_pem)?;
+            write_public(&admin::root_file(), &renewed)?;
         }
-        replace_and_reload(server, &server.ca, &response.root_pem).await?;
+        replace_and_reload(server, &server.ca, &renewed).await?;
     }
     if response.chain_pem.is_empty() {
         return Ok(false);
@@ -174,9 +175,10 @@ async fn sign_locally(server: &InstalledServer, chain: &str) -> Result<String, C
 }
 
 /// The same key for longer. The cluster can never make a machine trust another one.
-fn is_renewed_root(trusted: &str, offered: &str) -> bool {
-    let (Ok(old), Ok(new)) = (ChainSummary::read(trusted), ChainSummary::read(offered)) else { return false };
-    (old.length, new.length) == (1, 1) && old.key == new.key && old.expires_unix_ms < new.expires_unix_ms
+fn renewed_root(trusted: &str, offered: &str) -> Option<String> {
+    let old = ChainSummary::read(trusted).ok().filter(|old| old.length == 1)?;
+    let new = root_of_key(offered, &old.key)?;
+    (old.expires_unix_ms < ChainSummary::read(&new).ok()?.expires_unix_ms).then_some(new)
 }
 
 /// So that a server still finds the cluster at a start after all its first members were replaced.
@@ -210,9 +212,14 @@ mod tests {
     fn a_root_is_replaced_only_by_a_later_one_of_its_key() {
         let [root, other] = [0, 5].map(|day| Authority::create(ClusterId([1; 16]), &Day(day)).unwrap());
         let renewed = root.renewed_cert_pem(&Day(5)).unwrap();
-        assert!(is_renewed_root(root.cert_pem(), &renewed) && !is_renewed_root(&renewed, root.cert_pem()));
-        for offered in ["", other.cert_pem(), &format!("{renewed}{}", other.cert_pem())] {
-            assert!(!is_renewed_root(root.cert_pem(), offered));
+        assert_eq!(renewed_root(&renewed, root.cert_pem()), None);
+        // It has the root's key and lasts longer, but another key has signed it.
+        let key = ChainSummary::read(&renewed).unwrap().key;
+        let forged = transport::ca::pinned_root(root.cluster(), &key).unwrap();
+        let for_openssl = other.cert_pem().replace("CERTIFICATE", "TRUSTED CERTIFICATE");
+        for extra in ["", &forged, &for_openssl, other.cert_pem()] {
+            assert_eq!(renewed_root(root.cert_pem(), extra), None);
+            assert_eq!(renewed_root(root.cert_pem(), &format!("{renewed}{extra}")).as_ref(), Some(&renewed));
         }
     }
 

@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use chunk_format::join::issuer_key_id;
+use chunk_format::join::{issuer_key_id, issuer_mac};
 use chunk_format::keys::{self, Master, Masters, WrapKind};
 use dfs_client::{Client, v1};
 use dfs_types::ids::hex;
 use dfs_types::{OsEntropy, SystemClock};
 use serde_json::json;
+use transport::ca::root_of_key;
 use transport::{Authority, ChainSummary, IssuingCa};
 use zeroize::Zeroizing;
 
@@ -80,7 +81,12 @@ impl RecoveryKit {
         client: &Client,
         status: &v1::EnrollmentStatus,
     ) -> Result<ChainSummary, CliError> {
-        if !ChainSummary::read(self.root.cert_pem())?.allows_issuer {
+        let root_key = ChainSummary::read(self.root.cert_pem())?.key;
+        let root_pem = root_of_key(self.root.cert_pem(), &root_key).ok_or_else(|| {
+            let file = self.folder.authority_dir().join("ca.pem");
+            CliError::failed(format!("{} does not begin with a self-signed root CA", file.display()))
+        })?;
+        if !ChainSummary::read(&root_pem)?.allows_issuer {
             let error = CliError::failed(
                 "this root's certificate allows no issuing CA, so curl and S3 tools would refuse the servers",
             );
@@ -92,12 +98,13 @@ impl RecoveryKit {
         let (issuer, key) = IssuingCa::create(&self.root, &SystemClock::new())?;
         let summary = ChainSummary::read(issuer.cert_pem())?;
         let id = issuer_key_id(&summary.key.fingerprint().0);
-        let request = v1::SetIssuerRequest {
-            mutation: None,
+        let mut request = v1::SetIssuerRequest {
             certificate_pem: issuer.cert_pem().to_owned(),
             wrapped_key: keys::wrap(&master, WrapKind::IssuerKey, &id, &key, &OsEntropy).into(),
-            root_pem: self.root.cert_pem().to_owned(),
+            root_pem,
+            ..Default::default()
         };
+        request.mac = issuer_mac(&master, &request.transcript()).to_vec().into();
         client.set_issuer(&request).await?;
         Ok(summary)
     }

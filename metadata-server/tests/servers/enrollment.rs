@@ -1,6 +1,6 @@
 //! What the metadata service checks itself in joins and renewals, whatever dfsctl would have sent.
 
-use chunk_format::join::{approval_mac, claim_fingerprint, issuer_key_id, secret_hash};
+use chunk_format::join::{approval_mac, claim_fingerprint, issuer_key_id, issuer_mac, secret_hash};
 use chunk_format::keys::{self, Master, Masters, WrapKind};
 use dfs_proto::v1::enrollment_client::EnrollmentClient;
 use dfs_proto::v1::{self, ServerRole};
@@ -16,7 +16,12 @@ fn master(generation: u8) -> Master {
     Masters::parse(&master_line(generation)).unwrap().newest().clone()
 }
 
-async fn set_issuer(server: &TestServer, root: &Authority, generation: u8) -> Result<IssuingCa, Status> {
+fn with_mac(request: v1::SetIssuerRequest, generation: u8) -> v1::SetIssuerRequest {
+    let mac = issuer_mac(&master(generation), &request.transcript()).to_vec().into();
+    v1::SetIssuerRequest { mac, ..request }
+}
+
+fn new_issuer(root: &Authority, generation: u8) -> (IssuingCa, v1::SetIssuerRequest) {
     let (issuer, key) = IssuingCa::create(root, &SystemClock::new()).unwrap();
     let id = issuer_key_id(&ChainSummary::read(issuer.cert_pem()).unwrap().key.fingerprint().0);
     let request = v1::SetIssuerRequest {
@@ -24,7 +29,13 @@ async fn set_issuer(server: &TestServer, root: &Authority, generation: u8) -> Re
         certificate_pem: issuer.cert_pem().into(),
         wrapped_key: keys::wrap(&master(generation), WrapKind::IssuerKey, &id, &key, &OsEntropy).into(),
         root_pem: root.cert_pem().into(),
+        ..Default::default()
     };
+    (issuer, with_mac(request, generation))
+}
+
+async fn set_issuer(server: &TestServer, root: &Authority, generation: u8) -> Result<IssuingCa, Status> {
+    let (issuer, request) = new_issuer(root, generation);
     server.admin().set_issuer(request).await.map(|_| issuer)
 }
 
@@ -124,6 +135,37 @@ async fn an_admin_key_alone_gets_no_metadata_server_and_no_issuer() {
         std::process::Command::new("grep").args(["-rqF", text]).arg(folder.path()).status().unwrap().success()
     };
     assert!(is_on_disk("b.example") && !is_on_disk(envelope));
+}
+
+/// Every backup has the issuing CA's certificate and its wrapped key.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wrapped_key_of_a_backup_adds_no_root() {
+    let server = TestServer::start().await;
+    let (_, good) = new_issuer(&server.authority, 1);
+    server.admin().set_issuer(good.clone()).await.unwrap();
+    let again = || v1::SetIssuerRequest { mutation: mutation(), ..good.clone() };
+    let foreign = Authority::create(CLUSTER, &SystemClock::new()).unwrap();
+    let adding = |pem: &str| v1::SetIssuerRequest { root_pem: format!("{}{pem}", good.root_pem), ..again() };
+    let two_roots = || adding(foreign.cert_pem());
+    let as_approval = approval_mac(&master(1), &good.transcript()).to_vec().into();
+    for unproven in [
+        v1::SetIssuerRequest { mac: Default::default(), ..two_roots() },
+        v1::SetIssuerRequest { mac: Default::default(), ..again() },
+        v1::SetIssuerRequest { mac: as_approval, ..again() },
+        two_roots(),
+        with_mac(two_roots(), 2),
+    ] {
+        assert_eq!(code(server.admin().set_issuer(unproven).await), ErrorCode::PermissionDenied);
+    }
+    let certificate_pem = format!("{}{}", good.certificate_pem, foreign.cert_pem());
+    for too_much in [
+        two_roots(),
+        adding(&foreign.cert_pem().replace("CERTIFICATE", "TRUSTED CERTIFICATE")),
+        v1::SetIssuerRequest { certificate_pem, ..again() },
+    ] {
+        assert_eq!(code(server.admin().set_issuer(with_mac(too_much, 1)).await), ErrorCode::InvalidArgument);
+    }
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,8 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
+use server_kit::credentials::equal;
+use transport::ca::root_of_key;
 use transport::{ChainSummary, Identity, IssuingCa, PublicKey, Role, ServerKey, Tls};
 
 use crate::keyring::Keyring;
@@ -66,8 +68,21 @@ impl Session {
         &self,
         request: v1::SetIssuerRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
-        let v1::SetIssuerRequest { mutation, certificate_pem, wrapped_key, root_pem } = request;
+        let transcript = request.transcript();
+        let v1::SetIssuerRequest { mutation, certificate_pem, wrapped_key, root_pem, mac } = request;
         let (summary, keyring) = (ChainSummary::read(&certificate_pem)?, &self.parts().keyring);
+        if !equal(&keyring.issuer_mac(&transcript), &mac) {
+            let message = "replacing the issuing CA needs a MAC by the cluster's current master key: use `dfsctl pki \
+                           rotate-issuer` of release 0.10 or later";
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+        }
+        // With one certificate each, the root that joiners get can only be the one that this server trusts.
+        let root = root_of_key(&root_pem, &ChainSummary::read(&root_pem)?.key);
+        if summary.length != 1 || root.is_none_or(|root| root.trim() != root_pem.trim()) {
+            let message =
+                "an issuing CA comes with its own certificate and that of its root, and with nothing else";
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
         let fingerprint = summary.key.fingerprint();
         let id = issuer_key_id(&fingerprint.0);
         let key = keyring.issuer_key(&id, &wrapped_key).map_err(|_| {
