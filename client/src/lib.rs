@@ -76,7 +76,7 @@ pub use options::{
     PutOptions, S3KeyOptions,
 };
 pub use progress::{Progress, ProgressSnapshot};
-pub use put::{Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};
+pub use put::{ChunkHasher, HashedChunk, Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};
 pub use session::Session;
 pub use watch::Watcher;
 

@@ -11,6 +11,7 @@
 
 mod calls;
 mod chunk;
+mod hashed;
 mod multipart;
 mod pages;
 mod part;
@@ -35,6 +36,7 @@ use futures::future::BoxFuture;
 use tokio::io::AsyncRead;
 
 pub use admission::ByteBudget as Memory;
+pub use hashed::{ChunkHasher, HashedChunk};
 pub use multipart::{Multipart, Part};
 pub use single::PutChunk;
 pub(crate) use source::blocking;

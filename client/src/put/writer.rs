@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use chunk_format::seal::{plain_hash, sealed_length};
+use chunk_format::seal::sealed_length;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_VERSION_BYTES, MIB, TRASH_PERIOD_MS};
 use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, Secret, UploadId};
@@ -24,9 +24,10 @@ use tracing::Instrument;
 use super::Memory;
 use super::calls::{self, BeginOptions, Content};
 use super::chunk::{self, Before, DoneChunk, Upload};
+use super::hashed::HashedChunk;
 use super::pages::Pages;
 use super::planner::Plaintext;
-use super::source::{Again, Chunks, Piece, compute};
+use super::source::{Again, Chunks, Piece};
 use super::{PutResult, put_result};
 use crate::options::{Policy, PutOptions};
 use crate::progress::Progress;
@@ -68,11 +69,10 @@ impl Client {
         self.writer(path, BeginOptions { policy, ..BeginOptions::expecting(expected) }).await
     }
 
-    /// The same with the first chunk, as [`Writer::push_hashed`] takes it. That saves calls. The file cannot get a customer's
-    /// key.
+    /// [`write_from_chunk`](Self::write_from_chunk) with a buffer and its hash, which is verified.
     ///
     /// # Errors
-    /// As [`Client::write`] and [`Writer::push`].
+    /// As [`Client::write`] and [`Writer::push_hashed`].
     pub async fn write_from(
         &self,
         path: &str,
@@ -82,14 +82,29 @@ impl Client {
         hash: [u8; 32],
         permit: OwnedSemaphorePermit,
     ) -> Result<Writer> {
-        let place = places_early(expected).then_some(first.len() as u64);
+        self.write_from_chunk(path, expected, policy, HashedChunk::verified(first, hash).await?, permit).await
+    }
+
+    /// [`write`](Self::write) with the first chunk. That saves calls. The file cannot get a customer's key.
+    ///
+    /// # Errors
+    /// As [`Client::write`] and [`Writer::push`].
+    pub async fn write_from_chunk(
+        &self,
+        path: &str,
+        expected: u64,
+        policy: Option<Policy>,
+        first: HashedChunk,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Writer> {
+        let place = places_early(expected).then_some(first.bytes().len() as u64);
         let options = BeginOptions {
             policy,
-            first: Some(Plaintext { hash, place }),
+            first: Some(Plaintext { hash: first.hash(), place }),
             ..BeginOptions::expecting(expected)
         };
         let mut writer = self.writer(path, options).await?;
-        writer.push_hashed(first, hash, permit).await?;
+        writer.push_chunk(first, permit).await?;
         Ok(writer)
     }
 
@@ -111,14 +126,6 @@ impl Client {
 /// Whether content is so short that asking if the cluster has it costs more than it saves.
 fn places_early(expected: u64) -> bool {
     (1..=Writer::SHORT_BYTES).contains(&expected)
-}
-
-async fn hashed(plain: BytesMut) -> Result<(BytesMut, [u8; 32])> {
-    compute(plain.len() as u64, move || {
-        let hash = plain_hash(&plain);
-        (plain, hash)
-    })
-    .await
 }
 
 impl Writer {
@@ -162,24 +169,29 @@ impl Writer {
         self.send(plain, None, permit).await
     }
 
-    /// [`push`](Self::push) for a caller that has computed the BLAKE3 hash of `plain` while it filled the buffer.
-    ///
-    /// `hash` must be that of exactly these bytes. The chunk's key follows from it, so two different chunks with one hash are
-    /// encrypted with the same key and nonces, which discloses both. Only builds with debug assertions check it.
+    /// [`push`](Self::push) for a chunk that was hashed while it was filled, which saves a pass over it.
     ///
     /// # Errors
     /// As [`push`](Self::push).
+    pub async fn push_chunk(&mut self, chunk: HashedChunk, permit: OwnedSemaphorePermit) -> Result<()> {
+        let hash = chunk.hash();
+        self.send(chunk.into_bytes(), Some(hash), permit).await
+    }
+
+    /// [`push`](Self::push) that first verifies the BLAKE3 hash of `plain`. [`push_chunk`](Self::push_chunk) hashes only once.
+    ///
+    /// # Errors
+    /// `invalid_argument` if `hash` is not that of these bytes, which are then not added; else as [`push`](Self::push).
     pub async fn push_hashed(
         &mut self,
         plain: BytesMut,
         hash: [u8; 32],
         permit: OwnedSemaphorePermit,
     ) -> Result<()> {
-        debug_assert!(hash == plain_hash(&plain), "the hash is not that of the chunk");
-        self.send(plain, Some(hash), permit).await
+        self.push_chunk(HashedChunk::verified(plain, hash).await?, permit).await
     }
 
-    /// The same for a chunk whose hash may be known already. This and [`finish`](Self::finish) are boxed, so that they are
+    /// `hash` is one that this crate has computed of `plain`. This and [`finish`](Self::finish) are boxed, so that they are
     /// compiled here, and not again in each program that uses this library.
     fn send(
         &mut self,
@@ -207,9 +219,9 @@ impl Writer {
             self.bytes += size;
             let upload = Arc::clone(&self.upload);
             let run = async move {
-                let (plain, plain_hash) = match hash {
-                    Some(hash) => (plain, hash),
-                    None => hashed(plain).await?,
+                let (plain_hash, plain) = match hash {
+                    Some(hash) => (hash, plain),
+                    None => HashedChunk::of(plain).await.map(|chunk| (chunk.hash(), chunk.into_bytes()))?,
                 };
                 let piece = Piece { index, offset, plain, plain_hash, permit };
                 let done = chunk::run(&upload, piece, Before::Nothing).await?;

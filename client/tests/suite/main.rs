@@ -1,6 +1,7 @@
 //! The SDK against the fake cluster. They are one program, which is linked once.
 
 mod gateway;
+mod hashed;
 mod members;
 mod multipart;
 mod prove;

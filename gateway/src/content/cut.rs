@@ -16,9 +16,9 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use dfs_client::v1::Checksum;
-use dfs_client::{DfsError, ErrorCode, Memory, Writer};
+use dfs_client::{ChunkHasher, DfsError, ErrorCode, HashedChunk, Memory};
 use dfs_types::limits::{
     CHUNK_BYTES_FIRST, GATEWAY_FREE_BYTES, GATEWAY_STALL_MS, GIB, KIB, MAX_PAGE_CHUNKS,
     MAX_PAGES_PER_VERSION, MAX_PARTS, MIB, TICKET_MS,
@@ -65,10 +65,7 @@ const _: () = assert!(
 
 /// A piece of the body, with the memory that it takes.
 pub struct Chunk {
-    /// Must stay as they are until they are sealed, because the key follows from `hash`.
-    pub bytes: BytesMut,
-    /// BLAKE3 of `bytes`.
-    pub hash: [u8; 32],
+    pub plain: HashedChunk,
     pub permit: OwnedSemaphorePermit,
 }
 
@@ -84,6 +81,9 @@ pub struct Cutter {
     /// The last chunk was a whole one.
     is_fast: bool,
     digests: Digests,
+    /// The hash of all content is wanted, and begins with that of the chunk that is being filled: one pass gives both. Later
+    /// chunks need a pass of their own, because BLAKE3 mixes the offset into each block.
+    begins_content: bool,
     /// For longer bodies no MD5 hash is computed.
     md5_bytes: u64,
     own: Memory,
@@ -123,6 +123,7 @@ impl Cutter {
             hashed: 0,
             is_fast: false,
             digests: Digests::new(wanted),
+            begins_content: true,
             md5_bytes,
             own: Memory::new(GATEWAY_FREE_BYTES),
             shared: shared.clone(),
@@ -134,7 +135,7 @@ impl Cutter {
     /// For a part, whose content hash only serves as its ETag: does not compute it if the ETag is sure to be the MD5 hash.
     pub fn skip_content_hash(&mut self, claims: &Claims) {
         if claims.customer_key.is_none() && self.incoming.length().unwrap_or(u64::MAX) <= self.md5_bytes {
-            self.digests.forget_content();
+            self.begins_content = false;
         }
     }
 
@@ -161,28 +162,32 @@ impl Cutter {
             None => (STEPS[0], self.own.take(STEPS[0]).await),
         };
         let mut until = (capacity == WHOLE).then(|| Instant::now() + hold);
-        let mut bytes = Writer::buffer(capacity);
-        while self.fill(&mut bytes, capacity, until).await? && capacity < WHOLE {
+        // Boxed, because the state of BLAKE3 would make the future of every request 2 KB larger.
+        let mut chunk = Box::<ChunkHasher>::default();
+        chunk.grow_to(capacity);
+        while self.fill(&mut chunk, capacity, until).await? && capacity < WHOLE {
             let Some(more) = self.more_memory(capacity).await? else { break };
-            let mut larger = Writer::buffer(more.0);
-            larger.extend_from_slice(&bytes);
-            bytes = larger;
+            chunk.grow_to(more.0);
             (capacity, permit) = more;
             until = until.or_else(|| Some(Instant::now() + hold));
         }
-        self.hash(&bytes);
-        let chunk = Chunk { bytes, hash: self.digests.end_chunk(), permit };
+        self.hash(chunk.bytes());
+        let (plain, hasher) = chunk.finish();
+        if std::mem::take(&mut self.begins_content) {
+            self.digests.continue_content(hasher);
+        }
+        let length = plain.bytes().len() as u64;
         self.hashed = 0;
-        self.size += chunk.bytes.len() as u64;
-        self.is_fast = chunk.bytes.len() as u64 == WHOLE;
+        self.size += length;
+        self.is_fast = length == WHOLE;
         if self.size > MAX_BODY_BYTES {
             return Err(Fault::TooLarge(MAX_BODY_BYTES));
         }
-        if !self.ended && (chunk.bytes.len() as u64) < WHOLE {
+        if !self.ended && length < WHOLE {
             self.short_chunks = self.short_chunks.checked_sub(1).ok_or_else(too_slow)?;
             telemetry::short_chunk();
         }
-        Ok(chunk)
+        Ok(Chunk { plain, permit })
     }
 
     /// Whether the next chunk will probably be a whole one. Then its buffer gets the full size at once, because each step of
@@ -217,12 +222,18 @@ impl Cutter {
         }
     }
 
-    /// Reads until `bytes` has this size. Returns false if it has less, because the body has ended or `until` has
+    /// Reads until `chunk` has this size. Returns false if it has less, because the body has ended or `until` has
     /// passed.
-    async fn fill(&mut self, bytes: &mut BytesMut, size: u64, until: Option<Instant>) -> Result<bool, Fault> {
+    async fn fill(
+        &mut self,
+        chunk: &mut ChunkHasher,
+        size: u64,
+        until: Option<Instant>,
+    ) -> Result<bool, Fault> {
         loop {
-            let taken = self.rest.len().min(size as usize - bytes.len()).min(HASHED_AT_ONCE);
-            bytes.extend_from_slice(&self.rest.split_to(taken));
+            let taken = self.rest.len().min(size as usize - chunk.bytes().len()).min(HASHED_AT_ONCE);
+            chunk.extend(&self.rest.split_to(taken));
+            let bytes = chunk.bytes();
             // BLAKE3 is much faster with whole pieces than with the lengths that happen to come.
             self.hash(&bytes[..bytes.len() - bytes.len() % PIECE_BYTES]);
             if bytes.len() as u64 == size {
@@ -309,7 +320,7 @@ mod tests {
     async fn lengths(mut cutter: Cutter) -> Result<Vec<usize>, Fault> {
         let mut lengths = Vec::new();
         while !cutter.has_ended() {
-            lengths.push(cutter.next().await?.bytes.len() / K);
+            lengths.push(cutter.next().await?.plain.bytes().len() / K);
         }
         assert_eq!(cutter.size(), lengths.iter().sum::<usize>() as u64 * K as u64);
         Ok(lengths)
@@ -324,7 +335,7 @@ mod tests {
         // comes.
         let mut slow = cutter(&shared, body(9, 40 * K, Duration::from_secs(4)), 9);
         let (begun, chunk) = (Instant::now(), slow.next().await.unwrap());
-        assert_eq!((chunk.bytes.len() / K, begun.elapsed().as_secs()), (160, 16));
+        assert_eq!((chunk.plain.bytes().len() / K, begun.elapsed().as_secs()), (160, 16));
     }
 
     #[tokio::test(start_paused = true)]
@@ -333,7 +344,7 @@ mod tests {
         for kib in [32, 64, 100, 1024, 4095] {
             let mut cutter = cutter(&shared, announced(kib * K, kib * K), 9);
             let chunk = cutter.next().await.unwrap();
-            assert_eq!((chunk.bytes.len(), chunk.permit.num_permits()), (kib * K, kib + 1));
+            assert_eq!((chunk.plain.bytes().len(), chunk.permit.num_permits()), (kib * K, kib + 1));
             assert!(cutter.has_ended());
         }
         let long = announced(9 * K * K, 9 * K * K);
@@ -357,6 +368,7 @@ mod tests {
     async fn every_byte_is_hashed_once_however_the_body_is_cut() {
         let content: Bytes = (0..9 * K * K + 5).map(|at| (at % 251) as u8).collect();
         let mut whole = Digests::new(Wanted { md5: true, checksum: None });
+        whole.continue_content(blake3::Hasher::new());
         whole.update(&content);
         let whole = whole.finish();
         let size = content.len() as u64;
@@ -370,7 +382,11 @@ mod tests {
             let mut cutter = Cutter::new(&shared, incoming, &claims, SHORT_CHUNKS, md5_bytes).unwrap();
             while !cutter.has_ended() {
                 let chunk = cutter.next().await.unwrap();
-                assert_eq!(chunk.hash, *blake3::hash(&chunk.bytes).as_bytes(), "{memory} {piece}");
+                assert_eq!(
+                    chunk.plain.hash(),
+                    *blake3::hash(chunk.plain.bytes()).as_bytes(),
+                    "{memory} {piece}"
+                );
             }
             let expected = Found { md5: whole.md5.filter(|_| size <= md5_bytes), ..whole.clone() };
             assert_eq!(cutter.finish(&claims).unwrap(), expected, "{memory} {piece}");
@@ -388,7 +404,7 @@ mod tests {
         ] {
             let mut cutter = Cutter::new(&shared, incoming, &claims, 9, md5_bytes).unwrap();
             cutter.skip_content_hash(&claims);
-            assert_eq!(cutter.next().await.unwrap().hash, *blake3::hash(&[7; K]).as_bytes());
+            assert_eq!(cutter.next().await.unwrap().plain.hash(), *blake3::hash(&[7; K]).as_bytes());
             let found = cutter.finish(&claims).unwrap();
             assert_eq!((found.md5.is_some(), found.content.is_some()), expected, "{md5_bytes}");
         }

@@ -18,20 +18,9 @@ pub struct Wanted {
 
 /// All hashes of one body.
 pub struct Digests {
-    /// Of the bytes since the last chunk ended.
-    chunk: blake3::Hasher,
-    content: Content,
+    content: Option<Box<blake3::Hasher>>,
     md5: Option<Md5>,
     checksum: Option<(Kind, Running)>,
-}
-
-/// How the hash of all content is computed.
-enum Content {
-    /// No chunk has ended yet, so one pass gives both hashes.
-    AsChunk,
-    /// Later chunks need a pass of their own, because BLAKE3 mixes the offset into each block.
-    Apart(Box<blake3::Hasher>),
-    Forgotten,
 }
 
 enum Running {
@@ -43,7 +32,7 @@ enum Running {
 /// What was computed.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Found {
-    /// BLAKE3, which the cluster keeps with the version. None only after [`Digests::forget_content`].
+    /// BLAKE3, which the cluster keeps with the version. None without [`Digests::continue_content`].
     pub content: Option<[u8; 32]>,
     pub md5: Option<[u8; 16]>,
     pub checksum: Option<Checksum>,
@@ -61,12 +50,7 @@ impl Digests {
             Kind::Unspecified => None,
         };
         let checksum = wanted.checksum.and_then(|kind| Some((kind, running(kind)?)));
-        Self {
-            chunk: blake3::Hasher::new(),
-            content: Content::AsChunk,
-            md5: wanted.md5.then(Md5::new),
-            checksum,
-        }
+        Self { content: None, md5: wanted.md5.then(Md5::new), checksum }
     }
 
     pub fn update(&mut self, bytes: &[u8]) {
@@ -74,8 +58,7 @@ impl Digests {
     }
 
     fn update_piece(&mut self, bytes: &[u8]) {
-        self.chunk.update(bytes);
-        if let Content::Apart(content) = &mut self.content {
+        if let Some(content) = &mut self.content {
             content.update(bytes);
         }
         if let Some(md5) = &mut self.md5 {
@@ -88,19 +71,9 @@ impl Digests {
         }
     }
 
-    /// The BLAKE3 hash of the bytes since the last call.
-    pub fn end_chunk(&mut self) -> [u8; 32] {
-        let chunk = std::mem::take(&mut self.chunk);
-        let hash = chunk.finalize().into();
-        if matches!(self.content, Content::AsChunk) {
-            self.content = Content::Apart(Box::new(chunk));
-        }
-        hash
-    }
-
-    /// Stops computing the BLAKE3 hash of all content. Chunks still get theirs.
-    pub fn forget_content(&mut self) {
-        self.content = Content::Forgotten;
+    /// Computes the BLAKE3 hash of all content from here on. `so_far` has hashed all bytes before.
+    pub fn continue_content(&mut self, so_far: blake3::Hasher) {
+        self.content = Some(Box::new(so_far));
     }
 
     /// Stops computing the MD5 hash, which takes more time than everything else.
@@ -116,11 +89,7 @@ impl Digests {
             };
             Checksum { kind: kind.into(), value: value.into() }
         });
-        let content = match self.content {
-            Content::AsChunk => Some(self.chunk.finalize().into()),
-            Content::Apart(content) => Some(content.finalize().into()),
-            Content::Forgotten => None,
-        };
+        let content = self.content.map(|content| content.finalize().into());
         Found { content, md5: self.md5.map(|md5| md5.finalize().into()), checksum }
     }
 }
@@ -141,6 +110,7 @@ mod tests {
             (Kind::Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
         ] {
             let mut digests = Digests::new(Wanted { md5: true, checksum: Some(kind) });
+            digests.continue_content(blake3::Hasher::new());
             digests.update(b"1234");
             digests.update(b"56789");
             let found = digests.finish();

@@ -58,13 +58,13 @@ pub async fn put(
         begun(async move { client.write(&path, length, options.policy).await }).await?
     } else {
         let first = body.next().await?;
-        if body.has_ended() && first.bytes.len() <= MAX_INLINE_BYTES {
+        if body.has_ended() && first.plain.bytes().len() <= MAX_INLINE_BYTES {
             return put_small(client, path, body, first, claims, options).await;
         }
         let expected = if body.has_ended() { body.size() } else { length };
         let (client, path) = (client.clone(), path.to_owned());
         begun(async move {
-            client.write_from(&path, expected, options.policy, first.bytes, first.hash, first.permit).await
+            client.write_from_chunk(&path, expected, options.policy, first.plain, first.permit).await
         })
         .await?
     };
@@ -85,8 +85,9 @@ async fn put_small(
     options: PutOptions,
 ) -> Result<Stored, Fault> {
     let found = finish(body, claims)?;
-    let size = all.bytes.len() as u64;
-    let done = client.put_small(&path.parse()?, all.bytes.freeze(), &describe(&found, options)).await?;
+    let size = all.plain.bytes().len() as u64;
+    let done =
+        client.put_small(&path.parse()?, all.plain.into_bytes().freeze(), &describe(&found, options)).await?;
     Ok(stored(size, found, done))
 }
 
@@ -139,8 +140,8 @@ async fn pour(body: &mut Cutter, claims: &Claims, writer: &mut Writer) -> Result
     }
     while !body.has_ended() {
         let chunk = body.next().await?;
-        if !chunk.bytes.is_empty() {
-            writer.push_hashed(chunk.bytes, chunk.hash, chunk.permit).await?;
+        if !chunk.plain.bytes().is_empty() {
+            writer.push_chunk(chunk.plain, chunk.permit).await?;
         }
     }
     Ok(())
