@@ -1,6 +1,6 @@
 //! `dfsctl bucket`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErasureCode, ErrorCode, Policy, v1};
@@ -12,7 +12,7 @@ use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
 use crate::notifications::{self, NotifyArgs};
-use crate::{CliError, Context, bucket_conversion, format, quota, table};
+use crate::{CliError, Context, Exit, bucket_conversion, format, quota, table};
 
 /// Create, list, show, change, share and remove buckets
 #[derive(clap::Args, Debug)]
@@ -87,7 +87,7 @@ enum BucketCommand {
     /// `dfsctl bucket share` is simpler.
     Policy {
         bucket: String,
-        /// A file with the new policy, in JSON
+        /// A file with the new policy, in JSON. An empty one is an error
         #[arg(long, value_name = "FILE")]
         set: Option<PathBuf>,
         /// Delete the policy
@@ -247,7 +247,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Policy { bucket, set, clear } => {
             if set.is_some() || clear {
                 let policy = match &set {
-                    Some(file) => crate::text_file::read(file)?.to_string(),
+                    Some(file) => read_policy(file)?,
                     None => String::new(),
                 };
                 let setting = v1::AccessSetting::Policy.into();
@@ -390,6 +390,16 @@ fn public(bucket: &v1::Bucket) -> Option<String> {
              change the lists, for example `aws --endpoint-url GATEWAY s3api put-object-acl --acl private`"
         )
     })
+}
+
+/// To the cluster, an empty policy means that it is deleted.
+fn read_policy(file: &Path) -> Result<String, CliError> {
+    let policy =
+        crate::text_file::read_not_blank(file, "a policy in JSON").map_err(|error| match error.exit {
+            Exit::Usage => error.with_hint("nothing was changed. `--clear` deletes the policy"),
+            _ => error,
+        })?;
+    Ok(policy.to_string())
 }
 
 fn erasure(bucket: &v1::Bucket) -> Option<String> {

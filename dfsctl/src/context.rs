@@ -76,7 +76,7 @@ impl Context {
 
     /// The same with the API key in this file, in place of the configured key or session.
     pub async fn client_with_key(&self, file: &Path) -> Result<Client, CliError> {
-        let key = crate::text_file::read(file)?;
+        let key = crate::text_file::read_not_blank(file, "an API key")?;
         self.client_with(|config| {
             (config.api_key, config.session_file) = (key.trim().to_owned().into(), None)
         })

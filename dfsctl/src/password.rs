@@ -87,6 +87,9 @@ async fn ask_hidden(terminal: File, prompt: &str) -> Result<Zeroizing<String>, C
 pub(crate) async fn read_new(file: Option<&Path>, prompt: &str) -> Result<Zeroizing<String>, CliError> {
     let option = "--password-file";
     let first = read(file, option, prompt).await?;
+    if let Some(file) = file {
+        text_file::must_not_be_blank(&first, file, "the new password")?;
+    }
     if file.is_none() && *read(None, option, "the same password again").await? != *first {
         return Err(CliError::usage("you typed two different passwords: nothing was changed"));
     }

@@ -166,7 +166,7 @@ fn gateway(
             host => format!("https://{host}"),
         });
     if let Some(ca) = &ca {
-        text_file::read(ca)?;
+        text_file::read_not_blank(ca, "a CA certificate")?;
     }
     let of_cluster = || {
         let settings: toml::Table = toml::from_str(&text_file::read(config).ok()?).ok()?;

@@ -1,6 +1,7 @@
 //! dfsctl as people use it, against a cluster in this process.
 
 mod balance;
+mod blank_files;
 mod input;
 mod ipfs;
 
