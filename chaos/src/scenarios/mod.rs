@@ -267,6 +267,7 @@ pub const SCENARIOS: &[Scenario] = &[
     prove_evm::PROVE_EVM,
     s3::S3,
     s3::REAL_CLIENTS,
+    s3::MODEL,
     import::IMPORT,
     s3_tools::S3_TOOLS,
     s3_tools::DELTA_LAKE,

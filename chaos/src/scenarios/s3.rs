@@ -32,6 +32,13 @@ pub const REAL_CLIENTS: Scenario = Scenario {
     run: real_clients,
 };
 
+pub const MODEL: Scenario = Scenario {
+    name: "s3-model",
+    about: "Each operation, header, query parameter and XML element in botocore's model of S3 is honoured or answers \
+            NotImplemented (chaos/s3/model.py).",
+    run: model,
+};
+
 const LIMIT: Duration = Duration::from_secs(30);
 /// The life of a URL whose end is awaited.
 const SHORT: &str = "3";
@@ -63,6 +70,12 @@ fn run(context: &Context) -> Result<()> {
     users.walk(&["end", note])?;
 
     links(&cluster, &users)
+}
+
+fn model(_: &Context) -> Result<()> {
+    let python = needs::installed("venv.sh", "chaos/s3/model-requirements.txt")?;
+    let cluster = Cluster::start(&ClusterOptions::default().gateways(2))?;
+    Users::new(&cluster, &python)?.program("model.py", &[]).map(drop)
 }
 
 fn real_clients(_: &Context) -> Result<()> {

@@ -84,7 +84,7 @@ const OF_UPLOADS: [&str; 6] =
 // The first row that fits counts, so rows with more selectors stand first.
 operations! {
     // operation: method target [selectors], [parameters] => actions, setting;
-    ListBuckets: GET Service [], ["max-buckets", "continuation-token", "prefix"] => LIST;
+    ListBuckets: GET Service [], ["max-buckets", "continuation-token", "prefix", "bucket-region"] => LIST;
 
     GetBucketAcl: GET Bucket ["acl"], [] => 0, "s3:GetBucketAcl";
     PutBucketAcl: PUT Bucket ["acl"], [] => 0, "s3:PutBucketAcl";
@@ -170,10 +170,10 @@ operations! {
 /// Subresources of S3 that are not supported at all, or only with the methods and targets of the table.
 #[rustfmt::skip]
 pub(crate) const NOT_IMPLEMENTED: &[&str] = &[
-    "abac", "accelerate", "analytics", "encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "logging",
-    "metadataConfiguration", "metadataInventoryTable", "metadataJournalTable", "metadataTable", "metrics", "notification",
-    "object-lock", "renameObject", "replication", "requestPayment", "restore", "retention", "select", "session", "torrent",
-    "versioning", "website",
+    "abac", "accelerate", "analytics", "annotation", "default-storage-class", "encryption", "intelligent-tiering", "inventory",
+    "legal-hold", "lifecycle", "logging", "max-directory-buckets", "metadataAnnotationTable", "metadataConfiguration",
+    "metadataInventoryTable", "metadataJournalTable", "metadataTable", "metrics", "notification", "object-lock", "renameObject",
+    "replication", "requestPayment", "restore", "retention", "select", "session", "torrent", "versioning", "website",
 ];
 
 impl Operation {

@@ -25,13 +25,19 @@ fn error(code: &'static str, message: impl Into<String>) -> RouteError {
 /// # Errors
 /// `NotImplemented` for all that S3 has and we do not, `InvalidArgument` for what S3 does not have either.
 pub fn classify(method: &str, target: Target, names: &[&str], copies: bool) -> Result<Operation, RouteError> {
+    // Alone, the URL of an object may have this name for a purpose of its own.
+    if names.contains(&"part") && names.contains(&"uploadId") {
+        return Err(error("NotImplemented", "GetPart is not supported"));
+    }
     let rows = || ROWS.iter().filter(|row| row.target == target && row.method == method);
     let has = |name: &&str| if *name == COPY_SOURCE { copies } else { names.contains(name) };
     let row = rows().find(|row| row.selectors.iter().all(has));
     let takes = |row: &Row, name: &str| row.selectors.contains(&name) || row.parameters.contains(&name);
     let is_ignored = |name: &str| is_signers(name) || (is_read(method) && !changes_read(target, name));
-    let other =
-        names.iter().copied().find(|name| !row.is_some_and(|row| takes(row, name)) && !is_ignored(name));
+    let others =
+        names.iter().copied().filter(|name| !row.is_some_and(|row| takes(row, name)) && !is_ignored(name));
+    // The parameters of a subresource may stand before it.
+    let other = others.min_by_key(|name| !is_not_implemented(target, name));
     match (other, row) {
         (None, Some(row)) => Ok(row.operation),
         (Some(name), _) if rows().any(|row| row.selectors == [name]) => {
@@ -112,7 +118,7 @@ mod tests {
             ("GET /?bucket-region=us-east-1", "ListBuckets"),
             ("GET /photos", "ListObjects"),
             ("GET /photos?lifecycle&withUpdatedAt=true", "GetBucketLifecycleConfiguration"),
-            ("HEAD /photos/font.woff?v=4&events", "HeadObject"),
+            ("HEAD /photos/font.woff?v=4&events&part=2", "HeadObject"),
             ("GET /photos?x-source=backup", "ListObjects"),
             ("GET /photos/?prefix=a&delimiter=%2F&max-keys=0", "ListObjects"),
             ("GET /photos?list-type=2&encoding-type=url&fetch-owner=true", "ListObjectsV2"),
@@ -177,6 +183,10 @@ mod tests {
             ("POST /photos", "RequestIsNotMultiPartContent"),
             ("GET /?events=s3:ObjectCreated:*&ping=10", "NotImplemented"),
             ("GET /photos?inventory&id=1", "NotImplemented"),
+            ("DELETE /photos?id=1&inventory", "NotImplemented"),
+            ("GET /photos/a?annotationName=b&annotation", "NotImplemented"),
+            ("GET /photos/a?partNumber=1&uploadId=u&part", "NotImplemented"),
+            ("GET /photos?default-storage-class", "NotImplemented"),
             ("GET /photos?acl&policy", "InvalidArgument"),
             ("GET /?list-type=2", "InvalidArgument"),
             ("GET /?delimiter=/", "InvalidArgument"),

@@ -7,6 +7,7 @@ use http::StatusCode;
 use s3_protocol::Operation;
 
 use super::error::S3Error;
+use super::refused;
 use super::request::Request;
 use super::xml::{Element, Writer};
 
@@ -49,6 +50,15 @@ async fn must_exist(request: &Request) -> Result<(), S3Error> {
 /// PUT ?encryption. All content is encrypted with AES-256, and nothing else can be chosen.
 pub async fn put_encryption(request: &Request, body: Body) -> Result<Response, S3Error> {
     let document = request.document(body).await?;
+    let known = [
+        "Rule",
+        "ApplyServerSideEncryptionByDefault",
+        "SSEAlgorithm=AES256",
+        "BucketKeyEnabled=false",
+        "BlockedEncryptionTypes",
+        "EncryptionType=NONE",
+    ];
+    refused::check_elements(&document, &known)?;
     let algorithm = |rule: &Element| {
         let default = rule.child("ApplyServerSideEncryptionByDefault")?;
         default.text_of("SSEAlgorithm").map(|text| text.trim() == "AES256")

@@ -19,8 +19,8 @@ use s3_protocol::Target;
 
 use super::error::S3Error;
 use super::request::Request;
-use super::versions;
 use super::xml::{Element, Writer};
+use super::{refused, versions};
 
 /// The groups of S3, each of which stands for many callers.
 const GROUPS: [(&str, PrincipalId); 2] = [
@@ -144,11 +144,14 @@ async fn wanted(
     let malformed =
         || S3Error::new("MalformedXML", "the body is not the document that S3 has for this setting");
     if setting == AccessSetting::ObjectOwnership {
+        refused::check_elements(&document, &["Rule", "ObjectOwnership"])?;
         let name = document.child("Rule").and_then(|rule| rule.text_of("ObjectOwnership"));
         let known = OWNERSHIPS.iter().find(|(known, _)| name == Some(*known));
         change.ownership = known.ok_or_else(malformed)?.1.into();
         return Ok(change);
     }
+    let known = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"];
+    refused::check_elements(&document, &known)?;
     let flag = |name: &str| match document.text_of(name) {
         None => Ok(false),
         Some(text) => text.trim().to_ascii_lowercase().parse::<bool>().map_err(|_| malformed()),

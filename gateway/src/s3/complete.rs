@@ -115,7 +115,12 @@ fn read(document: &Element) -> Result<Vec<Named>, S3Error> {
         named.pop_if(|before| before.number == number);
         let digest = part.text_of("ETag").and_then(etag::read).map(|tag| tag.digest.to_vec());
         let checksums = part.children.iter().filter(|child| child.name.starts_with("Checksum"));
-        let checksums = checksums.map(|child| (child.name.clone(), child.text.trim().to_owned())).collect();
+        let checksums: Vec<_> =
+            checksums.map(|child| (child.name.clone(), child.text.trim().to_owned())).collect();
+        let is_known = |name: &str| name.strip_prefix("Checksum").and_then(checksums::named).is_some();
+        if let Some((name, _)) = checksums.iter().find(|(name, text)| !text.is_empty() && !is_known(name)) {
+            return Err(S3Error::new("NotImplemented", format!("{name:.100} is not supported")));
+        }
         named.push(Named { number, digest, checksums });
     }
     if named.is_empty() { Err(malformed()) } else { Ok(named) }

@@ -14,7 +14,7 @@ use super::list::key_of;
 use super::objects::{Deleted, Deletion, Expected};
 use super::request::Request;
 use super::xml::{Element, Writer};
-use super::{locks, versions};
+use super::{locks, refused, versions};
 
 /// Objects that are deleted at once.
 const DELETES: usize = 16;
@@ -78,6 +78,10 @@ const MOST_TEXT_BYTES: usize = 128;
 /// The list of objects in the body.
 fn read(document: &Element) -> Result<Vec<Named>, S3Error> {
     let malformed = |why: &str| S3Error::new("MalformedXML", why);
+    refused::check_elements(
+        document,
+        &["Quiet", "Object", "Key", "VersionId", "ETag", "LastModifiedTime", "Size"],
+    )?;
     let mut named = Vec::new();
     for object in document.all("Object") {
         if named.len() == MAX_DELETED_KEYS {

@@ -11,8 +11,8 @@ use s3_protocol::Operation;
 
 use super::error::S3Error;
 use super::request::Request;
-use super::versions;
 use super::xml::{Element, Writer};
+use super::{refused, versions};
 use crate::dates;
 use crate::fault::Fault;
 
@@ -150,6 +150,10 @@ pub async fn put_rule(request: &Request, body: Body) -> Result<Response, S3Error
 }
 
 fn read_rule(document: &Element) -> Result<ObjectLock, S3Error> {
+    refused::check_elements(
+        document,
+        &["ObjectLockEnabled", "Rule", "DefaultRetention", "Mode", "Days", "Years"],
+    )?;
     if document.text_of("ObjectLockEnabled").map(str::trim) != Some("Enabled") {
         return Err(malformed("ObjectLockEnabled must be Enabled"));
     }
@@ -204,6 +208,12 @@ pub async fn put_retention(request: &Request, body: Body) -> Result<Response, S3
 /// Reads a retention. An empty one ends the retention that the object has.
 fn read_retention(document: &Element) -> Result<Retention, S3Error> {
     let text = |name| document.text_of(name).map(str::trim);
+    // A request that only ends an event hold must not pass for an empty one.
+    let known: &[&str] = match text("Mode") {
+        Some(_) => &["Mode", "RetainUntilDate", "EventHold=OFF"],
+        None => &["RetainUntilDate"],
+    };
+    refused::check_elements(document, known)?;
     match (document.name.as_str(), text("Mode"), text("RetainUntilDate")) {
         ("Retention", None, None) => Ok(Retention::default()),
         ("Retention", Some(mode), Some(until)) => Ok(Retention {
@@ -231,6 +241,7 @@ pub async fn get_hold(request: &Request) -> Result<Response, S3Error> {
 /// PUT ?legal-hold.
 pub async fn put_hold(request: &Request, body: Body) -> Result<Response, S3Error> {
     let document = request.document(body).await?;
+    refused::check_elements(&document, &["Status"])?;
     let legal_hold = match (document.name.as_str(), document.text_of("Status").map(str::trim)) {
         ("LegalHold", Some("ON")) => true,
         ("LegalHold", Some("OFF")) => false,

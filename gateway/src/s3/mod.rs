@@ -8,7 +8,7 @@
 //! - [`post_object`]: forms of web pages. `customer_key`: objects under a key that only their owner has.
 //! - [`access`]: access lists and policies. [`tagging`]: tags of objects and buckets. [`cors`]: which web pages may use a
 //!   bucket.
-//! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers that ask for such things.
+//! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers and elements that ask for such things.
 //! - [`versioning`]: whether a bucket keeps all versions. [`list_versions`]: lists them. [`versions`]: how they are named.
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
 //! - `notifications`: which changes go to webhooks. `listen`: MinIO's API for watching a bucket.
@@ -116,6 +116,13 @@ async fn serve(
     if head.method == Method::OPTIONS {
         *name = Some("Preflight");
         return cors::preflight(&gateway, &head).await;
+    }
+    // The one operation whose path is neither a bucket nor an object.
+    if head.method == Method::POST
+        && head.uri.path() == "/WriteGetObjectResponse"
+        && head.uri.query().is_none()
+    {
+        return Err(S3Error::new("NotImplemented", "Object Lambda is not supported"));
     }
     let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
     if sts::is_sts(&head, &address) {

@@ -16,7 +16,7 @@ use super::xml::Writer;
 use super::{customer_key, lifecycle, locks, own_headers, tagging};
 use crate::content::checksums::{self, OfObject};
 use crate::content::store::{self, Claims, PartOf};
-use crate::signed::Incoming;
+use crate::signed::{self, Incoming};
 use crate::{dates, etag};
 
 /// The id of an upload, as S3 clients get it. It is the cluster's id, followed by the options that only the completion needs.
@@ -182,6 +182,10 @@ pub async fn parts(request: &Request) -> Result<Response, S3Error> {
     let mut found = request.client().parts(id, after, most.max(1)).await?;
     let upload = found.upload.take().filter(|upload| upload.path == request.path());
     let upload = upload.ok_or_else(|| S3Error::new("NoSuchUpload", "the upload was completed"))?;
+    // The list needs no key, and many clients send none.
+    if customer_key::given(request.headers())?.is_some() {
+        customer_key::checked(request.headers(), &upload.user_metadata)?;
+    }
     found.parts.truncate(most as usize);
 
     let mut document = Writer::new();
@@ -231,7 +235,11 @@ pub fn write_owner(document: &mut Writer, upload: &MultipartInfo) {
 pub async fn abort(request: &Request) -> Result<Response, S3Error> {
     let id = upload(request)?.id;
     // The cluster aborts by the id alone. The path of an upload never changes, so it can be compared first.
-    find(request, id).await?;
+    let begun_ms = find(request, id).await?.created_unix_ms;
+    let expected = request.headers().get("x-amz-if-match-initiated-time").map(signed::text);
+    if expected.is_some_and(|time| dates::read_http(&time) != Some(begun_ms / 1000 * 1000)) {
+        return Err(S3Error::new("PreconditionFailed", "the upload was begun at another time"));
+    }
     request.client().abort_multipart(id).await.map_err(refusal)?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

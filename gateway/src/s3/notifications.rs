@@ -13,6 +13,18 @@ use super::request::Request;
 use super::xml::{Element, Writer};
 
 const ROOT: &str = "NotificationConfiguration";
+/// How the names of events begin that S3 has and a cluster never makes.
+const ABSENT_EVENTS: &[&str] = &[
+    "IntelligentTiering",
+    "LifecycleTransition",
+    "MultipartUpload",
+    "ObjectAnnotation",
+    "ObjectCreated:Post",
+    "ObjectRestore",
+    "ObjectRetention",
+    "ReducedRedundancyLostObject",
+    "Replication",
+];
 
 /// GET ?notification.
 pub async fn get(request: &Request) -> Result<Response, S3Error> {
@@ -78,6 +90,10 @@ fn rule(element: &Element) -> Result<NotificationRule, S3Error> {
         events: element.all("Event").map(|event| event.text.trim().to_owned()).collect(),
         ..Default::default()
     };
+    let names = || rule.events.iter().filter_map(|event| event.strip_prefix("s3:"));
+    if let Some(family) = ABSENT_EVENTS.iter().find(|start| names().any(|name| name.starts_with(**start))) {
+        return Err(S3Error::new("NotImplemented", format!("events of s3:{family} are not supported")));
+    }
     for filter in
         element.all("Filter").flat_map(|filter| filter.all("S3Key")).flat_map(|key| key.all("FilterRule"))
     {

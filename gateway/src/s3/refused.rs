@@ -1,11 +1,13 @@
-//! Headers that ask for something that is not done here. To ignore them would surprise: a lock that does not lock, an access
-//! list that does not protect. A value is accepted if it says what is so anyway.
+//! Headers and XML elements that ask for something that is not done here. To ignore them would surprise: a lock that does not
+//! lock, an access list that does not protect. A value is accepted if it says what is so anyway. `chaos/s3/model.py` compares
+//! this with all that botocore can send.
 
 use http::{HeaderMap, HeaderValue, Method};
 
 use super::access::no_addresses;
 use super::customer_key;
 use super::error::S3Error;
+use super::xml::Element;
 
 /// Each header with the values that are accepted.
 const HEADERS: &[(&str, &[&str])] = &[
@@ -21,13 +23,27 @@ const HEADERS: &[(&str, &[&str])] = &[
             "bucket-owner-full-control",
         ],
     ),
+    ("x-amz-bucket-namespace", &["global"]),
+    ("x-amz-mfa", &[]),
+    ("x-amz-object-lock-event-hold", &["OFF"]),
     ("x-amz-server-side-encryption", &["AES256"]),
-    ("x-amz-server-side-encryption-aws-kms-key-id", &[]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
-    ("x-amz-server-side-encryption-context", &[]),
     ("x-amz-storage-class", &["STANDARD"]),
     ("x-amz-website-redirect-location", &[]),
     ("x-amz-write-offset-bytes", &[]),
+];
+
+/// How the headers begin that protect an object or make a condition, and the endings that are known here. S3 gains such headers,
+/// so any other ending is refused. Outside of these families unknown headers pass, because libraries and proxies add their own.
+#[rustfmt::skip]
+const FAMILIES: &[(&str, &[&str])] = &[
+    ("x-amz-checksum-", &["algorithm", "crc32", "crc32c", "crc64nvme", "mode", "sha1", "sha256", "type"]),
+    ("x-amz-copy-source-if-", &["match", "modified-since", "none-match", "unmodified-since"]),
+    ("x-amz-copy-source-server-side-encryption-", &["customer-algorithm", "customer-key", "customer-key-md5"]),
+    ("x-amz-grant-", &["full-control", "read", "read-acp", "write", "write-acp"]),
+    ("x-amz-if-", &["match-initiated-time", "match-last-modified-time", "match-size"]),
+    ("x-amz-object-lock-", &["event-hold", "legal-hold", "mode", "retain-until-date"]),
+    ("x-amz-server-side-encryption-", &["bucket-key-enabled", "customer-algorithm", "customer-key", "customer-key-md5"]),
 ];
 
 /// All values that S3 has, for headers that cannot have any others.
@@ -45,11 +61,13 @@ const VALUES: &[(&str, &[&str])] = &[
             "public-read-write",
         ],
     ),
-    ("x-amz-server-side-encryption", &["AES256", "aws:fsx", "aws:kms", "aws:kms:dsse"]),
+    ("x-amz-server-side-encryption", &["AES256", "aws:backup", "aws:fsx", "aws:kms", "aws:kms:dsse"]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false", "true"]),
     (
         "x-amz-storage-class",
         &[
+            "AWS_BACKUP_LOW_COST_WARM",
+            "AWS_BACKUP_WARM",
             "DEEP_ARCHIVE",
             "EXPRESS_ONEZONE",
             "FSX_ONTAP",
@@ -116,7 +134,44 @@ pub fn check(method: &Method, headers: &HeaderMap) -> Result<(), S3Error> {
         };
         return Err(S3Error::new("NotImplemented", message));
     }
+    let is_unknown = |name: &&str| {
+        FAMILIES
+            .iter()
+            .any(|(start, known)| name.strip_prefix(*start).is_some_and(|end| !known.contains(&end)))
+    };
+    match headers.keys().map(http::HeaderName::as_str).find(is_unknown) {
+        Some(name) => Err(S3Error::new("NotImplemented", format!("the header {name} is not supported"))),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a document that says anything, at any depth, in an element that its reader does not know. An entry `Name=value`
+/// allows only that value. Empty elements say nothing, and libraries for Go write them for what is not set.
+///
+/// # Errors
+/// `NotImplemented` that names the element.
+pub fn check_elements(document: &Element, known: &[&str]) -> Result<(), S3Error> {
+    for element in document.children.iter().filter(|element| !is_empty(element)) {
+        let allows = |entry: &&str| match entry.split_once('=') {
+            Some((name, value)) => name == element.name && element.text.trim().eq_ignore_ascii_case(value),
+            None => *entry == element.name,
+        };
+        if !known.iter().any(allows) {
+            let only =
+                known.iter().find_map(|entry| entry.strip_prefix(element.name.as_str())?.strip_prefix('='));
+            let message = match only {
+                Some(value) => format!("{} can only be {value} here", element.name),
+                None => format!("{:.100} is not supported", element.name),
+            };
+            return Err(S3Error::new("NotImplemented", message));
+        }
+        check_elements(element, known)?;
+    }
     Ok(())
+}
+
+fn is_empty(element: &Element) -> bool {
+    element.text.trim().is_empty() && element.children.iter().all(is_empty)
 }
 
 #[cfg(test)]
@@ -138,6 +193,8 @@ mod tests {
             ("x-amz-server-side-encryption", "AES256"),
             ("x-amz-storage-class", "STANDARD"),
             ("x-amz-meta-x-amz-acl", "public-read"),
+            ("x-amz-object-lock-event-hold", "OFF"),
+            ("x-amz-user-agent", "aws-sdk-js"),
         ] {
             assert_eq!(code(name, value), None, "{name}: {value}");
         }
@@ -146,6 +203,9 @@ mod tests {
             ("x-amz-server-side-encryption", "aws:kms"),
             ("x-amz-storage-class", "GLACIER"),
             ("x-amz-website-redirect-location", ""),
+            ("x-amz-object-lock-event-hold", "ON"),
+            ("x-amz-object-lock-of-tomorrow", "ON"),
+            ("x-amz-server-side-encryption-context", "e30="),
         ] {
             assert_eq!(code(name, value), Some("NotImplemented"), "{name}: {value}");
         }
@@ -156,6 +216,20 @@ mod tests {
         ] {
             assert_eq!(code(name, value), Some(want), "{name}: {value}");
         }
+    }
+
+    #[test]
+    fn an_element_that_is_not_known_may_only_be_empty() {
+        let passes = |inside: &str| {
+            let document = Element::read(format!("<Root><Rule>{inside}</Rule></Root>").as_bytes()).unwrap();
+            check_elements(&document, &["Rule", "Days", "Hold=OFF"]).is_ok()
+        };
+        assert!(["<Days>1</Days>", "<Hold> off </Hold>", "<New> <Days/> </New>"].into_iter().all(passes));
+        assert!(
+            !["<Hold>ON</Hold>", "<New><Days>1</Days></New>", "<Days><New>1</New></Days>"]
+                .into_iter()
+                .any(passes)
+        );
     }
 
     #[test]

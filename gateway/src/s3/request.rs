@@ -209,9 +209,7 @@ impl Request {
 /// counts, and so does this one if the request puts an empty body.
 fn counts_in_query(header: &str, value: &str, is_empty: bool) -> bool {
     let Some((kind, _)) = checksums::in_header(header) else {
-        let about = header.strip_prefix("x-amz-checksum-");
-        return about.is_none_or(|about| ["algorithm", "mode", "type"].contains(&about))
-            && header != "x-amz-sdk-checksum-algorithm";
+        return header != "x-amz-sdk-checksum-algorithm";
     };
     let of_nothing = Digests::new(Wanted { md5: false, checksum: Some(kind) }).finish().checksum;
     is_empty || of_nothing.is_none_or(|checksum| STANDARD.encode(checksum.value) != value)
