@@ -61,6 +61,7 @@ HONOURED = {
     "partNumber": f"{READS}|UploadPart(Copy)?",
     "uploadId": f"UploadPart(Copy)?|ListParts|{COMPLETE}|AbortMultipartUpload",
     "max-parts|part-number-marker": "ListParts",
+    # Every region is the cluster's one.
     "max-buckets|bucket-region|continuation-token|prefix": "ListBuckets",
     "prefix|delimiter|encoding-type|max-keys|marker": "ListObjects",
     "prefix|delimiter|encoding-type|max-keys|continuation-token|start-after|fetch-owner": "ListObjectsV2",
@@ -112,7 +113,7 @@ ELEMENTS = {
     "S3KeyFilter": "FilterRules",
     "ServerSideEncryptionByDefault": "SSEAlgorithm",
     "ServerSideEncryptionConfiguration": "Rules",
-    "ServerSideEncryptionRule": "ApplyServerSideEncryptionByDefault|BucketKeyEnabled|BlockedEncryptionTypes",
+    "ServerSideEncryptionRule": "ApplyServerSideEncryptionByDefault|BlockedEncryptionTypes",
     "Tag": "Key|Value",
     "Tagging": "TagSet",
     "VersioningConfiguration": "MFADelete|Status",
@@ -190,6 +191,8 @@ def lacking_inside(shape):
         yield from (([0, *path], value) for path, value in lacking_inside(shape.member))
     elif shape.type_name == "structure":
         for name, member in shape.members.items():
+            if (shape.name, name) == ("ServerSideEncryptionRule", "BucketKeyEnabled"):
+                continue  # Without KMS it means nothing, in S3 too.
             if re.fullmatch(ELEMENTS.get(shape.name, ""), name):
                 yield from (([name, *path], value) for path, value in lacking_inside(member))
             else:
@@ -255,7 +258,7 @@ def walk(s3):
 
 
 def what_is_so_anyway(s3):
-    rule = {**AES, "BucketKeyEnabled": False, "BlockedEncryptionTypes": {"EncryptionType": ["NONE"]}}
+    rule = {**AES, "BucketKeyEnabled": True, "BlockedEncryptionTypes": {"EncryptionType": ["NONE"]}}
     s3.put_bucket_encryption(Bucket=BUCKET, ServerSideEncryptionConfiguration={"Rules": [rule]})
     s3.put_object(Bucket=BUCKET, Key="other", ObjectLockEventHold="OFF")
     s3.copy_object(Bucket=BUCKET, Key="copy", CopySource=f"{BUCKET}/other", AnnotationDirective="EXCLUDE")
@@ -295,11 +298,6 @@ def the_key_of_a_list_of_parts(s3):
     assert found == ["accepted", "accepted", "InvalidArgument"], found
 
 
-def buckets_of_a_region(s3):
-    assert s3.list_buckets(BucketRegion=s3.meta.region_name)["Buckets"]
-    assert not s3.list_buckets(BucketRegion="elsewhere")["Buckets"]
-
-
 def main():
     config = Config(
         retries={"total_max_attempts": 1},
@@ -315,7 +313,6 @@ def main():
     step(an_event_hold_ends_no_retention, s3)
     step(the_condition_of_an_abort, s3)
     step(the_key_of_a_list_of_parts, s3)
-    step(buckets_of_a_region, s3)
     report()
 
 

@@ -84,7 +84,7 @@ const OF_UPLOADS: [&str; 6] =
 // The first row that fits counts, so rows with more selectors stand first.
 operations! {
     // operation: method target [selectors], [parameters] => actions, setting;
-    ListBuckets: GET Service [], ["max-buckets", "continuation-token", "prefix", "bucket-region"] => LIST;
+    ListBuckets: GET Service [], ["max-buckets", "continuation-token", "prefix"] => LIST;
 
     GetBucketAcl: GET Bucket ["acl"], [] => 0, "s3:GetBucketAcl";
     PutBucketAcl: PUT Bucket ["acl"], [] => 0, "s3:PutBucketAcl";

@@ -54,7 +54,8 @@ pub async fn put_encryption(request: &Request, body: Body) -> Result<Response, S
         "Rule",
         "ApplyServerSideEncryptionByDefault",
         "SSEAlgorithm=AES256",
-        "BucketKeyEnabled=false",
+        // It only saves calls to KMS, and Terraform modules set it for AES256 too.
+        "BucketKeyEnabled",
         "BlockedEncryptionTypes",
         "EncryptionType=NONE",
     ];

@@ -47,10 +47,7 @@ pub async fn list(request: &Request) -> Result<Response, S3Error> {
         true => (PrincipalInfo::default(), Vec::new()),
         false => (request.client().who_am_i().await?, request.client().buckets().await?),
     };
-    let region = request.asked("bucket-region").filter(|region| !region.is_empty());
-    let is_here = region.is_none_or(|region| region == request.gateway.behaviour.region);
-    let asked_for =
-        |bucket: &&Bucket| is_here && bucket.name.as_str() > after && bucket.name.starts_with(prefix);
+    let asked_for = |bucket: &&Bucket| bucket.name.as_str() > after && bucket.name.starts_with(prefix);
     let mut page: Vec<&Bucket> = buckets.iter().filter(asked_for).take(most + 1).collect();
     let more = page.len() > most;
     page.truncate(most);
