@@ -33,6 +33,15 @@ struct RenewalOutcome {
 pub(crate) async fn run(context: &Context) -> Result<(), CliError> {
     system::must_be_root()?;
     let outcomes = renew_all().await?;
+    for server in installed::settings_files()?.iter().filter_map(|file| InstalledServer::read(file).ok()) {
+        if text_file::read(&server.ca).is_ok_and(|pem| has_several_roots(&pem)) {
+            context.output.warning(format!(
+                "{} has more than one root CA, and is therefore not renewed. Unless you have added the others, replace it by \
+                 authority/ca.pem of the recovery kit",
+                server.ca.display()
+            ));
+        }
+    }
     let line = |outcome: &RenewalOutcome| {
         let until = outcome.expires_at.as_deref().unwrap_or_default();
         format::printable(&match &outcome.error {
@@ -172,6 +181,11 @@ async fn sign_locally(server: &InstalledServer, chain: &str) -> Result<String, C
     let mut command = Command::new("metadata-server");
     command.args(["renew-certificate", "--id", identity.id.as_str(), "--data-dir"]).arg(data_dir);
     system::output(command.arg("--master-key-file").arg(master_key).uid(owner.uid()).gid(owner.gid())).await
+}
+
+/// Also counts the kinds of PEM sections that only OpenSSL reads.
+fn has_several_roots(pem: &str) -> bool {
+    pem.matches("-----BEGIN ").count() > 1
 }
 
 /// The same key for longer. The cluster can never make a machine trust another one.

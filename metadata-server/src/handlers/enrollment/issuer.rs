@@ -61,6 +61,13 @@ impl Operations {
     pub(super) fn tls(&self) -> &Tls {
         self.parts.pipeline.members.dialer().tls()
     }
+
+    /// What joiners and renewals get of the stored root: only that which this server trusts. Release 0.9 stored whatever an
+    /// admin sent, and its dfsctl installs all that it gets.
+    pub(super) fn root_to_send(&self, stored: &str) -> String {
+        let own = String::from_utf8_lossy(&self.tls().ca_pem()).into_owned();
+        ChainSummary::read(&own).ok().and_then(|root| root_of_key(stored, &root.key)).unwrap_or(own)
+    }
 }
 
 impl Session {

@@ -33,7 +33,7 @@ impl EnrollmentSession<'_> {
             certificates: if token.admitted { self.certificates(&token, &claim)? } else { Vec::new() },
             envelope: envelopes.get(&claim_fingerprint(&claim.transcript()), self.operations.now()),
             root_pem: match &issuer {
-                Some(issuer) => issuer.root_pem.clone(),
+                Some(issuer) => self.operations.root_to_send(&issuer.root_pem),
                 None => String::from_utf8_lossy(&self.operations.tls().ca_pem()).into_owned(),
             },
             metadata: self.metadata_addresses()?,

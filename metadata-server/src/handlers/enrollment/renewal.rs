@@ -69,7 +69,10 @@ impl EnrollmentSession<'_> {
         }
         Ok(v1::RenewCertificateResponse {
             chain_pem,
-            root_pem: issuer.root_pem,
+            root_pem: match issuer.root_pem.as_str() {
+                "" => String::new(),
+                stored => self.operations.root_to_send(stored),
+            },
             metadata: self.metadata_addresses()?,
         })
     }
