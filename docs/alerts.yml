@@ -92,7 +92,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Many chunks are missing on {{ $labels.node }}"
-          description: "They are not repaired until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss {{ $labels.node }}`."
+          description: "They do not count and are repaired from other copies, but stay listed until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss {{ $labels.node }}`."
       - alert: DfsNodeDistrusted
         expr: max by (node) (fs_node_distrusted) > 0
         labels: {severity: critical}

@@ -248,7 +248,7 @@ tests:
           - exp_labels: {severity: critical, node: n1}
             exp_annotations:
               summary: "Many chunks are missing on n1"
-              description: "They are not repaired until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss n1`."
+              description: "They do not count and are repaired from other copies, but stay listed until an operator decides. Mount the right disk and restart the server, or accept the loss with `dfsctl node confirm-loss n1`."
       - {eval_time: 11m, alertname: DfsAbsenceHeld, exp_alerts: []}
   - name: one node fails its challenges, and another ignores them
     interval: 4m

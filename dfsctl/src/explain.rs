@@ -22,7 +22,7 @@ const OF_DFSCTL: &[(&str, &str)] = &[
     (
         "copies_missing",
         "Some files have fewer copies than they should have. The cluster makes the others by itself if enough chunk servers \
-         are up, and if none of them lacks so many chunks that the cluster waits for you: see `dfsctl node ls`.",
+         are up, and if a good copy is left: see `dfsctl node ls`.",
     ),
     (
         "content_lost",

@@ -19,7 +19,7 @@ use crate::wait::until;
 pub const LYING_NODE: Scenario = Scenario {
     name: "lying-node",
     about: "A node loses 5 % of its replicas and shards, and vouches for them in probes and inventories. Its first round of \
-            challenges catches it. The loss waits for the operator, also under the next leader, and is repaired on other nodes.",
+            challenges catches it. The loss stays listed for the operator, also under the next leader, and is repaired on other nodes.",
     run: lying_node,
 };
 
@@ -94,7 +94,7 @@ fn next_leader(cluster: &Cluster) -> Result<Value> {
     node_where(cluster, "n1", |node| node["distrusted"] == true && node["absence_held"] == true)
 }
 
-fn node_where(cluster: &Cluster, name: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
+pub(super) fn node_where(cluster: &Cluster, name: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
     until(&format!("the next state of {name}"), PATIENCE, || {
         let node = cluster.json(["node", "show", name])?;
         ensure!(holds(&node), "{node}");

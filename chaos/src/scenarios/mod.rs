@@ -53,6 +53,7 @@ mod large_packets;
 mod late;
 mod login;
 mod lying_node;
+mod margins;
 mod members;
 mod memory;
 mod metadata_disk;
@@ -262,6 +263,9 @@ pub const SCENARIOS: &[Scenario] = &[
     object_store::BEHAVIOUR,
     older_disks::OLDER_DISKS,
     lying_node::LYING_NODE,
+    margins::ABSENT_SHARDS,
+    margins::ADMITTED_ROT,
+    margins::ROTTEN_MARGIN,
     printed::PRINTED_COMMANDS,
     prove::PROVE,
     prove_evm::PROVE_EVM,

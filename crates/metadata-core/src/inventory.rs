@@ -19,6 +19,7 @@ pub struct FoundChunk {
 pub struct ListedCopy {
     pub key: ChunkKey,
     pub epoch: u64,
+    pub doubted: bool,
 }
 
 /// Items in ascending order of keys. `end`: there are no further ones.
@@ -39,10 +40,18 @@ pub struct Compared {
     pub spare: Vec<ChunkKey>,
     /// Listed, and not there.
     pub absent: Vec<ChunkKey>,
-    /// Listed, but quarantined on the node, or with an older epoch than in the state.
+    /// Listed and there, but doubted, quarantined on the node, or with an older epoch than in the state.
     pub suspicious: Vec<ChunkKey>,
     /// Go on behind this key; None: both lists are at their end.
     pub next: Option<ChunkKey>,
+}
+
+impl Compared {
+    /// Those of the listed copies that are absent and not doubted yet.
+    pub fn newly_absent<'a>(&self, listed: impl IntoIterator<Item = &'a ListedCopy>) -> Vec<ChunkKey> {
+        let counting = listed.into_iter().filter(|copy| !copy.doubted).map(|copy| copy.key);
+        counting.filter(|key| self.absent.binary_search(key).is_ok()).collect()
+    }
 }
 
 /// Compares both lists from behind `after` up to the key that both of them reach.
@@ -78,7 +87,7 @@ pub fn compare(
         match listed.next_if(|listed| listed.key == found.key) {
             Some(copy) => {
                 result.listed += 1;
-                if found.quarantined || found.epoch < copy.epoch {
+                if copy.doubted || found.quarantined || found.epoch < copy.epoch {
                     result.suspicious.push(copy.key);
                 }
             }
@@ -120,7 +129,7 @@ mod tests {
     }
 
     fn listed(n: u8, epoch: u64) -> ListedCopy {
-        ListedCopy { key: key(n), epoch }
+        ListedCopy { key: key(n), epoch, doubted: false }
     }
 
     fn ns(keys: &[ChunkKey]) -> Vec<u8> {

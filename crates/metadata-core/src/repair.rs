@@ -152,7 +152,8 @@ struct Budget<'n> {
 struct Present<'n> {
     /// Nodes that can be read from, the best one first.
     sources: Vec<&'n LiveNode>,
-    /// Nodes with a copy, good or bad. A node keeps one copy of a chunk, so none of them is a target.
+    /// Nodes that are no target, because a node keeps one copy of a chunk. A doubted copy does not keep its node from being
+    /// one: in a small cluster there is no other.
     holders: BTreeSet<NodeId>,
     /// Where the copies are that count.
     spread: Spread,
@@ -208,7 +209,9 @@ impl<'n> Planner<'n> {
         for copy in chunk.copies.iter().filter(|copy| copy.holder.current) {
             let Some(budget) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
             let node = budget.node;
-            holders.insert(node.node.clone());
+            if !copy.doubted {
+                holders.insert(node.node.clone());
+            }
             if copy.counts() {
                 spread.add(&node.domain, &node.zone);
             }
@@ -217,8 +220,14 @@ impl<'n> Planner<'n> {
                 sources.push((copy.doubted, failed, budget.reads, &node.node, node));
             }
         }
+        if chunk.stripe.as_ref().is_some_and(|stripe| stripe.copies_where(|_, copy| copy.is_usable()) > 0) {
+            sources.retain(|(doubted, ..)| !doubted);
+        } else if sources.iter().all(|(doubted, ..)| *doubted) {
+            // Doubted copies are all that can be read, so they are sources only.
+            holders.extend(sources.iter().map(|(.., node)| node.node.clone()));
+        }
         // A node takes one shard of a stripe, and the stripe is spread as a whole.
-        for copy in chunk.sibling_copies().filter(|copy| copy.holder.current) {
+        for copy in chunk.sibling_copies().filter(|copy| copy.holder.current && !copy.doubted) {
             let Some(Budget { node, .. }) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
             holders.insert(node.node.clone());
             if copy.counts() {
@@ -241,14 +250,19 @@ impl<'n> Planner<'n> {
         self.nodes.values().map(|budget| budget.node).filter(fits).collect()
     }
 
-    /// Those of the possible targets that can take a copy now. `refused`: those that refused this chunk lately,
-    /// or else the others.
+    /// Those of the possible targets that can take a copy now. `refused`: those that refused this chunk lately or
+    /// have a doubted copy, or else the others.
     fn candidates(&self, chunk: &ChunkView, possible: &[&LiveNode], refused: bool) -> Vec<Candidate> {
+        let is_second_choice = |node: &NodeId| {
+            let mut copies = chunk.copies.iter().chain(chunk.sibling_copies());
+            copies.any(|copy| copy.doubted && copy.holder.current && copy.holder.node_id == node.as_str())
+                || self.avoid.targets.contains(&(chunk.key, node.clone()))
+        };
         let budgets = possible.iter().map(|node| &self.nodes[node.node.as_str()]);
         budgets
             .filter(|budget| budget.free > chunk.sealed_length)
             .filter(|budget| budget.writes < most(budget.node, self.limits.per_target))
-            .filter(|budget| self.avoid.targets.contains(&(chunk.key, budget.node.node.clone())) == refused)
+            .filter(|budget| is_second_choice(&budget.node.node) == refused)
             .map(|budget| Candidate {
                 node: budget.node.node.clone(),
                 domain: budget.node.domain.clone(),
@@ -270,7 +284,7 @@ impl<'n> Planner<'n> {
         self.plan.orders.push(RepairOrder {
             chunk: chunk.key,
             sealed_length: chunk.sealed_length,
-            sources: sources.iter().map(|node| node.node.clone()).collect(),
+            sources: sources.iter().map(|node| node.node.clone()).filter(|node| *node != target).collect(),
             target,
             stripe: chunk.parent_stripe().map(|stripe| StripeSources::new(stripe, chunk.key, Vec::new())),
         });
@@ -385,7 +399,7 @@ mod tests {
         assert_eq!(first, orders(&deficits, &nodes, &Avoid::default(), LIMITS));
         let narrow = Limits { orders: 2, per_target: 1, per_source: 64 };
         assert_eq!(orders(&deficits, &nodes, &Avoid::default(), narrow).len(), 2);
-        // A node with a doubted copy is not a target, and is asked last for its copy.
+        // A node with a doubted copy is not a target while there are others, and is asked last for its copy.
         let doubt = crate::testing::change(world.chunk_key(ann, 1), world.at("n1"));
         let doubt = v1::DoubtLocations { changes: vec![doubt] };
         world.ok(crate::testing::CLUSTER, v1::command::Kind::DoubtLocations(doubt));

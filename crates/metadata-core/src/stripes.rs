@@ -152,7 +152,7 @@ impl ChunkView {
 
     /// How many more copies it would count as with those on nodes that drain.
     pub fn leaving(&self) -> u32 {
-        self.copies_where(|_, copy| !copy.doubted && copy.holder.is_read()).saturating_sub(self.present)
+        self.copies_where(|_, copy| copy.is_usable()).saturating_sub(self.present)
     }
 
     /// Each of its shards, as a query for the shard's key gives it.

@@ -118,7 +118,7 @@ impl Problems {
         }
         if node.absence_held {
             let message =
-                format!("chunk server {name} lacks {} chunks, and repair waits", node.absent_chunks);
+                format!("chunk server {name} lacked {} chunks at its last inventory", node.absent_chunks);
             self.add(
                 "loss_unconfirmed",
                 message,

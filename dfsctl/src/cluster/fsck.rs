@@ -220,7 +220,7 @@ fn waiting(status: Option<&v1::ClusterStatusResponse>) -> Vec<String> {
     nodes.iter().filter_map(missing_chunks).collect()
 }
 
-/// The cluster makes missing copies by itself, unless it waits for an operator.
+/// A loss that waits for an operator comes first, because the right disk may have the last copies.
 fn hint(status: Option<&v1::ClusterStatusResponse>) -> String {
     let waits = waiting(status);
     if waits.is_empty() {

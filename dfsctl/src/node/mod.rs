@@ -32,7 +32,7 @@ enum NodeCommand {
     },
     /// End a drain. The copies that are left on the node count again
     Resume { node: String },
-    /// Accept that the node lost its missing chunks. The cluster makes new copies of them
+    /// Accept that the node lost its missing chunks. The cluster stops listing them there
     ConfirmLoss { node: String },
     /// Believe a node again that has failed a proof of possession, once you have found and removed the cause
     Trust { node: String },
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<(), CliErro
             let info = client.confirm_loss(&node).await?;
             context.output.result(&node_json(&info), || {
                 format!(
-                    "{} missing chunks of {node} are taken for lost, and new copies of them are made",
+                    "{} missing chunks of {node} are taken for lost, and are repaired where another copy is left",
                     info.absent_chunks
                 )
             })
@@ -176,13 +176,13 @@ fn taken(node: &v1::NodeInfo) -> u64 {
     free.map_or(node.used, |free| node.capacity.saturating_sub(free))
 }
 
-/// What to do about a node that lacks so many chunks that the cluster makes no other copies of them by itself.
+/// What to do about a node that lacks so many chunks that they stay listed until an operator decides.
 pub(crate) fn missing_chunks(node: &v1::NodeInfo) -> Option<String> {
     let (name, missing) = (&node.node_id, node.absent_chunks);
     node.absence_held.then(|| {
         format!(
-            "{name} lacks {missing} of its chunks, and the cluster waits for you: mount the right disk and restart \
-             {name}, or, if they are lost, `dfsctl node confirm-loss {name}`"
+            "{name} lacked {missing} of its chunks at its last inventory. They do not count, and are repaired from other \
+             copies. Mount the right disk and restart {name}, or, if they are lost, `dfsctl node confirm-loss {name}`"
         )
     })
 }

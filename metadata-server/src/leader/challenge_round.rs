@@ -2,6 +2,8 @@
 //!
 //! A trusted node is challenged for a uniform sample of the copies that the state lists on it. A distrusted one is challenged
 //! for all of them, and those that fail count as absent. So the walk holds or strikes them off like any other loss.
+//!
+//! Only a node that denies a fault becomes distrusted. Faults that it admits are repaired, however many they are.
 
 use dfs_types::{DfsError, ErrorCode};
 use futures::future::try_join_all;
@@ -9,6 +11,7 @@ use metadata_core::inventory::{Compared, ListedCopy};
 use metadata_core::query::{self, NodeView};
 use metadata_core::rows::ChunkKey;
 
+use super::confirm::doubt;
 use crate::handlers::nodes::challenge::{ChallengeExtent, ChallengeOutcome};
 use crate::handlers::nodes::chunks::Found;
 use crate::handlers::nodes::grants::NodeAt;
@@ -17,6 +20,8 @@ use crate::pipeline::Operations;
 /// The expected size of a sample. It misses a loss of 1 % with a probability of at most e^-4.6, which is 1 %.
 const SAMPLES: u64 = 460;
 const CHALLENGES_AT_ONCE: usize = 4;
+/// A sample with so many faults stands for many more, which the scrub may not reach for days.
+const FAULTS_TO_WIDEN: u64 = 2;
 /// A round ends after so many, so that a node that hangs does not hold up its inventory.
 const MAX_UNANSWERED: u64 = 32;
 
@@ -55,8 +60,8 @@ pub(super) struct ChallengeRound {
     seed: [u8; 32],
     /// Each copy is drawn with a probability of `SAMPLES / population`.
     population: u64,
-    /// The node has admitted a fault that its inventory did not show.
-    has_admitted: bool,
+    /// Faults that the node has admitted, and that its inventory did not show.
+    admitted: u64,
     pub unanswered: u64,
     /// This round has made the node distrusted.
     pub has_convicted: bool,
@@ -76,6 +81,15 @@ impl ChallengeRound {
             .then_some(ChallengeExtent::Group((draw >> 64) as u32))
     }
 
+    /// Makes all copies the sample, if the node has admitted several faults in a smaller one. True: the walk must begin again.
+    pub fn widen(&mut self) -> bool {
+        let widens = self.admitted >= FAULTS_TO_WIDEN && self.population > SAMPLES;
+        if widens {
+            self.population = 0;
+        }
+        widens
+    }
+
     /// Challenges the sample among the listed copies of one page.
     pub async fn page(
         &mut self,
@@ -84,7 +98,8 @@ impl ChallengeRound {
         listed: &[ListedCopy],
         compared: &mut Compared,
     ) -> Result<(), DfsError> {
-        let sample: Vec<_> = listed.iter().filter_map(|copy| Some((copy, self.draw(copy.key)?))).collect();
+        let claimed = listed.iter().filter(|copy| compared.absent.binary_search(&copy.key).is_err());
+        let sample: Vec<_> = claimed.filter_map(|copy| Some((copy, self.draw(copy.key)?))).collect();
         for batch in sample.chunks(CHALLENGES_AT_ONCE) {
             if self.unanswered >= MAX_UNANSWERED && at.row.distrusted {
                 return Err(DfsError::new(ErrorCode::Unavailable, "the node does not respond to challenges"));
@@ -109,12 +124,12 @@ impl ChallengeRound {
             }
         }
         compared.absent.sort_unstable();
-        compared.absent.dedup();
-        Ok(())
+        let failed = compared.newly_absent(sample.iter().map(|(copy, _)| *copy));
+        doubt(operations, at, &failed).await
     }
 
-    /// Decides whether a failed challenge counts against a trusted node. What the node has reported itself does not, and
-    /// neither does one more fault that it admits: that is bit rot which its scrub has not reached yet.
+    /// Decides whether a failed challenge counts against a trusted node. It does if the node reads its copy, calls it good,
+    /// and fails again.
     async fn examine(
         &mut self,
         operations: &Operations,
@@ -123,18 +138,17 @@ impl ChallengeRound {
         extent: ChallengeExtent,
         compared: &mut Compared,
     ) -> Result<(), DfsError> {
-        let was_reported = compared.absent.contains(&copy.key) || compared.suspicious.contains(&copy.key);
         let outcome = match operations.probe(at, &copy.key).await {
             // A client may have stored it again since the first challenge.
             Ok(Found::Present) => operations.challenge(at, copy.key, extent).await?,
             Ok(Found::Unknown) | Err(_) => ChallengeOutcome::Unanswered,
-            Ok(Found::Absent | Found::Quarantined) if was_reported => return Ok(()),
-            Ok(Found::Absent | Found::Quarantined) => {
-                compared.suspicious.push(copy.key);
-                if !std::mem::replace(&mut self.has_admitted, true) {
-                    return Ok(());
-                }
-                ChallengeOutcome::Failed
+            Ok(Found::Quarantined) if compared.suspicious.contains(&copy.key) => return Ok(()),
+            Ok(found @ (Found::Absent | Found::Quarantined)) => {
+                let faults =
+                    if found == Found::Absent { &mut compared.absent } else { &mut compared.suspicious };
+                faults.push(copy.key);
+                self.admitted += 1;
+                return Ok(());
             }
         };
         match outcome {
@@ -184,6 +198,16 @@ mod tests {
         }
         assert_eq!(drawn(0, 460, 460).len(), 460);
         assert_eq!(drawn(0, 0, 2_000).into_iter().collect::<BTreeSet<_>>().len(), 65);
+    }
+
+    #[test]
+    fn a_second_admitted_fault_widens_a_sample_to_all_copies_once() {
+        let mut round = ChallengeRound { population: 1 << 40, admitted: 1, ..Default::default() };
+        let key = ChunkKey { realm: RealmId([1; 16]), chunk: ChunkId([2; 32]) };
+        assert!(!round.widen() && round.draw(key).is_none());
+        round.admitted += 1;
+        assert!(round.widen() && round.draw(key).is_some());
+        assert!(!round.widen());
     }
 
     #[test]

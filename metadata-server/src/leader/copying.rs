@@ -8,11 +8,13 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNK_BYTES, MIB};
 use dfs_types::{DfsError, ErrorCode, MonotonicMillis, NodeId, TaskId};
+use metadata_core::query::{self, CopyView};
 use metadata_core::repair::{Avoid, Limits, LiveNode, RepairOrder, StripeSources};
 use metadata_core::rows::ChunkKey;
 use metadata_core::traffic::Traffic;
 
 use super::Timing;
+use crate::handlers::nodes::challenge::{ChallengeExtent, ChallengeOutcome};
 use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
 use crate::node_registry::registry::NodeRegistry;
 use crate::pipeline::Operations;
@@ -210,7 +212,13 @@ pub(super) async fn copy(
     // The grants are made now and not with the plan, because they must not expire before the last copy of a long plan.
     let view = operations.parts.consensus.local_view()?;
     let (grant_for, epoch) = (GrantFor::task(task.0, order.chunk.realm, &view)?, view.position().0);
+    let is_doubted = |copy: &CopyView| copy.doubted && copy.holder.number == target.row.incarnation_number;
+    let replaces = query::chunk(&view, order.chunk)?.is_some_and(|chunk| chunk.copies.iter().any(is_doubted));
     drop(view);
+    if replaces {
+        // A node keeps the copy that it has, unless it knows that to be bad.
+        operations.probe(target, &order.chunk).await?;
+    }
     let mut sources = Vec::new();
     for node in &order.sources {
         sources.push(operations.source(table.must_get(node)?, &grant_for, order.chunk.chunk)?);
@@ -251,6 +259,13 @@ pub(super) async fn copy(
     };
     drop(room);
     let answer = answer?;
+    if target.row.distrusted
+        && operations.challenge(target, order.chunk, ChallengeExtent::Whole).await?
+            != ChallengeOutcome::Proved
+    {
+        let message = format!("the distrusted node {} did not prove its new copy", order.target);
+        return Err(DfsError::new(ErrorCode::ReceiptRefused, message));
+    }
     let receipt = operations.check_receipt(table, &answer.receipt, task.0, order.chunk.realm)?;
     match receipt {
         Some(receipt)

@@ -8,10 +8,10 @@
 //!   orphan. crates/metadata-core/src/ops/purge_orphans.rs explains why this deletes nothing that is wanted.
 //!   A copy or shard of a chunk that a file refers to is no orphan yet ([`super::unlisted_copies`], [`super::stray_shards`]).
 //! - A node has such a chunk, and the chunk lacks copies: the copy is probed, touched and listed.
-//! - A listed copy is quarantined, or has an older epoch than the state has seen: the node is asked about it
+//! - A listed copy is doubted or quarantined, or has an older epoch than the state has seen: the node is asked about it
 //!   ([`super::repair::settle_faults`]).
-//! - A listed copy is absent: it is struck off if the node says once more, in answer to a direct question, that it does
-//!   not have the chunk.
+//! - A listed copy is absent: it is doubted at once, so it does not count and is repaired. It is struck off if the node
+//!   says once more, in answer to a direct question, that it does not have the chunk.
 //!
 //! If more than one in a hundred of a node's chunks are absent (`too_many_absent`), this looks like a wrong disk and
 //! not like lost chunks. Then no absent copy is struck off before an operator accepts the loss (ConfirmLoss), or before
@@ -179,6 +179,7 @@ impl Inventory {
             tracing::error!(
                 %node, absent, listed,
                 "too many chunks are missing on the node, so they stay listed until an operator decides. \
+                 They do not count, and are repaired from other copies. \
                  Mount its disk again and restart it, or accept the loss: dfsctl node confirm-loss {node}"
             );
         }

@@ -16,6 +16,7 @@ use metadata_core::walks::PageCost;
 use tokio::time::Instant;
 
 use super::challenge_round::{ChallengeRound, ChallengeSchedule};
+use super::confirm::doubt;
 use super::propose;
 use super::stray_shards::set_apart;
 use super::unlisted_copies::{keep_needed, referenced};
@@ -166,10 +167,16 @@ pub(super) async fn page(
         walk.unclaimed.get_or_insert_default().add(unclaimed);
     }
     drop(view);
+    doubt(operations, &at, &compared.newly_absent(&listed)).await?;
     if let Some(round) = walk.round.as_mut().filter(|_| walk.stage == Stage::Counting || at.row.distrusted) {
         let asked = Instant::now();
         round.page(operations, &at, &listed, &mut compared).await?;
         node_micros += asked.elapsed().as_micros() as u64;
+        if round.widen() {
+            let (distrusted, round) = (walk.distrusted, walk.round.take());
+            *walk = Walk { distrusted, round, ..Walk::new(at.node.clone(), at.incarnation) };
+            return Ok(PageCost { node_micros, leader_micros });
+        }
         if round.has_convicted {
             walk.distrusted = None;
             return Ok(PageCost { node_micros, leader_micros });
@@ -285,17 +292,15 @@ async fn disproved(
     at: &NodeAt,
     keys: &[ChunkKey],
 ) -> Result<Vec<ChunkKey>, DfsError> {
-    let (mut lost, mut changes) = (Vec::new(), Vec::new());
+    let (mut lost, mut unproved) = (Vec::new(), Vec::new());
     for key in keys {
         match operations.probe(at, key).await? {
             Found::Present => {}
             Found::Absent | Found::Quarantined => lost.push(*key),
-            Found::Unknown => changes.push(location_change(key, at, 0)),
+            Found::Unknown => unproved.push(*key),
         }
     }
-    if !changes.is_empty() {
-        propose(operations, Kind::DoubtLocations(v1::DoubtLocations { changes })).await?;
-    }
+    doubt(operations, at, &unproved).await?;
     Ok(lost)
 }
 

@@ -7,7 +7,7 @@
 //! faster. If this server loses the lead, copies that were made and not yet listed are found by the next leader's
 //! inventory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +17,13 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_PLAN_CHUNKS};
 use dfs_types::{DfsError, MonotonicMillis, NodeId};
 use metadata_core::query::{self, CopyView, Deficit};
-use metadata_core::repair::{self, RepairOrder};
-use metadata_core::rows::ChunkKey;
+use metadata_core::repair::{self, Avoid, LiveNode, Plan, RepairOrder};
+use metadata_core::rows::{ChunkKey, deficits::LEAVING};
 use server_kit::{Next, Work};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
+use super::confirm::doubt;
 use super::copying::{Failures, Pace, copy, limits, live_nodes, nodes_to_ask};
 use super::resting::Resting;
 use super::{Timing, propose};
@@ -134,7 +135,10 @@ impl Repair {
         let due: Vec<Deficit> = due.into_iter().filter(|deficit| !self.ask(&table, deficit)).collect();
         let nodes = live_nodes(&self.operations, &table, &self.pace, NodeRegistry::room_for_missing_copies);
         let avoid = self.failures.avoid(self.operations.now());
-        let plan = repair::plan(&due, &nodes, &avoid, limits(self.timing, room));
+        let mut plan = repair::plan(&due, &nodes, &avoid, limits(self.timing, room));
+        if !plan.hopeless.is_empty() && table.iter().any(|at| at.row.distrusted) {
+            self.use_distrusted_nodes(&mut plan, due, nodes, &table, &avoid, room);
+        }
         // There is no source or no place now. A node may join at any moment.
         for key in &plan.hopeless {
             self.resting.shortly(*key, self.operations.now());
@@ -151,12 +155,40 @@ impl Repair {
         Ok((self.under_way.len() - before, more))
     }
 
+    /// Plans again for chunks that no trusted node can take. [`copy`] has a distrusted target prove its new copy.
+    fn use_distrusted_nodes(
+        &self,
+        plan: &mut Plan,
+        mut due: Vec<Deficit>,
+        mut nodes: Vec<LiveNode>,
+        table: &NodeTable,
+        avoid: &Avoid,
+        room: usize,
+    ) {
+        let able = nodes_to_ask(&self.operations, table);
+        // A node that has used up its rate takes copies again in a moment.
+        if nodes.iter().any(|node| able.contains(&node.node) && !node.readable) {
+            return;
+        }
+        for node in &mut nodes {
+            let is_up = |at: &NodeAt| at.row.distrusted && at.row.state() == NodeState::Up;
+            node.writable = node.readable && table.get(&node.node).is_some_and(is_up);
+        }
+        let mut hopeless: BTreeSet<ChunkKey> = plan.hopeless.iter().copied().collect();
+        // A drain would trade a trusted copy for it.
+        due.retain(|deficit| deficit.priority < LEAVING && hopeless.remove(&deficit.chunk.key));
+        let second =
+            repair::plan(&due, &nodes, avoid, limits(self.timing, room.saturating_sub(plan.orders.len())));
+        plan.orders.extend(second.orders);
+        plan.hopeless = hopeless.into_iter().chain(second.hopeless).collect();
+    }
+
     fn begin(&mut self, chunk: ChunkKey, task: impl Future<Output = Done> + Send + 'static) {
         *self.chunks.entry(chunk).or_default() += 1;
         self.under_way.spawn(task);
     }
 
-    /// Asks the nodes of doubted copies about them. A good copy is touched and counts again, a lost one is struck off.
+    /// Asks the nodes of doubted copies about them. A good copy is touched and counts again, a bad one is struck off.
     /// The chunk is not copied before that. False if there is no node to ask.
     fn ask(&mut self, table: &Arc<NodeTable>, deficit: &Deficit) -> bool {
         let now = self.operations.now();
@@ -172,10 +204,10 @@ impl Repair {
                 continue;
             }
             let asking = self.pace.begin(Some(&at.node), None, length, now);
-            let (operations, table, epoch) = (self.operations.clone(), table.clone(), doubted.epoch);
+            let (operations, table, listed) = (self.operations.clone(), table.clone(), doubted.clone());
             self.begin(chunk, async move {
                 let began = Instant::now();
-                let settled = settle(&operations, &table, &at, &piece, epoch).await;
+                let settled = settle(&operations, &table, &at, &piece, Some(&listed)).await;
                 drop(asking);
                 Done::Asked { chunk, node: at.node, began, settled }
             });
@@ -295,7 +327,8 @@ fn waits(deficit: &Deficit, table: &NodeTable, now_ms: u64, delay_ms: u64) -> bo
 }
 
 /// Asks a node how its copy of a chunk is, and acts on what it says. False if nothing was settled: the node does
-/// not answer, or it has the copy and cannot touch it now because its disk is full or read-only.
+/// not answer, or it has the copy and cannot touch it now because its disk is full or read-only. A doubted copy that is
+/// absent is left to the inventory, which knows whether the loss waits for an operator.
 ///
 /// # Errors
 /// Only the metadata service's own. What one node answers is not an error, because that would end the work for the
@@ -305,7 +338,7 @@ async fn settle(
     table: &NodeTable,
     at: &NodeAt,
     key: &ChunkKey,
-    epoch: u64,
+    listed: Option<&CopyView>,
 ) -> Result<bool, DfsError> {
     match operations.probe(at, key).await {
         Ok(Found::Present) => {
@@ -324,7 +357,9 @@ async fn settle(
                 }
             }
         }
+        Ok(Found::Absent) if listed.is_some_and(|copy| copy.doubted) => return Ok(false),
         Ok(found @ (Found::Absent | Found::Quarantined)) => {
+            let Some(&CopyView { epoch, .. }) = listed else { return Ok(true) };
             tracing::warn!(node = %at.node, chunk = %key.chunk, ?found, "the node has lost a copy, so it is not listed any more");
             let changes = vec![location_change(key, at, epoch)];
             propose(operations, Kind::StrikeLocations(v1::StrikeLocations { changes })).await?;
@@ -361,14 +396,13 @@ async fn settle_fault(operations: &Operations, node: &NodeId, key: ChunkKey) -> 
     let Some(copy) = copy else {
         // The copy is not listed. If it is good, it may be the one that the chunk lacks.
         if chunk.present < chunk.wanted && at.takes_chunks() {
-            settle(operations, &table, at, &key, 0).await?;
+            settle(operations, &table, at, &key, None).await?;
         }
         return Ok(());
     };
-    if !settle(operations, &table, at, &key, copy.epoch).await? {
+    if !settle(operations, &table, at, &key, Some(copy)).await? && !copy.doubted {
         // Unclaimed as a doubt, the copy is asked about again until the node answers.
-        let changes = vec![location_change(&key, at, copy.epoch)];
-        propose(operations, Kind::DoubtLocations(v1::DoubtLocations { changes })).await?;
+        doubt(operations, at, &[key]).await?;
     }
     Ok(())
 }

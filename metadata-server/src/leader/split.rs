@@ -1,13 +1,16 @@
 //! Has a replica encoded. Two nodes compute the shard ids independently, and the stripe counts only if they agree.
+//! Its shards are verified on their disks, because the command that lists them drops the replicas.
 
 use chunk_format::erasure::Stripe;
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, TaskId};
+use futures::future::try_join_all;
 use metadata_core::repair::SplitOrder;
 use metadata_core::rows::ChunkKey;
 
+use super::confirm::verify;
 use super::copying::{Pace, copy_limit};
-use crate::handlers::nodes::grants::{GrantFor, NodeTable};
+use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
 use crate::handlers::uploads::stripes::ReceiptScope;
 use crate::pipeline::Operations;
 
@@ -106,7 +109,29 @@ pub(super) async fn split(
             DfsError::new(ErrorCode::Unavailable, format!("node {}: {}", failure.node_id, failure.message));
         return Err(SplitFailure { error, target: NodeId::new(failure.node_id.as_str()).ok() });
     }
+    let mut checks = Vec::new();
+    for (node, id) in order.targets.iter().zip(shard_ids(code, &first)?) {
+        checks.push(verify_shard(operations, table.must_get(node)?, key.across_stripe(id), sealed_length));
+    }
+    try_join_all(checks).await?;
     let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
     let stripe = operations.new_stripe(table, of, stripe, &shard_ids(code, &first)?, &first.receipts)?;
     Ok(v1::ChunkStripe { chunk: Some(key.into()), stripe: Some(stripe) })
+}
+
+/// A node that has the shard from an earlier try gives its receipt without reading it.
+async fn verify_shard(
+    operations: &Operations,
+    at: &NodeAt,
+    shard: ChunkKey,
+    bytes: u64,
+) -> Result<(), SplitFailure> {
+    let error = match verify(operations, at, &[shard], bytes).await {
+        Ok(states) if states == [v1::ProbeState::Present] => return Ok(()),
+        Ok(_) => {
+            DfsError::new(ErrorCode::Integrity, format!("node {} has no good copy of its shard", at.node))
+        }
+        Err(error) => error,
+    };
+    Err(SplitFailure { error, target: Some(at.node.clone()) })
 }

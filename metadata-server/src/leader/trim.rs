@@ -1,6 +1,6 @@
 //! Takes away copies that are not needed: a surplus after a dead node came back, from the fullest node; and those on a draining
 //! node once other nodes have all copies that are wanted. Before a copy goes, every copy that stays has just been
-//! touched by its node, and apply checks the number of copies and their domains once more.
+//! verified and touched by its node, and apply checks the number of copies and their domains once more.
 //!
 //! The copies on a node that is only down stay in the state. The node may come back, and its copies may turn out to be
 //! the last ones. An operator who gives a node up drains it.
@@ -153,7 +153,7 @@ pub(super) async fn shed_surplus(operations: &Operations, chunks: &[ChunkKey]) -
 }
 
 /// Takes one copy away from each of these chunks, the one at the given node, after as many others as are wanted have
-/// been touched. Answers how many were taken away. The others stay until a later walk looks at them.
+/// been confirmed. Answers how many were taken away. The others stay until a later walk looks at them.
 pub(super) async fn shed(operations: &Operations, chunks: &[(ChunkKey, u32)]) -> Result<u64, DfsError> {
     let mut trimmed = 0;
     // One request to a node, and one command, takes no more chunks than this.

@@ -1,6 +1,7 @@
 //! Tests that call metadata servers from outside, over real TLS. They are one program, because each test program
 //! compiles and links the whole server again.
 
+mod absent_copies;
 mod access;
 mod audit;
 mod auto_drain;
@@ -42,6 +43,7 @@ mod rest_wire;
 mod restart;
 mod room;
 mod scrub;
+mod staying_copies;
 mod support;
 mod tags;
 mod unlisted_copies;

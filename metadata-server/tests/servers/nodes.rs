@@ -116,6 +116,8 @@ async fn a_node_that_misses_too_much_is_not_believed_until_an_operator_accepts_i
         files
             .push(stored_file(&server, &format!("/data/{n}"), content.as_bytes(), &["n1", "n2", "n3"]).await);
     }
+    // Otherwise repair would end the loss before the operator sees it.
+    server.fleet.refusing.lock().unwrap().insert(name("n2"), 0);
     let saved = std::mem::take(&mut server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks);
     let held = || async {
         let info = node(&server, "n2").await;
@@ -151,6 +153,9 @@ async fn a_node_that_misses_too_much_is_not_believed_until_an_operator_accepts_i
     server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
     eventually("the loss is held again", held).await;
     server.admin().confirm_loss(confirm()).await.unwrap();
+    eventually("they are struck off", || async { (node(&server, "n2").await.chunks == 0).then_some(()) })
+        .await;
+    server.fleet.refusing.lock().unwrap().clear();
     for file in &files {
         eventually("three copies again", || async {
             let copies = file.copies(&server).await;
@@ -172,6 +177,7 @@ async fn all_that_a_node_lost_is_struck_off_in_one_walk() {
     })
     .await;
     file_of_many_chunks(&server, "/data/large", CHUNKS, &["n1", "n2", "n3"]).await;
+    server.fleet.refusing.lock().unwrap().insert(name("n2"), 0);
     server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
     // A node that registers is looked at.
     server.start_node(registration("n2", "d2"), 1 << 39).await.unwrap();

@@ -484,7 +484,7 @@ async fn a_fault_whose_node_does_not_answer_at_first_is_not_forgotten() {
     server.fleet.unreachable.lock().unwrap().clear();
     eventually("the copy is made again", || {
         let (worst, copies) = (file.copies(&server), server.fleet.copies.lock().unwrap().len());
-        async move { (copies == 1 && worst.await.present == 3).then_some(()) }
+        async move { (copies > 0 && worst.await.present == 3).then_some(()) }
     })
     .await;
     server.stop().await;

@@ -92,7 +92,7 @@ async fn time_outs_accuse_no_node_drop_no_copy_and_complete_no_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_admitted_fault_is_bit_rot_and_two_in_a_round_are_not() {
+async fn faults_that_a_node_admits_are_repaired_and_do_not_count_against_it() {
     let (server, files) = cluster(50).await;
     server.fleet.read_only.lock().unwrap().extend(["n1", "n2"].map(|name| NodeId::new(name).unwrap()));
     server.fleet.damaged.lock().unwrap().insert(copy("n1", &files[0]));
@@ -100,7 +100,28 @@ async fn one_admitted_fault_is_bit_rot_and_two_in_a_round_are_not() {
     assert!(!after_rounds(&server, "n1").await.distrusted);
 
     server.fleet.damaged.lock().unwrap().extend(files.iter().map(|file| copy("n2", file)));
-    node_where(&server, "n2", |node| node.distrusted).await;
+    node_where(&server, "n2", |node| node.chunks == 0 || node.distrusted).await;
+    assert!(!after_rounds(&server, "n2").await.distrusted);
+    for file in &files[1..] {
+        listed_on(&server, file, &["n1", "n3", "n4"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_distrusted_node_gets_a_missing_copy_that_no_other_can_take_and_must_prove_it() {
+    let (server, files) = cluster(50).await;
+    let drain = v1::DrainNodeRequest { mutation: mutation(), node_id: "n4".into() };
+    server.admin().drain_node(drain).await.unwrap();
+    lie(&server, "n1", &files[..1], ReadFault::WrongBytes);
+    node_where(&server, "n1", |node| node.distrusted).await;
+    let tries =
+        || server.fleet.copies.lock().unwrap().iter().filter(|made| **made == copy("n1", &files[0])).count();
+    eventually("a second try", || async { (tries() >= 2).then_some(()) }).await;
+    listed_on(&server, &files[0], &["n2", "n3"]).await;
+
+    server.fleet.lies.lock().unwrap().clear();
+    listed_on(&server, &files[0], &HOLDERS).await;
+    assert!(node_where(&server, "n1", |_| true).await.distrusted);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! DoubtLocations: somebody reported that a copy is missing or bad. It does not count until its node was asked.
+//! DoubtLocations: a copy may be missing or bad. It stays listed, and does not count until its node has shown it.
 //! `stored.epoch` does not matter here.
 
 use dfs_proto::v1;

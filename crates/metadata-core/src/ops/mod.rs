@@ -24,6 +24,8 @@ pub(crate) mod ctx;
 mod delete_file;
 mod distrust_node;
 mod doubt_locations;
+#[cfg(test)]
+mod doubt_tests;
 mod drop_bucket;
 mod drop_forms;
 mod drop_join_token;

@@ -45,6 +45,11 @@ impl CopyView {
     pub fn counts(&self) -> bool {
         !self.doubted && self.holder.counts()
     }
+
+    /// It counts, or would if its node did not drain.
+    pub fn is_usable(&self) -> bool {
+        !self.doubted && self.holder.is_read()
+    }
 }
 
 /// None: no such chunk.
@@ -167,7 +172,7 @@ pub fn worst_chunk(
     Ok(WorstChunk { worst, next_index })
 }
 
-/// Looks at one page like [`worst_chunk`]. Returns the first chunk that no node which answers is listed with, and the index
+/// Looks at one page like [`worst_chunk`]. Returns the first chunk that has no usable copy, and the index
 /// of the chunk at which to go on.
 pub fn lost_chunk(
     kv: &dyn KvRead,
@@ -176,7 +181,7 @@ pub fn lost_chunk(
 ) -> Result<(Option<u32>, Option<u32>), DfsError> {
     let mut lost = None;
     let next_index = look_at_page(kv, version, first_index, |index, view| {
-        if lost.is_none() && view.copies_where(|_, copy| copy.holder.is_read()) == 0 {
+        if lost.is_none() && view.copies_where(|_, copy| copy.is_usable()) == 0 {
             lost = Some(index);
         }
     })?;

@@ -164,7 +164,8 @@ pub fn listed_at(
             let row = rows::must_get::<Chunks>(kv, &key)
                 .map_err(|error| error.through::<NodeChunks>(&(number, key)))?;
             let at = row.locations.iter().find(|location| location.incarnation_number == number);
-            Ok(ListedCopy { key, epoch: at.map_or(0, |location| location.epoch) })
+            let (epoch, doubted) = at.map_or((0, false), |location| (location.epoch, location.doubted));
+            Ok(ListedCopy { key, epoch, doubted })
         })
         .collect()
 }

@@ -128,9 +128,8 @@ impl Operations {
     /// Whether the chunk, or the chunk of this shard, cannot be read from the other nodes now.
     pub(crate) fn is_last_copy(&self, at: &NodeAt, key: ChunkKey) -> Result<bool, DfsError> {
         let Some(chunk) = query::chunk(&self.parts.consensus.local_view()?, key)? else { return Ok(false) };
-        let elsewhere = |_, copy: &CopyView| {
-            copy.holder.number != at.row.incarnation_number && !copy.doubted && copy.holder.is_read()
-        };
+        let elsewhere =
+            |_, copy: &CopyView| copy.holder.number != at.row.incarnation_number && copy.is_usable();
         let by_stripe = chunk.parent_stripe().map_or(0, |stripe| stripe.copies_where(elsewhere));
         Ok(chunk.wanted > 0 && chunk.copies_where(elsewhere).max(by_stripe) == 0)
     }

@@ -57,15 +57,16 @@ impl Unconfirmed {
         chunk.copies_where(is_there) as usize
     }
 
-    /// Whether fewer than `min_ack` copies are left, because nodes say that they do not have theirs. They said it after
-    /// `asked`, so a copy with a higher epoch was stored since. A chunk is also lost if none of the nodes has it that the
-    /// cluster has now, whether they are up or down.
+    /// Whether fewer than `min_ack` copies are left, because others are doubted or nodes say that they do not have theirs.
+    /// They said it after `asked`, so a copy with a higher epoch was stored since. A chunk is also lost if none of the nodes
+    /// has it that the cluster has now, whether they are up or down.
     pub fn is_lost(&self, chunk: &ChunkView, min_ack: usize, asked: Position) -> bool {
         let is_gone =
             |key, copy: &CopyView| copy.epoch <= asked.0 && self.gone.contains(&(copy.holder.number, key));
         let left = chunk.copies_where(|key, copy| copy.counts() && !is_gone(key, copy)) as usize;
         let is_nowhere = chunk.copies_where(|_, copy| copy.holder.current) == 0;
-        is_nowhere || left < min_ack && chunk.pieces().any(|(key, copy)| copy.counts() && is_gone(key, copy))
+        let is_missed = |(key, copy): (_, &CopyView)| copy.doubted || copy.counts() && is_gone(key, copy);
+        is_nowhere || left < min_ack && chunk.pieces().any(is_missed)
     }
 }
 

@@ -83,7 +83,7 @@ pub struct Location {
     pub domain: String,
     /// As in `Node.state`.
     pub node_state: &'static str,
-    /// Somebody reported that the copy is missing or bad, and its node has not been asked yet.
+    /// The copy was reported or found missing or bad. It does not count until its node has shown it.
     pub doubted: bool,
     pub epoch: u64,
     /// The index of the shard that is there. Null: a replica.

@@ -144,6 +144,10 @@ fn receipt(
     receipt.encode(&NodeKeys::derive(&at.secret).receipt).unwrap()
 }
 
+pub fn shard_id(chunk: ChunkId, index: usize, is_wrong: bool) -> ChunkId {
+    ChunkId(*blake3::hash(format!("{chunk} {index} {is_wrong}").as_bytes()).as_bytes())
+}
+
 fn ids(realm: &[u8], chunk: &[u8]) -> (RealmId, ChunkId) {
     (RealmId::from_slice(realm).unwrap(), ChunkId::from_slice(chunk).unwrap())
 }
@@ -223,10 +227,7 @@ impl NodeControl for Fleet {
         let (stripe, stores) =
             (Stripe::of_sealed(chunk, order.sealed_length, code)?, !request.targets.is_empty());
         let lies = stores && self.encoders_lie.load(Ordering::Relaxed);
-        let id = |index: usize| {
-            let is_wrong = lies && index >= code.data_shards();
-            ChunkId(*blake3::hash(format!("{chunk} {index} {is_wrong}").as_bytes()).as_bytes())
-        };
+        let id = |index: usize| shard_id(chunk, index, lies && index >= code.data_shards());
         let scope = order.task_id.as_ref().try_into().unwrap();
         let store = |(index, to): (usize, &v1::ForwardTo)| {
             let (node, length) = (&to.node.as_ref().unwrap().node_id, stripe.shard_length(index).unwrap());

@@ -1,0 +1,86 @@
+//! A node lacks so many copies that the loss waits for an operator. They stay listed, do not count, and are repaired.
+
+use dfs_proto::v1;
+use dfs_types::{ErrorCode, NodeId};
+
+use crate::support::uploads::{Stored, begin, commit, data_on, page, plan, stored_file};
+use crate::support::{TestServer, code, eventually};
+
+const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
+
+fn name(text: &str) -> NodeId {
+    NodeId::new(text).unwrap()
+}
+
+/// Three files on the first three nodes. No node takes a copy from repair.
+async fn cluster(nodes: &[&str]) -> (TestServer, Vec<Stored>) {
+    let mut server = TestServer::start_with(|settings| settings.inventory_interval_ms = Some(50)).await;
+    data_on(&mut server, nodes).await;
+    let mut files = Vec::new();
+    for path in ["/data/a", "/data/b", "/data/c"] {
+        files.push(stored_file(&server, path, path.as_bytes(), &NODES[..3]).await);
+    }
+    server.fleet.refusing.lock().unwrap().extend(nodes.iter().map(|node| (name(node), 0)));
+    (server, files)
+}
+
+async fn held(server: &TestServer, node: &str) -> v1::NodeInfo {
+    eventually("the loss is held", || async {
+        let info = server.admin().get_node(v1::GetNodeRequest { node_id: node.into() }).await.unwrap();
+        Some(info.into_inner()).filter(|info| info.absence_held && info.absent_chunks == 3)
+    })
+    .await
+}
+
+async fn each_has(server: &TestServer, files: &[Stored], holds: impl Fn(&v1::ChunkLocations) -> bool) {
+    for file in files {
+        eventually("the copies are as expected", || async {
+            holds(&file.copies(server).await).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_copies_do_not_count_are_made_elsewhere_and_count_again_with_the_right_disk() {
+    let (server, files) = cluster(&NODES).await;
+    let disk = std::mem::take(&mut server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks);
+    held(&server, "n2").await;
+    let status = server.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
+    assert_eq!(status.fault_tolerance.unwrap().disks, 1);
+
+    server.fleet.refusing.lock().unwrap().remove(&name("n4"));
+    each_has(&server, &files, |copies| copies.present == 3).await;
+    assert!(files.iter().all(|file| file.is_at(&server, "n4")));
+    assert_eq!(held(&server, "n2").await.chunks, 3);
+
+    server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks = disk;
+    each_has(&server, &files, |copies| copies.locations.iter().all(|at| !at.doubted)).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn held_copies_are_made_again_on_their_node_if_there_is_no_other() {
+    let (server, files) = cluster(&NODES[..3]).await;
+    server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
+    held(&server, "n2").await;
+    assert_eq!(files[0].copies(&server).await.present, 2);
+    server.fleet.refusing.lock().unwrap().clear();
+    each_has(&server, &files, |copies| copies.present == 3).await;
+    assert!(files.iter().all(|file| file.is_at(&server, "n2")));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_upload_does_not_commit_on_held_copies() {
+    let (server, files) = cluster(&NODES[..3]).await;
+    let mut admin = server.admin();
+    let upload = begin(&mut admin, "/data/same").await;
+    assert!(plan(&mut admin, &upload, &files[0].chunk).await.unwrap().plans[0].stored);
+    admin.append_page(page(&upload, &files[0].chunk, Vec::new())).await.unwrap();
+    server.fleet.nodes.lock().unwrap().values_mut().for_each(|node| node.chunks.clear());
+    each_has(&server, &files, |copies| (copies.present, copies.locations.len()) == (0, 3)).await;
+    let size = files[0].chunk.plain.len() as u64;
+    assert_eq!(code(admin.commit_upload(commit(&upload, size)).await), ErrorCode::ChunksMissing);
+    server.stop().await;
+}
