@@ -1,6 +1,6 @@
 //! Packs all commands that wait into one log entry, because openraft 0.9 appends and syncs one entry at a time. Only
 //! few entries are under way at once, so that commands gather meanwhile. Each caller gets the result of its own
-//! command.
+//! command. Near the index at which a recovery would begin, entries are paced (`recovery/index_line.rs`).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -18,6 +18,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::members::hand_off::Leaving;
+use super::members::wall_clocks::WallClocks;
+use super::recovery::index_line::EntryPacer;
 use super::types::{EntryData, Raft, Results};
 
 /// Entries that are proposed and not applied yet. While one is on its way to the others, the next one is synced here.
@@ -88,10 +90,10 @@ fn unknown() -> DfsError {
 
 impl Proposer {
     /// The handle, and the task to run.
-    pub fn new(raft: Raft, leaving: Leaving) -> (Self, impl Future<Output = ()> + Send + 'static) {
+    pub fn new(raft: Raft, leaving: Leaving, clocks: WallClocks) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (queue, commands) = mpsc::channel(MAX_WAITING_COMMANDS);
         let waiting = Arc::new(Backlog::default());
-        let writing = write(raft, commands, Arc::clone(&waiting), leaving.clone());
+        let writing = write(raft, commands, Arc::clone(&waiting), leaving.clone(), clocks);
         (Self { queue, waiting, leaving }, writing)
     }
 
@@ -153,9 +155,10 @@ impl Drop for GiveUp {
     }
 }
 
-async fn write(raft: Raft, mut commands: mpsc::Receiver<Waiting>, waiting: Arc<Backlog>, leaving: Leaving) {
+async fn write(raft: Raft, mut commands: mpsc::Receiver<Waiting>, waiting: Arc<Backlog>, leaving: Leaving, clocks: WallClocks) {
     let under_way = Arc::new(Semaphore::new(ENTRIES_UNDER_WAY));
     let metrics = raft.metrics();
+    let mut pacer = EntryPacer::default();
     let mut left_over: Option<Waiting> = None;
     loop {
         let first = match left_over.take() {
@@ -167,6 +170,9 @@ async fn write(raft: Raft, mut commands: mpsc::Receiver<Waiting>, waiting: Arc<B
         };
         // While this waits, more commands gather.
         let Ok(permit) = Arc::clone(&under_way).acquire_owned().await else { return };
+        let last_index = metrics.borrow().last_log_index.unwrap_or(0);
+        // A leader whose clock is ahead must not see the line higher than the others do.
+        pacer.wait(last_index, clocks.own().min(clocks.median().unwrap_or(u64::MAX))).await;
         let mut batch = Vec::new();
         let mut bytes = ENTRY_OVERHEAD;
         let mut next = Some(first);

@@ -190,7 +190,7 @@ impl Consensus {
         let greeter = greeter(&settings, &opened, &peers, others, &lost);
         let feature_level = greeter.feature_level;
         let Opened { log, state, options, closed, .. } = opened;
-        let (proposer, writing) = Proposer::new(raft.clone(), leaving.clone());
+        let (proposer, writing) = Proposer::new(raft.clone(), leaving.clone(), greeter.clocks.clone());
         let lease = settings.read_lease.then(|| LeaderLease::new(leaving.clone()));
         let read_index = ReadIndex::new(raft.clone(), peers.clone(), lease);
         let (reader, reading) = Reader::new(raft.clone(), read_index, Arc::clone(&state));

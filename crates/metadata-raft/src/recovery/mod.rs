@@ -1,5 +1,6 @@
 //! A new group of one member out of an old state: after a majority was lost for good, or from a backup.
 
 pub mod backup;
+pub mod index_line;
 pub mod lost_majority;
 pub mod new_group;

@@ -25,12 +25,10 @@ use std::sync::atomic::AtomicBool;
 
 use dfs_proto::v1;
 use dfs_types::ClusterId;
-use dfs_types::limits::{
-    RECOVERY_ENTRIES_PER_SECOND, RECOVERY_GAP_ENTRIES, RECOVERY_LEAST_GAP_ENTRIES,
-    RECOVERY_TIME_BEGINS_UNIX_MS,
-};
+use dfs_types::limits::RECOVERY_LEAST_GAP_ENTRIES;
 use openraft::{EntryPayload, LeaderId, LogIdOptionExt, Membership};
 
+use super::index_line::line_at;
 use crate::kv::{Compression, StateDb, StoreOptions};
 use crate::network::service::Local;
 use crate::storage::files;
@@ -124,17 +122,17 @@ pub struct Founded {
 /// The log index with which a new history begins: above every index that the lost one can have reached.
 ///
 /// `last` is what is known of the lost history. It may have gone on for long after that: a backup may be old, and an
-/// earlier recovery may have begun another history above it. So the index also follows the wall clock, at a rate that
-/// no cluster keeps up for years, and each new history begins above all that began before it. This is the one place
-/// where a wall clock decides about data; a clock that went back still leaves the gap above `last`.
+/// earlier recovery may have begun another history above it. So the index is that of a line which follows the wall clock,
+/// and which no history reaches (`index_line.rs`). It is not higher, or the next recovery would begin below this one.
+/// This is the one place where a wall clock decides about data. If `last` is not below the line, the clock went back,
+/// and a gap above `last` must do.
 pub fn first_index(last: u64, unix_ms: u64) -> Result<u64, NewGroupError> {
     let wrong = || {
         let why = "the clock of this server is wrong: set it, because the new positions follow it";
         NewGroupError::Refused(why.into())
     };
-    let seconds = unix_ms.checked_sub(RECOVERY_TIME_BEGINS_UNIX_MS).ok_or_else(wrong)? / 1000;
-    let by_time = seconds.saturating_mul(RECOVERY_ENTRIES_PER_SECOND).saturating_add(RECOVERY_GAP_ENTRIES);
-    let index = by_time.max(last.saturating_add(RECOVERY_LEAST_GAP_ENTRIES));
+    let line = line_at(unix_ms).ok_or_else(wrong)?;
+    let index = if last < line { line } else { last.saturating_add(RECOVERY_LEAST_GAP_ENTRIES) };
     // Positions keep 16 bits for places, and the last quarter of the indexes is left for the history itself.
     if index < 3 << 46 { Ok(index) } else { Err(wrong()) }
 }
@@ -274,6 +272,8 @@ fn move_parts(from: &Path, to: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    use dfs_types::limits::RECOVERY_TIME_BEGINS_UNIX_MS;
 
     const DAY_MS: u64 = 24 * 3600 * 1000;
 

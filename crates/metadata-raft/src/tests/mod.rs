@@ -7,6 +7,7 @@ mod damage;
 mod directory;
 mod divergence;
 mod group;
+mod index_line;
 mod install;
 mod lease;
 mod lossy;
