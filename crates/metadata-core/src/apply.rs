@@ -59,6 +59,13 @@ pub fn permit(kv: &dyn KvRead, command: &v1::Command) -> Result<(), DfsError> {
     crate::rules::features::permit(kv, kind).map_err(refusal)
 }
 
+/// Whether the command would make the state grow, so that it must not be proposed while a disk is down to its reserve.
+pub fn adds_data(kv: &dyn KvRead, command: &v1::Command) -> Result<bool, DfsError> {
+    let Some(kind) = &command.kind else { return Ok(false) };
+    let facts = command.facts.clone().unwrap_or_default();
+    crate::ops::kind_adds_data(&crate::ops::Proposal { kv, facts: &facts }, kind)
+}
+
 /// The state as it would be if this command came right after `applied`, or why it would be refused. Nothing is written.
 pub fn dry_run<'a>(
     kv: &'a dyn KvRead,

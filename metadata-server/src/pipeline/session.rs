@@ -10,6 +10,7 @@ use dfs_types::{
     BucketId, BucketName, DfsError, DfsPath, ErrorCode, FileId, NodeId, PrincipalId, RequestId, Secret,
     UploadId,
 };
+use metadata_core::apply::adds_data;
 use metadata_core::authz::{
     self, AccessRequest, Action, Authorized, BucketChange, S3Action, ScopeRequest, Viewer, list_is_asked_for,
 };
@@ -177,21 +178,13 @@ impl Session {
                 ));
             }
         };
-        if space::grows(&kind)
-            && let Err(refused) = self.must_take_data()
-        {
-            // A repeated request gets its first answer, also when nothing can be added now.
-            if self.first_try(request_id)?.is_none() {
-                return Err(refused);
-            }
-        }
         let viewer = self.viewer()?;
         if list_is_asked_for(viewer.facts()) {
             // Otherwise older members would write the file, and forget who may read it.
             bucket_access::check_level(&self.local()?)?;
         }
         let first_key = viewer.credential().0 == viewer.id().0;
-        Ok(v1::Command {
+        let command = v1::Command {
             principal_id: viewer.row().principal_id.clone(),
             credential_id: if first_key { Default::default() } else { viewer.credential().to_vec().into() },
             request_id: request_id.to_vec().into(),
@@ -202,7 +195,15 @@ impl Session {
             asked: Some(self.asked(request_id.as_bytes())),
             facts: Some(v1::RequestFacts { compared_tags: self.compared.names(), ..viewer.facts().clone() }),
             kind: Some(kind),
-        })
+        };
+        // A repeated request gets its first answer, also when nothing can be added now.
+        if let Err(refused) = self.must_take_data()
+            && adds_data(&self.local()?, &command)?
+            && self.first_try(request_id)?.is_none()
+        {
+            return Err(refused);
+        }
+        Ok(command)
     }
 
     /// Refuses new data in a second cluster, and while the disk of a member is down to its reserve.
@@ -398,6 +399,11 @@ impl Operations {
             facts: None,
             kind: Some(kind),
         };
+        if let Some((member, room)) = self.parts.consensus.short_of_room()
+            && adds_data(&self.parts.consensus.local_view()?, &command)?
+        {
+            return Err(space::refusal(&member, &room));
+        }
         self.parts.consensus.propose(command, deadline).await
     }
 }

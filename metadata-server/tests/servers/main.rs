@@ -36,6 +36,7 @@ mod read_tokens;
 mod recovery;
 mod request_ids;
 mod request_memory;
+mod reserve;
 mod rest;
 mod rest_calls;
 mod rest_docs;

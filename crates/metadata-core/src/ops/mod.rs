@@ -5,6 +5,7 @@ mod accept_certificate;
 mod add_locations;
 mod add_published;
 mod add_stripes;
+mod adds_data;
 mod advance_notifications;
 mod allow_node;
 mod append_page;
@@ -113,6 +114,8 @@ mod access_list_tests;
 #[cfg(test)]
 mod access_tests;
 #[cfg(test)]
+mod adds_data_tests;
+#[cfg(test)]
 mod allowance_tests;
 #[cfg(test)]
 mod enrollment_tests;
@@ -156,16 +159,22 @@ use prost::Message;
 use crate::rules::forms::{self, Check, invalid};
 use ctx::{Ctx, OpResult};
 
+pub(crate) use adds_data::Proposal;
 pub(crate) use entry::{apply_entry, dry_run};
 
 macro_rules! operations {
-    ($(level $level:literal { $($variant:ident => $module:ident,)* })*) => {
+    ($(level $level:literal { $($variant:ident => $module:ident: $adds_data:ident,)* })*) => {
         fn check_kind(kind: &Kind) -> Check {
             match kind { $($(Kind::$variant(c) => $module::check(c),)*)* }
         }
 
         fn apply_kind(ctx: &mut Ctx<'_>, kind: &Kind) -> OpResult {
             match kind { $($(Kind::$variant(c) => $module::apply(ctx, c),)*)* }
+        }
+
+        /// The column "adds data".
+        pub(crate) fn kind_adds_data(proposal: &Proposal<'_>, kind: &Kind) -> Result<bool, DfsError> {
+            match kind { $($(Kind::$variant(c) => adds_data::$adds_data(proposal, c),)*)* }
         }
 
         /// The command's name for logs and metrics.
@@ -182,120 +191,123 @@ macro_rules! operations {
 
 // Every kind of command, below the feature level that introduced it (`rules/features.rs`). A kind that comes
 // after a release belongs to the next level. Lines of a released level never move.
+//
+// A line is `Kind => file: adds data`. The last column is `always`, `never`, or another function of `adds_data.rs`. A
+// command that adds data is refused while a metadata disk is down to its reserve.
 operations! {
   level 0 {
-    Bootstrap => bootstrap,
-    RaiseFeatureLevel => raise_feature_level,
+    Bootstrap => bootstrap: never,
+    RaiseFeatureLevel => raise_feature_level: never,
   }
   level 1 {
-    Tick => tick,
-    RaiseEpochFloor => raise_epoch_floor,
-    PutPrincipal => put_principal,
-    PutBucket => put_bucket,
-    SetBucket => set_bucket,
-    DropBucket => drop_bucket,
-    BeginUpload => begin_upload,
-    AppendPage => append_page,
-    CommitUpload => commit_upload,
-    EndUpload => end_upload,
-    PutInline => put_inline,
-    DeleteFile => delete_file,
-    RenameFile => rename_file,
-    CopyFile => copy_file,
-    PurgeVersions => purge_versions,
-    ReleaseReferences => release_references,
-    PurgeChunks => purge_chunks,
-    PurgeDone => purge_done,
-    PurgeOrphans => purge_orphans,
-    ForgetResults => forget_results,
-    RegisterNode => register_node,
-    SetNodeState => set_node_state,
-    QueueNodeDeficits => queue_node_deficits,
-    AddLocations => add_locations,
-    StrikeLocations => strike_locations,
-    DoubtLocations => doubt_locations,
-    TrimLocations => trim_locations,
-    DropNode => drop_node,
+    Tick => tick: never,
+    RaiseEpochFloor => raise_epoch_floor: never,
+    PutPrincipal => put_principal: always,
+    PutBucket => put_bucket: always,
+    SetBucket => set_bucket: if_new_code,
+    DropBucket => drop_bucket: never,
+    BeginUpload => begin_upload: always,
+    AppendPage => append_page: always,
+    CommitUpload => commit_upload: never,
+    EndUpload => end_upload: never,
+    PutInline => put_inline: always,
+    DeleteFile => delete_file: never,
+    RenameFile => rename_file: never,
+    CopyFile => copy_file: always,
+    PurgeVersions => purge_versions: never,
+    ReleaseReferences => release_references: never,
+    PurgeChunks => purge_chunks: never,
+    PurgeDone => purge_done: never,
+    PurgeOrphans => purge_orphans: never,
+    ForgetResults => forget_results: never,
+    RegisterNode => register_node: never,
+    SetNodeState => set_node_state: never,
+    QueueNodeDeficits => queue_node_deficits: never,
+    AddLocations => add_locations: never,
+    StrikeLocations => strike_locations: never,
+    DoubtLocations => doubt_locations: never,
+    TrimLocations => trim_locations: never,
+    DropNode => drop_node: never,
   }
   level 2 {
-    ConvertVersions => convert_versions,
-    ConvertReferences => convert_references,
-    ReplaceNode => replace_node,
-    SetAside => set_aside,
-    BeginRecovery => begin_recovery,
-    EndRecovery => end_recovery,
+    ConvertVersions => convert_versions: never,
+    ConvertReferences => convert_references: never,
+    ReplaceNode => replace_node: never,
+    SetAside => set_aside: never,
+    BeginRecovery => begin_recovery: never,
+    EndRecovery => end_recovery: never,
   }
   level 3 {
-    PutGroup => put_group,
-    SetPrincipal => set_principal,
-    RemovePrincipal => remove_principal,
-    SetMembership => set_membership,
-    PutCredential => put_credential,
-    RevokeCredential => revoke_credential,
-    SetPermission => set_permission,
-    RotateMasterKey => rotate_master_key,
-    RewrapKeys => rewrap_keys,
-    PutSigningKey => put_signing_key,
-    BeginSession => begin_session,
-    RenewSession => renew_session,
-    EndSessions => end_sessions,
-    SetPassword => set_password,
-    SetQuota => set_quota,
-    CountUsage => count_usage,
-    RevokeCertificate => revoke_certificate,
-    AcceptCertificate => accept_certificate,
-    AllowNode => allow_node,
-    ForgetChanges => forget_changes,
+    PutGroup => put_group: always,
+    SetPrincipal => set_principal: never,
+    RemovePrincipal => remove_principal: never,
+    SetMembership => set_membership: if_joining,
+    PutCredential => put_credential: always,
+    RevokeCredential => revoke_credential: never,
+    SetPermission => set_permission: if_new_grantee,
+    RotateMasterKey => rotate_master_key: never,
+    RewrapKeys => rewrap_keys: never,
+    PutSigningKey => put_signing_key: never,
+    BeginSession => begin_session: never,
+    RenewSession => renew_session: never,
+    EndSessions => end_sessions: never,
+    SetPassword => set_password: never,
+    SetQuota => set_quota: never,
+    CountUsage => count_usage: never,
+    RevokeCertificate => revoke_certificate: never,
+    AcceptCertificate => accept_certificate: never,
+    AllowNode => allow_node: never,
+    ForgetChanges => forget_changes: never,
   }
   level 4 {
-    PutS3Key => put_s3_key,
-    PutPart => put_part,
+    PutS3Key => put_s3_key: always,
+    PutPart => put_part: never,
   }
   level 5 {
-    SetLock => set_lock,
-    SetLifecycle => set_lifecycle,
-    ExpireObjects => expire_objects,
-    SetBucketAccess => set_bucket_access,
-    SetFileAccess => set_file_access,
-    ForbidStrangers => forbid_strangers,
-    SetTags => set_tags,
-    SetBucketTags => set_bucket_tags,
-    SetCors => set_cors,
-    PutLink => put_link,
-    RemoveLink => remove_link,
-    UseLink => use_link,
+    SetLock => set_lock: never,
+    SetLifecycle => set_lifecycle: if_more_lifecycle,
+    ExpireObjects => expire_objects: never,
+    SetBucketAccess => set_bucket_access: if_more_bucket_access,
+    SetFileAccess => set_file_access: if_more_file_access,
+    ForbidStrangers => forbid_strangers: never,
+    SetTags => set_tags: if_more_tags,
+    SetBucketTags => set_bucket_tags: if_more_bucket_tags,
+    SetCors => set_cors: if_more_cors,
+    PutLink => put_link: always,
+    RemoveLink => remove_link: never,
+    UseLink => use_link: never,
   }
   level 6 {
-    Publish => publish,
-    AddPublished => add_published,
-    Unpublish => unpublish,
+    Publish => publish: always,
+    AddPublished => add_published: always,
+    Unpublish => unpublish: never,
   }
   level 9 {
-    ApproveJoin => approve_join,
-    DropJoinToken => drop_join_token,
-    EnrollServer => enroll_server,
-    PutIssuer => put_issuer,
-    PutJoinToken => put_join_token,
-    SpendJoinToken => spend_join_token,
-    ApplyClaims => apply_claims,
-    LinkIdentity => link_identity,
-    AddStripes => add_stripes,
-    BeginDeferred => begin_deferred,
-    DropForms => drop_forms,
-    HashRows => hash_rows,
-    TrimFeed => trim_feed,
-    SetNotifications => set_notifications,
-    AdvanceNotifications => advance_notifications,
-    SetBackupLease => set_backup_lease,
-    OpenImport => open_import,
-    FinishImport => finish_import,
-    SettleChunks => settle_chunks,
-    PauseRebalancing => pause_rebalancing,
-    PauseWorker => pause_worker,
-    ScrubState => scrub_state,
-    DistrustNode => distrust_node,
-    TrustNode => trust_node,
-    RecordProof => record_proof,
+    ApproveJoin => approve_join: never,
+    DropJoinToken => drop_join_token: never,
+    EnrollServer => enroll_server: never,
+    PutIssuer => put_issuer: never,
+    PutJoinToken => put_join_token: never,
+    SpendJoinToken => spend_join_token: never,
+    ApplyClaims => apply_claims: if_new_user,
+    LinkIdentity => link_identity: if_linking,
+    AddStripes => add_stripes: never,
+    BeginDeferred => begin_deferred: always,
+    DropForms => drop_forms: never,
+    HashRows => hash_rows: never,
+    TrimFeed => trim_feed: never,
+    SetNotifications => set_notifications: if_more_notifications,
+    AdvanceNotifications => advance_notifications: never,
+    SetBackupLease => set_backup_lease: never,
+    OpenImport => open_import: always,
+    FinishImport => finish_import: never,
+    SettleChunks => settle_chunks: never,
+    PauseRebalancing => pause_rebalancing: never,
+    PauseWorker => pause_worker: never,
+    ScrubState => scrub_state: never,
+    DistrustNode => distrust_node: never,
+    TrustNode => trust_node: never,
+    RecordProof => record_proof: never,
   }
 }
 

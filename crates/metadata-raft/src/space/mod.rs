@@ -23,7 +23,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_proto::v1::command::Kind;
 use dfs_types::limits::DISK_LOOK_MS;
 use dfs_types::{DfsError, ErrorCode};
 use metrics::gauge;
@@ -63,29 +62,7 @@ pub fn has_no_room(room: &v1::DiskRoom) -> bool {
     room.free < full_below(room.total)
 }
 
-/// Whether a command adds data. All others go on below the reserve: those that delete data, that keep chunks alive,
-/// that concern nodes and members, and the commit of an upload whose pages are stored.
-pub fn grows(kind: &Kind) -> bool {
-    matches!(
-        kind,
-        Kind::PutBucket(_)
-            | Kind::PutPrincipal(_)
-            | Kind::ApplyClaims(dfs_proto::v1::ApplyClaims { new_user: Some(_), .. })
-            | Kind::BeginUpload(_)
-            | Kind::BeginDeferred(_)
-            | Kind::AppendPage(_)
-            | Kind::PutInline(_)
-            | Kind::CopyFile(_)
-            | Kind::SetTags(_)
-            | Kind::SetBucketTags(_)
-            | Kind::SetCors(_)
-            | Kind::SetNotifications(_)
-            | Kind::Publish(_)
-            | Kind::AddPublished(_)
-    )
-}
-
-/// The answer to a command that [`grows`] while the disk of the metadata server `name` is short.
+/// The answer to a command that adds data (`metadata_core::apply::adds_data`) while the disk of the metadata server `name` is short.
 pub fn refusal(name: &str, room: &v1::DiskRoom) -> DfsError {
     DfsError::new(
         ErrorCode::NoSpace,

@@ -92,9 +92,14 @@ impl TestCluster {
 
     /// Starts the member called `name`, which has ended, again with this disk. Does not wait until it is ready.
     pub async fn start_again(&self, name: &str, folder: TestFolder) -> TestServer {
+        self.start_again_with(name, folder, |_| {}).await
+    }
+
+    /// The same with other settings.
+    pub async fn start_again_with(&self, name: &str, folder: TestFolder, change: impl FnOnce(&mut Settings)) -> TestServer {
         let own = self.initial.iter().find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
         let address = own.expect("a member of this cluster");
         let authority = self.authority.clone();
-        TestServer::begin(authority, name, address, &self.initial, folder, |_| {}, doors()).await
+        TestServer::begin(authority, name, address, &self.initial, folder, change, doors()).await
     }
 }
