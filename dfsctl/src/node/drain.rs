@@ -63,11 +63,13 @@ fn waits_for(info: &v1::NodeInfo) -> String {
     let (node, chunks) = (&info.node_id, info.chunks);
     match (info.is_alive, info.chunks_only_here) {
         (false, only @ 1..) => format!(
-            "{chunks} chunks left on {node}, {only} of them with no other copy: start {node}, or delete the files they belong to"
+            "{chunks} chunks left on {node}, {only} of them with no other copy: start {node} and any other chunk server that \
+             is down. `dfsctl cluster fsck` names the files that depend on them"
         ),
         _ => format!(
             "{chunks} chunks left on {node}: the other nodes must take them; `dfsctl node ls` shows whether they are up and have \
-             room. If there are not more nodes than copies are wanted, add one, or lower `dfsctl bucket set BUCKET --copies N`"
+             room. If there are not more nodes than a chunk has copies or shards, add one, or ask for fewer with `dfsctl \
+             bucket set BUCKET --copies N` or `--erasure K+M`"
         ),
     }
 }

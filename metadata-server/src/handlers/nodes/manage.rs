@@ -5,8 +5,9 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::kv::KvRead;
-use metadata_core::query::{self, ChunkView, CopyView, NodeView};
+use metadata_core::query::{self, CopyView, NodeView};
 
+use super::grants::NodeTable;
 use crate::pipeline::session::Session;
 
 /// So many rows of a node are read to count the chunks that only this node has.
@@ -17,17 +18,28 @@ pub(crate) fn find(kv: &dyn KvRead, id: &NodeId) -> Result<NodeView, DfsError> {
         .ok_or_else(|| DfsError::new(ErrorCode::NodeNotFound, format!("there is no node {id}")))
 }
 
-/// Chunks of this incarnation that are wanted and have no copy elsewhere that counts.
-fn only_here(kv: &dyn KvRead, number: u32) -> Result<u64, DfsError> {
-    let chunks = query::chunks_of_node(kv, number, None, MAX_LOOKED_AT)?;
-    let alone = |chunk: &&ChunkView| {
-        let elsewhere = |copy: &CopyView| copy.holder.number != number && copy.counts();
-        chunk.wanted > 0 && !chunk.copies.iter().any(elsewhere)
-    };
-    Ok(chunks.iter().filter(alone).count() as u64)
-}
-
 impl Session {
+    /// Replicas and shards on this incarnation whose chunk is wanted, and cannot be read from the other nodes in either form.
+    fn only_here(&self, kv: &dyn KvRead, number: u32) -> Result<u64, DfsError> {
+        let table = NodeTable::load(&self.operations, kv)?;
+        let elsewhere = |_, copy: &CopyView| {
+            let drains =
+                copy.holder.leaves() && !copy.doubted && table.holder(copy).is_some_and(|at| at.alive);
+            copy.holder.number != number && (copy.counts() || drains)
+        };
+        let mut count = 0;
+        for piece in query::chunks_of_node(kv, number, None, MAX_LOOKED_AT)? {
+            let chunk = match piece.parent_stripe() {
+                Some(stripe) if stripe.copies_where(elsewhere) > 0 => continue,
+                // During a conversion the chunk has replicas too.
+                Some(stripe) => query::chunk(kv, stripe.chunk)?.unwrap_or(piece),
+                None => piece,
+            };
+            count += u64::from(chunk.wanted > 0 && chunk.copies_where(elsewhere) == 0);
+        }
+        Ok(count)
+    }
+
     pub(crate) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
         let at = self.operations.node_at(found.row.clone())?;
         let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
@@ -90,7 +102,7 @@ impl Session {
         let found = find(&view, &id)?;
         let mut info = self.node_info(&found)?;
         let number = found.row.incarnation_number;
-        info.chunks_only_here = self.scan(move |_| only_here(&view, number)).await?;
+        info.chunks_only_here = self.scan(move |session| session.only_here(&view, number)).await?;
         Ok(info)
     }
 
@@ -213,14 +225,18 @@ impl Session {
             return Ok(DfsError::new(refused.code, next));
         }
         let alive = self.operations.node_at(found.row.clone())?.alive;
-        let (chunks, only_here) = (found.incarnation.chunks, only_here(&view, found.row.incarnation_number)?);
+        let (chunks, only_here) =
+            (found.incarnation.chunks, self.only_here(&view, found.row.incarnation_number)?);
         let draining = found.row.state() == v1::NodeState::Draining;
         let holds = match only_here {
             0 => format!("node {id} still holds {chunks} chunks"),
             _ => format!("node {id} still holds {chunks} chunks, {only_here} of them with no other copy"),
         };
         let next = match (draining, only_here > 0 && !alive) {
-            (_, true) => format!("start {id} so that they can be copied, or delete the files they belong to"),
+            (_, true) => format!(
+                "start {id} and any other chunk server that is down, so that they can be copied; `dfsctl cluster fsck` \
+                 names the files that depend on them"
+            ),
             (false, false) => format!("empty it first: dfsctl node drain {id} --wait"),
             (true, false) => format!("its drain is under way: dfsctl node drain {id} --wait"),
         };
