@@ -7,6 +7,7 @@ use dfs_client::{BucketOptions, Client, ErasureCode, ErrorCode, Policy, v1};
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_name};
+use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
@@ -62,7 +63,8 @@ enum BucketCommand {
         /// Change nothing: show the space that --copies or --erasure would take, and the failures that the bucket would survive
         #[arg(long, requires = "redundancy", conflicts_with_all = ["keep", "versioning", "lock", "owner", "publish", "wait"])]
         dry_run: bool,
-        /// Show the progress of the conversion, and return when it is over. It goes on if you interrupt this
+        /// Show the progress of this bucket's conversion, and return when it is over. If something blocks it for a minute, exit
+        /// with 6 and say what. The conversion goes on also then, and if you interrupt this
         #[arg(long, requires = "redundancy")]
         wait: bool,
     },
@@ -211,7 +213,11 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             context.output.result(&bucket_json(&bucket), || format!("dfs://{}/", bucket.name))
         }
         BucketCommand::Ls { long } => list(&client, long, context).await,
-        BucketCommand::Show { name } => show(&client.bucket(&name).await?, context),
+        BucketCommand::Show { name } => {
+            let mut bucket = client.bucket(&name).await?;
+            let backlog = Backlog::of_bucket(&client, &mut bucket).await?;
+            show_with(&bucket, backlog, context)
+        }
         BucketCommand::Set { name, settings, owner, publish, dry_run, wait } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
                 return Err(CliError::usage(
@@ -231,6 +237,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
             if wait {
                 bucket = bucket_conversion::wait(&client, bucket, context).await?;
+                return show_with(&bucket, Backlog::Exactly(0), context);
             }
             show(&bucket, context)
         }
@@ -338,6 +345,10 @@ fn long_list(buckets: &[v1::Bucket]) -> String {
 }
 
 fn show(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
+    show_with(bucket, Backlog::of_cluster(bucket), context)
+}
+
+fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result<(), CliError> {
     let value = bucket_json(bucket);
     if let Some(text) = public(bucket) {
         context.output.note(text);
@@ -362,7 +373,9 @@ fn show(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
         let mut rows: Vec<_> = fields.map(|field| [word(field), text(field)]).into();
         rows.extend(quota::fields(bucket.usage.as_ref()));
         rows.extend(erasure(bucket).map(|code| ["erasure".to_owned(), code]));
-        rows.extend(bucket_conversion::progress(bucket).map(|text| ["conversion".to_owned(), text]));
+        rows.extend(bucket_conversion::progress(bucket, backlog).map(|text| ["conversion".to_owned(), text]));
+        let obstacles = bucket.coding_obstacles.iter().map(bucket_conversion::obstacle_text);
+        rows.extend(obstacles.map(|text| ["coding waits".to_owned(), text]));
         for one in &bucket.permissions {
             let group = if one.group { " (group)" } else { "" };
             rows.push([
@@ -420,6 +433,7 @@ fn bucket_json(bucket: &v1::Bucket) -> Value {
         "min_ack": policy.min_ack,
         "erasure": erasure(bucket),
         "chunks_to_recode": bucket.chunks_to_recode,
+        "coding_obstacles": bucket_conversion::obstacles_json(&bucket.coding_obstacles),
         "keep_ms": bucket.keep_ms,
         "keep": indicatif::HumanDuration(std::time::Duration::from_millis(bucket.keep_ms)).to_string(),
         "versioning": bucket.versioning().word(),

@@ -2,16 +2,19 @@
 
 use std::time::{Duration, Instant};
 
-use dfs_client::{Client, Policy, v1};
-use serde_json::json;
+use dfs_client::{Client, ErrorCode, Policy, v1};
+use serde_json::{Value, json};
 
+use crate::error::Exit;
 use crate::{CliError, Context, format, table};
 
 const POLL: Duration = Duration::from_millis(500);
 /// Between two lines of progress.
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
-/// Without progress for so long, the user hears what may be in the way.
+/// Without progress for so long, a wait ends if the cluster names an obstacle.
 const STALLED: Duration = Duration::from_secs(60);
+/// Parts of the cluster's versions that `bucket show` reads to find the bucket's waiting chunks.
+const PARTS_TO_SHOW: usize = 8;
 
 /// `4+2` or `3 copies`.
 fn redundancy(policy: Option<v1::Policy>) -> String {
@@ -57,8 +60,74 @@ pub(crate) fn show_estimate(
     })
 }
 
+pub(crate) fn obstacle_text(obstacle: &v1::CodingObstacle) -> String {
+    format::printable(&format!("{}: {}", obstacle.message, obstacle.remedy))
+}
+
+pub(crate) fn obstacles_json(obstacles: &[v1::CodingObstacle]) -> Value {
+    obstacles
+        .iter()
+        .map(|one| json!({ "code": one.code, "message": one.message, "remedy": one.remedy }))
+        .collect()
+}
+
+/// Chunks that wait to be encoded or decoded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Backlog {
+    Exactly(u64),
+    AtLeast(u64),
+    /// Which of them are the bucket's is not known.
+    OfCluster(u64),
+}
+
+impl Backlog {
+    /// What the bucket's own message says.
+    pub fn of_cluster(bucket: &v1::Bucket) -> Self {
+        Self::OfCluster(bucket.chunks_to_recode)
+    }
+
+    /// Looks for the bucket's own chunks, and adds what is in their way to its obstacles.
+    pub async fn of_bucket(client: &Client, bucket: &mut v1::Bucket) -> Result<Self, CliError> {
+        Self::scan(client, bucket, &mut String::new(), PARTS_TO_SHOW).await
+    }
+
+    /// Buckets can share chunks, so the cluster keeps no count for each. This reads the bucket's versions from `cursor` on, and
+    /// leaves it at the first part that has waiting chunks.
+    async fn scan(
+        client: &Client,
+        bucket: &mut v1::Bucket,
+        cursor: &mut String,
+        parts: usize,
+    ) -> Result<Self, CliError> {
+        if bucket.chunks_to_recode == 0 {
+            return Ok(Self::Exactly(0));
+        }
+        for _ in 0..parts {
+            let part = match client.check_copies(std::slice::from_ref(&bucket.name), cursor).await {
+                Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Overloaded) => {
+                    break;
+                }
+                part => part?,
+            };
+            let Some(count) = part.chunks_to_recode else { break };
+            for obstacle in part.coding_obstacles {
+                if !bucket.coding_obstacles.contains(&obstacle) {
+                    bucket.coding_obstacles.push(obstacle);
+                }
+            }
+            if part.next_cursor.is_empty() {
+                return Ok(Self::Exactly(count));
+            } else if count > 0 {
+                return Ok(Self::AtLeast(count));
+            }
+            *cursor = part.next_cursor;
+        }
+        Ok(Self::of_cluster(bucket))
+    }
+}
+
 /// How far the stored files are. None: nothing is being converted.
-pub(crate) fn progress(bucket: &v1::Bucket) -> Option<String> {
+pub(crate) fn progress(bucket: &v1::Bucket, backlog: Backlog) -> Option<String> {
     let files = bucket.conversion.as_ref().map(|conversion| {
         let done = match conversion.files {
             0 => "counting the stored files".to_owned(),
@@ -66,19 +135,42 @@ pub(crate) fn progress(bucket: &v1::Bucket) -> Option<String> {
         };
         format!("to {}: {done}", redundancy(bucket.policy))
     });
-    let count = bucket.chunks_to_recode;
-    let chunks = (count > 0).then(|| format!("{count} chunks of the cluster wait to be encoded or decoded"));
+    let chunks = match backlog {
+        Backlog::Exactly(0) | Backlog::OfCluster(0) => None,
+        Backlog::Exactly(count) => Some(format!("{count} chunks")),
+        Backlog::AtLeast(count) => Some(format!("at least {count} chunks")),
+        Backlog::OfCluster(count) => Some(format!("{count} chunks of the cluster")),
+    };
+    let chunks = chunks.map(|chunks| format!("{chunks} wait to be encoded or decoded"));
     [files, chunks].into_iter().flatten().reduce(|files, chunks| format!("{files}; {chunks}"))
 }
 
-/// The bucket, once nothing is being converted.
+/// The bucket, once nothing of it is being converted.
+///
+/// # Errors
+/// If nothing has moved for a minute, and the cluster says why.
 pub(crate) async fn wait(
     client: &Client,
     mut bucket: v1::Bucket,
     context: &Context,
 ) -> Result<v1::Bucket, CliError> {
     let (mut last, mut changed, mut noted) = (String::new(), Instant::now(), None::<Instant>);
-    while let Some(text) = progress(&bucket) {
+    let mut told: Vec<String> =
+        bucket.estimate.iter().flat_map(|estimate| estimate.warnings.clone()).collect();
+    let mut cursor = String::new();
+    loop {
+        // Until all files have the new policy, chunks behind the cursor may begin to wait.
+        let backlog = if bucket.conversion.is_some() {
+            cursor.clear();
+            Backlog::Exactly(0)
+        } else {
+            Backlog::scan(client, &mut bucket, &mut cursor, usize::MAX).await?
+        };
+        let Some(text) = progress(&bucket, backlog) else { return Ok(bucket) };
+        let obstacles: Vec<String> = bucket.coding_obstacles.iter().map(obstacle_text).collect();
+        for obstacle in obstacles.iter().filter(|obstacle| !told.contains(obstacle)) {
+            context.output.warning(format!("the conversion waits: {obstacle}"));
+        }
         if text != last {
             changed = Instant::now();
             if noted.is_none_or(|noted| noted.elapsed() >= NOTE_INTERVAL) {
@@ -87,14 +179,27 @@ pub(crate) async fn wait(
             }
             last = text;
         } else if changed.elapsed() >= STALLED {
-            context.output.note(format!(
-                "{text}, with no progress for a minute. A conversion waits for chunk servers that are down or full, and \
-                 while a recovery is open: `dfsctl cluster status`"
+            if !obstacles.is_empty() {
+                return Err(stalled(&bucket.name, &text, &obstacles));
+            }
+            context.output.warning(format!(
+                "{text}, with no progress for a minute. Other conversions or repair may come first: `dfsctl cluster status`"
             ));
             changed = Instant::now();
         }
+        told = obstacles;
         tokio::time::sleep(POLL).await;
         bucket = client.bucket(&bucket.name).await?;
     }
-    Ok(bucket)
+}
+
+fn stalled(name: &str, progress: &str, obstacles: &[String]) -> CliError {
+    CliError {
+        exit: Exit::Unavailable,
+        code: "conversion_stalled",
+        message: format!("the conversion of {name} stands still ({progress}): {}", obstacles.join(". ")),
+        hint: Some(format!(
+            "the setting is changed, and the conversion goes on once it can: `dfsctl bucket show {name}`"
+        )),
+    }
 }

@@ -25,6 +25,7 @@ mod damaged;
 mod diverged;
 mod erasure;
 mod erasure_faults;
+mod erasure_stalls;
 mod events;
 mod flat;
 mod folders;
@@ -203,6 +204,7 @@ pub const SCENARIOS: &[Scenario] = &[
     erasure_faults::ERASURE_CRASHES,
     erasure_faults::ERASURE_POWER_LOSS,
     erasure_faults::ERASURE_BAD_DISKS,
+    erasure_stalls::ERASURE_STALLS,
     flat::FLAT_STORE,
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,

@@ -9,6 +9,7 @@
 //! - [`audit`]: the audit log and its alarms
 //! - [`placement`], [`repair`], [`inventory`]: plan where chunks go, which to copy, and what to delete
 //! - [`stripes`]: how many failures the shards of a chunk survive, and where they go
+//! - [`coding_obstacles`]: why chunks cannot be encoded or decoded now
 //! - [`recheck`]: plans which deficits to list after a node went down or came back
 //! - [`drain_trial`]: whether the other nodes can take all chunks of one
 //! - [`spread`]: how copies are distributed over failure domains and zones; [`tolerance`]: how many of them may fail
@@ -20,6 +21,7 @@ pub mod apply;
 pub mod audit;
 pub mod authz;
 pub mod balance;
+pub mod coding_obstacles;
 pub mod drain_trial;
 pub mod invariants;
 pub mod inventory;

@@ -90,7 +90,11 @@ fn unknown() -> DfsError {
 
 impl Proposer {
     /// The handle, and the task to run.
-    pub fn new(raft: Raft, leaving: Leaving, clocks: WallClocks) -> (Self, impl Future<Output = ()> + Send + 'static) {
+    pub fn new(
+        raft: Raft,
+        leaving: Leaving,
+        clocks: WallClocks,
+    ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (queue, commands) = mpsc::channel(MAX_WAITING_COMMANDS);
         let waiting = Arc::new(Backlog::default());
         let writing = write(raft, commands, Arc::clone(&waiting), leaving.clone(), clocks);
@@ -155,7 +159,13 @@ impl Drop for GiveUp {
     }
 }
 
-async fn write(raft: Raft, mut commands: mpsc::Receiver<Waiting>, waiting: Arc<Backlog>, leaving: Leaving, clocks: WallClocks) {
+async fn write(
+    raft: Raft,
+    mut commands: mpsc::Receiver<Waiting>,
+    waiting: Arc<Backlog>,
+    leaving: Leaving,
+    clocks: WallClocks,
+) {
     let under_way = Arc::new(Semaphore::new(ENTRIES_UNDER_WAY));
     let metrics = raft.metrics();
     let mut pacer = EntryPacer::default();

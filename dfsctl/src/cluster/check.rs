@@ -187,6 +187,13 @@ impl Problems {
                 "start or add chunk servers, or lower `dfsctl bucket set BUCKET --copies`",
             );
         }
+        for obstacle in &status.coding_obstacles {
+            self.add(
+                "coding_blocked",
+                format!("chunks are not converted: {}", obstacle.message),
+                &obstacle.remedy,
+            );
+        }
         if status.inconsistent_count > 0 {
             let message = format!("the metadata is inconsistent at {} rows", status.inconsistent_count);
             self.add("inconsistent", message, "`dfsctl explain inconsistent` says what to do");

@@ -4,6 +4,7 @@ use dfs_client::{Client, ErrorCode, v1};
 use serde_json::{Value, json};
 
 use super::{level, member_json, members, public_access, recover, workers};
+use crate::bucket_conversion::{obstacle_text, obstacles_json};
 use crate::{CliError, Context, format, node, table};
 
 pub(super) async fn ask(client: &Client) -> Result<v1::ClusterStatusResponse, CliError> {
@@ -32,6 +33,7 @@ pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliErr
         "deficits": status.deficits,
         "coded_chunks": status.coded_chunks,
         "chunks_to_recode": status.chunks_to_recode,
+        "coding_obstacles": obstacles_json(&status.coding_obstacles),
         "uploads": status.uploads,
         "trash_chunks": status.trash_chunks,
         "pending_purges": status.pending_purges,
@@ -109,6 +111,7 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
     ];
     let recovery = status.recovery.as_ref().map(|open| recover::described(open, status.nodes.len()));
     let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
+    let head = head.chain(status.coding_obstacles.iter().map(|one| ("coding waits", obstacle_text(one))));
     let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));
     format!(
         "{}\n\n{}\n\n{}{}{}",

@@ -31,6 +31,7 @@ pub mod rewrap;
 mod scrub;
 mod signing_keys;
 mod split;
+mod split_leftovers;
 mod stray_shards;
 pub mod tickets;
 pub mod trim;

@@ -3,7 +3,8 @@
 //!
 //! Owner: [`Recode`]. The list is in the state, so a new leader goes on with it. The worker stays at one page of the list
 //! until nothing more can be done there, so only that many chunks have both forms at a time. It shares each node's rate
-//! with repair, and stands still while a recovery is open.
+//! with repair, and stands still while a recovery is open or a metadata disk is down to its reserve, because shards add rows.
+//! `handlers/nodes/coding_obstacles.rs` tells operators why it stands still.
 
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use super::confirm::confirm;
 use super::copying::{Failures, Pace, copy, limits, live_nodes, nodes_to_ask};
 use super::resting::Resting;
 use super::split::split;
+use super::split_leftovers::SplitLeftovers;
 use super::trim::slow_pause;
 use super::{Timing, propose};
 use crate::handlers::nodes::grants::NodeTable;
@@ -32,6 +34,8 @@ use crate::pipeline::Operations;
 const PAGE: usize = 64;
 const FIRST_BACKOFF_MS: u64 = 1_000;
 const LONGEST_BACKOFF_MS: u64 = 30_000;
+/// From this failure of one chunk on, the status shows the error.
+const FAILURES_TO_REPORT: usize = 3;
 /// While nodes are at their limits.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -42,6 +46,7 @@ pub struct Recode {
     pace: Pace,
     failures: Failures,
     backoff: Resting,
+    leftovers: SplitLeftovers,
     /// Behind which chunk the page begins.
     after: Option<ChunkKey>,
 }
@@ -49,36 +54,55 @@ pub struct Recode {
 impl Recode {
     pub fn new(operations: Operations, timing: Timing, term: u64, pace: Pace) -> Self {
         let backoff = Resting::new(FIRST_BACKOFF_MS, LONGEST_BACKOFF_MS);
-        Self { operations, timing, term, pace, failures: Failures::default(), backoff, after: None }
+        let (failures, leftovers) = Default::default();
+        Self { operations, timing, term, pace, failures, backoff, leftovers, after: None }
     }
 
     fn failed(&mut self, chunk: ChunkKey, error: &DfsError) {
         tracing::info!(chunk = %chunk.chunk, code = %error.code, %error, "a chunk was not converted, and is tried again");
         crate::telemetry::recode_failed();
-        self.backoff.tried(chunk, 0, self.operations.now());
+        self.back_off(chunk, &error.message);
+    }
+
+    fn back_off(&mut self, chunk: ChunkKey, why: &str) {
+        let now = self.operations.now();
+        if self.backoff.tried(chunk, 0, now) + 1 >= FAILURES_TO_REPORT {
+            self.operations.parts.nodes.recode_failure.note(why, now);
+        }
     }
 
     async fn split_all(&mut self, table: &NodeTable, orders: &[SplitOrder]) -> Result<(), DfsError> {
-        let done =
-            join_all(orders.iter().map(|order| split(&self.operations, table, self.term, &self.pace, order)))
-                .await;
-        let mut stripes = Vec::new();
-        for (order, outcome) in orders.iter().zip(done) {
+        let mut sent = vec![Vec::new(); orders.len()];
+        let splits = orders
+            .iter()
+            .zip(&mut sent)
+            .map(|(order, sent)| split(&self.operations, table, self.term, &self.pace, order, sent));
+        let done = join_all(splits).await;
+        let (mut stripes, mut offered) = (Vec::new(), Vec::new());
+        for ((order, sent), outcome) in orders.iter().zip(&sent).zip(done) {
             match outcome {
-                Ok(stripe) => stripes.push(stripe),
+                Ok(stripe) => {
+                    stripes.push(stripe);
+                    offered.push((order, sent));
+                }
                 Err(failure) => {
                     let encoder = failure.target.is_none().then_some(&order.encoder);
                     self.failures.blame(order.chunk, encoder, failure.target.as_ref(), self.operations.now());
+                    self.leftovers.note(order.chunk, sent, &order.targets, self.operations.now());
                     self.failed(order.chunk, &failure.error);
                 }
             }
         }
-        let offered = stripes.len() as u64;
-        if offered > 0 {
-            let added = propose(&self.operations, Kind::AddStripes(v1::AddStripes { stripes })).await?.count;
-            self.back_off_unless(added == offered, orders.iter().map(|order| order.chunk));
+        if offered.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        let added = propose(&self.operations, Kind::AddStripes(v1::AddStripes { stripes })).await;
+        let all_held = added.as_ref().is_ok_and(|added| added.count == offered.len() as u64);
+        for (order, sent) in offered.iter().filter(|_| !all_held) {
+            self.leftovers.note(order.chunk, sent, &order.targets, self.operations.now());
+        }
+        self.back_off_unless(all_held, offered.iter().map(|(order, _)| order.chunk));
+        added.map(drop)
     }
 
     async fn replicate_all(&mut self, table: &NodeTable, orders: &[RepairOrder]) -> Result<(), DfsError> {
@@ -128,9 +152,11 @@ impl Recode {
     /// Apply does not say which ones it has skipped. Without a backoff they would be tried again at once, for ever.
     fn back_off_unless(&mut self, all_held: bool, chunks: impl Iterator<Item = ChunkKey>) {
         if !all_held {
-            let now = self.operations.now();
             for chunk in chunks {
-                self.backoff.tried(chunk, 0, now);
+                self.back_off(
+                    chunk,
+                    "the new form of a chunk was not complete, or its nodes did not confirm it",
+                );
             }
         }
     }
@@ -139,8 +165,13 @@ impl Recode {
 impl Work for Recode {
     async fn step(&mut self) -> Result<Next, DfsError> {
         let began = Instant::now();
+        if query::open_recovery(&self.operations.parts.consensus.local_view()?)?.is_some() {
+            return Ok(self.timing.pause());
+        }
+        self.leftovers.free(&self.operations).await;
         let view = self.operations.parts.consensus.local_view()?;
-        if query::counters(&view)?.recodings == 0 || query::open_recovery(&view)?.is_some() {
+        if query::counters(&view)?.recodings == 0 || self.operations.parts.consensus.short_of_room().is_some()
+        {
             return Ok(self.timing.pause());
         }
         let mut page = query::recodings_page(&view, self.after, PAGE)?;

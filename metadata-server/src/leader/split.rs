@@ -52,13 +52,15 @@ pub(super) fn shard_ids(code: ErasureCode, response: &v1::SplitResponse) -> Resu
     Ok(v1::StripeShape { data_shards, parity_shards, shard_ids: response.shard_ids.clone() }.parse()?.1)
 }
 
-/// Returns the stripe, with the locations that the targets' receipts prove.
+/// Returns the stripe, with the locations that the targets' receipts prove. `sent` gets the ids of the shards that the targets
+/// may have stored, also if the split fails.
 pub(super) async fn split(
     operations: &Operations,
     table: &NodeTable,
     term: u64,
     pace: &Pace,
     order: &SplitOrder,
+    sent: &mut Vec<ChunkId>,
 ) -> Result<v1::ChunkStripe, SplitFailure> {
     let SplitOrder { chunk: key, sealed_length, code, .. } = *order;
     let stripe = Stripe::of_sealed(key.chunk, sealed_length, code).map_err(DfsError::from)?;
@@ -94,10 +96,12 @@ pub(super) async fn split(
     let second = nodes
         .split(&witness.target(), v1::SplitRequest { chunk: Some(witnessed), ..request.clone() }, limit)
         .await?;
+    *sent = shard_ids(code, &second)?;
     let first = nodes
         .split(&encoder.target(), v1::SplitRequest { chunk: Some(chunk), targets, ..request }, limit)
         .await?;
     drop((moving, reserved));
+    *sent = shard_ids(code, &first)?;
     if first.shard_ids != second.shard_ids {
         tracing::error!(chunk = %key.chunk, encoder = %order.encoder, witness = %order.witness,
             "two nodes computed different shards of one chunk, so it keeps its replicas. Check their memory and CPUs");
@@ -115,7 +119,7 @@ pub(super) async fn split(
     }
     try_join_all(checks).await?;
     let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
-    let stripe = operations.new_stripe(table, of, stripe, &shard_ids(code, &first)?, &first.receipts)?;
+    let stripe = operations.new_stripe(table, of, stripe, sent, &first.receipts)?;
     Ok(v1::ChunkStripe { chunk: Some(key.into()), stripe: Some(stripe) })
 }
 

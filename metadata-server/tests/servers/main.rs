@@ -8,6 +8,7 @@ mod auto_drain;
 mod balance;
 mod capacity;
 mod certificates;
+mod coding;
 mod copy_batch;
 mod deferred;
 mod describe;

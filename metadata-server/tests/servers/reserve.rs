@@ -7,20 +7,29 @@ use crate::support::uploads::bucket;
 use crate::support::{TestCluster, code, eventually, mutation};
 
 fn policy(statements: usize) -> v1::SetBucketAccessRequest {
-    let statement = r#"{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::data/x"}"#;
+    let statement =
+        r#"{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::data/x"}"#;
     let all = vec![statement; statements].join(",");
     v1::SetBucketAccessRequest {
         mutation: mutation(),
         name: "data".into(),
         setting: v1::AccessSetting::Policy.into(),
-        policy: if all.is_empty() { all } else { format!(r#"{{"Version":"2012-10-17","Statement":[{all}]}}"#) },
+        policy: if all.is_empty() {
+            all
+        } else {
+            format!(r#"{{"Version":"2012-10-17","Statement":[{all}]}}"#)
+        },
         ..Default::default()
     }
 }
 
 fn lifecycle(rules: usize) -> v1::SetLifecycleRequest {
     let rule = |n| v1::LifecycleRule { id: format!("r{n}"), expire_days: 9, ..Default::default() };
-    v1::SetLifecycleRequest { mutation: mutation(), bucket: "data".into(), rules: (0..rules).map(rule).collect() }
+    v1::SetLifecycleRequest {
+        mutation: mutation(),
+        bucket: "data".into(),
+        rules: (0..rules).map(rule).collect(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -35,7 +44,8 @@ async fn below_the_reserve_settings_and_keys_can_shrink_and_not_grow() {
     let credential_id = admin.create_api_key(key()).await.unwrap().into_inner().credential_id;
 
     let disk = server.stop_for_now().await;
-    let server = cluster.start_again_with("m1", disk, |settings| settings.reserve_bytes = Some(u64::MAX)).await;
+    let server =
+        cluster.start_again_with("m1", disk, |settings| settings.reserve_bytes = Some(u64::MAX)).await;
     let mut admin = server.admin();
     eventually("a leader", || async { server.admin().set_lifecycle(lifecycle(2)).await.ok() }).await;
     let link = v1::CreateLinkRequest {

@@ -9,8 +9,8 @@ use dfs_proto::v1::AccessSetting;
 use dfs_types::{BucketId, DfsError, FileId, PrincipalId};
 use prost::Message;
 
-use crate::authz::{EVERYONE, owner_of_file};
 use crate::authz::lists::{self, ListTarget};
+use crate::authz::{EVERYONE, owner_of_file};
 use crate::kv::KvRead;
 use crate::query::system::{bucket_by_id, bucket_by_name};
 use crate::rows::bucket_access::BucketAccess;
@@ -43,13 +43,21 @@ impl Proposal<'_> {
 
     /// Whether the ACL of the command, or else of the request's headers, has more grants than the stored one. An ACL with
     /// only the owner's grant may always be set: it makes something private.
-    fn has_more_grants(&self, given: Option<&v1::AccessList>, stored: Option<&v1::AccessList>, owner: &[u8]) -> bool {
+    fn has_more_grants(
+        &self,
+        given: Option<&v1::AccessList>,
+        stored: Option<&v1::AccessList>,
+        owner: &[u8],
+    ) -> bool {
         let target = ListTarget { owner, bucket_owner: Some(owner), ownership: Default::default() };
         // Apply refuses headers that are wrong.
         let new = given.cloned().or_else(|| lists::asked(self.facts, &target).ok().flatten());
-        let others = |list: &v1::AccessList| list.grants.iter().filter(|grant| grant.grantee != owner).count();
+        let others =
+            |list: &v1::AccessList| list.grants.iter().filter(|grant| grant.grantee != owner).count();
         let all = |list: &v1::AccessList| list.grants.len();
-        new.is_some_and(|new| others(&new) > stored.map_or(0, others) || all(&new) > stored.map_or(0, all).max(1))
+        new.is_some_and(|new| {
+            others(&new) > stored.map_or(0, others) || all(&new) > stored.map_or(0, all).max(1)
+        })
     }
 }
 
@@ -132,5 +140,9 @@ pub(super) fn if_more_bucket_access(proposal: &Proposal<'_>, c: &v1::SetBucketAc
 pub(super) fn if_more_file_access(proposal: &Proposal<'_>, c: &v1::SetFileAccess) -> AddsData {
     let version = proposal.version(&c.file_id, c.version)?;
     let bucket = bucket_by_id(proposal.kv, BucketId::from_slice(&c.bucket_id)?)?.unwrap_or_default();
-    Ok(proposal.has_more_grants(c.list.as_ref(), version.access_list.as_ref(), owner_of_file(&bucket, &version)))
+    Ok(proposal.has_more_grants(
+        c.list.as_ref(),
+        version.access_list.as_ref(),
+        owner_of_file(&bucket, &version),
+    ))
 }

@@ -31,11 +31,18 @@ fn a_setting_adds_data_only_if_it_grows() {
             Kind::SetLifecycle(v1::SetLifecycle { name: name(), rules: (0..size).map(rule).collect() })
         },
         &|size| {
-            let rule = v1::CorsRule { origins: vec!["*".into()], methods: vec!["GET".into()], ..Default::default() };
+            let rule =
+                v1::CorsRule { origins: vec!["*".into()], methods: vec!["GET".into()], ..Default::default() };
             Kind::SetCors(v1::SetCors { name: name(), rules: vec![rule; size] })
         },
         &|size| Kind::SetBucketTags(v1::SetBucketTags { name: name(), sealed_tags: sealed(size) }),
-        &|size| Kind::SetTags(v1::SetTags { file_id: file.file_id.clone(), version: file.version, sealed_tags: sealed(size) }),
+        &|size| {
+            Kind::SetTags(v1::SetTags {
+                file_id: file.file_id.clone(),
+                version: file.version,
+                sealed_tags: sealed(size),
+            })
+        },
         &|size| {
             let statement = v1::PolicyStatement {
                 denies: true,
@@ -44,13 +51,19 @@ fn a_setting_adds_data_only_if_it_grows() {
                 resources: vec!["photos/secret".into()],
                 ..Default::default()
             };
-            let policy = (size > 0).then(|| v1::BucketPolicy { document: "{}".into(), statements: vec![statement; size] });
+            let policy = (size > 0)
+                .then(|| v1::BucketPolicy { document: "{}".into(), statements: vec![statement; size] });
             let setting = v1::AccessSetting::Policy.into();
             Kind::SetBucketAccess(v1::SetBucketAccess { name: name(), setting, policy, ..Default::default() })
         },
         &|size| {
             let setting = v1::AccessSetting::List.into();
-            Kind::SetBucketAccess(v1::SetBucketAccess { name: name(), setting, list: acl(size), ..Default::default() })
+            Kind::SetBucketAccess(v1::SetBucketAccess {
+                name: name(),
+                setting,
+                list: acl(size),
+                ..Default::default()
+            })
         },
         &|size| {
             Kind::SetFileAccess(v1::SetFileAccess {
@@ -66,7 +79,11 @@ fn a_setting_adds_data_only_if_it_grows() {
         let command = super::name(&setting(0));
         assert_eq!([0, 1].map(|size| adds(&world, setting(size))), [false, true], "{command}");
         world.ok(ann, setting(2));
-        assert_eq!([0, 1, 2, 3].map(|size| adds(&world, setting(size))), [false, false, false, true], "{command}");
+        assert_eq!(
+            [0, 1, 2, 3].map(|size| adds(&world, setting(size))),
+            [false, false, false, true],
+            "{command}"
+        );
     }
 }
 

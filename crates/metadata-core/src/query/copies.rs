@@ -14,7 +14,9 @@ use super::chunks::{ChunkView, view_chunk};
 use super::conversions::copies_asked;
 use super::files::{FileView, head};
 use super::read::{manifest_id, page_entries};
+use super::stripes::domains_in_cluster;
 use crate::authz::{AccessRequest, Action, Viewer, authorize};
+use crate::coding_obstacles::RecodeDemand;
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::pages::Pages;
@@ -36,6 +38,8 @@ pub struct CopiesPage {
     pub chunks: u64,
     pub lacking: Vec<LackingVersion>,
     pub unchecked: Vec<UncheckedVersion>,
+    /// Those of the chunks that wait for another form.
+    pub to_recode: RecodeDemand,
     /// Only from [`list_copies`].
     pub listed: Vec<VersionChunks>,
     /// None: everything was seen.
@@ -122,6 +126,8 @@ fn step(
         looked_at: 0,
         seen: BTreeMap::new(),
         roster: Roster::default(),
+        // An inconsistent node row must not end the check.
+        domains: domains_in_cluster(kv).unwrap_or(1),
         file: None,
         page: CopiesPage::default(),
     };
@@ -178,6 +184,7 @@ struct Walk<'a> {
     /// Buckets looked up in this step.
     seen: BTreeMap<BucketId, Option<v1::BucketRow>>,
     roster: Roster,
+    domains: usize,
     /// The file of the last version.
     file: Option<(FileId, Owner)>,
     page: CopiesPage,
@@ -318,6 +325,7 @@ impl Walk<'_> {
             for (place, entry) in entries.iter().enumerate() {
                 let key = ChunkKey { realm, chunk: entry.chunk };
                 let mut chunk = view_chunk(self.kv, &mut self.roster, key)?;
+                self.page.to_recode.add_chunk(&chunk, self.domains);
                 chunk.wanted = chunk.wanted.max(asked);
                 if let Some(listed) = self.page.listed.last_mut() {
                     listed.chunks.push((first + place as u32, chunk.clone()));

@@ -116,7 +116,9 @@ pub use read::{Window, WindowChunk, inline, window};
 pub use sessions::{
     identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
 };
-pub use stripes::{ShardView, StripeView, domains_in_cluster, realm_has_chunks, recodings_page};
+pub use stripes::{
+    ShardView, StripeView, domains_in_cluster, realm_has_chunks, recode_demand, recodings_page,
+};
 pub use succession::succession;
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
 pub use unlisted::{DeficitTotals, deficit_totals};

@@ -7,13 +7,18 @@ use dfs_types::limits::MAX_NODES;
 use dfs_types::{DfsError, ErasureCode, RealmId};
 
 use super::chunks::{ChunkView, CopyView, copies, view_chunk};
+use crate::coding_obstacles::RecodeDemand;
 use crate::kv::KvRead;
+use crate::rows::buckets::Buckets;
 use crate::rows::chunks::Chunks;
 use crate::rows::nodes::Nodes;
 use crate::rows::recodings::Recodings;
 use crate::rows::{self, ChunkKey, RowError};
 use crate::rules::roster::Roster;
 use crate::rules::stripes::{parent_of, shards_of};
+
+const SAMPLED_CHUNKS: usize = 256;
+const SAMPLED_BUCKETS: usize = 1_000;
 
 /// The shards of a chunk, and the nodes that have them.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,6 +72,23 @@ pub fn recodings_page(
     let view =
         |(key, ())| Ok(view_chunk(kv, &mut roster, key).map_err(|error| error.through::<Recodings>(&key))?);
     page.into_iter().map(view).collect()
+}
+
+/// What the first chunks that wait for another form need, and the codes of the first buckets. Inconsistent rows are left
+/// out, because the status must work with them.
+pub fn recode_demand(kv: &dyn KvRead) -> Result<RecodeDemand, DfsError> {
+    let (mut demand, mut roster) = (RecodeDemand::default(), Roster::default());
+    let domains = domains_in_cluster(kv)?;
+    for (key, _) in rows::scan_each::<Recodings>(kv, &(), None, SAMPLED_CHUNKS)? {
+        if let Ok(chunk) = view_chunk(kv, &mut roster, key) {
+            demand.add_chunk(&chunk, domains);
+        }
+    }
+    let buckets = rows::scan_each::<Buckets>(kv, &(), None, SAMPLED_BUCKETS)?;
+    for code in buckets.into_iter().filter_map(|(_, row)| row.ok()?.policy?.erasure()) {
+        demand.add_code(code);
+    }
+    Ok(demand)
 }
 
 /// Whether any chunk of this realm has a row.

@@ -8,6 +8,7 @@ use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
 use metadata_core::authz::{
     ALL_USERS, ALL_USERS_NAME, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer,
 };
+use metadata_core::coding_obstacles::RecodeDemand;
 use metadata_core::kv::KvRead;
 use metadata_core::{policy, query};
 
@@ -56,6 +57,7 @@ fn message(
         publishing_refused: String::new(),
         estimate: None,
         chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
+        coding_obstacles: Vec::new(),
     })
 }
 
@@ -147,7 +149,18 @@ impl Session {
         let bucket = v1::Bucket { publishing_refused, ..message(kv, viewer, &row, position)? };
         let Some(id) = query::as_manager(kv, viewer, &row)? else { return Ok(bucket) };
         let (public, public_files) = is_public(kv, &row)?;
-        Ok(v1::Bucket { permissions: permissions(kv, id, &row)?, public, public_files, ..bucket })
+        let mut demand = RecodeDemand::default();
+        if let Some(code) = row.policy.and_then(|policy| policy.erasure()) {
+            demand.add_code(code);
+        }
+        let coding_obstacles = self.operations.coding_obstacles(kv, &demand, bucket.conversion.is_some())?;
+        Ok(v1::Bucket {
+            permissions: permissions(kv, id, &row)?,
+            public,
+            public_files,
+            coding_obstacles,
+            ..bucket
+        })
     }
 
     pub(crate) async fn list_buckets(

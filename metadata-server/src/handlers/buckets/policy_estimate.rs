@@ -2,14 +2,16 @@
 //! carry out. Both come before anything moves.
 
 use dfs_proto::v1;
-use dfs_types::limits::MIB;
-use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
+use dfs_types::erasure::MIN_CODED_BYTES;
+use dfs_types::limits::{CHUNK_BYTES_FIRST, MIB};
+use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::authz::Authorized;
+use metadata_core::coding_obstacles::{Layout, NO_SPACE, TOO_FEW_NODES};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, NodeView};
 use metadata_core::repair::room_for_decoding;
-use metadata_core::stripes::{best_spread, fits};
+use metadata_core::stripes::best_spread;
 
 use crate::pipeline::session::Session;
 
@@ -31,7 +33,7 @@ impl Session {
     ///
     /// # Errors
     /// `failed_precondition` below feature level 9 and if the code cannot be placed; `no_space` if the converted files would
-    /// not fit.
+    /// not fit, or the nodes are too full to convert a chunk.
     pub(super) fn estimate(
         &self,
         kv: &dyn KvRead,
@@ -45,10 +47,6 @@ impl Session {
         let mut warnings = Vec::new();
         if let Some(code) = after.erasure() {
             require_level(kv, RELEASE_0_9)?;
-            let in_cluster = query::domains_in_cluster(kv)?;
-            if !fits(code, domains(), in_cluster) {
-                return Err(cannot_place(code, nodes.len(), in_cluster));
-            }
             warnings.push(OLD_READERS.to_owned());
             warnings.extend(code.warning(nodes.len()));
         }
@@ -58,6 +56,22 @@ impl Session {
         let (needed, all) = pieces(&before);
         let bytes = bytes.min((stored / all.max(1) as u64).saturating_mul(needed as u64));
         let (bytes_now, bytes_after) = (on_disk(&before, bytes), on_disk(&after, bytes));
+        let converts = before.erasure() != after.erasure() && bytes >= MIN_CODED_BYTES;
+        // One code becomes another by way of copies.
+        let decoding = before
+            .erasure()
+            .filter(|_| converts)
+            .map(|_| Layout::Replicas { copies: before.target.min(after.target), domains: 1 });
+        let coding_nodes = self.operations.coding_nodes(kv)?;
+        for layout in after.erasure().map(Layout::Stripe).into_iter().chain(decoding) {
+            let Some(found) = layout.obstacle(CHUNK_BYTES_FIRST, &coding_nodes) else { continue };
+            let text = format!("{}: {}", found.message, found.remedy);
+            match found.code.as_str() {
+                TOO_FEW_NODES => return Err(DfsError::new(ErrorCode::FailedPrecondition, text)),
+                NO_SPACE if converts => return Err(DfsError::new(ErrorCode::NoSpace, text)),
+                _ => warnings.push(text),
+            }
+        }
         if before.erasure() != after.erasure() {
             self.must_have_room(&nodes, bytes_after.saturating_sub(bytes_now))?;
         }
@@ -96,21 +110,4 @@ impl Session {
 fn bytes_of(kv: &dyn KvRead, bucket: &Authorized<v1::BucketRow>) -> Result<u64, DfsError> {
     let usage = query::bucket_usage(kv, bucket.id()?)?.unwrap_or_default();
     Ok([usage.stored, usage.kept].into_iter().flatten().map(|amount| amount.bytes).sum())
-}
-
-fn cannot_place(code: ErasureCode, nodes: usize, domains: usize) -> DfsError {
-    let (shards, parity) = (code.shards(), code.parity_shards());
-    let message = if nodes < shards {
-        format!(
-            "{code} needs {shards} chunk servers, and the cluster has {nodes} that do not drain: add servers, or choose a \
-             code with fewer shards"
-        )
-    } else {
-        format!(
-            "{code} survives a failure domain only with at most {parity} of its {shards} shards in each, and the chunk \
-             servers in the {domains} domains cannot take them like that: add servers in other domains, or choose more \
-             parity or fewer data shards"
-        )
-    };
-    DfsError::new(ErrorCode::FailedPrecondition, message)
 }

@@ -79,6 +79,16 @@ impl Session {
             Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?, fault_tolerance))
         });
         let (mut inconsistencies, deficits, kept_bytes, fault_tolerance) = looking.await?;
+        let looked_at = view.clone();
+        let coding_obstacles = self.scan(move |session| {
+            let has_files_left = query::next_conversion(&looked_at).is_ok_and(|next| next.is_some());
+            session.operations.coding_obstacles(
+                &looked_at,
+                &query::recode_demand(&looked_at)?,
+                has_files_left,
+            )
+        });
+        let coding_obstacles = coding_obstacles.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
         if !self.viewer()?.is_admin() {
             inconsistencies.rows.clear();
@@ -97,6 +107,7 @@ impl Session {
             chunks: counters.chunks,
             coded_chunks: counters.stripes,
             chunks_to_recode: counters.recodings,
+            coding_obstacles,
             deficits: deficits.chunks,
             uploads: counters.uploads,
             trash_chunks: counters.trash_chunks,

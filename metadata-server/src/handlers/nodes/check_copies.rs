@@ -42,6 +42,7 @@ impl Session {
             buckets.insert(*query::bucket_for(&view, &viewer, name, Action::History)?.id()?);
         }
         let position = view.position().0;
+        let state = view.clone();
         let looking = self.scan(move |_| match with_chunks {
             true => query::list_copies(&view, &viewer, &buckets, from, LISTED_ROWS),
             false => query::check_copies(&view, &viewer, &buckets, from, MAX_LIST_ROWS_EXAMINED as usize),
@@ -68,6 +69,8 @@ impl Session {
             position,
             unchecked: page.unchecked.into_iter().map(unchecked).collect(),
             with_chunks,
+            chunks_to_recode: Some(page.to_recode.chunks),
+            coding_obstacles: self.operations.coding_obstacles(&state, &page.to_recode, false)?,
             listed: page.listed.into_iter().filter_map(listed_message).collect(),
         })
     }

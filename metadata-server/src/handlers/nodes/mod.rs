@@ -8,6 +8,7 @@ pub(crate) mod chunks;
 pub(crate) mod grants;
 
 mod check_copies;
+mod coding_obstacles;
 mod fault_tolerance;
 mod manage;
 mod registration;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use self::balance::Rebalancing;
+use self::coding_obstacles::RecodeFailure;
 use self::grants::NodeKeyCache;
 use self::node_control::NodeControl;
 use crate::node_registry::heartbeats::LivenessTimes;
@@ -32,6 +34,7 @@ pub struct NodeParts {
     pub(crate) unclaimed: UnclaimedByNode,
     pub(crate) ahead: NodesAhead,
     pub(crate) strays: StrayShards,
+    pub(crate) recode_failure: RecodeFailure,
     /// Chunk servers that were refused just now.
     pub(crate) waiting: WaitingServers,
     /// Tests: delete tickets wait while this file exists.
@@ -55,6 +58,7 @@ impl NodeParts {
             unclaimed: UnclaimedByNode::default(),
             ahead: NodesAhead::default(),
             strays: StrayShards::default(),
+            recode_failure: RecodeFailure::default(),
             waiting: WaitingServers::default(),
             ticket_gate,
             heartbeat_ms,

@@ -96,7 +96,12 @@ impl TestCluster {
     }
 
     /// The same with other settings.
-    pub async fn start_again_with(&self, name: &str, folder: TestFolder, change: impl FnOnce(&mut Settings)) -> TestServer {
+    pub async fn start_again_with(
+        &self,
+        name: &str,
+        folder: TestFolder,
+        change: impl FnOnce(&mut Settings),
+    ) -> TestServer {
         let own = self.initial.iter().find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
         let address = own.expect("a member of this cluster");
         let authority = self.authority.clone();
