@@ -60,7 +60,7 @@ mod signed;
 mod watch;
 
 pub use allocator::keep_freed_memory;
-pub use calls::{NewLink, QuotaOf};
+pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf};
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;

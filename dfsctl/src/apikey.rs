@@ -7,7 +7,7 @@ use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, v1};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::access_level::{Share, actions_name};
+use crate::access_level::{Share, actions_name, actions_text};
 use crate::key_file::KeyFile;
 use crate::{CliError, Context, format, password, table};
 
@@ -165,7 +165,7 @@ pub(crate) fn find(
 pub(crate) fn scope(key: &v1::ApiKeyInfo) -> String {
     let what = match key.actions {
         0 => "all",
-        actions => actions_name(actions),
+        actions => actions_text(actions),
     };
     match (key.restricted, key.buckets.is_empty()) {
         (false, _) => "everything".to_owned(),

@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErasureCode, ErrorCode, Policy, v1};
 use serde_json::{Value, json};
 
-use crate::access_level::{Share, actions_name};
+use crate::access_level::{Share, actions_name, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::file::lock;
@@ -244,7 +244,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Share { bucket, with, share } => {
             let actions = share.actions();
             if actions == 0 {
-                return Err(CliError::usage("say what they may do: --read, --write or --manage"));
+                return Err(CliError::usage("say what they may do: --read, --write, --edit or --manage"));
             }
             show(&client.share_bucket(&bucket, &with, actions).await?, context)
         }
@@ -380,7 +380,7 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
             let group = if one.group { " (group)" } else { "" };
             rows.push([
                 "shared with".to_owned(),
-                format!("{}{group}: {}", one.name, actions_name(one.actions)),
+                format!("{}{group}: {}", one.name, actions_text(one.actions)),
             ]);
         }
         table::fields(rows)

@@ -8,6 +8,7 @@ use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
+use crate::file::folder_links::LinkReport;
 use crate::file::not_found::{explained, is_directory};
 use crate::{CliError, Context, format, password, table};
 
@@ -15,7 +16,7 @@ use crate::{CliError, Context, format, password, table};
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it."
+    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv -r` moves its folder."
 )]
 pub(crate) struct ShareArgs {
     #[command(subcommand)]
@@ -52,6 +53,10 @@ enum ShareCommand {
     Rm {
         /// The link, its id, or a path. A path means all links for it
         link: String,
+        /// LINK is a folder: remove the links of all users to it and to the folders below it. You must be allowed to delete
+        /// the files there
+        #[arg(long, short, conflicts_with = "user")]
+        recursive: bool,
         /// Whose links, if not yours (administrators only)
         #[arg(long)]
         user: Option<String>,
@@ -91,7 +96,10 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
                 table::table(header, &["CREATED", "USER", "LAST USED"], links.iter().map(row))
             })
         }
-        Some(ShareCommand::Rm { link, user }) => {
+        Some(ShareCommand::Rm { link, recursive: true, .. }) => {
+            remove_below(&client, &Address::parse(&link)?, context).await
+        }
+        Some(ShareCommand::Rm { link, user, .. }) => {
             let mut links = client.links(user.as_deref().unwrap_or_default()).await?;
             links.retain(|one| is_meant(one, &link));
             if links.is_empty() {
@@ -108,6 +116,19 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
             })
         }
     }
+}
+
+async fn remove_below(client: &Client, folder: &Address, context: &Context) -> Result<(), CliError> {
+    let links = LinkReport::end(client, folder).await;
+    let is_complete = links.is_complete();
+    if is_complete && links.ended.is_empty() {
+        let message = format!("there is no link to the folder {folder} or to a folder below it");
+        return Err(CliError::from(DfsError::new(ErrorCode::NotFound, message))
+            .with_hint("without -r this removes a link to a file"));
+    }
+    context.output.result(&list_json(&links.ended), || links.ended_lines().join("\n"))?;
+    links.outcome(context.output)?;
+    if is_complete { Ok(()) } else { Err(CliError::failed("the links of other users were not searched")) }
 }
 
 async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<(), CliError> {
@@ -194,7 +215,11 @@ fn uses(link: &v1::LinkInfo) -> String {
 }
 
 fn list_json(links: &[v1::LinkInfo]) -> Value {
-    json!({ "links": links.iter().map(link_json).collect::<Vec<_>>() })
+    json!({ "links": links_json(links) })
+}
+
+pub(crate) fn links_json(links: &[v1::LinkInfo]) -> Vec<Value> {
+    links.iter().map(link_json).collect()
 }
 
 fn link_json(link: &v1::LinkInfo) -> Value {

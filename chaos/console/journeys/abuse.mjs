@@ -72,6 +72,7 @@ const METHODS = {
   Delete: { file: { path } },
   DeleteBucket: { name: bucket },
   DrainNode: { nodeId: "n1" },
+  EndFolderLinks: { path: "/vault/" },
   FindCid: { path },
   FinishUpload: { uploadId, ifVersion: "0", digests: uploadId },
   GetBalance: null,

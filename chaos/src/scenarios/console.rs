@@ -14,6 +14,13 @@ pub const CONSOLE_FILES: Scenario = Scenario {
     run: files,
 };
 
+pub const CONSOLE_SHARING: Scenario = Scenario {
+    name: "console-sharing",
+    about: "An editor restores versions and cannot purge them. Sharing one file asks before it opens the bucket. A folder that is \
+            moved or deleted loses its share links.",
+    run: sharing,
+};
+
 pub const CONSOLE_OPERATOR: Scenario = Scenario {
     name: "console-operator",
     about: "An administrator manages users, keys, quotas and buckets in the browser, searches the audit log, and watches the \
@@ -47,6 +54,10 @@ fn small_cluster() -> ClusterOptions {
 fn files(_: &Context) -> Result<()> {
     let parts = amount("CHAOS_CONSOLE_PARTS", 6, 64);
     Browser::install()?.journey(&Cluster::start(&small_cluster())?, "files", &[parts.to_string()])
+}
+
+fn sharing(_: &Context) -> Result<()> {
+    Browser::install()?.journey(&Cluster::start(&small_cluster().chunk_servers(1))?, "sharing", &[])
 }
 
 fn scale(_: &Context) -> Result<()> {

@@ -88,6 +88,7 @@ mod s3_tools;
 mod sdk;
 mod secrecy;
 mod share_links;
+mod shared_buckets;
 mod slow_clients;
 mod slow_follower;
 mod snapshots;
@@ -153,6 +154,7 @@ pub const SCENARIOS: &[Scenario] = &[
     combined::COMBINED,
     command_line::COMMAND_LINE,
     console::CONSOLE_FILES,
+    console::CONSOLE_SHARING,
     console::CONSOLE_OPERATOR,
     console::CONSOLE_ABUSE,
     console::CONSOLE_SSO,
@@ -281,6 +283,8 @@ pub const SCENARIOS: &[Scenario] = &[
     sdk::PYTHON_CLIENT,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,
+    shared_buckets::EDIT_LEVEL,
+    shared_buckets::FOLDER_LINKS,
     slow_clients::SLOW_S3_CLIENTS,
     snapshots::SNAPSHOT_INSTALL_KILLED,
     start_order::START_ORDER,
@@ -338,6 +342,7 @@ pub const BUSY: &[&str] = &[
     "console-abuse",
     "console-files",
     "console-operator",
+    "console-sharing",
     "crash-at-each-sync",
     "flipped-metadata",
     "fsync-fails",

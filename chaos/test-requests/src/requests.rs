@@ -172,6 +172,8 @@ cases! {
     };
     list_links: ListLinksRequest, Self_, |t| { user: "ann".into() };
     remove_link: RemoveLinkRequest, Self_, |t| { mutation: mutation(), link_id: t.link_id.clone() };
+    list_folder_links: ListFolderLinksRequest, Delete, |t| { path: format!("/{}/", t.bucket) };
+    end_folder_link: EndFolderLinkRequest, Delete, |t| { mutation: mutation(), link_id: t.link_id.clone() };
     use_link: UseLinkRequest, Link, |t| { mutation: mutation() };
     publish: PublishRequest, Manage, |t| {
         mutation: mutation(),

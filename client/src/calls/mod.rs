@@ -8,6 +8,7 @@ mod cluster;
 mod cors;
 mod enrollment;
 mod files;
+mod folder_links;
 mod import;
 mod lifecycle;
 mod links;
@@ -23,6 +24,7 @@ mod s3_keys;
 mod tags;
 mod users;
 
+pub use folder_links::{EndedLinks, FolderLinks};
 pub use links::NewLink;
 pub use quotas::QuotaOf;
 

@@ -84,6 +84,15 @@ pub(crate) struct Report<F = Value> {
     pub longest_call_ms: Option<u64>,
 }
 
+/// One JSON object with the fields of both.
+#[derive(Serialize)]
+pub(crate) struct Joined<A, B> {
+    #[serde(flatten)]
+    pub first: A,
+    #[serde(flatten)]
+    pub second: B,
+}
+
 impl<F> Default for Report<F> {
     fn default() -> Self {
         let (files, failed) = (Vec::new(), Vec::new());
@@ -189,9 +198,14 @@ impl<F: Serialize> Report<F> {
     }
 
     /// Prints it and turns failures into the command's exit code. `verb`: "put", "fetched".
-    pub fn finish(mut self, output: Output, verb: &str) -> Result<(), CliError> {
+    pub fn finish(self, output: Output, verb: &str) -> Result<(), CliError> {
+        self.finish_with(output, verb, ())
+    }
+
+    /// The same, with the fields of `more` in its JSON.
+    pub fn finish_with(mut self, output: Output, verb: &str, more: impl Serialize) -> Result<(), CliError> {
         self.failed.sort_by(|a, b| a.path.cmp(&b.path));
-        output.result(&self, || self.summary(verb))?;
+        output.result(&Joined { first: &self, second: more }, || self.summary(verb))?;
         self.outcome(output, verb)
     }
 

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, v1};
 use futures::TryStreamExt;
 use serde_json::json;
+use tokio::sync::OnceCell;
 
 use super::address::Address;
 use super::batch::{Failure, run_calls};
+use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, is_directory, nothing_under};
@@ -19,7 +21,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory, file by file\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory, file by file\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -109,20 +111,38 @@ async fn move_tree(
     let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     // From now on the target is a directory, so the same command would move the rest into it.
     let again = interrupted::words(into || args.no_target_directory, "mv");
+    let interrupted =
+        format!("interrupted; each file has its old or its new name. Run {again} to move the rest");
     context.set_interrupt_message(format!(
-        "interrupted; each file has its old or its new name. Run {again} to move the rest"
+        "{interrupted}. If none is left, `{}` ends the share links to the old name",
+        format::printable(&ending_command(from))
     ));
+    // Links end as soon as one file has moved: a move that is refused leaves them, and one that stops halfway does not.
+    let links = OnceCell::new();
+    let end_links = || async {
+        let links = LinkReport::end(client, from).await;
+        if links.is_complete() {
+            context
+                .set_interrupt_message([vec![interrupted.clone()], links.ended_lines()].concat().join("; "));
+        }
+        links
+    };
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
     let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
         let moved = move_file(client, &from, &to, condition).await;
         let moved = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        links.get_or_init(&end_links).await;
         progress.add_file();
         Ok(json!({ "path": to.to_string(), "version": moved.version }))
     })
     .await;
     drop(bar);
-    report.finish(context.output, "moved")
+    let links = links.into_inner().unwrap_or_default();
+    let moved = report.finish_with(context.output, "moved", links.ended_and_kept_json());
+    links.ended_lines().iter().for_each(|line| context.output.note(line));
+    // Files that stay were printed, so of two errors that about the links is the one to return.
+    links.outcome(context.output).and(moved)
 }
 
 /// If the target is a directory, the file keeps its name.

@@ -7,7 +7,8 @@ use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
 use super::address::{Address, is_folder_marker};
-use super::batch::{Failure, Report, files, run_calls};
+use super::batch::{Failure, Joined, Report, files, run_calls};
+use super::folder_links::LinkReport;
 use super::interrupted::quoted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, nothing_under};
@@ -29,7 +30,7 @@ pub(crate) struct RmArgs {
     /// dfs://BUCKET/KEY
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Delete everything below a directory
+    /// Delete everything below a directory. Share links to it stay, and are named
     #[arg(long, short)]
     recursive: bool,
     /// Do not fail if a file does not exist, and do not ask before a whole bucket is purged
@@ -83,7 +84,7 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let client = context.client().await?;
     let addresses: Vec<Address> =
         args.files.iter().map(|file| Address::parse(file)).collect::<Result<_, _>>()?;
-    let (mut jobs, mut missing) = (Vec::new(), Vec::new());
+    let (mut jobs, mut missing, mut folders) = (Vec::new(), Vec::new(), Vec::new());
     for address in &addresses {
         let Some(found) = collect(&client, address, &args).await? else {
             missing.push(Failure::new(address.to_string(), nothing_under(address)));
@@ -91,6 +92,9 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
         };
         if args.purge && address.key.is_empty() && !found.is_empty() && !args.force && !args.dry_run {
             confirm_purge(address, found.len()).await?;
+        }
+        if !args.only_deleted && (address.is_directory() || found.iter().any(|job| job.listed.is_some())) {
+            folders.push(address);
         }
         jobs.extend(found);
     }
@@ -112,16 +116,20 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
         return Err(failure.into_error());
     }
     report.files.retain(|file| file.version.is_some());
+    let links = LinkReport::find(&client, &folders).await;
     if args.dry_run {
-        return print_dry_run(report, &args, context);
+        return print_dry_run(report, &links, &args, context).and(links.outcome(context.output));
     }
     let undo = if args.recursive && !args.purge { undo(&client, &report, &addresses).await } else { None };
-    let outcome =
-        if one && !context.output.is_json() { Ok(()) } else { report.finish(context.output, "deleted") };
+    let outcome = if one && !context.output.is_json() {
+        Ok(())
+    } else {
+        report.finish_with(context.output, "deleted", links.kept_json())
+    };
     if let Some(undo) = undo {
         context.output.note(undo);
     }
-    outcome
+    outcome.and(links.outcome(context.output))
 }
 
 /// What is to be deleted at this address. None: a directory that should exist does not.
@@ -203,9 +211,14 @@ fn would_delete(info: &v1::FileInfo, args: &RmArgs) -> dfs_client::Result<u64> {
     }
 }
 
-fn print_dry_run(mut report: Report<DeletedFile>, args: &RmArgs, context: &Context) -> Result<(), CliError> {
+fn print_dry_run(
+    mut report: Report<DeletedFile>,
+    links: &LinkReport,
+    args: &RmArgs,
+    context: &Context,
+) -> Result<(), CliError> {
     report.files.sort_by(|a, b| a.path.cmp(&b.path));
-    context.output.result(&report, || {
+    context.output.result(&Joined { first: &report, second: links.kept_json() }, || {
         let verb = if args.purge { "purged" } else { "deleted" };
         let summary = format!("{} would be {verb}", files(report.files.len() as u64));
         let paths = report.files.iter().map(|file| format::printable(&file.path));

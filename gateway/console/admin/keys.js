@@ -1,11 +1,11 @@
 // API keys, S3 keys and the password: the user's own, or for an administrator those of `?user=`.
-import { ACCESS_LEVELS, accessName } from "../files/share.js";
+import { accessHint, accessName, accessSelect } from "../files/access.js";
 import { account, call } from "../lib/api.js";
 import { DAY_MS, date, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { providerButtons } from "../login.js";
-import { expirySelect, field, select } from "../ui/forms.js";
+import { expirySelect, field } from "../ui/forms.js";
 import { copyField, formDialog, openDialog, toast } from "../ui/overlays.js";
 import { button, card, emptyState, notice, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
 
@@ -37,7 +37,8 @@ function createKey(user, kind) {
     action: "Create",
     fields: [
       field("Label", "label", { required: true, placeholder: "Laptop backup" }),
-      select("Access", "actions", [[0, "All rights of the user"], ...ACCESS_LEVELS]),
+      accessSelect([0, "All rights of the user"]),
+      accessHint(),
       field("Only these buckets (optional)", "names", {}, "Separate names with commas."),
       expirySelect(90),
       account.value?.byLogin && passwordProof(user),

@@ -6,6 +6,7 @@ import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
 import { field } from "../ui/forms.js";
 import { formDialog } from "../ui/overlays.js";
 import { runBatch } from "./batch.js";
+import { FolderLinks, linksNote } from "./folder-links.js";
 import { filesOf } from "./listing.js";
 import { put } from "./transfer.js";
 
@@ -49,6 +50,7 @@ function move(entries, from, to) {
   if (isInside(to)) throw new Error("a folder cannot be moved into itself");
   runBatch(`Moving ${describe(entries)}`, {
     verb: "moved",
+    links: new FolderLinks(entries),
     files: (signal) => filesOf(entries, signal),
     async change({ path, version }) {
       const target = to + path.slice(from.length);
@@ -64,7 +66,7 @@ function move(entries, from, to) {
 export function renameEntry(entry) {
   formDialog(`Rename ${nameOf(entry.path)}`, {
     action: "Rename",
-    fields: field("New name", "name", { required: true, defaultValue: nameOf(entry.path) }),
+    fields: [field("New name", "name", { required: true, defaultValue: nameOf(entry.path) }), linksNote([entry])],
     submit: ({ name }) => move([entry], entry.path, parentOf(entry.path) + clean(name) + (entry.file ? "" : "/")),
   });
 }
@@ -74,7 +76,7 @@ export function moveEntries(entries, folder) {
   const hint = `A path in ${bucketOf(folder)}, such as reports/2026. Empty means the top.`;
   formDialog(`Move ${describe(entries)}`, {
     action: "Move",
-    fields: field("To folder", "to", { defaultValue: keyOf(folder) }, hint),
+    fields: [field("To folder", "to", { defaultValue: keyOf(folder) }, hint), linksNote(entries)],
     submit({ to }) {
       const key = clean(to, true);
       move(entries, parentOf(entries[0].path), `/${bucketOf(folder)}/${key && `${key}/`}`);
@@ -98,10 +100,14 @@ export async function deleteEntries(entries) {
   formDialog(`Delete ${describe(entries)}`, {
     action: "Delete",
     danger: true,
-    fields: html`<p>${entries.some(({ file }) => !file) && "A folder is deleted with everything in it. "}${effect}</p>`,
+    fields: [
+      html`<p>${entries.some(({ file }) => !file) && "A folder is deleted with everything in it. "}${effect}</p>`,
+      linksNote(entries),
+    ],
     submit: () =>
       runBatch(`Deleting ${describe(entries)}`, {
         verb: "deleted",
+        links: new FolderLinks(entries),
         files: (signal) => filesOf(entries, signal),
         change: ({ path, version }) =>
           call("Delete", { file: { path }, ifVersion: version }).catch(

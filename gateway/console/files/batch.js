@@ -15,10 +15,15 @@ const MAX_FAILURES = 50;
  * @property {string} verb As in "3 files moved".
  * @property {(signal: AbortSignal) => AsyncGenerator<dfs.FileInfo>} files
  * @property {(file: dfs.FileInfo) => Promise<unknown>} change
+ * @property {import("./folder-links.js").FolderLinks} [links] If the change takes files away from their names.
  */
 
+/** @type {(done: number, verb: string, links: Batch["links"]) => string} */
+const summary = (done, verb, links) =>
+  `${plural(done, "file")} ${verb}${links?.ended ? `, ${plural(links.ended, "share link")} ended` : ""}`;
+
 /** @param {Batch} batch */
-function BatchProgress({ verb, files, change }) {
+function BatchProgress({ verb, files, change, links }) {
   const [state, setState] = useState({ done: 0, failures: /** @type {string[]} */ ([]), ended: false });
   useLayoutEffect(() => {
     const abort = new AbortController();
@@ -30,7 +35,10 @@ function BatchProgress({ verb, files, change }) {
       for await (const file of queue) {
         if (abort.signal.aborted || failures.length >= MAX_FAILURES) return;
         await change(file).then(
-          () => done++,
+          () => {
+            done++;
+            return links?.fileGone(file.path);
+          },
           (error) => failures.push(`${file.path}: ${errorText(error)}`),
         );
         setState({ done, failures, ended: false });
@@ -39,16 +47,18 @@ function BatchProgress({ verb, files, change }) {
     const workers = Array.from({ length: AT_ONCE }, () => work().catch((error) => failures.push(errorText(error))));
     Promise.all(workers).then(() => {
       reloadViews();
-      if (abort.signal.aborted) return toast(`Stopped with ${plural(done, "file")} ${verb}`, true);
-      if (failures.length) return setState({ done, failures, ended: true });
+      const warnings = links?.warnings ?? [];
+      if (abort.signal.aborted)
+        return toast([`Stopped with ${summary(done, verb, links)}`, ...warnings].join(". "), true);
+      if (failures.length || warnings.length) return setState({ done, failures, ended: true });
       closeDialog();
-      toast(`${plural(done, "file")} ${verb}`);
+      toast(summary(done, verb, links));
     });
     return () => abort.abort();
-  }, [verb, files, change]);
+  }, [verb, files, change, links]);
   const { done, failures, ended } = state;
   return html`
-    <p>${plural(done, "file")} ${verb}${failures.length >= MAX_FAILURES && ". Stopped after too many failures."}</p>
+    <p>${summary(done, verb, links)}${failures.length >= MAX_FAILURES && ". Stopped after too many failures."}</p>
     ${!ended && html`<progress aria-label="Working" />`}
     ${
       failures.length > 0 &&
@@ -57,6 +67,7 @@ function BatchProgress({ verb, files, change }) {
         failures.map((failure) => html`<p>${userText(failure)}</p>`),
       )
     }
+    ${links?.warnings.map((warning) => notice("warn", userText(warning)))}
     <div class="row end">${button(ended ? "Done" : "Stop", closeDialog)}</div>`;
 }
 

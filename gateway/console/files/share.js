@@ -4,38 +4,59 @@ import { useState } from "preact/hooks";
 import { call, options } from "../lib/api.js";
 import { DAY_MS } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { bucketOf, nameOf } from "../lib/route.js";
+import { bucketOf, keyOf, nameOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
-import { expirySelect, field, form, select } from "../ui/forms.js";
-import { copyField, openDialog, report } from "../ui/overlays.js";
-import { badge, iconButton, notice, userText, whenLoaded } from "../ui/widgets.js";
-
-/** The bits of `Permission.actions`, lowest first. */
-const ACTIONS = ["read", "list", "write", "delete", "history", "manage"];
-/** @type {[number, string][]} */
-export const ACCESS_LEVELS = [
-  [3, "Can view"],
-  [31, "Can edit"],
-  [63, "Can manage"],
-];
-
-/** @param {number} actions */
-export const accessName = (actions) =>
-  ACCESS_LEVELS.find(([bits]) => bits === actions)?.[1] ?? ACTIONS.filter((_, bit) => actions & (1 << bit)).join(", ");
+import { expirySelect, field, form } from "../ui/forms.js";
+import { copyField, formDialog, openDialog, report, toast } from "../ui/overlays.js";
+import { badge, button, iconButton, notice, userText, whenLoaded } from "../ui/widgets.js";
+import { accessEffect, accessHint, accessName, accessSelect } from "./access.js";
 
 /** @param {string} path */
 const publicUrl = (path) => options.webUrl.replace(/\/+$/, "") + path;
 
+/** The names that stand for more than a user or a group. */
+const AUDIENCES = new Map([
+  ["everyone", "Anyone who can reach this server, without logging in,"],
+  ["authenticated", "Every user of this cluster"],
+]);
+
+/**
+ * A permission covers the whole bucket. So this asks first if less was chosen, or if the name stands for an audience.
+ * @param {string} path @param {string} name @param {number} actions
+ */
+function addPerson(path, name, actions) {
+  if (!name) throw new Error("type the name of a user or group");
+  const [bucket, isPart] = [bucketOf(path), keyOf(path) !== ""];
+  const grant = () => call("ShareBucket", { bucket, with: name, actions });
+  if (!isPart && !AUDIENCES.has(name)) return grant();
+  const isPublic = name === "everyone";
+  const who = AUDIENCES.get(name) ?? userText(name);
+  return formDialog(isPublic ? `Make the whole bucket ${bucket} public?` : `Share the whole bucket ${bucket}?`, {
+    action: isPublic ? "Make the whole bucket public" : "Share the whole bucket",
+    danger: true,
+    fields: [
+      html`<p>${who} will be able to ${accessEffect(actions)}. That holds for <strong>all of ${bucket}</strong>, also for files that come later.</p>`,
+      isPart &&
+        notice(
+          "warn",
+          html`This does not share only ${userText(nameOf(path))}. A link does.`,
+          button("Use a link", () => share(path)),
+        ),
+    ],
+    submit: () => grant().then(() => toast(`The bucket ${bucket} is shared with ${name}`)),
+  });
+}
+
 /** @param {{path: string}} props */
 export function People({ path }) {
   const bucket = bucketOf(path);
-  /** @type {(name: string, actions: number) => Promise<unknown>} */
-  const grant = (name, actions) => call("ShareBucket", { bucket, with: name.trim(), actions });
+  /** @param {string} name */
+  const remove = (name) => report(call("ShareBucket", { bucket, with: name, actions: 0 }), "Access removed");
   /** @param {dfs.Permission} permission */
   const row = ({ name, group, actions }) => html`
     <li key=${name}>
       <span>${userText(name)} ${group && badge("Group")}</span><small>${accessName(actions)}</small>
-      ${iconButton("close", `Remove ${name}`, () => report(grant(name, 0), "Access removed"))}
+      ${iconButton("close", `Remove ${name}`, () => remove(name))}
     </li>`;
   // Only those who manage a bucket are told its usage.
   return whenLoaded(
@@ -49,9 +70,10 @@ export function People({ path }) {
             form({
               action: "Add",
               inline: true,
-              fields: [field("User or group", "name", { required: true }), select("Access", "actions", ACCESS_LEVELS)],
-              submit: ({ name, actions }) => grant(name, Number(actions)),
+              fields: [field("User or group", "name", { required: true }), accessSelect()],
+              submit: ({ name, actions }) => addPerson(path, name.trim(), Number(actions)),
             }),
+            accessHint(),
             html`<ul class="people"><li>${userText(found.ownerName)}<small>Owner</small></li>${found.permissions.map(row)}</ul>`,
           ],
   );
@@ -111,5 +133,5 @@ function Sharing({ path }) {
   return html`<div class="tabs">${buttons}</div>${h(WAYS[chosen][1], { path })}`;
 }
 
-/** @param {string} path */
+/** @type {(path: string) => void} */
 export const share = (path) => openDialog(`Share ${nameOf(path)}`, h(Sharing, { path }));

@@ -4,6 +4,10 @@ declare namespace dfs {
     BeginUpload: [{ path: string; contentType: string }, { uploadId: string }];
     FinishUpload: [{ uploadId: string; ifVersion: string; digests: string }, { version: string }];
     NewLink: [{ path: string; lifetimeMs: number; password: string; maxUses: number }, { urlPath: string }];
+    EndFolderLinks: [
+      { path: string },
+      { ended: number; kept: { path: string; user: string; why: string }[]; incomplete: string | null },
+    ];
     PublishPath: [{ path: string }, { cid: string }];
     FindCid: [{ path: string }, { cid: string | null; current: boolean }];
   }

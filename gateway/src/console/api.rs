@@ -36,6 +36,7 @@ pub async fn handle(
         }
         "BeginUpload" => content::begin_upload(&client, parse(json)?).await?,
         "NewLink" => sharing::new_link(&client, parse(json)?).await?,
+        "EndFolderLinks" => sharing::end_folder_links(&client, parse(json)?).await?,
         "PublishPath" => sharing::publish(&console.publishing, &client, parse(json)?).await?,
         "FindCid" => sharing::find_cid(&client, parse(json)?).await?,
         name => {

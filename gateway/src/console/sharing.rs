@@ -38,6 +38,19 @@ pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
     Ok(json!({ "urlPath": link.url_path.as_str() }))
 }
 
+pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
+    let links = client.end_folder_links(&path).await?;
+    let kept = links
+        .kept
+        .iter()
+        .map(|(link, why)| json!({ "path": link.path, "user": link.user, "why": why.message }));
+    Ok(json!({
+        "ended": links.ended.len(),
+        "kept": kept.collect::<Vec<_>>(),
+        "incomplete": links.incomplete.map(|why| why.message),
+    }))
+}
+
 pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathForm) -> Result<Value> {
     let busy =
         |_| DfsError::new(ErrorCode::Overloaded, "this gateway is publishing something else: retry later");

@@ -35,6 +35,7 @@ use dfs_proto::v1;
 pub use dfs_types::{Action, Actions};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 pub use lists::{is_asked_for as list_is_asked_for, is_looked_at, owner_of_file};
+use permissions::RequiredRight;
 pub(crate) use permissions::{forbidden_by_policy, shared_buckets};
 pub use proof::Authorized;
 use rights::Operation;
@@ -64,10 +65,16 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
         AccessRequest::Operation(operation) => permissions::operation(viewer, operation),
         AccessRequest::SeeBucket(bucket) => permissions::see(kv, viewer, bucket)?,
         AccessRequest::Bucket(bucket, action) | AccessRequest::Permission(bucket, action) => {
-            permissions::act(kv, viewer, &Target::of(bucket), action, permissions::of_bucket(action))?
+            let called = permissions::of_bucket(action);
+            permissions::act(kv, viewer, &Target::of(bucket), RequiredRight::of(action, called), called)?
+        }
+        AccessRequest::ChangeHistory(target, called) => {
+            permissions::act(kv, viewer, &target, RequiredRight::Action(Action::History), called)?
         }
         AccessRequest::Target(target, called) => match called.action() {
-            Some(action) => permissions::act(kv, viewer, &target, action, Some(called))?,
+            Some(action) => {
+                permissions::act(kv, viewer, &target, RequiredRight::of(action, Some(called)), Some(called))?
+            }
             None => permissions::setting(kv, viewer, &target, called)?,
         },
         AccessRequest::Publication(_, row, _) if !viewer.covers_publication(row) => Decision::Hidden,
@@ -103,6 +110,9 @@ pub enum AccessRequest<'a> {
     /// Whether the caller has this permission in the bucket, for whichever key. It qualifies a request that is authorized by
     /// itself: for example, those who may see the history are told that a file was deleted.
     Permission(&'a v1::BucketRow, Action),
+    /// Whether the caller has all of [`Action::History`], and not only [`Actions::VERSIONS`]. It qualifies a request in the same
+    /// way. A policy can allow it too, by the name that is given.
+    ChangeHistory(Target<'a>, Option<S3Action>),
     /// Something with a file, a list or a setting, by the name that policies have for it.
     Target(Target<'a>, S3Action),
     /// To begin, continue or end a publication, with its version if it is of a file. That is to decide who may read it.

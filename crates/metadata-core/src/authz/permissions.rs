@@ -14,6 +14,32 @@ use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied};
 use crate::kv::KvRead;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
+use crate::rules::features::{self, RELEASE_0_10};
+
+/// What a request needs of the caller's actions.
+#[derive(Clone, Copy)]
+pub(super) enum RequiredRight {
+    Action(Action),
+    /// To see older versions, for which [`Actions::VERSIONS`] is enough.
+    Versions,
+}
+
+impl RequiredRight {
+    /// [`Action::History`] asks to see older versions, unless `called` changes something.
+    pub(super) fn of(action: Action, called: Option<S3Action>) -> Self {
+        match action {
+            Action::History if called.is_none_or(S3Action::reads) => Self::Versions,
+            action => Self::Action(action),
+        }
+    }
+
+    fn is_in(self, actions: Actions) -> bool {
+        match self {
+            Self::Action(action) => actions.has(action),
+            Self::Versions => actions.sees_versions(),
+        }
+    }
+}
 
 /// What policies and access lists say about an action in a whole bucket. None: only permissions count. To see the history
 /// means to see, read and delete all older versions, and a policy has a name of its own for each of these.
@@ -32,7 +58,7 @@ pub(super) fn act(
     kv: &dyn KvRead,
     viewer: &Viewer,
     target: &Target<'_>,
-    action: Action,
+    needed: RequiredRight,
     called: Option<S3Action>,
 ) -> Result<Decision, RowError> {
     let bucket = target.bucket;
@@ -40,22 +66,22 @@ pub(super) fn act(
     let is_given =
         |called| viewer.given.as_ref().is_some_and(|given| given.allows(bucket, target.key, called));
     let is_published = called.is_some_and(is_given);
-    let mut is_allowed = allowed.has(action) || is_published;
+    let mut is_allowed = needed.is_in(allowed) || is_published;
     let mut is_known = allowed != Actions::NONE || is_published;
     if let (Some(rules), Some(called)) = (Rules::of(kv, bucket)?, called) {
         let most = viewer.most(bucket);
-        is_allowed |= most.has(action) && rules.allow(viewer, target, called);
+        is_allowed |= needed.is_in(most) && rules.allow(viewer, target, called);
         is_known |= most != Actions::NONE && rules.mention(viewer);
         if is_allowed && rules.deny(viewer, target, called) {
             return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, called))));
         }
         if !is_allowed && is_known {
-            return Ok(Decision::Deny(rules.explain(viewer, refusal(viewer, bucket, action))));
+            return Ok(Decision::Deny(rules.explain(viewer, refusal(kv, viewer, bucket, needed)?)));
         }
     }
     Ok(match (is_allowed, is_known) {
         (true, _) => Decision::ALLOW,
-        (false, true) => Decision::Deny(refusal(viewer, bucket, action)),
+        (false, true) => Decision::Deny(refusal(kv, viewer, bucket, needed)?),
         (false, false) => Decision::Hidden,
     })
 }
@@ -78,7 +104,7 @@ pub(super) fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> R
         }
     }
     let may = |action: Action| {
-        let Some(called) = of_bucket(action) else { return allowed.has(action) };
+        let Some(called) = of_bucket(action) else { return allowed.sees_versions() };
         let is_allowed = allowed.has(action) || (most.has(action) && rules.allow(viewer, &target, called));
         // Those who manage a bucket see it whatever the policy forbids. Otherwise they could not change the policy.
         is_allowed && (action == Action::Manage || !rules.deny(viewer, &target, called))
@@ -119,7 +145,7 @@ pub(super) fn setting(
     }
     Ok(match (is_allowed, is_known) {
         (true, _) => Decision::ALLOW,
-        (false, true) => Decision::Deny(refusal(viewer, bucket, Action::Manage)),
+        (false, true) => Decision::Deny(refusal(kv, viewer, bucket, RequiredRight::Action(Action::Manage))?),
         (false, false) => Decision::Hidden,
     })
 }
@@ -197,25 +223,31 @@ pub(crate) fn shared_buckets(kv: &dyn KvRead, viewer: &Viewer) -> Result<BTreeSe
     Ok(found)
 }
 
-fn refusal(viewer: &Viewer, bucket: &v1::BucketRow, action: Action) -> DfsError {
-    let doing = match action {
-        Action::Read => "read files",
-        Action::List => "list files",
-        Action::Write => "write files",
-        Action::Delete => "delete files",
-        Action::History => "see or delete older versions and deleted files",
-        Action::Manage => "change the bucket's settings",
+fn refusal(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+    needed: RequiredRight,
+) -> Result<DfsError, RowError> {
+    let (doing, share) = match needed {
+        RequiredRight::Action(Action::Read) => ("read files", "read"),
+        RequiredRight::Action(Action::List) => ("list files", "read"),
+        RequiredRight::Action(Action::Write) => ("write files", "write"),
+        RequiredRight::Action(Action::Delete) => ("delete files", "write"),
+        RequiredRight::Action(Action::Manage) => ("change the bucket's settings", "manage"),
+        _ if features::level(kv)? < RELEASE_0_10 => {
+            ("see or delete older versions and deleted files", "manage")
+        }
+        RequiredRight::Action(Action::History) => {
+            ("purge files, or delete or change their versions", "manage")
+        }
+        RequiredRight::Versions => ("see older versions and deleted files", "edit"),
     };
-    let why = if !viewer.most(bucket).has(action) {
+    let why = if !needed.is_in(viewer.most(bucket)) {
         "the role or the credential does not allow it".to_owned()
     } else {
-        let share = match action {
-            Action::Read | Action::List => "read",
-            Action::Write | Action::Delete => "write",
-            Action::History | Action::Manage => "manage",
-        };
         let with = if viewer.is_stranger() { EVERYONE_NAME } else { &viewer.row().name };
         format!("its owner can allow it with `dfsctl bucket share {} {with} --{share}`", bucket.name)
     };
-    denied(format!("{} may not {doing} in bucket {:?}: {why}", viewer.row().name, bucket.name))
+    Ok(denied(format!("{} may not {doing} in bucket {:?}: {why}", viewer.row().name, bucket.name)))
 }

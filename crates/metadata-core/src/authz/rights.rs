@@ -150,6 +150,8 @@ operations! {
     CreateLink: Account,
     ListLinks: Account,
     RemoveLink: Account,
+    ListFolderLinks: Write,
+    EndFolderLink: Write,
     UseLink: Read,
     Publish: Write,
     AddPublished: Write,

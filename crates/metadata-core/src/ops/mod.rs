@@ -31,6 +31,7 @@ mod drop_bucket;
 mod drop_forms;
 mod drop_join_token;
 mod drop_node;
+mod end_folder_link;
 mod end_recovery;
 mod end_sessions;
 mod end_upload;
@@ -118,6 +119,8 @@ mod adds_data_tests;
 #[cfg(test)]
 mod allowance_tests;
 #[cfg(test)]
+mod edit_level_tests;
+#[cfg(test)]
 mod enrollment_tests;
 #[cfg(test)]
 mod erasure_model;
@@ -125,6 +128,8 @@ mod erasure_model;
 mod erasure_tests;
 #[cfg(test)]
 mod feed_tests;
+#[cfg(test)]
+mod folder_link_tests;
 #[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
@@ -308,6 +313,9 @@ operations! {
     DistrustNode => distrust_node: never,
     TrustNode => trust_node: never,
     RecordProof => record_proof: never,
+  }
+  level 10 {
+    EndFolderLink => end_folder_link: never,
   }
 }
 

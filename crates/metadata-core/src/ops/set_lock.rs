@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::authz::{S3Action, Target};
+use crate::authz::{AccessRequest, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
@@ -63,5 +63,5 @@ fn may_lock(
     if current_version(head.as_ref()) == c.version {
         return Ok(true);
     }
-    buckets::may(ctx, version, S3Action::GetObjectVersion)
+    buckets::allows(ctx, AccessRequest::ChangeHistory(version, Some(S3Action::GetObjectVersion)))
 }

@@ -54,6 +54,10 @@ fn share_with_everyone(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::BucketRow, 
     let mut rules = access_lists::rules(ctx, bucket)?;
     let had = rules.everyone != 0;
     if actions != 0 {
+        if actions & Actions::VERSIONS.bits() != 0 {
+            let message = "older versions cannot be shared with everyone: choose `read` or `write`";
+            return refuse(ErrorCode::InvalidArgument, message);
+        }
         if Actions::known(actions).and(Actions::WRITE).bits() != actions {
             let message =
                 "a bucket can be shared with everybody for reading or for writing, but not for managing it";

@@ -1,16 +1,18 @@
 //! Share links, for those who have them and for those who made them.
 
 use dfs_proto::v1;
-use dfs_types::limits::MAX_LINKS;
+use dfs_types::limits::{MAX_LINKS, MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, CredentialId, DfsError, PrincipalId};
 
 use super::files::head;
 use crate::authz::given::Given;
+use crate::authz::lookup::bucket_for_key;
 use crate::authz::{AccessRequest, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rows;
 use crate::rows::links::{Links, LinksByOwner};
 use crate::rows::versions::{Newest, Versions};
+use crate::rules::forms;
 use crate::rules::links::is_used_up;
 use crate::rules::versions::file_of;
 
@@ -22,6 +24,40 @@ pub fn link(kv: &dyn KvRead, id: CredentialId) -> Result<Option<v1::LinkRow>, Df
 pub fn links_of(kv: &dyn KvRead, owner: PrincipalId) -> Result<Vec<(CredentialId, v1::LinkRow)>, DfsError> {
     let page = rows::scan::<LinksByOwner>(kv, &owner, None, MAX_LINKS)?;
     page.into_iter().map(|((_, id), ())| Ok((id, rows::must_get::<Links>(kv, &id)?))).collect()
+}
+
+#[derive(Debug)]
+pub struct FolderLinkPage {
+    pub links: Vec<(CredentialId, v1::LinkRow)>,
+    /// The `after` of the next page. None: this is the last one.
+    pub next: Option<CredentialId>,
+}
+
+/// The links of all users to this folder and to those below it that the viewer may list. The viewer must be allowed to delete
+/// there. Links have no index by bucket, so the pages together walk all links of the cluster.
+pub fn folder_links(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &str,
+    folder: &str,
+    after: Option<CredentialId>,
+) -> Result<FolderLinkPage, DfsError> {
+    forms::folder(folder)?;
+    let bucket = bucket_for_key(kv, viewer, bucket, folder, S3Action::DeleteObject)?;
+    let most = MAX_LIST_ROWS_EXAMINED as usize;
+    let mut links = Vec::new();
+    for (examined, (id, row)) in (1..).zip(rows::scan::<Links>(kv, &(), after.as_ref(), most)?) {
+        if row.bucket_id == bucket.bucket_id && row.file_id.is_empty() && row.key.starts_with(folder) {
+            let list = AccessRequest::Target(Target::file(&bucket, &row.key), S3Action::ListBucket);
+            if authorize(kv, viewer, list)?.is_allowed() {
+                links.push((id, row));
+            }
+        }
+        if examined == most || links.len() == MAX_LIST_ENTRIES as usize {
+            return Ok(FolderLinkPage { links, next: Some(id) });
+        }
+    }
+    Ok(FolderLinkPage { links, next: None })
 }
 
 /// Whether a link has ended. A link that has not ended may still give nothing, because its maker may not read the file any more.

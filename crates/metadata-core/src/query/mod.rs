@@ -93,7 +93,7 @@ pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, incons
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
 };
-pub use links::{link, link_gives, link_has_ended, links_of};
+pub use links::{FolderLinkPage, folder_links, link, link_gives, link_has_ended, links_of};
 pub use list::{ListPage, ListParams, Listed};
 pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,

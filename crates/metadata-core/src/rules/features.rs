@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{Actions, DfsError, ErrorCode};
 
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
@@ -46,7 +46,23 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     if row.feature_level > LATEST {
         return Err(Fault::TooNew { level: row.feature_level });
     }
-    Ok(permitted(introduced(kind), row.feature_level)?)
+    permitted(introduced(kind), row.feature_level)?;
+    Ok(permit_actions(kind, row.feature_level)?)
+}
+
+/// Members below level 10 refuse [`Actions::VERSIONS`] as malformed. Like that refusal, this one is not stored.
+fn permit_actions(kind: &Kind, level: u32) -> Result<(), DfsError> {
+    let actions = match kind {
+        Kind::SetPermission(c) => c.actions,
+        Kind::PutCredential(v1::PutCredential { restriction: Some(only), .. })
+        | Kind::PutS3Key(v1::PutS3Key { restriction: Some(only), .. }) => only.actions,
+        _ => 0,
+    };
+    if actions & Actions::VERSIONS.bits() == 0 {
+        return Ok(());
+    }
+    permitted(RELEASE_0_10, level)
+        .map_err(|error| error.context("the access level `edit` is not available yet, but `write` is"))
 }
 
 /// The cluster's level; 0 before Bootstrap.

@@ -12,7 +12,7 @@ use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
 use super::{imports, locks, lower, published, versioning};
-use crate::authz::Action;
+use crate::authz::{self, AccessRequest};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
 use crate::rows::buckets::Buckets;
@@ -84,7 +84,8 @@ pub(crate) fn protects(ctx: &Ctx<'_>, bucket: BucketId) -> Result<bool, RowError
         return Ok(false);
     }
     let bucket = ctx.must_get::<Buckets>(&bucket)?;
-    Ok(bucket.keep_ms > 0 && !ctx.has_permission(&bucket, Action::History)?)
+    let purges = AccessRequest::ChangeHistory(authz::Target::of(&bucket), None);
+    Ok(bucket.keep_ms > 0 && !ctx.authorize(purges)?.is_allowed())
 }
 
 /// A file id that no file has. It consists of the position of a command, after a prefix that UUIDv7 will not reach for

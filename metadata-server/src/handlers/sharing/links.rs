@@ -184,6 +184,42 @@ impl Session {
         Ok(v1::CommitPosition { position: result.position })
     }
 
+    pub(crate) async fn list_folder_links(
+        &self,
+        request: v1::ListFolderLinksRequest,
+    ) -> Result<v1::ListFolderLinksResponse, DfsError> {
+        let view = self.view().await?;
+        self.scan(move |session| {
+            let position = view.position().0;
+            let (bucket, folder) = split_path(&request.path)?;
+            let after = (!request.cursor.is_empty()).then(|| CredentialId::from_slice(&request.cursor));
+            let page =
+                query::folder_links(&view, session.viewer()?, bucket.as_str(), folder, after.transpose()?)?;
+            let links = page.links.iter().map(|(id, row)| info(&view, *id, row, position));
+            Ok(v1::ListFolderLinksResponse {
+                links: links.collect::<Result<_, _>>()?,
+                next_cursor: page.next.map(|id| id.to_vec().into()).unwrap_or_default(),
+                position,
+            })
+        })
+        .await
+    }
+
+    pub(crate) async fn end_folder_link(
+        &self,
+        request: v1::EndFolderLinkRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        let view = self.local()?;
+        // The audit log names the folder.
+        if let Some(row) = query::link(&view, CredentialId::from_slice(&request.link_id)?)? {
+            let path = path_of(&view, &row)?;
+            self.noted.is_about(|| path);
+        }
+        let kind = Kind::EndFolderLink(v1::EndFolderLink { link_id: request.link_id });
+        let result = self.propose(&request.mutation, kind).await?;
+        Ok(v1::CommitPosition { position: result.position })
+    }
+
     /// Counts a download with the link that the caller shows.
     pub(crate) async fn use_link(&self, request: v1::UseLinkRequest) -> Result<v1::CommitPosition, DfsError> {
         let (viewer, view) = (self.viewer()?, self.local()?);

@@ -37,13 +37,14 @@ fn role(role: v1::Role) -> Option<UserRole> {
     }
 }
 
-/// `read`: list and read files. `write`: also write and delete them. `manage`: also see and delete old versions, change
-/// the bucket and share it.
+/// `read`: list and read files. `write`: also write and delete them. `edit`: also see and restore old versions and deleted
+/// files (feature level 10). `manage`: also delete those for good, change the bucket and share it.
 #[derive(Serialize, Deserialize, ToSchema, Clone, Copy)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {
     Read,
     Write,
+    Edit,
     Manage,
 }
 
@@ -52,6 +53,7 @@ impl Access {
         match self {
             Self::Read => Actions::READ,
             Self::Write => Actions::WRITE,
+            Self::Edit => Actions::EDIT,
             Self::Manage => Actions::ALL,
         }
         .bits()
@@ -59,7 +61,9 @@ impl Access {
 
     /// None: another set of actions, which only gRPC can give.
     pub fn of(actions: u32) -> Option<Self> {
-        [Self::Read, Self::Write, Self::Manage].into_iter().find(|access| access.actions() == actions)
+        [Self::Read, Self::Write, Self::Edit, Self::Manage]
+            .into_iter()
+            .find(|access| access.actions() == actions)
     }
 }
 

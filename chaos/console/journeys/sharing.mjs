@@ -1,0 +1,186 @@
+// Ann shares a bucket and its folders. Nobody gets more than she meant to give, and Bob can destroy nothing.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { dirname } from "node:path";
+import {
+  administrator,
+  api,
+  button,
+  checkView,
+  dfsctl,
+  journey,
+  json,
+  link,
+  localFile,
+  newUser,
+  PASSWORD,
+  PHONE,
+  row,
+  sees,
+  store,
+  submit,
+  visit,
+} from "./harness.mjs";
+
+const admin = await administrator();
+const ann = await newUser(admin, "ann");
+const bob = await newUser(admin, "bob");
+await admin.close();
+await api(ann, "CreateBucket", { name: "team" });
+await store(ann, "/team/plan.txt", "first");
+await dfsctl("put", localFile("plan.txt", "second"), "dfs://team/plan.txt");
+
+const webUrl = await ann.evaluate(async () => (await import("/assets/lib/api.js")).options.webUrl.replace(/\/+$/, ""));
+const CURL = [
+  "-sS",
+  "-o",
+  "/dev/null",
+  "-w",
+  "%{http_code}",
+  "--cacert",
+  `${dirname(process.env.DFSCTL_CONFIG)}/ca.pem`,
+];
+/** Whether a visitor without an account gets it. */
+const isOpen = (path) => execFileSync("curl", [...CURL, webUrl + path]).toString() === "200";
+const people = async () => (await json("bucket", "show", "team")).permissions.map(({ name, access }) => [name, access]);
+const newLink = async (page, path) =>
+  (await api(page, "NewLink", { path, lifetimeMs: 0, password: "", maxUses: 0 })).urlPath;
+
+async function add(name, level) {
+  await button(ann, "People").click();
+  await submit(ann, "Add", { "User or group": name, Access: { label: level } });
+}
+
+await journey({
+  async "an editor restores, and cannot purge"() {
+    await visit(ann, "files/team/");
+    await button(ann, "Share").click();
+    await add("bob", "Can edit");
+    await button(ann, "Remove bob").waitFor();
+    await ann.keyboard.press("Escape");
+    const file = { path: "/team/plan.txt" };
+    const { version } = (await api(bob, "ListVersions", { file })).versions.at(-1);
+    await assert.rejects(api(bob, "Delete", { file: { ...file, version } }), /may not purge/);
+    await assert.rejects(api(bob, "Delete", { file, purge: true }), /may not purge/);
+    assert.deepEqual(await people(), [["bob", "edit"]]);
+    await api(bob, "Delete", { file });
+    await visit(bob, "trash/team/");
+    await button(row(bob, "plan.txt"), "Restore").click();
+    await sees(bob, "The trash is empty");
+    await visit(bob, "file/team/plan.txt?tab=versions");
+    await button(bob, "Restore").last().click();
+    await sees(bob, "Version restored");
+    assert.equal(await dfsctl("cat", "dfs://team/plan.txt"), "first");
+  },
+
+  async "the levels are those of dfsctl, also for keys"() {
+    await visit(ann, "keys");
+    for (const level of ["read", "write", "edit", "manage"]) {
+      await button(ann, "New S3 key").click();
+      await submit(ann, "Create", { Label: level, Access: { label: `Can ${level}` }, "Your current": PASSWORD });
+      await sees(ann, "cannot be shown again");
+      await submit(ann, "Close");
+    }
+    const keys = (await json("s3key", "ls", "--user", "ann")).s3_keys;
+    assert.deepEqual(keys.map(({ access }) => access).sort(), ["edit", "manage", "read", "write"]);
+    assert(keys.every(({ label, access }) => label === access));
+    // A permission with `history` keeps that right, and shows it.
+    await api(ann, "CreateS3Key", { label: "older", actions: 31, current: PASSWORD });
+    await ann.reload();
+    await sees(row(ann, "older"), "purge versions");
+  },
+
+  async "sharing one file or folder asks before it opens the bucket"() {
+    await store(ann, "/team/Public/flyer.txt", "flyer");
+    await store(ann, "/team/flyer.txt", "flyer");
+    await visit(ann, "files/team/");
+    for (const [entry, name, question] of [
+      ["flyer.txt", " everyone ", "Make the whole bucket team public?"],
+      ["Public", "authenticated", "Share the whole bucket team?"],
+      ["flyer.txt", "bob", "Share the whole bucket team?"],
+    ]) {
+      await button(ann, `Share ${entry}`).click();
+      await add(name, "Can read");
+      await sees(ann, question);
+      await sees(ann, `This does not share only ${entry}`);
+      await submit(ann, "Cancel");
+    }
+    assert.deepEqual(await people(), [["bob", "edit"]]);
+    assert(!isOpen("/b/team/plan.txt"));
+
+    await ann.setViewportSize(PHONE);
+    await visit(ann, "file/team/flyer.txt");
+    await button(ann, "Share").click();
+    await add("everyone", "Can read");
+    await sees(ann, "without logging in");
+    await checkView(ann);
+    await submit(ann, "Use a link");
+    await submit(ann, "Create link");
+    assert(isOpen(`${new URL(await ann.getByLabel("Share link").inputValue()).pathname}/flyer.txt`));
+    await ann.setViewportSize({ width: 1360, height: 860 });
+  },
+
+  async "the settings ask before a bucket becomes public"() {
+    await visit(ann, "settings/team/");
+    await ann.getByLabel("User or group").fill("everyone");
+    await button(ann, "Add").click();
+    await sees(ann, "Make the whole bucket team public?");
+    assert(!isOpen("/b/team/plan.txt"));
+    await submit(ann, "Make the whole bucket public");
+    await sees(ann, "This bucket is public");
+    assert(isOpen("/b/team/plan.txt"));
+    await button(ann, "Remove everyone").click();
+    await sees(ann, "Access removed");
+  },
+
+  async "a folder that is renamed, moved or deleted loses its links"() {
+    const ways = {
+      async renamed() {
+        await button(bob, "Rename renamed").click();
+        await sees(bob, "end for good");
+        await submit(bob, "Rename", { "New name": "archive" });
+      },
+      async moved() {
+        await bob.getByLabel("Select moved").check();
+        await button(bob, "Move").click();
+        await submit(bob, "Move", { "To folder": "archive" });
+      },
+      async deleted() {
+        await button(bob, "Delete deleted").click();
+        await sees(bob, "end for good");
+        await submit(bob, "Delete");
+      },
+    };
+    const whole = await newLink(ann, "/team/");
+    for (const [folder, change] of Object.entries(ways)) {
+      await store(ann, `/team/${folder}/inner/a`, "shared");
+      const [outer, inner] = [await newLink(bob, `/team/${folder}/`), await newLink(ann, `/team/${folder}/inner/`)];
+      const paths = [`${outer}/inner/a`, `${inner}/a`, `${whole}/${folder}/inner/a`];
+      assert.deepEqual(paths.map(isOpen), [true, true, true]);
+      await visit(bob, "files/team/");
+      await link(bob, folder).waitFor();
+      await change();
+      await sees(bob, "2 share links ended");
+      await button(bob, "Dismiss").click();
+      await store(ann, `/team/${folder}/inner/a`, "private");
+      assert.deepEqual(paths.map(isOpen), [false, false, true]);
+    }
+  },
+
+  async "a rename that is refused leaves the links"() {
+    const kept = await newLink(ann, "/team/renamed/");
+    await button(bob, "Rename renamed").click();
+    await submit(bob, "Rename", { "New name": "moved" });
+    await sees(bob, "new name is taken");
+    await submit(bob, "Done");
+    assert(isOpen(`${kept}/inner/a`));
+  },
+
+  async "links that cannot be ended are named"() {
+    await bob.route("**/api/EndFolderLinks", (route) => route.abort());
+    await button(bob, "Delete renamed").click();
+    await submit(bob, "Delete");
+    await sees(bob, "A share link to /team/renamed/ may stay");
+    await checkView(bob);
+  },
+});

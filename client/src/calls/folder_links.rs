@@ -1,0 +1,111 @@
+//! The share links of a folder that is moved or deleted. Such a link names a prefix, so it would give the files of a later folder
+//! with that name.
+
+use dfs_proto::v1;
+use dfs_types::{DfsError, ErrorCode};
+use futures::StreamExt as _;
+
+use crate::{Client, Result};
+
+const CONCURRENT_REMOVALS: usize = 16;
+
+/// The result of [`Client::folder_links`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct FolderLinks {
+    /// In the order of their paths.
+    pub links: Vec<v1::LinkInfo>,
+    /// Why only the caller's own links could be searched, if even those. None: `links` has those of all users.
+    pub incomplete: Option<DfsError>,
+}
+
+/// The result of [`Client::end_folder_links`]. It leaves out links that had ended before.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct EndedLinks {
+    pub ended: Vec<v1::LinkInfo>,
+    /// Links that still work, each with the reason.
+    pub kept: Vec<(v1::LinkInfo, DfsError)>,
+    /// As in [`FolderLinks`].
+    pub incomplete: Option<DfsError>,
+}
+
+impl Client {
+    /// The links of all users to a folder and to the folders below it, for a caller who may delete the files there. `folder` is
+    /// `/bucket/key/`, with a slash at its end.
+    pub async fn folder_links(&self, folder: &str) -> Result<FolderLinks> {
+        let mut found = match self.links_of_all_users(folder).await {
+            Ok(links) => FolderLinks { links, incomplete: None },
+            Err(error) if error.code == ErrorCode::Unimplemented => {
+                let why = "a metadata server is older than release 0.10";
+                self.own_folder_links(folder, DfsError::new(error.code, why)).await?
+            }
+            // A policy can allow deleting each file of a folder, and not the folder's own key.
+            Err(error) if error.code == ErrorCode::PermissionDenied => {
+                self.own_folder_links(folder, error).await?
+            }
+            Err(error) => return Err(error),
+        };
+        found.links.sort_by(|a, b| (&a.path, &a.user).cmp(&(&b.path, &b.user)));
+        Ok(found)
+    }
+
+    /// Removes the links that [`folder_links`](Self::folder_links) finds. Call it when you move or delete a folder. Below feature
+    /// level 10 it removes only what [`remove_link`](Self::remove_link) can.
+    pub async fn end_folder_links(&self, folder: &str) -> Result<EndedLinks> {
+        let FolderLinks { links, incomplete } = self.folder_links(folder).await?;
+        let mut result = EndedLinks { incomplete, ..Default::default() };
+        let mut removals = futures::stream::iter(links)
+            .map(|link| async move { (self.end_folder_link(&link).await, link) })
+            .buffered(CONCURRENT_REMOVALS);
+        while let Some((outcome, link)) = removals.next().await {
+            match outcome {
+                _ if link.ended => {}
+                Ok(()) => result.ended.push(v1::LinkInfo { ended: true, ..link }),
+                Err(error) => result.kept.push((link, error)),
+            }
+        }
+        Ok(result)
+    }
+
+    async fn links_of_all_users(&self, folder: &str) -> Result<Vec<v1::LinkInfo>> {
+        let mut request = v1::ListFolderLinksRequest { path: folder.to_owned(), ..Default::default() };
+        let mut links = Vec::new();
+        loop {
+            let page = self.ask(request.clone()).await?;
+            links.extend(page.links);
+            if page.next_cursor.is_empty() {
+                return Ok(links);
+            }
+            request.cursor = page.next_cursor;
+        }
+    }
+
+    async fn own_folder_links(&self, folder: &str, why: DfsError) -> Result<FolderLinks> {
+        let mut links = match self.links("").await {
+            // A restricted key sees no links.
+            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unimplemented) => {
+                Vec::new()
+            }
+            links => links?,
+        };
+        // A server that would refuse another path may not have been asked.
+        let is_folder = folder.ends_with('/');
+        links.retain(|link| is_folder && link.path.ends_with('/') && link.path.starts_with(folder));
+        Ok(FolderLinks { links, incomplete: Some(why) })
+    }
+
+    async fn end_folder_link(&self, link: &v1::LinkInfo) -> Result<()> {
+        let build =
+            |mutation| v1::EndFolderLinkRequest { mutation: Some(mutation), link_id: link.link_id.clone() };
+        let Err(error) = self.change(build).await else { return Ok(()) };
+        match error.code {
+            // It was removed meanwhile.
+            ErrorCode::NotFound => Ok(()),
+            ErrorCode::FailedPrecondition | ErrorCode::Unimplemented | ErrorCode::PermissionDenied => {
+                self.remove_link(&link.link_id).await.map(drop).map_err(|_| error)
+            }
+            _ => Err(error),
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! What commands do and say about the share links of a folder that goes. Such a link names a prefix, so it would give the files of
+//! a later folder with that name.
+
+use dfs_client::{Client, DfsError, v1};
+use serde_json::{Value, json};
+
+use super::address::Address;
+use super::interrupted::quoted;
+use crate::link::links_json;
+use crate::{CliError, Output, format};
+
+#[derive(Default)]
+pub(crate) struct LinkReport {
+    pub ended: Vec<v1::LinkInfo>,
+    /// Links that still work.
+    kept: Vec<v1::LinkInfo>,
+    /// One for each of those, and for each folder whose links are not all known.
+    warnings: Vec<String>,
+    /// A link that had to end still works, or may.
+    failure: Option<CliError>,
+}
+
+impl LinkReport {
+    /// Ends the links to this folder and to the folders below it.
+    pub async fn end(client: &Client, folder: &Address) -> Self {
+        let failure = |message| {
+            let hint = format!(
+                "a link gives whatever is put under its name later. Its maker or an administrator can end it with `{}`",
+                ending_command(folder)
+            );
+            Some(CliError::failed(message).with_hint(hint))
+        };
+        let links = match client.end_folder_links(&folder.folder()).await {
+            Ok(links) => links,
+            Err(error) => {
+                let message = format!("the share links to {folder} were not ended: {}", error.message);
+                return Self { failure: failure(message), ..Default::default() };
+            }
+        };
+        let mut report = Self { ended: links.ended, ..Default::default() };
+        report.warnings.extend(links.incomplete.map(|why| incomplete(folder, &why)));
+        for (link, why) in links.kept {
+            report.warnings.push(format!("{} could not be ended: {}", describe(&link), why.message));
+            report.kept.push(link);
+        }
+        if !report.kept.is_empty() {
+            report.failure = failure(format!("not all share links to {folder} were ended"));
+        }
+        report
+    }
+
+    /// Finds the links to these folders and to those below them, and leaves them.
+    pub async fn find(client: &Client, folders: &[&Address]) -> Self {
+        let mut report = Self::default();
+        for folder in folders {
+            let (links, why) = match client.folder_links(&folder.folder()).await {
+                Ok(found) => (found.links, found.incomplete),
+                Err(error) => (Vec::new(), Some(error)),
+            };
+            report.warnings.extend(why.map(|why| incomplete(folder, &why)));
+            for link in links {
+                if link.ended || report.kept.iter().any(|known| known.link_id == link.link_id) {
+                    continue;
+                }
+                report.warnings.push(format!(
+                    "{} stays, and gives whatever is put there later: `{}` ends it",
+                    describe(&link),
+                    ending_command(folder)
+                ));
+                report.kept.push(link);
+            }
+        }
+        report
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.failure.is_none() && self.warnings.is_empty()
+    }
+
+    pub fn ended_and_kept_json(&self) -> Value {
+        json!({ "ended_links": links_json(&self.ended), "kept_links": links_json(&self.kept) })
+    }
+
+    pub fn kept_json(&self) -> Value {
+        json!({ "kept_links": links_json(&self.kept) })
+    }
+
+    /// One line for each link that was ended.
+    pub fn ended_lines(&self) -> Vec<String> {
+        self.ended.iter().map(|link| format::printable(&format!("ended {}", describe(link)))).collect()
+    }
+
+    /// Prints the warnings. Fails if a link that had to end still works.
+    pub fn outcome(self, output: Output) -> Result<(), CliError> {
+        self.warnings.iter().for_each(|warning| output.warning(warning));
+        self.failure.map_or(Ok(()), Err)
+    }
+}
+
+pub(crate) fn ending_command(folder: &Address) -> String {
+    format!("dfsctl share rm -r {}", quoted(&format!("dfs:/{}", folder.folder())))
+}
+
+fn describe(link: &v1::LinkInfo) -> String {
+    format!("the share link {} of {} to dfs:/{}", format::id(&link.link_id), link.user, link.path)
+}
+
+fn incomplete(folder: &Address, why: &DfsError) -> String {
+    format!("share links to {folder} may stay, because not all could be searched: {}", why.message)
+}
