@@ -1,5 +1,6 @@
 //! `dfsctl share`: links with which people without an account read a file or a folder.
 
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use chunk_format::link::{LinkSecret, URL_PATH};
@@ -8,7 +9,7 @@ use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
-use crate::file::folder_links::LinkReport;
+use crate::file::folder_links::{LinkReport, describe};
 use crate::file::not_found::{explained, is_directory};
 use crate::{CliError, Context, format, password, table};
 
@@ -57,6 +58,9 @@ enum ShareCommand {
         /// the files there
         #[arg(long, short, conflicts_with = "user")]
         recursive: bool,
+        /// With -r: do not ask before links of other users are removed
+        #[arg(long, short, requires = "recursive")]
+        force: bool,
         /// Whose links, if not yours (administrators only)
         #[arg(long)]
         user: Option<String>,
@@ -96,8 +100,13 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
                 table::table(header, &["CREATED", "USER", "LAST USED"], links.iter().map(row))
             })
         }
-        Some(ShareCommand::Rm { link, recursive: true, .. }) => {
-            remove_below(&client, &Address::parse(&link)?, context).await
+        Some(ShareCommand::Rm { link, recursive: true, force, .. }) => {
+            let folder = Address::parse(&link)?;
+            // Scripts have no terminal, and are not asked.
+            if !force && std::io::stdin().is_terminal() {
+                confirm_others(&client, &folder).await?;
+            }
+            remove_below(&client, &folder, context).await
         }
         Some(ShareCommand::Rm { link, user, .. }) => {
             let mut links = client.links(user.as_deref().unwrap_or_default()).await?;
@@ -115,6 +124,21 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
                 lines.collect::<Vec<_>>().join("\n")
             })
         }
+    }
+}
+
+async fn confirm_others(client: &Client, folder: &Address) -> Result<(), CliError> {
+    let caller = client.who_am_i().await?.name;
+    let mut others = client.folder_links(&folder.folder()).await?.links;
+    others.retain(|link| !link.ended && link.user != caller);
+    if others.is_empty() {
+        return Ok(());
+    }
+    others.iter().for_each(|link| eprintln!("{}", format::printable(&describe(link))));
+    let question = "Remove these links of other users too? This cannot be undone [y/N]";
+    match password::ask(question, "--force does not ask").await?.to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(CliError::failed("no link was removed")),
     }
 }
 

@@ -14,7 +14,9 @@ pub(crate) struct LinkReport {
     pub ended: Vec<v1::LinkInfo>,
     /// Links that still work.
     kept: Vec<v1::LinkInfo>,
-    /// One for each of those, and for each folder whose links are not all known.
+    /// Some links could not be searched.
+    incomplete: bool,
+    /// One for each of those that work, and for each folder whose links are not all known.
     warnings: Vec<String>,
     /// A link that had to end still works, or may.
     failure: Option<CliError>,
@@ -34,10 +36,11 @@ impl LinkReport {
             Ok(links) => links,
             Err(error) => {
                 let message = format!("the share links to {folder} were not ended: {}", error.message);
-                return Self { failure: failure(message), ..Default::default() };
+                return Self { failure: failure(message), incomplete: true, ..Default::default() };
             }
         };
-        let mut report = Self { ended: links.ended, ..Default::default() };
+        let mut report =
+            Self { ended: links.ended, incomplete: links.incomplete.is_some(), ..Default::default() };
         report.warnings.extend(links.incomplete.map(|why| incomplete(folder, &why)));
         for (link, why) in links.kept {
             report.warnings.push(format!("{} could not be ended: {}", describe(&link), why.message));
@@ -57,6 +60,7 @@ impl LinkReport {
                 Ok(found) => (found.links, found.incomplete),
                 Err(error) => (Vec::new(), Some(error)),
             };
+            report.incomplete |= why.is_some();
             report.warnings.extend(why.map(|why| incomplete(folder, &why)));
             for link in links {
                 if link.ended || report.kept.iter().any(|known| known.link_id == link.link_id) {
@@ -78,11 +82,13 @@ impl LinkReport {
     }
 
     pub fn ended_and_kept_json(&self) -> Value {
-        json!({ "ended_links": links_json(&self.ended), "kept_links": links_json(&self.kept) })
+        let mut value = self.kept_json();
+        value["ended_links"] = links_json(&self.ended).into();
+        value
     }
 
     pub fn kept_json(&self) -> Value {
-        json!({ "kept_links": links_json(&self.kept) })
+        json!({ "kept_links": links_json(&self.kept), "links_incomplete": self.incomplete })
     }
 
     /// One line for each link that was ended.
@@ -101,7 +107,7 @@ pub(crate) fn ending_command(folder: &Address) -> String {
     format!("dfsctl share rm -r {}", quoted(&format!("dfs:/{}", folder.folder())))
 }
 
-fn describe(link: &v1::LinkInfo) -> String {
+pub(crate) fn describe(link: &v1::LinkInfo) -> String {
     format!("the share link {} of {} to dfs:/{}", format::id(&link.link_id), link.user, link.path)
 }
 

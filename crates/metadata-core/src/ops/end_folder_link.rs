@@ -1,7 +1,8 @@
 //! EndFolderLink: removes any user's share link to a folder, for a caller who may delete the files there.
 //!
 //! A folder has no id, so its link names a prefix, and would give the files of a later folder with that name. Clients send this
-//! when they move or delete a folder. It gives them no new power: they could empty the folder anyway.
+//! when they move or delete a folder. Nothing ties it to a move, so it trusts them to close access for good, though
+//! never to open any.
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, CredentialId, ErrorCode, PrincipalId};

@@ -33,7 +33,7 @@ pub struct FolderLinkPage {
     pub next: Option<CredentialId>,
 }
 
-/// The links of all users to this folder and to those below it that the viewer may list. The viewer must be allowed to delete
+/// The links of all users to this folder and to those below it. The viewer must be allowed to list it and to delete
 /// there. Links have no index by bucket, so the pages together walk all links of the cluster.
 pub fn folder_links(
     kv: &dyn KvRead,
@@ -43,15 +43,13 @@ pub fn folder_links(
     after: Option<CredentialId>,
 ) -> Result<FolderLinkPage, DfsError> {
     forms::folder(folder)?;
+    bucket_for_key(kv, viewer, bucket, folder, S3Action::ListBucket)?;
     let bucket = bucket_for_key(kv, viewer, bucket, folder, S3Action::DeleteObject)?;
     let most = MAX_LIST_ROWS_EXAMINED as usize;
     let mut links = Vec::new();
     for (examined, (id, row)) in (1..).zip(rows::scan::<Links>(kv, &(), after.as_ref(), most)?) {
         if row.bucket_id == bucket.bucket_id && row.file_id.is_empty() && row.key.starts_with(folder) {
-            let list = AccessRequest::Target(Target::file(&bucket, &row.key), S3Action::ListBucket);
-            if authorize(kv, viewer, list)?.is_allowed() {
-                links.push((id, row));
-            }
+            links.push((id, row));
         }
         if examined == most || links.len() == MAX_LIST_ENTRIES as usize {
             return Ok(FolderLinkPage { links, next: Some(id) });
