@@ -197,7 +197,7 @@ impl Session {
             kind: Some(kind),
         };
         // A repeated request gets its first answer, also when nothing can be added now.
-        if let Err(refused) = self.must_take_data()
+        if let Err(refused) = self.must_take_data(&command)
             && adds_data(&self.local()?, &command)?
             && self.first_try(request_id)?.is_none()
         {
@@ -207,8 +207,11 @@ impl Session {
     }
 
     /// Refuses new data in a second cluster, and while the disk of a member is down to its reserve.
-    fn must_take_data(&self) -> Result<(), DfsError> {
-        self.must_be_the_first_cluster()?;
+    fn must_take_data(&self, command: &v1::Command) -> Result<(), DfsError> {
+        // Setting up the empty cluster into which a backup is restored makes keys.
+        if !matches!(command.kind, Some(Kind::PutCredential(_) | Kind::PutS3Key(_))) {
+            self.must_be_the_first_cluster()?;
+        }
         match self.parts().consensus.short_of_room() {
             Some((member, room)) => Err(space::refusal(&member, &room)),
             None => Ok(()),

@@ -12,7 +12,7 @@ use prost::Message;
 use crate::authz::lists::{self, ListTarget};
 use crate::authz::{EVERYONE, owner_of_file};
 use crate::kv::KvRead;
-use crate::query::system::{bucket_by_id, bucket_by_name};
+use crate::query::system::{bucket_by_id, bucket_by_name, head};
 use crate::rows::bucket_access::BucketAccess;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rows::cors::Cors;
@@ -21,6 +21,7 @@ use crate::rows::lifecycles::Lifecycles;
 use crate::rows::permissions::Permissions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Row};
+use crate::rules::versioning::has_versions;
 
 type AddsData = Result<bool, DfsError>;
 
@@ -79,6 +80,21 @@ pub(super) fn never<C>(_: &Proposal<'_>, _: &C) -> AddsData {
 pub(super) fn if_new_code(proposal: &Proposal<'_>, c: &v1::SetBucket) -> AddsData {
     let Some(code) = c.policy.and_then(|policy| policy.erasure()) else { return Ok(false) };
     Ok(bucket_by_name(proposal.kv, &c.name)?.and_then(|bucket| bucket.policy?.erasure()) != Some(code))
+}
+
+/// With versioning, a rename writes a version and a delete marker.
+pub(super) fn if_versioned(proposal: &Proposal<'_>, c: &v1::RenameFile) -> AddsData {
+    Ok(bucket_by_id(proposal.kv, BucketId::from_slice(&c.bucket_id)?)?.as_ref().is_some_and(has_versions))
+}
+
+/// With versioning, S3 gives a delete marker also to a name that has no file.
+pub(super) fn if_only_a_marker(proposal: &Proposal<'_>, c: &v1::DeleteFile) -> AddsData {
+    let bucket = BucketId::from_slice(&c.bucket_id)?;
+    Ok(c.mark_missing
+        && !c.purge
+        && c.version.is_none()
+        && bucket_by_id(proposal.kv, bucket)?.as_ref().is_some_and(has_versions)
+        && head(proposal.kv, bucket, &c.key)?.is_none_or(|head| head.deleted))
 }
 
 pub(super) fn if_joining(_: &Proposal<'_>, c: &v1::SetMembership) -> AddsData {

@@ -101,6 +101,22 @@ fn access_can_be_narrowed_and_revoked_but_not_given() {
 }
 
 #[test]
+fn with_versioning_renames_and_markers_for_nothing_add_data() {
+    let Cluster { mut world, ann } = Cluster::new("a");
+    let bucket = world.bucket("photos").bucket_id;
+    world.ok(ann, put_inline(&bucket, "f", b"x"));
+    let by_s3 = |key| {
+        let Kind::DeleteFile(c) = delete(&bucket, key) else { unreachable!() };
+        Kind::DeleteFile(v1::DeleteFile { mark_missing: true, ..c })
+    };
+    let commands = || [rename(&bucket, "f", "g"), by_s3("none"), by_s3("f"), purge(&bucket, "f")];
+    assert_eq!(commands().map(|kind| adds(&world, kind)), [false; 4]);
+    let versioning = v1::Versioning::On.into();
+    world.ok(ann, Kind::SetBucket(v1::SetBucket { name: "photos".into(), versioning, ..Default::default() }));
+    assert_eq!(commands().map(|kind| adds(&world, kind)), [true, true, false, false]);
+}
+
+#[test]
 fn a_new_code_adds_rows_and_copies_do_not() {
     let mut cluster = Cluster::new("a b c");
     assert!(adds(&cluster.world, set("photos", "2+1")));
