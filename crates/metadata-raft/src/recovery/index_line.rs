@@ -17,16 +17,22 @@ use tokio::time::{Instant, sleep_until};
 const ENTRY_INTERVAL: Duration = Duration::from_millis(2);
 const _: () = assert!(ENTRY_INTERVAL.as_millis() as u64 * RECOVERY_ENTRIES_PER_SECOND > 1000);
 
-/// The index of the line at this time. None: the clock is wrong.
+/// The index of the line at this time. None: the clock is wrong. It includes the least gap, because releases up to 0.9 do not
+/// pace their entries, and may have begun a history that much higher.
 pub fn line_at(unix_ms: u64) -> Option<u64> {
     let millis = unix_ms.checked_sub(RECOVERY_TIME_BEGINS_UNIX_MS)?;
-    Some(millis.checked_mul(RECOVERY_ENTRIES_PER_SECOND)? / 1000 + RECOVERY_GAP_ENTRIES)
+    Some(
+        millis.checked_mul(RECOVERY_ENTRIES_PER_SECOND)? / 1000
+            + RECOVERY_GAP_ENTRIES
+            + RECOVERY_LEAST_GAP_ENTRIES,
+    )
 }
 
 /// Rate limit for the entries of one proposer.
 #[derive(Default)]
 pub struct EntryPacer {
     last_start: Option<Instant>,
+    has_warned: bool,
 }
 
 impl EntryPacer {
@@ -34,6 +40,14 @@ impl EntryPacer {
     /// the server that recovers has a slower clock.
     pub async fn wait(&mut self, last_index: u64, unix_ms: u64) {
         let line = line_at(unix_ms).unwrap_or(RECOVERY_GAP_ENTRIES);
+        if last_index > line && !std::mem::replace(&mut self.has_warned, true) {
+            tracing::warn!(
+                index = last_index,
+                line,
+                "the log is ahead of the clock, so restoring an older backup could use positions again: check the clocks, \
+                 and make a new backup"
+            );
+        }
         let is_near = last_index.saturating_add(RECOVERY_LEAST_GAP_ENTRIES) >= line;
         let due = self.last_start.filter(|_| is_near).map(|start| start + ENTRY_INTERVAL);
         if let Some(due) = due.filter(|due| *due > Instant::now()) {
