@@ -157,7 +157,7 @@ pub(crate) async fn wait(
     let (mut last, mut changed, mut noted) = (String::new(), Instant::now(), None::<Instant>);
     let mut told: Vec<String> =
         bucket.estimate.iter().flat_map(|estimate| estimate.warnings.clone()).collect();
-    let mut cursor = String::new();
+    let (mut cursor, mut in_cluster) = (String::new(), bucket.chunks_to_recode);
     loop {
         // Until all files have the new policy, chunks behind the cursor may begin to wait.
         let backlog = if bucket.conversion.is_some() {
@@ -171,7 +171,11 @@ pub(crate) async fn wait(
         for obstacle in obstacles.iter().filter(|obstacle| !told.contains(obstacle)) {
             context.output.warning(format!("the conversion waits: {obstacle}"));
         }
-        if text != last {
+        // A failure may be that of another bucket's chunk, so then the progress of the whole cluster counts.
+        let only_fails = bucket.coding_obstacles.iter().all(|obstacle| obstacle.code == "conversion_fails");
+        let others_move =
+            std::mem::replace(&mut in_cluster, bucket.chunks_to_recode) > bucket.chunks_to_recode;
+        if text != last || (only_fails && others_move) {
             changed = Instant::now();
             if noted.is_none_or(|noted| noted.elapsed() >= NOTE_INTERVAL) {
                 context.output.note(&text);

@@ -17,7 +17,7 @@ use crate::rows::ChunkKey;
 use crate::spread::{Spread, can_spare, crowding_of_shard, widens};
 
 pub use recode::{RecodePlan, SplitOrder, plan_recode, room_for_decoding};
-pub use shards::{REPLICAS_WHILE_WAITING, ShardSource, StripeSources};
+pub use shards::{ShardSource, StripeSources};
 
 /// A node as the leader sees it now, from its row in the state and its last heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -32,6 +32,7 @@ function health(status, nodes) {
   ];
   const problems = counts.filter(([, amount]) => Number(amount)).map(([what, amount]) => `${what}: ${count(amount)}`);
   if (status.recovery) problems.push("A recovery is open");
+  for (const { message } of status.codingObstacles) problems.push(`Coding waits: ${message}`);
   if (!nodes.length) problems.push("There are no chunk servers");
   if (!problems.length)
     return notice("ok", html`<strong>Healthy.</strong> All servers respond, and every chunk has all its copies.`);

@@ -15,7 +15,6 @@ use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{ChunkId, DfsError, MonotonicMillis, NodeId};
 use futures::future::join_all;
 use metadata_core::query;
-use metadata_core::repair::REPLICAS_WHILE_WAITING;
 use metadata_core::rows::ChunkKey;
 
 use super::confirm::confirm;
@@ -104,8 +103,7 @@ async fn free_shards(
     }
     if let Some(chunk) = chunk.as_ref().filter(|chunk| chunk.wanted > 0) {
         let confirmed = confirm(operations, view, chunk.pieces().collect()).await?;
-        if chunk.copies_where(|key, copy| confirmed.has(key, copy)) < chunk.wanted.min(REPLICAS_WHILE_WAITING)
-        {
+        if chunk.copies_where(|key, copy| confirmed.has(key, copy)) < chunk.wanted.min(chunk.present).max(1) {
             return Ok(split.shards.clone());
         }
     }

@@ -13,7 +13,7 @@ use crate::stripes::fits;
 
 /// A chunk with so many replicas waits for its stripe and gets no more. Otherwise a change from three copies to 16+4 would
 /// first give every chunk five, and fill the disks.
-pub const REPLICAS_WHILE_WAITING: u32 = 3;
+const REPLICAS_WHILE_WAITING: u32 = 3;
 
 /// Where the shards of a chunk can be read.
 #[derive(Clone, PartialEq, Eq, Debug)]
