@@ -166,7 +166,10 @@ pub(crate) async fn wait(
         } else {
             Backlog::scan(client, &mut bucket, &mut cursor, usize::MAX).await?
         };
-        let Some(text) = progress(&bucket, backlog) else { return Ok(bucket) };
+        let Some(text) = progress(&bucket, backlog) else {
+            // The last chunks may have been converted since the bucket was read.
+            return Ok(client.bucket(&bucket.name).await?);
+        };
         let obstacles: Vec<String> = bucket.coding_obstacles.iter().map(obstacle_text).collect();
         for obstacle in obstacles.iter().filter(|obstacle| !told.contains(obstacle)) {
             context.output.warning(format!("the conversion waits: {obstacle}"));
