@@ -113,6 +113,9 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
     let known = disks::copies(cluster, &[])?;
     cluster.dfsctl(["bucket", "create", "later"])?;
     put(cluster, seed, "later", 2)?;
+    let mut later = disks::copies(cluster, &[])?;
+    later.retain(|chunk, _| !known.contains_key(chunk));
+    ensure!(later.len() == 2, "{later:?}");
     let cursor = cluster.json(["watch", "dfs://kept/", "--once"])?["cursor"].clone();
 
     let mut running = cluster.names("chunk-server")?;
@@ -135,7 +138,7 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         [first, added].iter().filter(|ids| !ids.is_empty()).try_for_each(|ids| cluster.start_all(ids))?;
     }
     until("the chunks of the lost time to be collected", PATIENCE, || {
-        ensure!(disks::copies(cluster, dead)?.keys().all(|chunk| known.contains_key(chunk)));
+        ensure!(disks::copies(cluster, dead)?.keys().all(|chunk| !later.contains_key(chunk)));
         Ok(())
     })?;
     until("all files to be readable", PATIENCE, || {
