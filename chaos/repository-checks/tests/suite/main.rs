@@ -2,8 +2,8 @@
 
 mod abuse;
 mod authorization;
-mod build_jobs;
 mod aws_commands;
+mod build_jobs;
 mod documents;
 mod image_context;
 mod kubernetes;
