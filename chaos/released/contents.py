@@ -48,6 +48,11 @@ class Contents:
         (self.programs.cluster / f"{key}.toml").write_text(admin.replace("admin.key", f"{key}.key"))
         return f"--config={key}.toml"
 
+    def signed_curl(self, key_file: str) -> list[str]:
+        keys = dict(re.findall(r"(AWS_\w+)='?([^'\s]+)", (self.programs.cluster / key_file).read_text()))
+        signed = [*CURL, "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+        return [*signed, "--user", f"{keys['AWS_ACCESS_KEY_ID']}:{keys['AWS_SECRET_ACCESS_KEY']}"]
+
     def in_chunks(self, path: str, chunks: list[bytes]) -> None:
         """A file of several short chunks, over REST. A put would cut it at 4 MiB, too much for the repository."""
         plan, piece = self.programs.cluster / "upload.tmp", self.programs.cluster / "chunk.tmp"
@@ -136,9 +141,7 @@ class Contents:
         for words in ["tag dfs://locked/", "bucket lifecycle locked", "bucket cors locked", "bucket policy files"]:
             self.show(*words.split())
 
-        keys = dict(re.findall(r"(AWS_\w+)='?([^'\s]+)", (self.programs.cluster / "s3.env").read_text()))
-        signed = [*CURL, "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
-        signed += ["--user", f"{keys['AWS_ACCESS_KEY_ID']}:{keys['AWS_SECRET_ACCESS_KEY']}"]
+        signed = self.signed_curl("s3.env")
         s3, web = (f"https://{gateway[name]}" for name in ["address", "web_address"])
 
         def send(method: str, target: str, body: bytes = b"") -> str:
@@ -171,6 +174,24 @@ class Contents:
         cid = self.dfsctl("publish", address)["cid"]
         self.reads.append(([*CURL, f"{web}/ipfs/{cid}"], content(address, 66_000)))
         self.show("publications", "dfs://files/")
+
+    def of_level_9(self, gateway: Any) -> None:
+        """A coded file, an S3 key for a prefix, and a history with a rename onto a taken name."""
+        self.dfsctl("bucket", "create", "coded", "--erasure=2+1")
+        self.file("dfs://coded/smallest-stripe", 1 << 20)
+        self.show("bucket", "show", "coded")
+
+        s3 = f"https://{gateway['address']}"
+        self.dfsctl("s3key", "create", "prefix", "--bucket=files", "--prefix=two", "--read", "--key-file=prefix.env")
+        limited = self.signed_curl("prefix.env")
+        self.reads.append(([*limited, f"{s3}/files/two-blocks"], content("dfs://files/two-blocks", 66_000)))
+        self.reads.append(([*limited, f"{s3}/files/empty"], HTTP_ERROR))
+
+        self.expect("dfs://files/final", b"final", self.put("dfs://files/final", b"final"))
+        self.put("dfs://files/draft", b"draft")
+        self.dfsctl("mv", "dfs://files/draft", "dfs://files/final")
+        self.expect("dfs://files/final", b"draft")
+        self.show("stat", "--versions", "dfs://files/final")
 
     def responses(self) -> list[dict[str, Any]]:
         """Runs all reads, and checks them against what was written."""

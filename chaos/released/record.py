@@ -63,6 +63,8 @@ def record(programs: Programs, sources: Path, first_port: int, target: Path) -> 
             if server["role"] == "gateway":
                 contents.access()
                 contents.through_gateway(server)
+                if programs.dfsctl("cluster", "feature-level")["feature_level"] >= 9:
+                    contents.of_level_9(server)
                 programs.dfsctl("cluster", "backup", "backup")
         entries = ",\n".join(json.dumps(entry, ensure_ascii=False) for entry in contents.responses())
         (target / "responses.json").write_text(f"[\n{entries}\n]\n")
