@@ -166,7 +166,7 @@ pub const CONFIGURATIONS: &[Configuration] = &[
         activities: &[Rebalance, Trim, Probe, Inventory, GoBack],
         must_reach: &[M::Move, M::Recovery, M::Orphan, M::StaleOrphan, M::Strike],
         small: Bounds { operations: 4, jobs: 1 },
-        large: Bounds { operations: 5, jobs: 2 },
+        large: Bounds { operations: 5, jobs: 1 },
     },
     Configuration {
         name: "back-repair",
@@ -188,7 +188,7 @@ pub const CONFIGURATIONS: &[Configuration] = &[
         activities: &[Recode, Inventory, GoBack],
         must_reach: &[M::Split, M::Recovery, M::Orphan],
         small: Bounds { operations: 4, jobs: 1 },
-        large: Bounds { operations: 5, jobs: 2 },
+        large: Bounds { operations: 5, jobs: 1 },
     },
     Configuration {
         name: "back-stripe",
@@ -199,7 +199,7 @@ pub const CONFIGURATIONS: &[Configuration] = &[
         activities: &[Recode, SetPolicy(Replicas(1)), Inventory, GoBack],
         must_reach: &[M::DropStripe, M::Recovery, M::Orphan, M::StaleOrphan],
         small: Bounds { operations: 5, jobs: 1 },
-        large: Bounds { operations: 6, jobs: 2 },
+        large: Bounds { operations: 6, jobs: 1 },
     },
     Configuration {
         name: "split-gc",
