@@ -44,6 +44,7 @@ mod revocation;
 pub mod scenarios;
 mod scrape;
 mod shapes;
+mod shell;
 mod stopped_state;
 mod stored_keys;
 mod stranger;

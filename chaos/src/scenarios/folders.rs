@@ -1,12 +1,9 @@
 //! Whole folders with dfsctl: `sync` in both directions, and undoing `rm -r`, overwrites and `mv -r`.
 
-pub(super) mod gaps;
-
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Output;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
@@ -14,9 +11,9 @@ use dfs_client::{Client, PutOptions};
 use serde_json::{Value, json};
 
 use super::{Context, Scenario, amount};
-use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::scrape::Scrape;
+use crate::shell::Shell;
 
 pub const SYNC: Scenario = Scenario {
     name: "folders-sync",
@@ -31,74 +28,6 @@ pub const RESTORE: Scenario = Scenario {
             can be purged alone.",
     run: restore,
 };
-
-/// dfsctl in the scenario's folder. Words of a command line are split at spaces.
-struct Shell(Cluster);
-
-impl Shell {
-    fn start() -> Result<Self> {
-        Cluster::start(&ClusterOptions::default().metadata(1)).map(Self)
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.scratch().join(name)
-    }
-
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) -> Result<()> {
-        let path = self.path(name);
-        fs::create_dir_all(path.parent().context("a parent")?)?;
-        Ok(fs::write(path, content)?)
-    }
-
-    fn run(&self, line: &str) -> Result<Output> {
-        Ok(self.0.command(line.split(' ')).current_dir(self.0.scratch()).output()?)
-    }
-
-    fn text(&self, line: &str) -> Result<String> {
-        Ok(String::from_utf8(checked(line, self.run(line)?)?)?)
-    }
-
-    fn json(&self, line: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&self.text(&format!("{line} --output json"))?)?)
-    }
-
-    /// Checks what the command did: each action with the last name of its file.
-    fn does(&self, line: &str, wanted: &[&str]) -> Result<Value> {
-        let report = self.json(line)?;
-        let action = |file: &Value| {
-            Some(format!("{} {}", file["action"].as_str()?, file["path"].as_str()?.rsplit('/').next()?))
-        };
-        let done: Vec<String> =
-            report["files"].as_array().context("files")?.iter().filter_map(action).collect();
-        ensure!(done == wanted, "{line}: {done:?}, not {wanted:?}");
-        Ok(report)
-    }
-
-    fn fails(&self, line: &str, code: i32, says: &str) -> Result<()> {
-        let output = self.run(line)?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(
-            output.status.code() == Some(code) && said.contains(says),
-            "{line}: {}: {said}",
-            output.status
-        );
-        Ok(())
-    }
-
-    fn has(&self, address: &str, content: &str) -> Result<()> {
-        let found = self.text(&format!("cat {address}"))?;
-        ensure!(found == content, "{address} has {found:?}, not {content:?}");
-        Ok(())
-    }
-
-    /// A time after all changes until now, and before all later ones.
-    fn moment(&self) -> Result<String> {
-        std::thread::sleep(Duration::from_millis(20));
-        let now = checked("date", std::process::Command::new("date").args(["-u", "+%FT%T.%3NZ"]).output()?)?;
-        std::thread::sleep(Duration::from_millis(20));
-        Ok(String::from_utf8(now)?.trim().to_owned())
-    }
-}
 
 /// Hash, mode and time of each file.
 fn tree(root: &Path) -> Result<BTreeMap<PathBuf, (blake3::Hash, u32, i64, i64)>> {

@@ -80,6 +80,7 @@ mod recovery;
 mod released;
 mod request_costs;
 mod rest;
+mod restore_gaps;
 mod rolled_back;
 mod rolling;
 mod rot;
@@ -177,7 +178,7 @@ pub const SCENARIOS: &[Scenario] = &[
     events::WEBHOOKS,
     events::FAILOVER,
     folders::RESTORE,
-    folders::gaps::RESTORE_GAPS,
+    restore_gaps::RESTORE_GAPS,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,
     packages::PACKAGES,

@@ -2,7 +2,8 @@
 
 use anyhow::{Result, ensure};
 
-use super::{Context, Scenario, Shell};
+use super::{Context, Scenario};
+use crate::shell::Shell;
 
 pub const RESTORE_GAPS: Scenario = Scenario {
     name: "restore-gaps",
