@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
@@ -60,4 +61,13 @@ pub fn refused(cluster: &Cluster, args: &[&str], says: &str) -> Result<()> {
         "{args:?}: {output:?}"
     );
     Ok(())
+}
+
+/// Waits until `dfsctl node show` says what `holds` takes.
+pub fn node_where(cluster: &Cluster, name: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
+    until(&format!("the next state of {name}"), PATIENCE, || {
+        let node = cluster.json(["node", "show", name])?;
+        ensure!(holds(&node), "{node}");
+        Ok(node)
+    })
 }

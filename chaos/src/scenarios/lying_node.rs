@@ -9,12 +9,11 @@ use serde_json::Value;
 
 use super::{Context, Scenario, amount};
 use crate::cluster::Cluster;
-use crate::coded::{self, PATIENCE};
+use crate::coded::{self, PATIENCE, node_where};
 use crate::content;
 use crate::liar::LyingNode;
 use crate::scrape::Scrape;
 use crate::stopped_state::open_state;
-use crate::wait::until;
 
 pub const LYING_NODE: Scenario = Scenario {
     name: "lying-node",
@@ -92,12 +91,4 @@ fn store(cluster: &Cluster, seed: u64) -> Result<(BTreeSet<dfs_types::ChunkId>, 
 fn next_leader(cluster: &Cluster) -> Result<Value> {
     cluster.start_with(&["m1".to_owned()], &[("DFS_CHALLENGE_INTERVAL_MS".to_owned(), "2000".to_owned())])?;
     node_where(cluster, "n1", |node| node["distrusted"] == true && node["absence_held"] == true)
-}
-
-pub(super) fn node_where(cluster: &Cluster, name: &str, holds: impl Fn(&Value) -> bool) -> Result<Value> {
-    until(&format!("the next state of {name}"), PATIENCE, || {
-        let node = cluster.json(["node", "show", name])?;
-        ensure!(holds(&node), "{node}");
-        Ok(node)
-    })
 }

@@ -6,10 +6,9 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use dfs_types::ChunkId;
 
-use super::lying_node::node_where;
 use super::{Context, Scenario};
 use crate::cluster::Cluster;
-use crate::coded::{self, PATIENCE};
+use crate::coded::{self, PATIENCE, node_where};
 use crate::wait::until;
 use crate::{content, disks};
 

@@ -44,12 +44,9 @@ async fn each_has(server: &TestServer, files: &[Stored], holds: impl Fn(&v1::Chu
 #[tokio::test(flavor = "multi_thread")]
 async fn held_copies_do_not_count_are_made_elsewhere_and_count_again_with_the_right_disk() {
     let (server, files) = cluster(&NODES).await;
+    server.fleet.refusing.lock().unwrap().remove(&name("n4"));
     let disk = std::mem::take(&mut server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks);
     held(&server, "n2").await;
-    let status = server.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
-    assert_eq!(status.fault_tolerance.unwrap().disks, 1);
-
-    server.fleet.refusing.lock().unwrap().remove(&name("n4"));
     each_has(&server, &files, |copies| copies.present == 3).await;
     assert!(files.iter().all(|file| file.is_at(&server, "n4")));
     assert_eq!(held(&server, "n2").await.chunks, 3);
@@ -65,6 +62,11 @@ async fn held_copies_are_made_again_on_their_node_if_there_is_no_other() {
     server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
     held(&server, "n2").await;
     assert_eq!(files[0].copies(&server).await.present, 2);
+    eventually("one disk may fail", || async {
+        let status = server.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner();
+        status.fault_tolerance.filter(|may| may.disks == 1)
+    })
+    .await;
     server.fleet.refusing.lock().unwrap().clear();
     each_has(&server, &files, |copies| copies.present == 3).await;
     assert!(files.iter().all(|file| file.is_at(&server, "n2")));

@@ -132,8 +132,8 @@ async fn a_move_that_fails_at_any_step_keeps_the_old_copy_and_is_finished_later(
     server.fleet.unreachable.lock().unwrap().insert(name("n4"));
     server.fleet.refusing.lock().unwrap().clear();
     eventually("a second try to trim", || async {
-        let touches = server.fleet.touches.lock().unwrap();
-        (touches.iter().filter(|node| node.as_str() == "n4").count() > 1).then_some(())
+        let asked = server.fleet.verifications.lock().unwrap();
+        (asked.iter().filter(|node| node.as_str() == "n4").count() > 1).then_some(())
     })
     .await;
     assert!(server.fleet.deletes.lock().unwrap().iter().all(|(node, _)| node.as_str() == "n4"));

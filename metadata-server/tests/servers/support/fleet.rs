@@ -31,6 +31,8 @@ pub struct Fleet {
     pub unreachable: Mutex<BTreeSet<NodeId>>,
     /// The nodes that were asked to touch chunks, once for each question.
     pub touches: Mutex<Vec<NodeId>>,
+    /// The same for probes that read the chunks.
+    pub verifications: Mutex<Vec<NodeId>>,
     /// The next question of this kind to this node waits twice: so a test knows that it has come, and says when it goes on.
     pub held_touch: Mutex<Option<(NodeId, Arc<Barrier>)>>,
     /// Nodes whose disk takes no writes: they answer probes, and refuse copies and touches.
@@ -289,6 +291,9 @@ impl NodeControl for Fleet {
         request: v1::ProbeRequest,
         _: Duration,
     ) -> Result<v1::ProbeResponse, DfsError> {
+        if request.verify {
+            self.verifications.lock().unwrap().push(node.node.clone());
+        }
         if self.unreachable.lock().unwrap().contains(&node.node) {
             return Err(DfsError::new(ErrorCode::Unavailable, "connection refused"));
         }
