@@ -6,14 +6,14 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
 
-use super::{Context, Scenario, is_full_size};
+use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked, timed};
 use crate::coded::{PATIENCE, at_rest};
 use crate::membership::{
     answering_members, lose_others, put_disks_back, replace_all_members, snapshot_disks,
 };
 use crate::wait::until;
-use crate::{census, content, disks};
+use crate::{census, content, disks, is_full_size};
 
 pub const STATE_GOES_BACK: Scenario = Scenario {
     name: "state-goes-back",
