@@ -26,7 +26,9 @@ async fn a_blank_file_is_no_password() {
     shell.ok(&["put", "x", "dfs://bucket/x"]).await;
     for content in BLANK {
         shell.write("blank", content);
-        let said = shell.fails(2, &["share", "dfs://bucket/x", "--password-file", "blank"]).await;
+        let words =
+            ["share", "dfs://bucket/x", "--gateway", "https://localhost:1", "--password-file", "blank"];
+        let said = shell.fails(2, &words).await;
         assert!(said.contains("blank is empty"), "{content:?}: {said}");
     }
 }
