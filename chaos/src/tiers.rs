@@ -4,6 +4,8 @@ use clap::ValueEnum;
 
 /// Consensus, durability and compatibility with the releases.
 const MANDATORY: &[&str] = &[
+    "absent-shards",
+    "admitted-rot",
     "all-copies-damaged",
     "backup-and-restore",
     "combined",
@@ -33,10 +35,12 @@ const MANDATORY: &[&str] = &[
     "released-*",
     "request-costs",
     "restore-with-replaced-key",
-    "rolled-back-member",
+    "rolled-back-*",
     "rolling-restart",
+    "rotten-margin",
     "slow-follower",
     "snapshot-*",
+    "state-goes-back",
     "unmounted-disks",
     "wiped-member*",
 ];
