@@ -8,7 +8,7 @@ set -euo pipefail
 need_rust=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' "$here/Cargo.toml")
 need_gib=8
 # CPU minutes of a first quick build with RocksDB, on a recent and on an older processor.
-quick_build_cpu_minutes=(16 40)
+quick_build_cpu_minutes=(18 44)
 
 at_least() { [ "$(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1)" = "$1" ]; }
 
@@ -112,12 +112,12 @@ check_disk() {
 
 check_memory() {
   local free jobs
-  free=$(free_memory_mib) jobs=$(jobs_within_memory "$rocksdb_job_mib")
+  free=$(free_memory_mib) jobs=$(jobs_within_memory "$quick_job_mib")
   if [ "$jobs" -lt "$(nproc)" ]; then
     say "$free MiB of memory are free, so builds use as few as $jobs of the $(nproc) cores. CARGO_BUILD_JOBS sets another number."
   fi
-  if [ "$free" -lt "$rocksdb_job_mib" ]; then
-    say "warning: a build needs $rocksdb_job_mib MiB of memory and may be killed: end other programs, or add swap"
+  if [ "$free" -lt "$quick_job_mib" ]; then
+    say "warning: a build needs $quick_job_mib MiB of memory and may be killed: end other programs, or add swap"
   elif [ "$free" -lt "$release_job_mib" ]; then
     say "That is enough for make run and make test. The release build of make build needs $release_job_mib MiB, or swap."
   fi

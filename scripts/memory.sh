@@ -3,7 +3,7 @@
 
 # The most that one compiler holds: for a part of RocksDB, for a crate of a quick build, and for one of a release build.
 rocksdb_job_mib=2200
-quick_job_mib=2200
+quick_job_mib=3000
 release_job_mib=4800
 # Few crates are that large, and they depend on each other. Jobs beyond them compile small crates.
 large_jobs=4

@@ -22,7 +22,7 @@ fn jobs(memory_mib: &str, chosen: &str) -> Result<String, String> {
 fn jobs_fit_into_memory() {
     assert_eq!(jobs("500", "").unwrap(), "1 1 1");
     assert_eq!(jobs("3600", "").unwrap(), "1 1 1");
-    assert_eq!(jobs("7600", "").unwrap(), "3 3 1");
+    assert_eq!(jobs("7600", "").unwrap(), "3 2 1");
     assert_eq!(jobs("64000", "").unwrap(), "16 16 16");
 }
 
