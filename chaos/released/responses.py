@@ -14,6 +14,8 @@ from programs import Programs
 
 # Fields that describe the running cluster or the present time, and not the stored data.
 VOLATILE = {"position", "worst_chunk", "kept_until", "downloads", "last_used_at", "session_file", "expires_at"}
+# Each start of a chunk server scrubs these few chunks again.
+VOLATILE |= {"verified_at"}
 
 
 def stable(value: Any) -> Any:
