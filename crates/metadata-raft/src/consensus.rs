@@ -120,7 +120,7 @@ impl Consensus {
             });
         }
         let answer = self.inner.proposer.propose(command, deadline).await;
-        if answer.is_ok() && self.inner.local.replaced.load(std::sync::atomic::Ordering::Acquire) {
+        if answer.is_ok() && self.inner.local.log_is_copied.load(std::sync::atomic::Ordering::SeqCst) {
             // The new group may have read the log before this command got into it.
             let why = "a recovery began while the write was under way: check whether it took effect";
             return Err(DfsError::new(ErrorCode::UnknownOutcome, why));

@@ -255,6 +255,7 @@ impl Consensus {
             data_dir: settings.data_dir,
             compression: settings.compression,
             replaced: AtomicBool::new(false),
+            log_is_copied: AtomicBool::new(false),
             election_min: settings.election_min,
             raft,
             log,

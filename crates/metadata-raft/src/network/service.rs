@@ -51,6 +51,8 @@ pub struct Local {
     /// A new group is being made out of this member's data ([`crate::recovery::lost_majority`]), so this raft
     /// id takes part in nothing any more.
     pub replaced: AtomicBool,
+    /// A recovery was accepted, and copies the log into a new group. Later entries may be left behind.
+    pub log_is_copied: AtomicBool,
     pub election_min: Duration,
     pub raft: Raft,
     pub log: LogStore,

@@ -206,6 +206,7 @@ async fn replace_group(
         Some(why) => Err(DfsError::new(ErrorCode::FailedPrecondition, why)),
         None => {
             tracing::warn!("making a new group of this member alone");
+            local.log_is_copied.store(true, Ordering::SeqCst);
             let local = Arc::clone(local);
             let made = tokio::task::spawn_blocking(move || make(&local, &first, reached, unix_ms)).await;
             made.map_err(|panic| DfsError::new(ErrorCode::Internal, panic.to_string()))
@@ -213,6 +214,7 @@ async fn replace_group(
         }
     };
     if made.is_err() {
+        local.log_is_copied.store(false, Ordering::SeqCst);
         local.leaving.end(FOR_GOOD);
         local.replaced.store(false, Ordering::Release);
     }
