@@ -13,11 +13,9 @@ mod context_command;
 mod cors;
 mod curl;
 mod dev;
-mod error;
 mod examples;
 mod explain;
 mod file;
-mod format;
 mod import;
 mod ipfs;
 mod join_token;
@@ -29,7 +27,6 @@ mod lifecycle;
 mod link;
 mod login;
 mod machine;
-mod merge_join;
 mod mirror;
 mod moment;
 mod node;
@@ -44,11 +41,9 @@ mod quota;
 mod rest_connection;
 mod s3_remote;
 mod s3key;
-mod safe_write;
 mod shell;
 mod signals;
 mod table;
-mod text_file;
 mod upload;
 mod user;
 
@@ -59,6 +54,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use dfs_types::limits::MAX_TIMEOUT_SECONDS;
 use dfs_types::{Clock as _, SystemClock};
+use tool_kit::{blocking, error, format, safe_write, text_file};
 use tracing::Instrument;
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
@@ -316,11 +312,6 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Completions(args) => shell::completions(&args, &context),
         Command::Man(args) => shell::man(&args, &context),
     }
-}
-
-/// Runs file I/O and long calculations off the async threads.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CliError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| CliError::failed("a worker thread of dfsctl died"))
 }
 
 /// Resolves at the first signal that asks dfsctl to end.

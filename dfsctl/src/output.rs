@@ -3,10 +3,13 @@
 
 use std::io::{IsTerminal, Write};
 
+use dfs_client::Progress;
 use serde::Serialize;
+use tool_kit::{ProgressGuard, Reporter};
 
 use crate::error::CliError;
 use crate::format::printable;
+use crate::progress::Bar;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 pub enum Format {
@@ -117,6 +120,20 @@ impl Output {
     /// Whether progress may be drawn.
     pub fn draws_progress(&self) -> bool {
         !self.quiet && !self.is_json() && std::io::stderr().is_terminal()
+    }
+}
+
+impl Reporter for Output {
+    fn note(&self, text: &str) {
+        Output::note(self, text);
+    }
+
+    fn warning(&self, text: &str) {
+        Output::warning(self, text);
+    }
+
+    fn follow(&self, progress: &Progress, files: Option<u64>) -> ProgressGuard {
+        Box::new(Bar::follow(*self, progress, files))
     }
 }
 

@@ -5,7 +5,7 @@ use futures::TryStreamExt;
 use serde_json::json;
 
 use super::address::Address;
-use super::batch::{Failure, run_calls};
+use super::batch::{Failure, PrintReport as _, run_calls};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::mv::target;

@@ -10,13 +10,14 @@ use bytes::Bytes;
 use dfs_client::{Client, FileRef, Progress, ReadRange, ReadStream, v1};
 use futures::{Stream, StreamExt, TryStreamExt};
 use serde_json::json;
+use tool_kit::download::receive;
 
 use super::address::{Address, local_parts};
 use super::batch::{check_names, longest_call_ms};
 use super::not_found::explained;
 use crate::ipfs::{self, content_address};
 use crate::progress::Bar;
-use crate::safe_write::{NewFile, Root};
+use crate::safe_write::Root;
 use crate::{CliError, Context, blocking, format};
 
 const EXAMPLES: &str = "\
@@ -186,23 +187,6 @@ async fn fetch(
     let out = receive(&mut stream, root.create(parts).map_err(writing)?, &name, progress).await?;
     blocking(move || out.keep()).await?.map_err(writing)?;
     Ok(stream.info)
-}
-
-/// Writes all of a stream into `out`, which is to be called `name`.
-pub(crate) async fn receive(
-    stream: &mut ReadStream,
-    mut out: NewFile,
-    name: &str,
-    progress: &Progress,
-) -> Result<NewFile, CliError> {
-    progress.add_total(stream.length);
-    while let Some(bytes) = stream.try_next().await? {
-        let length = bytes.len() as u64;
-        let written = blocking(move || out.write(&bytes).map(|()| out)).await?;
-        out = written.map_err(|error| CliError::io(format_args!("writing {name}"), error))?;
-        progress.add_done(length);
-    }
-    Ok(out)
 }
 
 /// Streams a file into `out` as it comes.

@@ -1,7 +1,6 @@
 //! Commands on files, one file of code for each, and what they share: addresses, many files at once, and what is said
 //! about a file that is not found or a command that was interrupted.
 
-pub(crate) mod address;
 pub(crate) mod batch;
 pub(crate) mod cat;
 pub(crate) mod cp;
@@ -10,11 +9,9 @@ pub(crate) mod folder_links;
 pub(crate) mod get;
 pub(crate) mod interrupted;
 pub(crate) mod listing;
-pub(crate) mod local_tree;
 pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;
-pub(crate) mod not_found;
 pub(crate) mod prove;
 pub(crate) mod put;
 pub(crate) mod restore;
@@ -23,3 +20,5 @@ pub(crate) mod stat;
 pub(crate) mod sync;
 pub(crate) mod tag;
 pub(crate) mod watch;
+
+pub(crate) use tool_kit::{address, local_tree, not_found};

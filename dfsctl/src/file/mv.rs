@@ -8,7 +8,7 @@ use serde_json::json;
 use tokio::sync::OnceCell;
 
 use super::address::Address;
-use super::batch::{Failure, run_calls};
+use super::batch::{Failure, PrintReport as _, run_calls};
 use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};

@@ -7,11 +7,10 @@ use std::ffi::OsString;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
-use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source, config};
-use dfs_types::ids::hex;
+use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source};
 use dfs_types::limits::MAX_INLINE_BYTES;
-use rustix::fs::Access;
 use serde_json::json;
+use tool_kit::resume::{notes_folder, resume_file};
 
 use super::address::{Address, key_of, local_name, without_empty_names};
 use super::batch::longest_call_ms;
@@ -133,39 +132,6 @@ impl PutArgs {
     }
 }
 
-/// The folder for notes of how far puts came. If it cannot be written, this says so, and puts go on without notes.
-pub(crate) fn notes_folder(context: &Context) -> Option<PathBuf> {
-    let folder = config::state_dir()?.join("puts");
-    let writable = std::fs::create_dir_all(&folder)
-        .and_then(|()| rustix::fs::access(&folder, Access::WRITE_OK).map_err(std::io::Error::from));
-    if let Err(error) = writable {
-        context.output.note(format!(
-            "if this put is interrupted, it begins from the start, because {} cannot be written: {error}",
-            folder.display()
-        ));
-        return None;
-    }
-    Some(folder)
-}
-
-/// The file in this folder that notes how far this put came. Its name depends on source, destination and cluster.
-pub(crate) fn resume_file(
-    folder: &Path,
-    client: &Client,
-    source: &Path,
-    target: &Address,
-) -> Option<PathBuf> {
-    let source = source.canonicalize().ok()?;
-    if !source.is_file() {
-        return None;
-    }
-    let mut hash = blake3::Hasher::new();
-    hash.update(source.as_os_str().as_encoded_bytes()).update(b"\0");
-    hash.update(target.to_string().as_bytes()).update(b"\0");
-    hash.update(client.config().cluster_id.as_bytes());
-    Some(folder.join(format!("{}.resume", hex(&hash.finalize().as_bytes()[..16]))))
-}
-
 fn described(target: &Address, done: &PutResult) -> serde_json::Value {
     json!({
         "path": target.to_string(),
@@ -221,7 +187,7 @@ async fn put_file(
     readable(source)?;
     // A small file is put in one call.
     let is_small = source.metadata().is_ok_and(|meta| meta.len() <= MAX_INLINE_BYTES as u64);
-    let folder = if args.no_resume || is_small { None } else { notes_folder(context) };
+    let folder = if args.no_resume || is_small { None } else { notes_folder(&context.output) };
     let note = folder.and_then(|folder| resume_file(&folder, client, source, target));
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, None);

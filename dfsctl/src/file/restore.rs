@@ -16,7 +16,7 @@ use serde::Serialize;
 use self::feed::FeedScope;
 use self::history::{Candidate, Gap, shows_a_file_at};
 use super::address::Address;
-use super::batch::{Failure, Report, files, run_calls};
+use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
 use super::not_found::explained;
 use crate::moment::Moment;
 use crate::progress::Bar;

@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
 use super::address::{Address, is_folder_marker};
-use super::batch::{Failure, Joined, Report, files, run_calls};
+use super::batch::{Failure, Joined, PrintReport as _, Report, files, run_calls};
 use super::folder_links::LinkReport;
 use super::interrupted::quoted;
 use super::listing::{Deleted, files_under};

@@ -17,7 +17,7 @@ use serde_json::json;
 use super::fetched::{Fetched, Tally};
 use super::{Gateway, look};
 use crate::file::address::local_parts;
-use crate::file::batch::{Failure, check_names};
+use crate::file::batch::{Failure, PrintReport as _, check_names};
 use crate::file::get::{copy_to_stdout, parent};
 use crate::file::interrupted;
 use crate::progress::Bar;

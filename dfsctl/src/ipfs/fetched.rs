@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use crate::Output;
-use crate::file::batch::{Failure, Report};
+use crate::file::batch::{Failure, PrintReport as _, Report};
 
 /// The memory for the list of files, which is enough for more than a million.
 const FILES_BYTES: usize = 256 << 20;

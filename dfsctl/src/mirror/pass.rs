@@ -16,8 +16,8 @@ use super::plan::{Action, MARKER, MirrorRules};
 use super::report::PassReport;
 use crate::file::address::Address;
 use crate::file::batch::{LARGE_BYTES, share_memory};
-use crate::merge_join::{SortedStream, merge_join};
 use crate::{CliError, Exit};
+use tool_kit::merge_join::{SortedStream, merge_join};
 
 const CONCURRENT_FILES: usize = 16;
 /// Each of these moves several chunks at once.

@@ -92,10 +92,13 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "ipfs-content",
         ],
     ),
+    // The engines behind the long commands of dfsctl, and what they share with it.
+    ("tool-kit", 4, &["dfs-types", "transport", "dfs-client"]),
     (
         "dfsctl",
-        5,
+        6,
         &[
+            "tool-kit",
             "atomic-file",
             "dfs-types",
             "dfs-proto",

@@ -9,7 +9,7 @@ use super::repository::Repository;
 use super::snapshot::{Digest, Snapshot};
 use super::state::MetadataWriter;
 use crate::CliError;
-use crate::merge_join::SortedStream;
+use tool_kit::merge_join::SortedStream;
 
 /// Realm id, chunk id, sealed length.
 const ENTRY_BYTES: usize = 16 + 32 + 8;

@@ -13,7 +13,7 @@ use super::repository::{ObjectName, Repository};
 use super::snapshot::{BackupKey, Digest};
 use super::transfer::CONCURRENT_REQUESTS;
 use crate::CliError;
-use crate::merge_join::{SortedStream, merge_join};
+use tool_kit::merge_join::{SortedStream, merge_join};
 
 /// Deletes between two proofs that no other backup has begun.
 const DELETES_PER_RENEWAL: usize = 256;

@@ -20,9 +20,9 @@ use http::Method;
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 
-use crate::merge_join::SortedStream;
 use crate::s3_remote::{S3Call, S3Client, S3Flags};
 use crate::{CliError, Exit, blocking};
+use tool_kit::merge_join::SortedStream;
 
 pub(crate) struct Repository {
     s3: S3Client,

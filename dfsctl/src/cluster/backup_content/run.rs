@@ -16,8 +16,8 @@ use super::state::MetadataWriter;
 use super::transfer::{ChunkOutcome, TransferTotals, transfer};
 use crate::cluster::backup::{BackupArgs, sentence};
 use crate::cluster::backup_fetch::{fetch_state, not_continued};
-use crate::merge_join::merge_join;
 use crate::{CliError, Context, Output, format};
+use tool_kit::merge_join::merge_join;
 
 struct BackupRun<'a> {
     args: &'a BackupArgs,

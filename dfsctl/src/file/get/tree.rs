@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{GetArgs, fetch, get_file, plain_name};
 use crate::file::address::{Address, drop_empty_names, is_folder_marker, joined, local_parts};
-use crate::file::batch::{Failure, check_names, longest_call_ms, run_all, share_memory};
+use crate::file::batch::{Failure, PrintReport as _, check_names, longest_call_ms, run_all, share_memory};
 use crate::file::interrupted;
 use crate::file::listing::{Deleted, files_under};
 use crate::file::not_found::{explained, nothing_under};

@@ -7,7 +7,9 @@ use dfs_client::{Client, Progress, Source};
 
 use super::{PutArgs, described, notes_folder, readable, resume_file};
 use crate::file::address::{Address, key_of, local_name};
-use crate::file::batch::{Failure, LARGE_BYTES, check_names, longest_call_ms, run_all, share_memory};
+use crate::file::batch::{
+    Failure, LARGE_BYTES, PrintReport as _, check_names, longest_call_ms, run_all, share_memory,
+};
 use crate::file::interrupted;
 use crate::file::local_tree::{LocalFile, LocalTree};
 use crate::file::not_found::{is_directory, of_bucket};
@@ -63,7 +65,7 @@ pub(super) async fn put_many(
     }
     check_names(jobs.iter().map(|job| (job.target.key.as_str(), job.source.display())))?;
     let resumable = !args.no_resume && jobs.iter().any(|job| job.size > LARGE_BYTES);
-    let notes = if resumable { notes_folder(context) } else { None };
+    let notes = if resumable { notes_folder(&context.output) } else { None };
     if !empty.is_empty() {
         context.output.note(left_out(&empty));
     }

@@ -28,14 +28,14 @@ use self::exclude::Exclude;
 use self::plan::{Direction, Pair, Plan, RemoteFile, Rules};
 use self::transfer::{Action, SyncedFile, Transfers};
 use super::address::{Address, drop_empty_names, is_folder_marker};
-use super::batch::{Failure, LARGE_BYTES, Report, files, longest_call_ms, run_all};
+use super::batch::{Failure, LARGE_BYTES, PrintReport as _, Report, files, longest_call_ms, run_all};
 use super::listing::{Deleted, files_under};
 use super::local_tree::LocalTree;
 use super::not_found::{nothing_under, of_bucket};
-use super::put::notes_folder;
 use crate::progress::Bar;
 use crate::safe_write::{Root, is_unfinished};
 use crate::{CliError, Context, Exit, blocking, format};
+use tool_kit::resume::notes_folder;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -150,7 +150,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
         remote: &remote,
         remote_keys,
         baseline: &baseline,
-        notes: resumes.then(|| notes_folder(context)).flatten(),
+        notes: resumes.then(|| notes_folder(&context.output)).flatten(),
         progress: &progress,
         dry_run: args.dry_run,
         is_two_way: false,

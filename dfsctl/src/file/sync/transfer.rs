@@ -17,10 +17,10 @@ use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
 use crate::file::address::{Address, local_parts};
 use crate::file::batch::{Failure, LARGE_BYTES, share_memory};
-use crate::file::get::receive;
-use crate::file::put::resume_file;
 use crate::safe_write::Root;
 use crate::{CliError, blocking};
+use tool_kit::download::receive;
+use tool_kit::resume::resume_file;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]

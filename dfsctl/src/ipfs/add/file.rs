@@ -17,8 +17,8 @@ use super::cid_text;
 use crate::file::address::Address;
 use crate::file::batch::{Failure, LARGE_BYTES, share_memory};
 use crate::file::not_found::of_bucket;
-use crate::file::put::resume_file;
 use crate::{CliError, blocking};
+use tool_kit::resume::resume_file;
 
 /// How much of a file is read at once if it is only compared.
 const PIECE_BYTES: u64 = 1 << 20;

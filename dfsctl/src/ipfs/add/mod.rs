@@ -20,11 +20,11 @@ use self::folder::{Folder, Kind, Thing};
 use super::publications::all;
 use super::{profiles, published_cid};
 use crate::file::address::{Address, key_of, local_name};
-use crate::file::batch::{Failure, LARGE_BYTES, check_names, longest_call_ms, run_all};
+use crate::file::batch::{Failure, LARGE_BYTES, PrintReport as _, check_names, longest_call_ms, run_all};
 use crate::file::not_found::of_bucket;
-use crate::file::put::notes_folder;
 use crate::progress::Bar;
 use crate::{CliError, Context, blocking, format};
+use tool_kit::resume::notes_folder;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -97,7 +97,7 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<(), CliError
     let published = published_now(&client, &roots, args.profile).await;
     let published = published.map_err(|error| of_bucket(error, &target.bucket))?;
     let is_large = jobs.iter().any(|job| job.source.is_some() && job.size > LARGE_BYTES);
-    let notes = if is_large { notes_folder(context) } else { None };
+    let notes = if is_large { notes_folder(&context.output) } else { None };
     let progress = Progress::with_total(jobs.iter().map(|job| job.size).sum());
     let bar = Bar::follow(context.output, &progress, Some(jobs.len() as u64));
     let (counted, all) = (progress.clone(), jobs.len());

@@ -35,8 +35,8 @@ use super::transfer::Transfers;
 use super::{SyncArgs, check_local, is_excluded, list};
 use crate::file::address::Address;
 use crate::file::not_found::of_bucket;
-use crate::file::put::notes_folder;
 use crate::{CliError, Context, Exit, Output, blocking, format};
+use tool_kit::resume::notes_folder;
 
 /// How often retries and the folder's presence are looked at without a hint.
 const TICK: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ pub(super) async fn run(
         remote,
         remote_keys: BTreeMap::new(),
         baseline: &baseline,
-        notes: notes_folder(context),
+        notes: notes_folder(&context.output),
         progress: &progress,
         dry_run: false,
         is_two_way: true,

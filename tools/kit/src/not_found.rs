@@ -8,7 +8,7 @@ use crate::{CliError, format};
 
 /// Passes on the outcome of a command on the file at `address`. If the file does not exist, the error says what to do
 /// next. `instead` says how to do the same with a directory.
-pub(crate) async fn explained<T>(
+pub async fn explained<T>(
     client: &Client,
     address: &Address,
     outcome: dfs_client::Result<T>,
@@ -24,7 +24,7 @@ pub(crate) async fn explained<T>(
 }
 
 /// The error of a command on everything under `address` if there is nothing.
-pub(crate) fn nothing_under(address: &Address) -> CliError {
+pub fn nothing_under(address: &Address) -> CliError {
     DfsError::new(ErrorCode::NotFound, format!("nothing is under {address}")).into()
 }
 
@@ -45,14 +45,14 @@ async fn not_found(client: &Client, address: &Address, error: DfsError, instead:
 }
 
 /// Adds to the error that a bucket does not exist how to make it.
-pub(crate) fn of_bucket(error: DfsError, bucket: &str) -> CliError {
+pub fn of_bucket(error: DfsError, bucket: &str) -> CliError {
     CliError::hinted(error, ErrorCode::BucketNotFound, || {
         format!("`dfsctl bucket create {bucket}` makes it; `dfsctl bucket ls` lists all buckets")
     })
 }
 
 /// Whether there are files under `address`.
-pub(crate) async fn is_directory(client: &Client, address: &Address) -> dfs_client::Result<bool> {
+pub async fn is_directory(client: &Client, address: &Address) -> dfs_client::Result<bool> {
     if address.key.is_empty() {
         return client.bucket(&address.bucket).await.map(|_| true);
     }

@@ -6,11 +6,11 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use crate::CliError;
 
 /// Entries in ascending order of their keys, each key once.
-pub(crate) type SortedStream<'a, K, V> = LocalBoxStream<'a, Result<(K, V), CliError>>;
+pub type SortedStream<'a, K, V> = LocalBoxStream<'a, Result<(K, V), CliError>>;
 
 /// Each key, with what either side has for it. It ends with an error as soon as a side fails or is out of order, because
 /// callers delete what one side lacks.
-pub(crate) fn merge_join<'a, K: Ord + Clone + 'a, A: 'a, B: 'a>(
+pub fn merge_join<'a, K: Ord + Clone + 'a, A: 'a, B: 'a>(
     left: SortedStream<'a, K, A>,
     right: SortedStream<'a, K, B>,
 ) -> SortedStream<'a, K, (Option<A>, Option<B>)> {

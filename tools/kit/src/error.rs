@@ -5,7 +5,7 @@ use std::fmt;
 use dfs_types::{DfsError, ErrorCode};
 
 /// The code of the error when standard output was closed. It is not printed, because nobody would read it.
-pub(crate) const BROKEN_PIPE: &str = "broken_pipe";
+pub const BROKEN_PIPE: &str = "broken_pipe";
 
 /// dfsctl's exit codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

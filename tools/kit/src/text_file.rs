@@ -9,27 +9,27 @@ use zeroize::Zeroizing;
 use crate::CliError;
 
 /// Without byte order marks, and also from UTF-16. It may hold a secret.
-pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, CliError> {
+pub fn read(path: &Path) -> Result<Zeroizing<String>, CliError> {
     let text = std::fs::read(path).and_then(|bytes| decode(&Zeroizing::new(bytes)));
     text.map_err(|error| CliError::io(format_args!("reading {}", path.display()), error))
 }
 
 /// The same for a file that a flag names, where no content must not pass for a value. A failed `command > FILE` leaves such
 /// a file. `what`: what it should hold.
-pub(crate) fn read_not_blank(path: &Path, what: &str) -> Result<Zeroizing<String>, CliError> {
+pub fn read_not_blank(path: &Path, what: &str) -> Result<Zeroizing<String>, CliError> {
     let text = read(path)?;
     must_not_be_blank(&text, path, what)?;
     Ok(text)
 }
 
-pub(crate) fn must_not_be_blank(text: &str, path: &Path, what: &str) -> Result<(), CliError> {
+pub fn must_not_be_blank(text: &str, path: &Path, what: &str) -> Result<(), CliError> {
     if text.chars().all(|c| c.is_whitespace() || c == '\u{feff}') {
         return Err(CliError::usage(format!("{} is empty or blank, and must hold {what}", path.display())));
     }
     Ok(())
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {
+pub fn decode(bytes: &[u8]) -> io::Result<Zeroizing<String>> {
     let not_text = |_| io::Error::new(io::ErrorKind::InvalidData, "it is not text: save it as UTF-8");
     String::from_utf8(plain_text(bytes).into_owned()).map(Zeroizing::new).map_err(not_text)
 }

@@ -18,7 +18,7 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 /// An open directory below which files are written.
-pub(crate) struct Root {
+pub struct Root {
     dir: OwnedFd,
 }
 
@@ -125,7 +125,7 @@ impl Root {
 }
 
 /// Whether this path is that of a file which is being written, or which a crash has left.
-pub(crate) fn is_unfinished(path: &str) -> bool {
+pub fn is_unfinished(path: &str) -> bool {
     path.rsplit('/').next().is_some_and(|name| name.starts_with(".dfs-") && name.ends_with(".part"))
 }
 
@@ -158,7 +158,7 @@ fn check_plain(name: &str) -> io::Result<()> {
 }
 
 /// A file being written. Dropped before [`NewFile::keep`], it leaves nothing.
-pub(crate) struct NewFile {
+pub struct NewFile {
     dir: OwnedFd,
     temporary: String,
     name: String,

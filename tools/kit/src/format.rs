@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use dfs_types::ids::hex;
-pub(crate) use dfs_types::input::{parse_duration_ms, parse_size};
+pub use dfs_types::input::{parse_duration_ms, parse_size};
 
 /// `2026-11-21T10:20:30Z`; a dash for 0.
-pub(crate) fn time(unix_ms: u64) -> String {
+pub fn time(unix_ms: u64) -> String {
     if unix_ms == 0 { "-".to_owned() } else { rfc_3339(unix_ms, SecondsFormat::Secs) }
 }
 
 /// `2026-11-21T10:20:30.123Z`.
-pub(crate) fn exact_time(unix_ms: u64) -> String {
+pub fn exact_time(unix_ms: u64) -> String {
     rfc_3339(unix_ms, SecondsFormat::Millis)
 }
 
@@ -22,7 +22,7 @@ fn rfc_3339(unix_ms: u64, seconds: SecondsFormat) -> String {
 }
 
 /// A 16-byte id as a UUID; any other length as hex.
-pub(crate) fn id(bytes: &[u8]) -> String {
+pub fn id(bytes: &[u8]) -> String {
     match uuid::Uuid::from_slice(bytes) {
         Ok(id) => id.hyphenated().to_string(),
         Err(_) => hex(bytes),
@@ -30,27 +30,27 @@ pub(crate) fn id(bytes: &[u8]) -> String {
 }
 
 /// `4.00 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     indicatif::HumanBytes(bytes).to_string()
 }
 
 /// `37%`; a dash if `whole` is 0.
-pub(crate) fn percent(part: u64, whole: u64) -> String {
+pub fn percent(part: u64, whole: u64) -> String {
     if whole == 0 { "-".to_owned() } else { format!("{:.0}%", part as f64 / whole as f64 * 100.0) }
 }
 
 /// `123.4 MB/s`, decimal as disks and networks are sold.
-pub(crate) fn rate(bytes: u64, time: Duration) -> String {
+pub fn rate(bytes: u64, time: Duration) -> String {
     format!("{:.1} MB/s", megabytes_per_second(bytes, time))
 }
 
-pub(crate) fn megabytes_per_second(bytes: u64, time: Duration) -> f64 {
+pub fn megabytes_per_second(bytes: u64, time: Duration) -> f64 {
     bytes as f64 / 1e6 / time.as_secs_f64().max(1e-9)
 }
 
 /// A name that is safe to print, with escapes such as `\n` and `\u{202e}`. Control characters could move the cursor or
 /// forge a line, and bidirectional controls make `gpj.exe` read as `exe.jpg`.
-pub(crate) fn printable(name: &str) -> String {
+pub fn printable(name: &str) -> String {
     let mut text = String::with_capacity(name.len());
     for letter in name.chars() {
         let is_invisible = matches!(

@@ -12,7 +12,7 @@ use crate::CliError;
 
 /// A bucket and a key that may be empty (the whole bucket) or end with a slash (a directory).
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Address {
+pub struct Address {
     pub bucket: String,
     pub key: String,
 }
@@ -70,19 +70,19 @@ impl std::fmt::Display for Address {
 }
 
 /// Whether this is the empty object with which S3 tools make a folder exist: its key ends with a slash.
-pub(crate) fn is_folder_marker(info: &dfs_client::v1::FileInfo) -> bool {
+pub fn is_folder_marker(info: &dfs_client::v1::FileInfo) -> bool {
     info.size == 0 && info.path.ends_with('/') && !info.deleted
 }
 
 /// The last name of a local path: `None` for `.`, `..`, `/` and `dir/.`, whose content is meant.
-pub(crate) fn local_name(path: &Path) -> Option<&OsStr> {
+pub fn local_name(path: &Path) -> Option<&OsStr> {
     // `Path::file_name` ignores a trailing `/.`, which for cp means "the content of".
     let text = path.as_os_str().as_encoded_bytes();
     if text.ends_with(b"/.") { None } else { path.file_name() }
 }
 
 /// The key for a file that was found under a directory, or why it cannot have one.
-pub(crate) fn key_of(relative: &Path) -> Result<String, String> {
+pub fn key_of(relative: &Path) -> Result<String, String> {
     let mut key = String::new();
     for part in relative {
         let part = part.to_str().ok_or_else(|| "its name is not valid UTF-8".to_owned())?;
@@ -96,7 +96,7 @@ pub(crate) fn key_of(relative: &Path) -> Result<String, String> {
 
 /// The path of a key below a local directory, as plain file names. Refuses keys that would leave the directory, and
 /// keys that a file system cannot tell from others.
-pub(crate) fn local_parts(key: &str) -> Result<Vec<&str>, String> {
+pub fn local_parts(key: &str) -> Result<Vec<&str>, String> {
     let parts: Vec<&str> = key.split('/').collect();
     for part in &parts {
         let why = match *part {
@@ -111,7 +111,7 @@ pub(crate) fn local_parts(key: &str) -> Result<Vec<&str>, String> {
 }
 
 /// The key without empty names, which S3 allows and no file system has: `/a//b` becomes `a/b`.
-pub(crate) fn without_empty_names(key: &str) -> String {
+pub fn without_empty_names(key: &str) -> String {
     let mut plain = key.split('/').filter(|name| !name.is_empty()).collect::<Vec<_>>().join("/");
     if key.ends_with('/') && !plain.is_empty() {
         plain.push('/');
@@ -121,7 +121,7 @@ pub(crate) fn without_empty_names(key: &str) -> String {
 
 /// Gives `a//b` the local name `a/b`. If another file has that name, the key stays as it is, and fails later. Returns the former
 /// key of each that was changed.
-pub(crate) fn drop_empty_names(keys: Vec<&mut String>) -> BTreeMap<String, String> {
+pub fn drop_empty_names(keys: Vec<&mut String>) -> BTreeMap<String, String> {
     let mut former = BTreeMap::new();
     if keys.iter().any(|key| key.starts_with('/') || key.contains("//")) {
         let mut taken: BTreeSet<String> = keys.iter().map(|key| String::clone(key)).collect();
@@ -136,7 +136,7 @@ pub(crate) fn drop_empty_names(keys: Vec<&mut String>) -> BTreeMap<String, Strin
 }
 
 /// Joins checked parts, for messages.
-pub(crate) fn joined(root: &Path, parts: &[&str]) -> PathBuf {
+pub fn joined(root: &Path, parts: &[&str]) -> PathBuf {
     parts.iter().fold(root.to_owned(), |path, part| path.join(part))
 }
 

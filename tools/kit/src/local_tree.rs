@@ -8,7 +8,7 @@ use super::address::key_of;
 use super::batch::Failure;
 use crate::CliError;
 
-pub(crate) struct LocalFile {
+pub struct LocalFile {
     /// Its path below the directory.
     pub key: String,
     pub path: PathBuf,
@@ -16,14 +16,14 @@ pub(crate) struct LocalFile {
 }
 
 /// A link, a special file, or a directory that could not be read.
-pub(crate) struct SkippedEntry {
+pub struct SkippedEntry {
     /// Its path below the directory. What cannot be a key is replaced.
     pub key: String,
     pub failure: Failure,
 }
 
 #[derive(Default)]
-pub(crate) struct LocalTree {
+pub struct LocalTree {
     /// In the order of their keys.
     pub files: Vec<LocalFile>,
     pub skipped: Vec<SkippedEntry>,
