@@ -95,10 +95,25 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // The engines behind the long commands of dfsctl, and what they share with it.
     ("tool-kit", 4, &["dfs-types", "transport", "dfs-client"]),
     (
+        "dfs-transfer",
+        5,
+        &[
+            "atomic-file",
+            "dfs-types",
+            "dfs-proto",
+            "chunk-format",
+            "s3-protocol",
+            "transport",
+            "dfs-client",
+            "tool-kit",
+        ],
+    ),
+    (
         "dfsctl",
         6,
         &[
             "tool-kit",
+            "dfs-transfer",
             "atomic-file",
             "dfs-types",
             "dfs-proto",
