@@ -31,9 +31,10 @@ impl TestServer {
         let capacity = if register.capacity == 0 { 1 << 40 } else { register.capacity };
         let mut client = self.as_server(Role::ChunkServer, &name);
         let incarnation = Incarnation::from_slice(&register.incarnation).unwrap();
-        let registered = client.register_node(register).await?.into_inner();
-        let secret = Secret::from_slice(&registered.node_secret).unwrap();
         {
+            let _registering = self.fleet.registering.lock().await;
+            let registered = client.register_node(register).await?.into_inner();
+            let secret = Secret::from_slice(&registered.node_secret).unwrap();
             let mut nodes = self.fleet.nodes.lock().unwrap();
             let node = NodeId::new(name.as_str()).unwrap();
             // A data directory that comes back has what it had.

@@ -21,6 +21,8 @@ use super::CLUSTER;
 #[derive(Default)]
 pub struct Fleet {
     pub nodes: Mutex<BTreeMap<NodeId, FakeNode>>,
+    /// Held while a node registers. The leader knows it, and may give orders, before it is among `nodes`.
+    pub registering: tokio::sync::Mutex<()>,
     pub copies: Mutex<Vec<(NodeId, ChunkId)>>,
     pub deletes: Mutex<Vec<(NodeId, ChunkId)>>,
     /// How often an inventory was asked for.
@@ -223,6 +225,7 @@ impl NodeControl for Fleet {
         request: v1::SplitRequest,
         _: Duration,
     ) -> Result<v1::SplitResponse, DfsError> {
+        drop(self.registering.lock().await);
         let (order, code) =
             (request.chunk.unwrap(), ErasureCode::new(request.data_shards, request.parity_shards)?);
         let (realm, chunk) = ids(&order.realm_id, &order.chunk_id);
