@@ -151,7 +151,12 @@ async fn an_api_key_needs_the_password_too() {
         assert!(guesses < 8);
     }
     let body = json!({"password": "staple of my own", "current_password": "a guess at it"}).to_string();
-    assert_eq!(server.rest("PUT", "/users/ann/password", Some(key), body).await.status, 429);
+    // The wait may just be over. With a count of its own, this route would allow five guesses.
+    let mut statuses = Vec::new();
+    for _ in 0..4 {
+        statuses.push(server.rest("PUT", "/users/ann/password", Some(key), body.clone()).await.status);
+    }
+    assert!(statuses.contains(&429), "{statuses:?}");
     server.stop().await;
 }
 
