@@ -130,11 +130,12 @@ export async function journey(steps) {
       assert.deepEqual(violations, []);
     }
   } catch (error) {
-    console.log(error, violations);
     process.exitCode = 1;
     for (const page of browser.contexts().flatMap((context) => context.pages())) {
       console.log(page.url(), JSON.stringify((await page.evaluate("document.body?.innerText ?? ''")).slice(-1000)));
     }
+    // Last, because summaries repeat only the last lines.
+    console.log(violations, error.stack?.split("\n").slice(0, 20).join("\n") ?? error);
   } finally {
     await browser.close();
   }
