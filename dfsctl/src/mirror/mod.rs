@@ -3,21 +3,17 @@
 //! It is a client of both clusters. Each pass compares whole listings instead of replaying changes, so nothing is lost
 //! however long either side was away.
 
-mod pass;
-mod plan;
-mod report;
-
 use std::path::Path;
 use std::time::Duration;
 
 use dfs_client::{Client, ErrorCode};
 use dfs_types::{Clock as _, SystemClock};
 
-use self::pass::Pass;
-use self::report::PassReport;
 use crate::file::address::Address;
 use crate::progress::Bar;
 use crate::{CliError, Context, Exit, Output, format};
+use dfs_transfer::mirror::{MirrorOptions, Pass, PassReport};
+use tool_kit::batch::files;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -90,12 +86,13 @@ pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliEr
     }
     context.set_interrupt_message("interrupted; the same command goes on where it stopped");
     let (clock, mut synced_ms) = (SystemClock::new(), None);
+    let options = MirrorOptions { delete: args.delete, overwrite: args.overwrite, dry_run: args.dry_run };
     loop {
         let began_ms = clock.unix_millis();
         let mut report = PassReport::new(args.dry_run);
         match folders(&args, &named, &source).await {
             Ok(folders) => {
-                mirror_all(&Pass::new(&args, &source, &destination), &folders, &mut report, context.output)
+                mirror_all(&Pass::new(&options, &source, &destination), &folders, &mut report, context.output)
                     .await
             }
             Err(error) => report.fail("/", error),
@@ -104,7 +101,7 @@ pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliEr
             synced_ms = Some(began_ms);
         }
         report.set_lag(synced_ms, clock.unix_millis());
-        report.print(context.output)?;
+        print(&report, context.output)?;
         if !args.follow {
             other.keep_known_servers();
             return report.outcome();
@@ -147,4 +144,26 @@ async fn mirror_all(pass: &Pass<'_>, folders: &[Address], report: &mut PassRepor
         }
     }
     report.sent_bytes = pass.progress.snapshot().sent_bytes;
+}
+
+fn print(report: &PassReport, output: Output) -> Result<(), CliError> {
+    for failure in report.failed.iter().filter(|_| !output.is_json()) {
+        eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
+    }
+    output.result(report, || {
+        let PassReport { tagged, deleted, unchanged, failures, .. } = report;
+        let (copied, size) = (files(report.copied), format::size(report.bytes));
+        let changes = match report.dry_run {
+            true => format!("would copy {copied} ({size}), tag {tagged}, delete {deleted}"),
+            false => format!(
+                "copied {copied} ({size}, {} of new chunks), tagged {tagged}, deleted {deleted}",
+                format::size(report.sent_bytes)
+            ),
+        };
+        let lag =
+            report.lag_seconds.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds:.1} s"));
+        let synced =
+            report.synced_as_of.as_ref().map(|time| format!(", in sync as of {time}")).unwrap_or_default();
+        format!("{changes}; {unchanged} unchanged, {failures} failed; lag {lag}{synced}")
+    })
 }

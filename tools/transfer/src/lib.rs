@@ -1,2 +1,3 @@
 //! Copies data between a cluster and other stores: the engines of `dfsctl import`, `dfsctl mirror` and the backup of content.
 //! They report progress and results as values. Flags and printing are dfsctl's.
+pub mod mirror;

@@ -4,26 +4,26 @@ use dfs_client::v1::FileInfo;
 use serde::Serialize;
 
 use super::plan::Action;
-use crate::file::batch::{Failure, files};
-use crate::{CliError, Exit, Output, format};
+use tool_kit::batch::Failure;
+use tool_kit::{CliError, Exit, format};
 
 /// Further failures are only counted.
 const MAX_FAILURES: usize = 20;
 
 #[derive(Default, Serialize)]
-pub(super) struct PassReport {
-    copied: u64,
-    tagged: u64,
-    deleted: u64,
-    unchanged: u64,
-    bytes: u64,
+pub struct PassReport {
+    pub copied: u64,
+    pub tagged: u64,
+    pub deleted: u64,
+    pub unchanged: u64,
+    pub bytes: u64,
     /// Of chunks that the destination did not have.
     pub sent_bytes: u64,
-    failures: u64,
-    failed: Vec<Failure>,
-    synced_as_of: Option<String>,
-    lag_seconds: Option<f64>,
-    dry_run: bool,
+    pub failures: u64,
+    pub failed: Vec<Failure>,
+    pub synced_as_of: Option<String>,
+    pub lag_seconds: Option<f64>,
+    pub dry_run: bool,
     /// When the oldest file was written that the destination still lacks.
     #[serde(skip)]
     oldest_pending_ms: Option<u64>,
@@ -34,7 +34,7 @@ impl PassReport {
         Self { dry_run, ..Self::default() }
     }
 
-    pub fn count(
+    pub(super) fn count(
         &mut self,
         path: &str,
         source: Option<&FileInfo>,
@@ -77,28 +77,6 @@ impl PassReport {
         self.synced_as_of = synced_ms.map(format::time);
         self.lag_seconds =
             synced_ms.or(self.oldest_pending_ms).map(|since| now_ms.saturating_sub(since) as f64 / 1000.0);
-    }
-
-    pub fn print(&self, output: Output) -> Result<(), CliError> {
-        for failure in self.failed.iter().filter(|_| !output.is_json()) {
-            eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
-        }
-        output.result(self, || {
-            let Self { tagged, deleted, unchanged, failures, .. } = self;
-            let (copied, size) = (files(self.copied), format::size(self.bytes));
-            let changes = match self.dry_run {
-                true => format!("would copy {copied} ({size}), tag {tagged}, delete {deleted}"),
-                false => format!(
-                    "copied {copied} ({size}, {} of new chunks), tagged {tagged}, deleted {deleted}",
-                    format::size(self.sent_bytes)
-                ),
-            };
-            let lag =
-                self.lag_seconds.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds:.1} s"));
-            let synced =
-                self.synced_as_of.as_ref().map(|time| format!(", in sync as of {time}")).unwrap_or_default();
-            format!("{changes}; {unchanged} unchanged, {failures} failed; lag {lag}{synced}")
-        })
     }
 
     /// Exit code 1 if a part was done, else that of the common cause.

@@ -11,20 +11,20 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
 use tokio_util::io::StreamReader;
 
-use super::MirrorArgs;
+use super::MirrorOptions;
 use super::plan::{Action, MARKER, MirrorRules};
 use super::report::PassReport;
-use crate::file::address::Address;
-use crate::file::batch::{LARGE_BYTES, share_memory};
-use crate::{CliError, Exit};
+use tool_kit::address::Address;
+use tool_kit::batch::{LARGE_BYTES, share_memory};
 use tool_kit::merge_join::{SortedStream, merge_join};
+use tool_kit::{CliError, Exit};
 
 const CONCURRENT_FILES: usize = 16;
 /// Each of these moves several chunks at once.
 const CONCURRENT_LARGE_FILES: usize = 2;
 
-pub(super) struct Pass<'a> {
-    args: &'a MirrorArgs,
+pub struct Pass<'a> {
+    args: &'a MirrorOptions,
     source: &'a Client,
     destination: &'a Client,
     large_files: Semaphore,
@@ -32,7 +32,7 @@ pub(super) struct Pass<'a> {
 }
 
 impl<'a> Pass<'a> {
-    pub fn new(args: &'a MirrorArgs, source: &'a Client, destination: &'a Client) -> Self {
+    pub fn new(args: &'a MirrorOptions, source: &'a Client, destination: &'a Client) -> Self {
         Self {
             args,
             source,
