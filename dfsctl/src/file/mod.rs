@@ -8,7 +8,6 @@ pub(crate) mod du;
 pub(crate) mod folder_links;
 pub(crate) mod get;
 pub(crate) mod interrupted;
-pub(crate) mod listing;
 pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;
@@ -21,4 +20,4 @@ pub(crate) mod sync;
 pub(crate) mod tag;
 pub(crate) mod watch;
 
-pub(crate) use tool_kit::{address, local_tree, not_found};
+pub(crate) use tool_kit::{address, listing, local_tree, not_found};

@@ -6,6 +6,7 @@ pub mod batch;
 pub mod download;
 pub mod error;
 pub mod format;
+pub mod listing;
 pub mod local_tree;
 pub mod merge_join;
 pub mod not_found;

@@ -94,6 +94,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ),
     // The engines behind the long commands of dfsctl, and what they share with it.
     ("tool-kit", 4, &["dfs-types", "transport", "dfs-client"]),
+    ("dfs-sync", 5, &["atomic-file", "dfs-types", "dfs-client", "tool-kit"]),
     (
         "dfs-transfer",
         5,
@@ -113,6 +114,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         6,
         &[
             "tool-kit",
+            "dfs-sync",
             "dfs-transfer",
             "atomic-file",
             "dfs-types",

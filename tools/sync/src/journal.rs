@@ -15,12 +15,12 @@ const MIN_APPENDS: usize = 1000;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Record {
+pub(crate) enum Record {
     File(String, Option<BaselineEntry>),
     Checkpoint(Checkpoint),
 }
 
-pub(super) struct Journal {
+pub(crate) struct Journal {
     path: PathBuf,
     /// Until the next compaction. 0 at first and after an error, so nothing is appended behind a torn record.
     appends_left: usize,

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::merge::MergePlan;
-use crate::file::sync::baseline::{BaselineEntry, Entries, FileStamp};
-use crate::file::sync::plan::Direction::{Download, Upload};
-use crate::file::sync::plan::{Pair, RemoteFile, Step};
+use crate::baseline::{BaselineEntry, Entries, FileStamp};
+use crate::plan::Direction::{Download, Upload};
+use crate::plan::{Pair, RemoteFile, Step};
 
 #[derive(Default)]
 struct Model {

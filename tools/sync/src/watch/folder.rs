@@ -12,14 +12,14 @@ use dfs_types::{Clock as _, SystemClock};
 
 use super::merge::parents;
 use super::refusal;
-use crate::CliError;
-use crate::file::address::local_parts;
-use crate::file::batch::Failure;
-use crate::file::local_tree::LocalTree;
-use crate::file::sync::baseline::{Entries, FileStamp, FolderId};
-use crate::file::sync::exclude::Exclude;
-use crate::file::sync::is_excluded;
-use crate::safe_write::{Root, is_unfinished};
+use crate::baseline::{Entries, FileStamp, FolderId};
+use crate::exclude::Exclude;
+use crate::is_excluded;
+use tool_kit::CliError;
+use tool_kit::address::local_parts;
+use tool_kit::batch::Failure;
+use tool_kit::local_tree::LocalTree;
+use tool_kit::safe_write::{Root, is_unfinished};
 
 /// A partial download that was not written for so long was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
@@ -138,7 +138,7 @@ impl WatchedFolder {
         }
         let failures = tree.skipped.into_iter().map(|entry| entry.failure);
         // What vanished during the walk has an event of its own.
-        (keys, failures.filter(|failure| failure.exit != crate::Exit::NotFound).collect())
+        (keys, failures.filter(|failure| failure.exit != tool_kit::Exit::NotFound).collect())
     }
 
     pub fn is_directory(&self, key: &str) -> bool {
@@ -178,7 +178,7 @@ pub(super) fn age(stamp: &FileStamp) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::file::sync::baseline::BaselineEntry;
+    use crate::baseline::BaselineEntry;
 
     #[test]
     fn a_hint_finds_only_the_changes_below_it() {

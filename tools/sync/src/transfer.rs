@@ -15,16 +15,16 @@ use super::attributes::Attributes;
 use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
 use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
-use crate::file::address::{Address, local_parts};
-use crate::file::batch::{Failure, LARGE_BYTES, share_memory};
-use crate::safe_write::Root;
-use crate::{CliError, blocking};
+use tool_kit::address::{Address, local_parts};
+use tool_kit::batch::{Failure, LARGE_BYTES, share_memory};
 use tool_kit::download::receive;
 use tool_kit::resume::resume_file;
+use tool_kit::safe_write::Root;
+use tool_kit::{CliError, blocking};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Action {
+pub enum Action {
     Copy,
     /// Only the time or the mode was set.
     Attributes,
@@ -34,7 +34,7 @@ pub(super) enum Action {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct SyncedFile {
+pub struct SyncedFile {
     /// In the destination.
     pub path: String,
     pub action: Action,
@@ -43,7 +43,7 @@ pub(super) struct SyncedFile {
 }
 
 #[derive(Clone)]
-pub(super) struct Transfers<'a> {
+pub(crate) struct Transfers<'a> {
     pub client: &'a Client,
     pub direction: Direction,
     pub local: &'a Path,

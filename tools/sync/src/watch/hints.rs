@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::folder::WatchedFolder;
-use crate::Output;
-use crate::file::sync::is_excluded;
+use crate::is_excluded;
+use tool_kit::Reporter;
 
 /// With more hints than this, their side is read in full.
 const MAX_HINTS: usize = 100_000;
@@ -69,9 +69,9 @@ impl HintQueue {
     pub fn follow_folder(
         self: Arc<Self>,
         folder: Arc<WatchedFolder>,
-        output: Output,
+        reporter: Arc<dyn Reporter>,
     ) -> Option<RecommendedWatcher> {
-        let (queue, root) = (Arc::clone(&self), folder.path.clone());
+        let (queue, root, warns) = (Arc::clone(&self), folder.path.clone(), Arc::clone(&reporter));
         let handler = move |event: notify::Result<notify::Event>| match event {
             Ok(event) if event.need_rescan() => queue.add_local(""),
             Ok(event) => {
@@ -83,15 +83,15 @@ impl HintQueue {
                     }
                 }
             }
-            Err(error) => queue.fall_back(&error, output),
+            Err(error) => queue.fall_back(&error, &*warns),
         };
         let config =
             notify::Config::default().with_follow_symlinks(false).with_event_kinds(EventKindMask::CORE);
         let mut watcher = RecommendedWatcher::new(handler, config)
-            .inspect_err(|error| self.fall_back(error, output))
+            .inspect_err(|error| self.fall_back(error, &*reporter))
             .ok()?;
         if let Err(error) = watcher.watch(&root, RecursiveMode::Recursive) {
-            self.fall_back(&error, output);
+            self.fall_back(&error, &*reporter);
         }
         Some(watcher)
     }
@@ -125,10 +125,10 @@ impl HintQueue {
         });
     }
 
-    fn fall_back(&self, error: &notify::Error, output: Output) {
+    fn fall_back(&self, error: &notify::Error, reporter: &dyn Reporter) {
         if !self.inotify_failed.swap(true, Ordering::Relaxed) {
             let seconds = RESCAN_WITHOUT_INOTIFY.as_secs();
-            output.warning(format!("scanning every {seconds} s, because inotify failed (`sysctl fs.inotify` shows its limits): {error}"));
+            reporter.warning(&format!("scanning every {seconds} s, because inotify failed (`sysctl fs.inotify` shows its limits): {error}"));
         }
     }
 

@@ -6,13 +6,13 @@ use futures::{Stream, TryStreamExt};
 use super::address::Address;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Deleted {
+pub enum Deleted {
     Hidden,
     Included,
 }
 
 /// In the order of their keys, each with its key relative to the directory.
-pub(crate) fn files_under(
+pub fn files_under(
     client: &Client,
     directory: &Address,
     deleted: Deleted,

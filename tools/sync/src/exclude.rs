@@ -9,7 +9,7 @@ const OPTIONS: MatchOptions = MatchOptions {
 };
 
 #[derive(Clone, Debug)]
-pub(super) struct Exclude {
+pub struct Exclude {
     pattern: Pattern,
     /// It is about the whole key, and not about a name at any depth.
     is_anchored: bool,

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::file::sync::baseline::{BaselineEntry, Entries};
-use crate::file::sync::plan::Direction::{self, Download, Upload};
-use crate::file::sync::plan::{Pair, Step, Task, is_as_left};
+use crate::baseline::{BaselineEntry, Entries};
+use crate::plan::Direction::{self, Download, Upload};
+use crate::plan::{Pair, Step, Task, is_as_left};
 
 /// Fewer deletions are never refused, or the last files of a folder could not be deleted.
 const MIN_GUARDED_DELETES: usize = 3;

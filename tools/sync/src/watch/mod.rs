@@ -31,18 +31,27 @@ use self::pass::RemoteListing;
 use self::retries::RetryQueue;
 use super::baseline::{Baseline, Checkpoint, Entries, file_for};
 use super::plan::Direction;
-use super::transfer::Transfers;
-use super::{SyncArgs, check_local, is_excluded, list};
-use crate::file::address::Address;
-use crate::file::not_found::of_bucket;
-use crate::{CliError, Context, Exit, Output, blocking, format};
+use super::transfer::{SyncedFile, Transfers};
+use super::{Exclude, is_excluded, list};
+use tool_kit::address::Address;
+use tool_kit::not_found::of_bucket;
 use tool_kit::resume::notes_folder;
+use tool_kit::{CliError, Exit, Reporter, blocking, format};
 
 /// How often retries and the folder's presence are looked at without a hint.
 const TICK: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The baseline's cursor must not expire while nothing changes below the prefix.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+
+pub struct WatchOptions {
+    pub excludes: Vec<Exclude>,
+    pub delete: bool,
+    pub force: bool,
+}
+
+/// Is told each change that was made. An error counts as one of that file.
+pub type ActionHandler = dyn Fn(Direction, &SyncedFile) -> Result<(), CliError> + Send + Sync;
 
 struct SyncSession<'a> {
     /// Each task sets its own direction.
@@ -59,31 +68,33 @@ struct SyncSession<'a> {
     skipped: BTreeSet<String>,
     clash_lock: tokio::sync::Mutex<()>,
     is_offline: bool,
-    output: Output,
+    reporter: &'a dyn Reporter,
+    on_action: &'a ActionHandler,
 }
 
-pub(super) async fn run(
-    args: SyncArgs,
+/// Returns only with an error. The caller has checked `local` with [`crate::check_local`].
+pub async fn run(
+    client: Client,
     local: &Path,
     remote: &Address,
-    context: &Context,
+    options: WatchOptions,
+    reporter: Arc<dyn Reporter>,
+    on_action: &ActionHandler,
 ) -> Result<(), CliError> {
-    check_local(local, Direction::Download)?;
-    let (client, output) = (context.client().await?, context.output);
     let hints = Arc::new(HintQueue::default());
     let open = {
         let (client, local, remote, hints) =
             (client.clone(), local.to_owned(), remote.clone(), Arc::clone(&hints));
+        let reporter = Arc::clone(&reporter);
         move || -> Result<_, CliError> {
-            let folder = Arc::new(WatchedFolder::lock(&local, args.exclude)?);
-            let baseline = Arc::new(load_baseline(&client, &folder, &remote, output)?);
-            Ok((hints.follow_folder(Arc::clone(&folder), output), folder, baseline))
+            let folder = Arc::new(WatchedFolder::lock(&local, options.excludes)?);
+            let baseline = Arc::new(load_baseline(&client, &folder, &remote, &reporter)?);
+            Ok((hints.follow_folder(Arc::clone(&folder), reporter), folder, baseline))
         }
     };
     let (_inotify, folder, baseline) = blocking(open).await??;
-    context.set_interrupt_message("stopped; the same command goes on, also with what changes meanwhile");
-    if !args.delete {
-        output.note("without --delete, a file that is deleted on one side is copied back from the other");
+    if !options.delete {
+        reporter.note("without --delete, a file that is deleted on one side is copied back from the other");
     }
     let progress = Progress::default();
     let transfers = Transfers {
@@ -94,7 +105,7 @@ pub(super) async fn run(
         remote,
         remote_keys: BTreeMap::new(),
         baseline: &baseline,
-        notes: notes_folder(&context.output),
+        notes: notes_folder(&*reporter),
         progress: &progress,
         dry_run: false,
         is_two_way: true,
@@ -105,19 +116,20 @@ pub(super) async fn run(
         baseline: Arc::clone(&baseline),
         hints,
         retries: RetryQueue::default(),
-        deletes: args.delete,
-        force: args.force,
+        deletes: options.delete,
+        force: options.force,
         last_delete: None,
         skipped: BTreeSet::new(),
         clash_lock: tokio::sync::Mutex::new(()),
         is_offline: false,
-        output,
+        reporter: &*reporter,
+        on_action,
     };
     loop {
         match Box::pin(session.follow()).await {
             Err(error) if error.exit == Exit::Unavailable => {
                 if !session.is_offline {
-                    output.warning(format!("waiting for the cluster: {}", error.message));
+                    reporter.warning(&format!("waiting for the cluster: {}", error.message));
                 }
                 session.is_offline = true;
             }
@@ -133,7 +145,7 @@ fn load_baseline(
     client: &Client,
     folder: &WatchedFolder,
     remote: &Address,
-    output: Output,
+    reporter: &Arc<dyn Reporter>,
 ) -> Result<Baseline, CliError> {
     let file = file_for(client, &folder.path, remote).map(|file| file.with_extension("watch.jsonl"));
     let file =
@@ -147,7 +159,7 @@ fn load_baseline(
         return Err(CliError::usage(format!("dfsctl's state directory is inside {shown}"))
             .with_hint(format!("add --exclude '/{state}/'")));
     }
-    let baseline = Baseline::load(Some(file.clone()), &folder.path, output, true, false);
+    let baseline = Baseline::load(Some(file.clone()), &folder.path, Arc::clone(reporter), true, false);
     if baseline.checkpoint().is_none_or(|last| last.folder != folder.id) && !baseline.read(Entries::is_empty)
     {
         if std::fs::read_dir(&folder.path).is_ok_and(|mut entries| entries.next().is_none()) {
@@ -158,7 +170,7 @@ fn load_baseline(
                 file.display()
             )));
         }
-        output.warning(format!("{shown} is not the directory that was synced: merging without deleting"));
+        reporter.warning(&format!("{shown} is not the directory that was synced: merging without deleting"));
         baseline.retain(|_, _| false);
     }
     baseline.retain(|key, _| !is_excluded(&folder.excludes, key));
@@ -181,8 +193,8 @@ impl SyncSession<'_> {
         });
         self.pass(BTreeSet::from([String::new()]), keys, Some(&listing)).await?;
         drop(listing);
-        self.output
-            .note(format::printable(&format!("watching {} and {remote}; Ctrl-C stops", local.display())));
+        self.reporter
+            .note(&format::printable(&format!("watching {} and {remote}; Ctrl-C stops", local.display())));
         let (mut scanned, mut checked) = (Instant::now(), Instant::now());
         loop {
             let mut hints = self.hints.take(TICK).await;
@@ -218,7 +230,7 @@ impl SyncSession<'_> {
         let bucket_id = hex(&start.bucket_id);
         match self.check_sides().await {
             Err(error) if is_gap(&error) => {
-                self.output.warning(format!("the changes of {remote} since the last sync are unknown: merging without deleting local files"));
+                self.reporter.warning(&format!("the changes of {remote} since the last sync are unknown: merging without deleting local files"));
                 let is_same_bucket =
                     self.baseline.checkpoint().is_some_and(|last| last.bucket_id == bucket_id);
                 self.baseline.retain(|key, entry| {

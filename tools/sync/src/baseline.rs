@@ -9,18 +9,18 @@ use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dfs_client::{Client, config};
 use serde::{Deserialize, Serialize};
 
 use super::journal::{Journal, Record};
-use crate::Output;
-use crate::file::address::Address;
+use tool_kit::Reporter;
+use tool_kit::address::Address;
 
 /// Changes whenever a local file does. `ctime_ns` shows an edit by a program that sets the old time again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct FileStamp {
+pub(crate) struct FileStamp {
     pub size: u64,
     pub mtime_ns: i128,
     pub ctime_ns: i128,
@@ -45,7 +45,7 @@ impl FileStamp {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct BaselineEntry {
+pub(crate) struct BaselineEntry {
     pub version: u64,
     pub local: FileStamp,
     /// The [`short_hash`] of the content, if the cluster has told it.
@@ -53,37 +53,37 @@ pub(super) struct BaselineEntry {
 }
 
 /// The first half of a BLAKE3 hash. None if it is empty.
-pub(super) fn short_hash(hash: &[u8]) -> Option<u128> {
+pub(crate) fn short_hash(hash: &[u8]) -> Option<u128> {
     hash.first_chunk().copied().map(u128::from_be_bytes)
 }
 
 /// Tells a directory from another one at the same path. Device numbers are left out, because they change at a reboot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct FolderId {
+pub(crate) struct FolderId {
     pub inode: u64,
     pub created_ns: Option<u128>,
 }
 
 /// The two sides of which the entries of `--watch` speak. While the cursor is valid, the cluster has lost nothing since.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
+pub(crate) struct Checkpoint {
     pub folder: FolderId,
     pub bucket_id: String,
     pub cursor: u64,
 }
 
 /// By key.
-pub(super) type Entries = BTreeMap<String, BaselineEntry>;
+pub(crate) type Entries = BTreeMap<String, BaselineEntry>;
 
 /// Is saved when it is dropped, so also after Ctrl-C.
-pub(super) struct Baseline {
+pub(crate) struct Baseline {
     state: Mutex<BaselineState>,
     /// None: it is not saved.
     journal: Option<Mutex<Journal>>,
     local: PathBuf,
     /// These directories were synced before.
     pub was_stored: bool,
-    output: Output,
+    reporter: Arc<dyn Reporter>,
 }
 
 #[derive(Default)]
@@ -118,20 +118,20 @@ impl Baseline {
     pub fn load(
         file: Option<PathBuf>,
         local: &Path,
-        output: Output,
+        reporter: Arc<dyn Reporter>,
         is_valid: bool,
         read_only: bool,
     ) -> Self {
         let stored = file.as_deref().filter(|_| is_valid).and_then(|file| {
             Journal::read(file).unwrap_or_else(|error| {
-                output.warning(format!("syncing as for the first time: {}: {error}", file.display()));
+                reporter.warning(&format!("syncing as for the first time: {}: {error}", file.display()));
                 None
             })
         });
         let (mut state, was_stored) = (BaselineState::default(), stored.is_some());
         stored.into_iter().flatten().for_each(|record| state.apply(record));
         let journal = file.filter(|_| !read_only).map(|file| Mutex::new(Journal::new(file)));
-        Self { state: Mutex::new(state), journal, local: local.to_owned(), was_stored, output }
+        Self { state: Mutex::new(state), journal, local: local.to_owned(), was_stored, reporter }
     }
 
     pub fn read<T>(&self, read: impl FnOnce(&Entries) -> T) -> T {
@@ -203,13 +203,13 @@ impl Baseline {
 impl Drop for Baseline {
     fn drop(&mut self) {
         if let Err(error) = self.save() {
-            self.output.warning(format!("the next sync cannot tell which side was edited: {error}"));
+            self.reporter.warning(&format!("the next sync cannot tell which side was edited: {error}"));
         }
     }
 }
 
 /// Where the baseline of these two directories is. `local` is canonical.
-pub(super) fn file_for(client: &Client, local: &Path, remote: &Address) -> Option<PathBuf> {
+pub(crate) fn file_for(client: &Client, local: &Path, remote: &Address) -> Option<PathBuf> {
     let mut hash = blake3::Hasher::new();
     hash.update(local.as_os_str().as_encoded_bytes()).update(b"\0");
     hash.update(remote.folder().as_bytes()).update(b"\0").update(client.config().cluster_id.as_bytes());

@@ -10,14 +10,14 @@ use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock};
 
 use super::baseline::FileStamp;
 use super::plan::CONFLICT_MARK;
-use crate::format;
-use crate::safe_write::{NewFile, Root};
+use tool_kit::format;
+use tool_kit::safe_write::{NewFile, Root};
 
 const MAX_NAME_BYTES: usize = 255;
 const MAX_EXTENSION_BYTES: usize = 32;
 
 /// Gives `new` the name of the file `scanned`. Returns whether that one stays, under the key `copy`.
-pub(super) fn replace(
+pub(crate) fn replace(
     root: &Root,
     parts: &[&str],
     new: NewFile,
@@ -39,7 +39,7 @@ pub(super) fn replace(
 }
 
 /// Removes the file `scanned`. `copy` is a free key beside it.
-pub(super) fn remove(root: &Root, parts: &[&str], scanned: Option<FileStamp>, copy: &str) -> io::Result<()> {
+pub(crate) fn remove(root: &Root, parts: &[&str], scanned: Option<FileStamp>, copy: &str) -> io::Result<()> {
     let copy: Vec<&str> = copy.split('/').collect();
     check_idle(root, parts, scanned)?;
     root.rename(parts, name(&copy))?;
@@ -49,18 +49,18 @@ pub(super) fn remove(root: &Root, parts: &[&str], scanned: Option<FileStamp>, co
     }
 }
 
-pub(super) fn hash(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<blake3::Hash> {
+pub(crate) fn hash(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<blake3::Hash> {
     Ok(blake3::Hasher::new().update_reader(open_unchanged(root, parts, scanned)?)?.finalize())
 }
 
-pub(super) fn open_unchanged(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<File> {
+pub(crate) fn open_unchanged(root: &Root, parts: &[&str], scanned: FileStamp) -> io::Result<File> {
     let file = root.open_file(parts)?;
     if FileStamp::of(&file.metadata()?) == scanned { Ok(file) } else { Err(changed_meanwhile()) }
 }
 
 /// `scanned` is None if no regular file was there. `is_strict`: the ctime counts, which also changes when the file is renamed or
 /// another hard link of it is replaced.
-pub(super) fn check_unchanged(
+pub(crate) fn check_unchanged(
     root: &Root,
     parts: &[&str],
     scanned: Option<FileStamp>,
@@ -76,7 +76,7 @@ pub(super) fn check_unchanged(
 }
 
 /// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file.
-pub(super) fn conflict_key(key: &str) -> String {
+pub(crate) fn conflict_key(key: &str) -> String {
     let (directory, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
     let dot = name.rfind('.').filter(|dot| *dot > 0 && name.len() - dot <= MAX_EXTENSION_BYTES);
     let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));

@@ -5,28 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::baseline::{BaselineEntry, Entries, FileStamp};
 
 /// In the names of the copies that keep an edit.
-pub(super) const CONFLICT_MARK: &str = ".conflict-";
+pub(crate) const CONFLICT_MARK: &str = ".conflict-";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Direction {
+pub enum Direction {
     Upload,
     Download,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct RemoteFile {
+pub(crate) struct RemoteFile {
     pub version: u64,
     pub size: u64,
 }
 
 /// What the two sides have under one key.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Pair {
+pub(crate) struct Pair {
     pub local: Option<FileStamp>,
     pub remote: Option<RemoteFile>,
 }
 
-pub(super) struct Rules<'a> {
+pub(crate) struct Rules<'a> {
     pub direction: Direction,
     pub delete: bool,
     pub checksum: bool,
@@ -35,7 +35,7 @@ pub(super) struct Rules<'a> {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// Copy it unless the destination has the same content. `trusts_time`: the same size and time count as that.
     Update {
         trusts_time: bool,
@@ -47,7 +47,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug)]
-pub(super) struct Task {
+pub(crate) struct Task {
     pub key: String,
     pub pair: Pair,
     pub step: Step,
@@ -56,7 +56,7 @@ pub(super) struct Task {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(crate) struct Plan {
     /// For the files that only the destination has.
     pub deletes: Vec<Task>,
     pub updates: Vec<Task>,
@@ -106,7 +106,7 @@ impl Plan {
     }
 }
 
-pub(super) fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
+pub(crate) fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
     pair.local == Some(entry.local) && pair.remote.is_some_and(|file| file.version == entry.version)
 }
 

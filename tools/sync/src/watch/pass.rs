@@ -10,14 +10,14 @@ use futures::StreamExt as _;
 use super::folder::age;
 use super::merge::{MergePlan, parents};
 use super::{SyncSession, refusal};
-use crate::error::BROKEN_PIPE;
-use crate::file::address::local_parts;
-use crate::file::batch::{Failure, LARGE_BYTES, run_all};
-use crate::file::sync::baseline::{BaselineEntry, Entries, short_hash};
-use crate::file::sync::local_file;
-use crate::file::sync::plan::{Direction, Pair, RemoteFile, Task};
-use crate::file::sync::transfer::Transfers;
-use crate::{CliError, Exit, format};
+use crate::baseline::{BaselineEntry, Entries, short_hash};
+use crate::local_file;
+use crate::plan::{Direction, Pair, RemoteFile, Task};
+use crate::transfer::Transfers;
+use tool_kit::address::local_parts;
+use tool_kit::batch::{Failure, LARGE_BYTES, run_all};
+use tool_kit::error::BROKEN_PIPE;
+use tool_kit::{CliError, Exit, format};
 
 const CONCURRENT_READS: usize = 32;
 /// After so many tasks the baseline is saved, and both sides are checked again.
@@ -80,7 +80,7 @@ impl SyncSession<'_> {
         let (keys, skipped): (Vec<_>, Vec<_>) = scans.await??.into_iter().unzip();
         for Failure { path, message, .. } in skipped.into_iter().flatten() {
             if self.skipped.len() < MAX_SKIP_WARNINGS && self.skipped.insert(path.clone()) {
-                self.output.warning(format!("{path}: {message}"));
+                self.reporter.warning(&format!("{path}: {message}"));
             }
         }
         Ok(keys.into_iter().flatten().collect())
@@ -161,7 +161,7 @@ impl SyncSession<'_> {
     async fn run_batch(&mut self, tasks: Vec<(Direction, Task)>) -> Result<(), CliError> {
         let bytes: u64 = tasks.iter().map(|(_, task)| task.bytes).sum();
         if bytes > LARGE_BYTES {
-            self.output.note(format!("syncing {}", format::size(bytes)));
+            self.reporter.note(&format!("syncing {}", format::size(bytes)));
         }
         let session = &*self;
         let act = |(direction, task): (Direction, Task)| async move {
@@ -182,7 +182,7 @@ impl SyncSession<'_> {
             if failure.code == BROKEN_PIPE {
                 return Err(failure.into_error());
             } else if self.retries.failed(&failure.path, Instant::now()) {
-                self.output.warning(format!(
+                self.reporter.warning(&format!(
                     "{} is not synced, and will be retried: {}",
                     failure.path, failure.message
                 ));

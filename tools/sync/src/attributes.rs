@@ -18,7 +18,7 @@ const FILE_TYPE: u32 = 0o170_000;
 const NANOS: i128 = 1_000_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Attributes {
+pub(crate) struct Attributes {
     pub mtime_ns: Option<i128>,
     /// Without setuid and the like: whoever can write to a bucket must not make such programs on this machine.
     pub mode: Option<u32>,

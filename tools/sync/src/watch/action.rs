@@ -1,23 +1,15 @@
-//! Carries out one task of the merge and prints it. A bucket can have both `a` and `a/b`, and a folder cannot: the directory keeps
+//! Carries out one task of the merge and reports it. A bucket can have both `a` and `a/b`, and a folder cannot: the directory keeps
 //! the name, and the file becomes a conflict copy.
 
 use dfs_client::Condition;
-use serde::Serialize;
 
 use super::SyncSession;
 use super::merge::parents;
-use crate::file::batch::Failure;
-use crate::file::sync::local_file::conflict_key;
-use crate::file::sync::plan::{Direction, Step, Task};
-use crate::file::sync::transfer::{Action, SyncedFile, Transfers};
-use crate::{CliError, format};
-
-#[derive(Serialize)]
-struct ActionLine<'a> {
-    direction: &'static str,
-    #[serde(flatten)]
-    file: &'a SyncedFile,
-}
+use crate::local_file::conflict_key;
+use crate::plan::{Direction, Step, Task};
+use crate::transfer::{Action, SyncedFile, Transfers};
+use tool_kit::CliError;
+use tool_kit::batch::Failure;
 
 impl SyncSession<'_> {
     pub(super) async fn act(&self, transfers: Transfers<'_>, task: Task) -> Result<(), CliError> {
@@ -45,13 +37,13 @@ impl SyncSession<'_> {
                     transfers.client.rename(&from.path(), &to.path(), condition).await?;
                     self.baseline.set(&task.key, None);
                     return self
-                        .print(Direction::Upload, &moved(from.to_string(), to.to_string(), remote.size));
+                        .report(Direction::Upload, &moved(from.to_string(), to.to_string(), remote.size));
                 }
             }
             _ => {}
         }
         let file = transfers.run(task).await.map_err(Failure::into_error)?;
-        self.print(transfers.direction, &file)
+        self.report(transfers.direction, &file)
     }
 
     /// If a file stands where `key` needs a directory.
@@ -68,26 +60,14 @@ impl SyncSession<'_> {
         transfers
             .locally(&parent, move |root, parts| root.rename(parts, copy.rsplit('/').next().unwrap_or(&copy)))
             .await?;
-        self.print(Direction::Download, &line)
+        self.report(Direction::Download, &line)
     }
 
-    fn print(&self, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
+    fn report(&self, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
         if file.action == Action::Unchanged {
             return Ok(());
         }
-        let (direction, path) =
-            (if direction == Direction::Upload { "upload" } else { "download" }, &file.path);
-        self.output.result(&ActionLine { direction, file }, || {
-            format::printable(&match (file.action, &file.conflict_copy) {
-                (Action::Keep, Some(copy)) => {
-                    format!("conflict  {path}: a directory has this name, so the file is kept as {copy}")
-                }
-                (_, Some(copy)) => format!("conflict  {path}: the local file is kept as {copy}"),
-                (Action::Copy, _) => format!("{direction:<9} {path} ({})", format::size(file.size)),
-                (Action::Delete, _) => format!("delete    {path}"),
-                _ => format!("touch     {path}"),
-            })
-        })
+        (self.on_action)(direction, file)
     }
 }
 

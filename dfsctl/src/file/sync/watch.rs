@@ -1,0 +1,53 @@
+//! `dfsctl sync --watch`: its flags, and a line for each action.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use dfs_sync::watch::WatchOptions;
+use dfs_sync::{Action, Direction, SyncedFile, check_local};
+use serde::Serialize;
+
+use crate::file::address::Address;
+use crate::{CliError, Context, Output, format};
+
+#[derive(clap::Args, Debug)]
+pub(super) struct WatchFlags {
+    /// Keep running, and copy the changes of each side to the other
+    #[arg(long, short, conflicts_with_all = ["checksum", "dry_run"])]
+    pub watch: bool,
+}
+
+#[derive(Serialize)]
+struct ActionLine<'a> {
+    direction: &'static str,
+    #[serde(flatten)]
+    file: &'a SyncedFile,
+}
+
+pub(super) async fn run(
+    local: &Path,
+    remote: &Address,
+    options: WatchOptions,
+    context: &Context,
+) -> Result<(), CliError> {
+    check_local(local, Direction::Download)?;
+    let (client, output) = (context.client().await?, context.output);
+    context.set_interrupt_message("stopped; the same command goes on, also with what changes meanwhile");
+    let on_action = move |direction: Direction, file: &SyncedFile| print(output, direction, file);
+    dfs_sync::watch::run(client, local, remote, options, Arc::new(output), &on_action).await
+}
+
+fn print(output: Output, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
+    let (direction, path) = (if direction == Direction::Upload { "upload" } else { "download" }, &file.path);
+    output.result(&ActionLine { direction, file }, || {
+        format::printable(&match (file.action, &file.conflict_copy) {
+            (Action::Keep, Some(copy)) => {
+                format!("conflict  {path}: a directory has this name, so the file is kept as {copy}")
+            }
+            (_, Some(copy)) => format!("conflict  {path}: the local file is kept as {copy}"),
+            (Action::Copy, _) => format!("{direction:<9} {path} ({})", format::size(file.size)),
+            (Action::Delete, _) => format!("delete    {path}"),
+            _ => format!("touch     {path}"),
+        })
+    })
+}
