@@ -12,8 +12,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::listing::SourceVersion;
-use crate::CliError;
 use crate::s3_remote::{S3Call, S3Client, S3Error, S3Response};
+use tool_kit::CliError;
 
 const MAX_SETTING_BYTES: usize = 1 << 20;
 

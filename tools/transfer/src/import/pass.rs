@@ -13,9 +13,8 @@ use super::plan::plan;
 use super::report::ImportReport;
 use super::survey::VersionSurvey;
 use super::target::TargetListing;
-use crate::file::batch::Failure;
-use crate::progress::Bar;
-use crate::{CliError, Exit};
+use tool_kit::batch::Failure;
+use tool_kit::{CliError, Exit};
 
 /// After so many keys in a row that found a server unavailable, the pass ends.
 const MAX_OUTAGES: u32 = 64;
@@ -40,7 +39,7 @@ struct Histories {
 
 /// A merge join of the two listings.
 struct JoinedListing<'i> {
-    importer: &'i Importer,
+    importer: &'i Importer<'i>,
     source: SourceListing<'i>,
     target: TargetListing<'i>,
     highest_key: String,
@@ -63,9 +62,9 @@ impl JoinedListing<'_> {
     }
 }
 
-impl Importer {
+impl Importer<'_> {
     pub(super) async fn pass(&self, mode: PassMode<'_>) -> Result<ImportReport, CliError> {
-        let (began, _bar) = (Instant::now(), Bar::follow(self.output, &self.progress, Some(0)));
+        let (began, _bar) = (Instant::now(), self.reporter.follow(&self.progress, Some(0)));
         let dry_run = matches!(mode, PassMode::DryRun);
         let report =
             &RefCell::new(ImportReport { bucket: self.bucket.clone(), dry_run, ..Default::default() });

@@ -7,14 +7,14 @@ use serde::Serialize;
 use super::listing::SourceVersion;
 use super::plan::KeyPlan;
 use super::survey::LockSummary;
-use crate::file::batch::Failure;
-use crate::{CliError, Output, format};
+use tool_kit::batch::Failure;
+use tool_kit::{CliError, format};
 
 const MAX_LISTED: usize = 100_000;
 const MAX_PRINTED: usize = 20;
 
 #[derive(Serialize, Default)]
-pub(super) struct ImportReport {
+pub struct ImportReport {
     pub bucket: String,
     pub dry_run: bool,
     pub finished: bool,
@@ -32,7 +32,7 @@ pub(super) struct ImportReport {
 }
 
 #[derive(Serialize)]
-pub(super) struct ReportedVersion {
+pub struct ReportedVersion {
     path: String,
     version: u64,
     source_version_id: Option<String>,
@@ -40,7 +40,7 @@ pub(super) struct ReportedVersion {
 
 /// Counts all items, and keeps the first ones.
 #[derive(Serialize)]
-pub(super) struct BoundedList<T> {
+pub struct BoundedList<T> {
     pub count: u64,
     items: Vec<T>,
 }
@@ -75,7 +75,7 @@ impl<T> BoundedList<T> {
 }
 
 impl ImportReport {
-    pub fn compared(&mut self, plan: &KeyPlan<'_>) {
+    pub(super) fn compared(&mut self, plan: &KeyPlan<'_>) {
         self.unchanged += plan.present.len() as u64;
         for info in &plan.only_here {
             let source_version_id = info.origin.as_ref().map(|origin| origin.version_id.clone());
@@ -87,13 +87,13 @@ impl ImportReport {
         }
     }
 
-    pub fn copied(&mut self, version: &SourceVersion) {
+    pub(super) fn copied(&mut self, version: &SourceVersion) {
         self.versions += u64::from(!version.marker);
         self.delete_markers += u64::from(version.marker);
         self.bytes = self.bytes.saturating_add(version.size);
     }
 
-    pub fn was_read_twice(&mut self, path: String, version: u64, source: &SourceVersion) {
+    pub(super) fn was_read_twice(&mut self, path: String, version: u64, source: &SourceVersion) {
         self.read_twice.push(ReportedVersion { path, version, source_version_id: Some(source.id.clone()) });
     }
 
@@ -119,8 +119,7 @@ impl ImportReport {
     }
 
     /// An error if keys have failed, unless the import was finished in spite of them.
-    pub fn print(&self, output: Output) -> Result<(), CliError> {
-        output.result(self, || self.text())?;
+    pub fn outcome(&self) -> Result<(), CliError> {
         let Some(first) = self.failed.items.first().filter(|_| !self.finished) else { return Ok(()) };
         let next =
             "the same command tries again; `dfsctl import finish --allow-incomplete` does without them";

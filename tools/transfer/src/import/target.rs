@@ -10,12 +10,12 @@ use tempfile::NamedTempFile;
 
 use super::Importer;
 use super::listing::{MAX_VERSIONS_OF_KEY, too_many_versions};
-use crate::{CliError, blocking};
+use tool_kit::{CliError, blocking};
 
 const MAP_BUFFER_BYTES: usize = 1 << 20;
 
 pub(super) struct TargetListing<'i> {
-    importer: &'i Importer,
+    importer: &'i Importer<'i>,
     prefix: String,
     /// None: the last page was read.
     cursor: Option<String>,
@@ -23,7 +23,7 @@ pub(super) struct TargetListing<'i> {
 }
 
 impl<'i> TargetListing<'i> {
-    pub fn new(importer: &'i Importer, prefix: &str) -> Self {
+    pub fn new(importer: &'i Importer<'i>, prefix: &str) -> Self {
         Self { importer, prefix: prefix.to_owned(), cursor: Some(String::new()), page: VecDeque::new() }
     }
 
@@ -62,7 +62,7 @@ impl<'i> TargetListing<'i> {
     }
 }
 
-impl Importer {
+impl Importer<'_> {
     /// Where the map goes. A folder that cannot be written is noticed here, before hours of copying.
     pub(super) async fn map_file(&self) -> Result<PathBuf, CliError> {
         let path =

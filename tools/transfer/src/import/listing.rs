@@ -8,7 +8,7 @@ use s3_protocol::{dates, etag};
 use serde::Deserialize;
 
 use super::source::{SourceBucket, unreadable};
-use crate::CliError;
+use tool_kit::CliError;
 
 /// A history is listed newest first and copied oldest first, so all of it is in memory.
 pub(super) const MAX_VERSIONS_OF_KEY: usize = 1_000_000;

@@ -12,7 +12,7 @@ use super::digests::ContentDigests;
 use super::listing::{NULL_ID, SourceVersion};
 use super::source::SourceBucket;
 use crate::s3_remote::S3Response;
-use crate::{CliError, blocking};
+use tool_kit::{CliError, blocking};
 
 /// How often a response may break off within one chunk.
 const RECONNECTS: u32 = 5;
@@ -24,7 +24,7 @@ pub(super) struct ImportedVersion {
     pub read_twice: bool,
 }
 
-impl Importer {
+impl Importer<'_> {
     /// `after`: the newest version of the key here, or 0.
     pub(super) async fn transfer(
         &self,

@@ -17,8 +17,7 @@ use tokio::sync::Mutex;
 
 use super::Importer;
 use super::listing::SourceVersion;
-use crate::progress::Bar;
-use crate::{CliError, blocking, format};
+use tool_kit::{CliError, blocking, format};
 
 const LOCKS_TOGETHER: usize = 64;
 
@@ -40,7 +39,7 @@ struct PendingLock {
 }
 
 #[derive(Serialize, Default)]
-pub(super) struct LockSummary {
+pub struct LockSummary {
     compliance: RetentionSummary,
     governance: RetentionSummary,
     legal_holds: u64,
@@ -108,7 +107,7 @@ impl VersionSurvey {
     /// `number`: of its copy here.
     pub async fn visit(
         &self,
-        importer: &Importer,
+        importer: &Importer<'_>,
         version: &SourceVersion,
         number: u64,
     ) -> Result<(), CliError> {
@@ -154,9 +153,9 @@ impl VersionSurvey {
         self.spool.lock().await.write_all(line.as_bytes()).await.map_err(spool_error)
     }
 
-    pub async fn apply_locks(self, importer: &Importer) -> Result<(), CliError> {
+    pub async fn apply_locks(self, importer: &Importer<'_>) -> Result<(), CliError> {
         let progress = &Progress::new();
-        let _bar = Bar::follow(importer.output, progress, Some(0));
+        let _bar = importer.reporter.follow(progress, Some(0));
         let mut spool = self.spool.into_inner();
         spool.flush().await.map_err(spool_error)?;
         spool.rewind().await.map_err(spool_error)?;
@@ -176,7 +175,7 @@ impl VersionSurvey {
 }
 
 impl PendingLock {
-    async fn apply(&self, importer: &Importer) -> Result<(), CliError> {
+    async fn apply(&self, importer: &Importer<'_>) -> Result<(), CliError> {
         let set =
             |request| importer.client.set_lock(FileRef::from(&self.path).at_version(self.version), request);
         if self.legal_hold {

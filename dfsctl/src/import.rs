@@ -1,0 +1,159 @@
+//! `dfsctl import` and `dfsctl import finish`: flags, the question and printing. The engine is `dfs_transfer::import`.
+
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use dfs_transfer::import::{FinishOptions, ImportOptions, ImportReport, Importer, finish_without_source};
+use tool_kit::address::Address;
+
+use crate::s3_remote::S3Flags;
+use crate::{CliError, Context, Output, password};
+
+/// Copy a bucket from another S3 server, with all its versions and their times (administrators only)
+#[derive(clap::Args, Debug)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "Examples:\n  dfsctl import s3://photos --s3-credentials minio.env\n  dfsctl import s3://photos dfs://archive --s3-endpoint https://minio.example.org:9000 --dry-run\n\nRun it again to continue, or to copy what is new. Others can only read the bucket until `dfsctl import finish`."
+)]
+pub(crate) struct ImportArgs {
+    #[command(subcommand)]
+    command: Option<ImportCommand>,
+    /// Compare the listings, say what is missing, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    options: ImportFlags,
+}
+
+#[derive(Subcommand, Debug)]
+enum ImportCommand {
+    Finish(FinishArgs),
+}
+
+/// Copy the rest, apply tags and locks, and open the bucket to its users. This cannot be undone
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  dfsctl import finish s3://photos --s3-credentials minio.env\n  dfsctl import finish s3://photos --s3-credentials minio.env --with-access --yes\n\nStop all writers of the source first. It shows the locks, and asks before it applies them."
+)]
+struct FinishArgs {
+    /// Do not ask. Without this and without a terminal, it stops after the summary
+    #[arg(long, short)]
+    yes: bool,
+    /// Also copy the bucket policy, and what ACLs grant to everyone or to all users
+    #[arg(long)]
+    with_access: bool,
+    /// Finish although some keys have failed
+    #[arg(long)]
+    allow_incomplete: bool,
+    /// The source is gone: finish with what has arrived, and without its locks
+    #[arg(long, conflicts_with = "with_access")]
+    without_source: bool,
+    #[command(flatten)]
+    options: ImportFlags,
+}
+
+#[derive(clap::Args, Debug)]
+struct ImportFlags {
+    /// s3://BUCKET on the other server
+    #[arg(required = true)]
+    source: Option<String>,
+    /// dfs://BUCKET, which must be new or empty at first [default: the same name]
+    destination: Option<String>,
+    /// Where to write which version id became which, as JSON lines [default: BUCKET.import-map.jsonl]
+    #[arg(long, value_name = "FILE")]
+    map: Option<PathBuf>,
+    /// How many keys are copied at once
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    parallel: u16,
+    /// Entries in a page of the source's listing; fewer help a server that times out
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    page_size: u16,
+    /// For a source whose ETags are not MD5 hashes: accept such an object if two reads of it are equal
+    #[arg(long)]
+    opaque_etags: bool,
+    /// Continue an import that was begun with another API key, login or address of the source
+    #[arg(long)]
+    take_over: bool,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+impl ImportFlags {
+    /// The names of the bucket there and here.
+    fn buckets(&self) -> Result<(String, String), CliError> {
+        let typed = self.source.as_deref().unwrap_or_default().trim();
+        let source = typed.strip_prefix("s3://").map(|rest| rest.trim_end_matches('/'));
+        let Some(source) = source.filter(|name| !name.is_empty() && !name.contains('/')) else {
+            return Err(CliError::usage(format!("{typed} is not a whole bucket of an S3 server"))
+                .with_hint("write s3://BUCKET, and name the server with --s3-endpoint or --s3-credentials"));
+        };
+        let destination = match &self.destination {
+            Some(typed) => Address::parse(typed.trim())?,
+            None => Address::parse(&format!("/{source}/"))
+                .map_err(|error| error.with_hint("add another name for it here, as dfs://BUCKET"))?,
+        };
+        if !destination.key.is_empty() {
+            return Err(CliError::usage(format!("{destination} is not a whole bucket: write dfs://BUCKET")));
+        }
+        Ok((source.to_owned(), destination.bucket))
+    }
+
+    async fn connect(self, context: &Context) -> Result<Importer<'_>, CliError> {
+        let (source, bucket) = self.buckets()?;
+        let Self { map, parallel, page_size, opaque_etags, take_over, s3, .. } = self;
+        let options = ImportOptions { source, bucket, map, parallel, page_size, opaque_etags, take_over };
+        let (s3, client) = (s3.open().await?, context.client().await?);
+        context.set_interrupt_message("interrupted: the same command continues the import");
+        Importer::connect(s3, client, options, &context.output).await
+    }
+}
+
+pub(crate) async fn run(args: ImportArgs, context: &Context) -> Result<(), CliError> {
+    let output = context.output;
+    if let Some(ImportCommand::Finish(args)) = args.command {
+        return print(&finish(args, context).await?, output);
+    }
+    let importer = args.options.connect(context).await?;
+    if args.dry_run {
+        return print(&importer.dry_run().await?, output);
+    }
+    print(&importer.copy().await?, output)?;
+    output.note("the import stays open: stop the writers of the source, then run `dfsctl import finish` with the same arguments");
+    Ok(())
+}
+
+async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, CliError> {
+    let FinishArgs { yes, with_access, allow_incomplete, without_source, options } = args;
+    let ask = async |report: &ImportReport| confirm(report, yes, context.output).await;
+    if without_source {
+        let (_, bucket) = options.buckets()?;
+        return finish_without_source(&context.client().await?, &bucket, ask).await;
+    }
+    options.connect(context).await?.finish(FinishOptions { with_access, allow_incomplete }, ask).await
+}
+
+async fn confirm(report: &ImportReport, yes: bool, output: Output) -> Result<(), CliError> {
+    if yes {
+        return Ok(());
+    }
+    if std::io::stdin().is_terminal() {
+        let question = format!("{}\nFinish the import? This cannot be undone [y/N]", report.text());
+        if matches!(
+            password::ask(&question, "--yes does not ask").await?.to_lowercase().as_str(),
+            "y" | "yes"
+        ) {
+            return Ok(());
+        }
+    } else {
+        output.result(report, || report.text())?;
+    }
+    Err(CliError::failed("nothing was locked, and the import stays open")
+        .with_hint("--yes accepts this summary"))
+}
+
+fn print(report: &ImportReport, output: Output) -> Result<(), CliError> {
+    output.result(report, || report.text())?;
+    report.outcome()
+}
