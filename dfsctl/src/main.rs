@@ -39,7 +39,7 @@ mod progress;
 mod quick_builds;
 mod quota;
 mod rest_connection;
-mod s3_remote;
+mod s3_flags;
 mod s3key;
 mod shell;
 mod signals;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dfs_client::DfsError;
+use dfs_transfer::s3_remote::{Signer, tls_config};
 use dfs_types::percent;
 use dfs_types::{Clock as _, SystemClock};
 use http::header::{CONTENT_LENGTH, HOST};
@@ -27,7 +28,6 @@ use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
 use crate::CliError;
-use crate::s3_remote::{Signer, tls_config};
 use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 
 use zeroize::Zeroizing;
 
+pub(super) const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
+pub(super) const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+pub(super) const ENDPOINT: &str = "AWS_ENDPOINT_URL";
+pub(super) const CA: &str = "AWS_CA_BUNDLE";
+pub(super) const REGION: &str = "AWS_REGION";
+
 /// A file replaces the environment as a whole, so that one server's key is never sent to another one's endpoint.
 pub(super) enum Variables {
     Environment,

@@ -17,7 +17,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde::de::DeserializeOwned;
 
-use super::flags::Endpoint;
+use super::options::Endpoint;
 use super::response::IDLE_TIMEOUT;
 use super::{S3Error, S3Response, Signer};
 
@@ -36,7 +36,7 @@ const MAX_ERROR_BYTES: usize = 64 << 10;
 
 /// One request; by default a GET. Nothing in it is percent-encoded. It may be sent twice, so it must be idempotent.
 #[derive(Clone, Default)]
-pub(crate) struct S3Call<'a> {
+pub struct S3Call<'a> {
     pub method: Method,
     /// Empty for `ListBuckets`.
     pub bucket: &'a str,
@@ -49,7 +49,7 @@ pub(crate) struct S3Call<'a> {
 
 /// Clones share the connections.
 #[derive(Clone)]
-pub(crate) struct S3Client {
+pub struct S3Client {
     pool: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     endpoint: Arc<Endpoint>,
     virtual_hosted: bool,

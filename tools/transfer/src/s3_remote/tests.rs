@@ -1,21 +1,21 @@
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
+use tool_kit::{CliError, Exit};
 
-use super::flags::parse_endpoint;
+use super::options::parse_endpoint;
 use super::variables::Variables;
 use super::*;
-use crate::{CliError, Exit};
 
-async fn open(flags: S3Flags) -> Result<S3Client, CliError> {
+async fn open(options: S3Options) -> Result<S3Client, CliError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b\r\n").unwrap();
-    S3Flags { s3_credentials: Some(file.path().into()), ..flags }.open().await
+    S3Options { credentials: Some(file.path().into()), ..options }.open().await
 }
 
 /// A client of a server that sends these responses in turn: status, body, and how many bytes it withholds.
 async fn scripted(responses: &'static [(u16, &str, usize)]) -> S3Client {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let s3_endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
+    let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
     tokio::spawn(async move {
         for (status, body, withheld) in responses {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -26,7 +26,7 @@ async fn scripted(responses: &'static [(u16, &str, usize)]) -> S3Client {
             stream.write_all(text.as_bytes()).await.unwrap();
         }
     });
-    open(S3Flags { s3_endpoint, ..S3Flags::default() }).await.unwrap()
+    open(S3Options { endpoint, ..S3Options::default() }).await.unwrap()
 }
 
 #[tokio::test]
@@ -52,17 +52,17 @@ async fn refusals_and_oversized_bodies_are_not_retried() {
 
 #[tokio::test]
 async fn there_is_no_default_endpoint() {
-    assert!(open(S3Flags::default()).await.is_err_and(|error| error.message == "no S3 server is named"));
+    assert!(open(S3Options::default()).await.is_err_and(|error| error.message == "no S3 server is named"));
 }
 
 #[tokio::test]
 async fn the_bucket_is_in_the_path_or_in_the_host() {
-    for (s3_virtual_hosted, base) in [(false, "https://s3.invalid/b"), (true, "https://b.s3.invalid")] {
-        let flags =
-            S3Flags { s3_endpoint: Some("s3.invalid".into()), s3_virtual_hosted, ..S3Flags::default() };
+    for (virtual_hosted, base) in [(false, "https://s3.invalid/b"), (true, "https://b.s3.invalid")] {
+        let options =
+            S3Options { endpoint: Some("s3.invalid".into()), virtual_hosted, ..S3Options::default() };
         let call =
             S3Call { bucket: "b", key: "a/+ ?", query: &[("acl", ""), ("v", "/")], ..S3Call::default() };
-        let request = open(flags).await.unwrap().signed(&call, "UNSIGNED-PAYLOAD").unwrap();
+        let request = open(options).await.unwrap().signed(&call, "UNSIGNED-PAYLOAD").unwrap();
         assert_eq!(request.uri().to_string(), format!("{base}/a/%2B%20%3F?acl=&v=%2F"));
     }
 }

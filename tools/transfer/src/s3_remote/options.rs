@@ -1,4 +1,4 @@
-//! The flags that name an S3 server and the credentials for it.
+//! Which S3 server is meant, and the credentials for it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,43 +7,35 @@ use http::Uri;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore, crypto};
+use tool_kit::{CliError, text_file};
 use zeroize::Zeroizing;
 
-use super::variables::Variables;
+use super::variables::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, Variables};
 use super::{S3Client, Signer};
-use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY};
-use crate::{CliError, text_file};
 
-#[derive(clap::Args, Clone, Default, Debug)]
-pub(crate) struct S3Flags {
-    /// The S3 server, such as https://minio.example.org:9000 [default: AWS_ENDPOINT_URL]
-    #[arg(long, value_name = "URL", help_heading = "S3 server")]
-    pub s3_endpoint: Option<String>,
-    /// The region to sign for [default: AWS_REGION, or us-east-1]
-    #[arg(long, value_name = "NAME", help_heading = "S3 server")]
-    pub s3_region: Option<String>,
-    /// PEM file with the server's CA [default: AWS_CA_BUNDLE, or the CAs of this machine]
-    #[arg(long, value_name = "FILE", help_heading = "S3 server")]
-    pub s3_ca: Option<PathBuf>,
-    /// Read AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the other AWS_* variables from this file instead of the
-    /// environment: NAME=VALUE lines, or AWS's credentials file with the profile AWS_PROFILE
-    #[arg(long, value_name = "FILE", help_heading = "S3 server")]
-    pub s3_credentials: Option<PathBuf>,
-    /// Put the bucket into the host name, for servers that refuse path-style requests
-    #[arg(long, help_heading = "S3 server")]
-    pub s3_virtual_hosted: bool,
+/// What is not set comes from the `AWS_*` variables.
+#[derive(Clone, Default, Debug)]
+pub struct S3Options {
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
+    /// A PEM file with the server's CA.
+    pub ca: Option<PathBuf>,
+    /// A file that has the variables, in place of the environment.
+    pub credentials: Option<PathBuf>,
+    /// The bucket goes into the host name.
+    pub virtual_hosted: bool,
 }
 
-impl S3Flags {
+impl S3Options {
     /// Reads the credentials and the CAs. It sends nothing yet.
     pub async fn open(&self) -> Result<S3Client, CliError> {
-        let flags = self.clone();
-        let opened = tokio::task::spawn_blocking(move || flags.open_blocking()).await;
+        let options = self.clone();
+        let opened = tokio::task::spawn_blocking(move || options.open_blocking()).await;
         opened.map_err(|error| CliError::failed(format!("reading the S3 credentials: {error}")))?
     }
 
     fn open_blocking(self) -> Result<S3Client, CliError> {
-        let (variables, source) = match &self.s3_credentials {
+        let (variables, source) = match &self.credentials {
             Some(file) => {
                 let profile = Variables::Environment.get("AWS_PROFILE").unwrap_or_else(|| "default".into());
                 (Variables::parse(&text_file::read(file)?, &profile), file.display().to_string())
@@ -51,7 +43,7 @@ impl S3Flags {
             None => (Variables::Environment, "the environment".to_owned()),
         };
         let first = |names: &[&str]| names.iter().find_map(|name| variables.get(name));
-        let endpoint = self.s3_endpoint.or_else(|| first(&["AWS_ENDPOINT_URL_S3", ENDPOINT]));
+        let endpoint = self.endpoint.or_else(|| first(&["AWS_ENDPOINT_URL_S3", ENDPOINT]));
         let endpoint = parse_endpoint(&endpoint.ok_or_else(|| {
             CliError::usage("no S3 server is named")
                 .with_hint(format!("pass --s3-endpoint URL, or set {ENDPOINT} in {source}"))
@@ -63,15 +55,15 @@ impl S3Flags {
                 ))
             })
         };
-        let region = self.s3_region.or_else(|| first(&[REGION, "AWS_DEFAULT_REGION"]));
+        let region = self.region.or_else(|| first(&[REGION, "AWS_DEFAULT_REGION"]));
         let signer = Signer {
             region: region.as_deref().map_or("us-east-1", str::trim).to_owned(),
             access_key: required(ACCESS_KEY)?,
             secret_key: Zeroizing::new(required(SECRET_KEY)?),
             session_token: variables.get("AWS_SESSION_TOKEN").map(Zeroizing::new),
         };
-        let ca = self.s3_ca.or_else(|| variables.get(CA).map(PathBuf::from));
-        Ok(S3Client::new(endpoint, self.s3_virtual_hosted, tls_config(ca.as_deref())?, signer))
+        let ca = self.ca.or_else(|| variables.get(CA).map(PathBuf::from));
+        Ok(S3Client::new(endpoint, self.virtual_hosted, tls_config(ca.as_deref())?, signer))
     }
 }
 
@@ -106,7 +98,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Endpoint, CliError> {
 }
 
 /// TLS 1.2 and 1.3, trusting the CAs in this file or else those of the machine. It reads files.
-pub(crate) fn tls_config(ca: Option<&Path>) -> Result<ClientConfig, CliError> {
+pub fn tls_config(ca: Option<&Path>) -> Result<ClientConfig, CliError> {
     let mut roots = RootCertStore::empty();
     if let Some(file) = ca {
         let pem = text_file::read(file)?;

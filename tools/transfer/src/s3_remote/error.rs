@@ -5,13 +5,12 @@ use std::fmt;
 
 use http::StatusCode;
 use serde::Deserialize;
-
-use crate::{CliError, Exit};
+use tool_kit::{CliError, Exit};
 
 const MAX_MESSAGE_CHARS: usize = 500;
 
 #[derive(Debug)]
-pub(crate) struct S3Error {
+pub struct S3Error {
     /// Method and URL, without the query.
     pub request: String,
     /// None if the server did not refuse: the connection failed, or the response was unreadable.

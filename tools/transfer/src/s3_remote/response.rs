@@ -13,7 +13,7 @@ use super::S3Error;
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Its connection returns to the pool once the body is read to its end.
-pub(crate) struct S3Response {
+pub struct S3Response {
     pub headers: HeaderMap,
     pub(super) request: String,
     pub(super) body: Incoming,

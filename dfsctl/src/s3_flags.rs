@@ -1,0 +1,44 @@
+//! The flags that name an S3 server and the credentials for it.
+
+use std::path::PathBuf;
+
+use dfs_transfer::s3_remote::{S3Client, S3Options};
+
+use crate::CliError;
+
+#[derive(clap::Args, Clone, Default, Debug)]
+pub(crate) struct S3Flags {
+    /// The S3 server, such as https://minio.example.org:9000 [default: AWS_ENDPOINT_URL]
+    #[arg(long, value_name = "URL", help_heading = "S3 server")]
+    pub s3_endpoint: Option<String>,
+    /// The region to sign for [default: AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME", help_heading = "S3 server")]
+    pub s3_region: Option<String>,
+    /// PEM file with the server's CA [default: AWS_CA_BUNDLE, or the CAs of this machine]
+    #[arg(long, value_name = "FILE", help_heading = "S3 server")]
+    pub s3_ca: Option<PathBuf>,
+    /// Read AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the other AWS_* variables from this file instead of the
+    /// environment: NAME=VALUE lines, or AWS's credentials file with the profile AWS_PROFILE
+    #[arg(long, value_name = "FILE", help_heading = "S3 server")]
+    pub s3_credentials: Option<PathBuf>,
+    /// Put the bucket into the host name, for servers that refuse path-style requests
+    #[arg(long, help_heading = "S3 server")]
+    pub s3_virtual_hosted: bool,
+}
+
+impl S3Flags {
+    pub fn options(&self) -> S3Options {
+        S3Options {
+            endpoint: self.s3_endpoint.clone(),
+            region: self.s3_region.clone(),
+            ca: self.s3_ca.clone(),
+            credentials: self.s3_credentials.clone(),
+            virtual_hosted: self.s3_virtual_hosted,
+        }
+    }
+
+    /// Reads the credentials and the CAs. It sends nothing yet.
+    pub async fn open(&self) -> Result<S3Client, CliError> {
+        self.options().open().await
+    }
+}
