@@ -1,5 +1,5 @@
 //! The calls of `dfsctl cluster backup` and `dfsctl cluster restore` that move no chunk. The folder of a
-//! backup is described in `dfsctl/src/cluster/backup_folder.rs`.
+//! backup is described in `tools/transfer/src/backup/folder.rs`.
 
 use dfs_proto::status::from_status;
 use dfs_proto::v1;

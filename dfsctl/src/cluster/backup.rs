@@ -1,17 +1,16 @@
 //! `dfsctl cluster backup`: copies the metadata of a running cluster into a folder, the first time all of it and then
-//! only what is new. With `--content` it goes on in `backup_content/`.
+//! only what is new. With `--content` it writes a snapshot of the whole cluster to an S3 server.
 
 use std::path::PathBuf;
 
+use dfs_client::Client;
+use dfs_transfer::backup::{
+    Backup, BackupFolder, BackupOptions, Repository, back_up, fetch_state, is_s3_url,
+};
 use serde_json::json;
 
-use super::backup_content::{back_up, is_s3_url};
-use super::backup_fetch::{StateSink, fetch_state};
-use super::backup_folder::BackupFolder;
-use super::backup_list::Backup;
 use crate::s3_remote::S3Flags;
-use crate::safe_write::NewFile;
-use crate::{CliError, Context, format};
+use crate::{CliError, Context, Exit, format};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -48,7 +47,7 @@ pub(crate) struct BackupArgs {
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     if args.content {
-        return back_up(&args, &client, context).await;
+        return back_up_content(&args, &client, context).await;
     }
     let target = args.dir.to_string_lossy();
     if is_s3_url(&target) || args.s3.s3_endpoint.is_some() || args.s3.s3_credentials.is_some() {
@@ -63,29 +62,58 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliEr
     });
     let have = folder.have(args.verify)?;
     let (backup, fetched) =
-        fetch_state(&client, &mut folder, &target, last.as_ref(), &have, context.output).await?;
+        fetch_state(&client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
     report(&args, &backup, fetched, context)
 }
 
-impl StateSink for BackupFolder {
-    type File = NewFile;
-
-    fn begin(&mut self, hash: &[u8]) -> Result<NewFile, CliError> {
-        self.create(hash).map_err(write_failed)
+async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) -> Result<(), CliError> {
+    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open()).await?;
+    context.set_interrupt_message(
+        "interrupted; earlier backups are whole, and the same command sends only what is still missing",
+    );
+    let options = BackupOptions { verify: args.verify, keep_last: args.keep_last };
+    let done = back_up(client, repository, options, &context.output).await?;
+    let (state, target) = (&done.state, repository.url());
+    let value = json!({
+        "target": target,
+        "snapshot": done.snapshot,
+        "taken": state.taken,
+        "position": state.position,
+        "files": state.user_files,
+        "bytes": state.bytes(),
+        "fetched_bytes": done.fetched_bytes,
+        "master_key_id": state.master_key_id,
+        "other_master_key_ids": state.other_master_key_ids,
+        "chunks": done.chunks,
+        "chunk_bytes": done.chunk_bytes,
+        "sent_chunks": done.sent_chunks,
+        "sent_bytes": done.sent_bytes,
+        "missing_chunks": done.missing_chunks,
+        "pruned_snapshots": done.pruned_snapshots,
+        "pruned_chunks": done.pruned_chunks,
+    });
+    context.output.result(&value, || {
+        let (all, new) = (format::size(done.chunk_bytes), format::size(done.sent_bytes));
+        let mut text = format!(
+            "wrote snapshot {} to {target}: {} chunks ({all}), of which {} ({new}) were sent\n",
+            done.snapshot, done.chunks, done.sent_chunks
+        );
+        if done.pruned_snapshots + done.pruned_chunks > 0 {
+            text +=
+                &format!("pruned {} snapshots and {} chunks\n", done.pruned_snapshots, done.pruned_chunks);
+        }
+        text + &sentence(state, done.fetched_bytes)
+    })?;
+    if done.missing_chunks > 0 {
+        let message = format!(
+            "the snapshot lacks {} chunks that no chunk server gave, and nothing was pruned",
+            done.missing_chunks
+        );
+        let error = CliError { exit: Exit::Integrity, code: "integrity", message, hint: None };
+        return Err(error.with_hint("`dfsctl cluster fsck` names their files: start their chunk servers or purge the files, and back up again"));
     }
-
-    async fn write(&mut self, file: &mut NewFile, data: &[u8]) -> Result<(), CliError> {
-        file.write(data).map_err(write_failed)
-    }
-
-    async fn keep(&mut self, file: NewFile) -> Result<(), CliError> {
-        file.keep().map_err(write_failed)
-    }
-}
-
-fn write_failed(error: std::io::Error) -> CliError {
-    CliError::io("writing the backup", error)
+    Ok(())
 }
 
 fn report(args: &BackupArgs, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {
@@ -102,7 +130,7 @@ fn report(args: &BackupArgs, backup: &Backup, fetched: u64, context: &Context) -
     context.output.result(&value, || sentence(backup, fetched))
 }
 
-pub(super) fn sentence(backup: &Backup, fetched: u64) -> String {
+fn sentence(backup: &Backup, fetched: u64) -> String {
     let mut text = format!(
         "backed up the metadata of {} files as of {}: {}, of which {} were new\n\
          To restore it, you also need the master key file, and ca.pem and ca.key of the cluster. Keep copies of them in \

@@ -2,10 +2,6 @@
 
 pub(crate) mod approve;
 mod backup;
-mod backup_content;
-mod backup_fetch;
-mod backup_folder;
-mod backup_list;
 mod balance;
 mod certificates;
 mod check;
@@ -14,7 +10,7 @@ mod fsck;
 pub(crate) mod join;
 mod recover;
 mod restore;
-mod restore_source;
+mod restore_report;
 mod status;
 pub(crate) mod token;
 mod workers;

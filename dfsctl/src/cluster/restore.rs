@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use dfs_client::{Client, Config, DfsError, Progress, v1};
+use dfs_transfer::backup::{
+    BackupFolder, OpenSnapshot, Repository, StateSource, await_chunk_servers, is_s3_url,
+};
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -16,13 +19,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::{Dialer, Expect, Role, Tls};
 
-use super::backup_content::{
-    OpenSnapshot, Repository, await_chunk_servers, is_s3_url, list_snapshots, restore_chunks,
-};
-use super::backup_folder::BackupFolder;
 use super::join;
 use super::recover::is_denied;
-use super::restore_source::StateSource;
+use super::restore_report::{list_snapshots, restore_chunks};
 use crate::progress::Bar;
 use crate::s3_remote::S3Flags;
 use crate::{CliError, Context, Exit, format};
@@ -117,7 +116,7 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
 }
 
 async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) -> Result<(), CliError> {
-    let repository = &Repository::open(&args.dir.to_string_lossy(), &args.s3).await?;
+    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open()).await?;
     if args.list {
         return list_snapshots(repository, context.output).await;
     }
@@ -131,7 +130,7 @@ async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) ->
         return Err(CliError { exit: Exit::Denied, ..CliError::failed(restored.sentence()) }
             .with_hint("then repeat the command: the chunks are not restored yet"));
     }
-    await_chunk_servers(own, args.replace_nodes, context.output).await?;
+    await_chunk_servers(own, args.replace_nodes, &context.output).await?;
     let text = format!(
         "\n{}\nCheck it with `dfsctl cluster fsck`, then run `dfsctl cluster end-recovery`.",
         restored.sentence()

@@ -18,17 +18,19 @@ use std::path::{Path, PathBuf};
 
 use dfs_types::ids::hex;
 
-use super::backup_list::{Backup, StateFile};
-use crate::private_file::{OWNER, replace};
-use crate::safe_write::{NewFile, Root};
-use crate::{CliError, Exit};
+use super::fetch::StateSink;
+use super::manifest::{Backup, StateFile};
+use tool_kit::safe_write::{NewFile, Root};
+use tool_kit::{CliError, Exit};
 
 const LIST: &str = "backup.json";
 const FILES: &str = "files";
 const LOCK: &str = "lock";
 const FORMAT: u32 = 1;
+/// Only the owner can read it.
+const OWNER: u32 = 0o600;
 
-pub(super) struct BackupFolder {
+pub struct BackupFolder {
     path: PathBuf,
     root: Root,
     /// While a backup is made: another one would remove files that only this one needs.
@@ -109,7 +111,10 @@ impl BackupFolder {
         }
         File::open(&folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
         let text = serde_json::to_vec_pretty(backup).expect("plain strings and numbers always encode");
-        replace(&self.path.join(LIST), &text, OWNER)?;
+        let list = self.path.join(LIST);
+        let options = atomic_file::Options { suffix: ".new", mode: Some(OWNER), sync_dir: true };
+        atomic_file::replace(&list, &text, options)
+            .map_err(|error| CliError::io(format!("writing {}", list.display()), error))?;
         let needed: BTreeSet<&str> = backup.files.iter().map(|file| file.blake3.as_str()).collect();
         for entry in fs::read_dir(&folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -136,6 +141,26 @@ impl BackupFolder {
         }
         Ok((folder, backup))
     }
+}
+
+impl StateSink for BackupFolder {
+    type File = NewFile;
+
+    fn begin(&mut self, hash: &[u8]) -> Result<NewFile, CliError> {
+        self.create(hash).map_err(write_failed)
+    }
+
+    async fn write(&mut self, file: &mut NewFile, data: &[u8]) -> Result<(), CliError> {
+        file.write(data).map_err(write_failed)
+    }
+
+    async fn keep(&mut self, file: NewFile) -> Result<(), CliError> {
+        file.keep().map_err(write_failed)
+    }
+}
+
+fn write_failed(error: std::io::Error) -> CliError {
+    CliError::io("writing the backup", error)
 }
 
 /// One backup at a time goes into a folder. None on a file system without locks, such as some network shares.

@@ -20,11 +20,11 @@ use http::Method;
 use md5::{Digest as _, Md5};
 use serde::Deserialize;
 
-use crate::s3_remote::{S3Call, S3Client, S3Flags};
-use crate::{CliError, Exit, blocking};
+use crate::s3_remote::{S3Call, S3Client};
 use tool_kit::merge_join::SortedStream;
+use tool_kit::{CliError, Exit, blocking};
 
-pub(crate) struct Repository {
+pub struct Repository {
     s3: S3Client,
     bucket: String,
     /// Empty, or ends in a slash.
@@ -76,12 +76,16 @@ struct ListedObject {
 }
 
 impl Repository {
-    pub async fn open(url: &str, flags: &S3Flags) -> Result<Self, CliError> {
+    /// `s3` is awaited only if the URL is valid.
+    pub async fn open(
+        url: &str,
+        s3: impl Future<Output = Result<S3Client, CliError>>,
+    ) -> Result<Self, CliError> {
         let (bucket, prefix) = parse_url(url).ok_or_else(|| {
             CliError::usage(format!("{url:?} is not of the form s3://BUCKET or s3://BUCKET/PREFIX"))
                 .with_hint("the server is named apart, with --s3-endpoint")
         })?;
-        Ok(Self { s3: flags.open().await?, bucket, prefix })
+        Ok(Self { s3: s3.await?, bucket, prefix })
     }
 
     pub fn url(&self) -> String {
@@ -172,7 +176,7 @@ pub(super) fn integrity(message: String) -> CliError {
 }
 
 /// Whether the argument is meant for S3, and not as a folder.
-pub(crate) fn is_s3_url(text: &str) -> bool {
+pub fn is_s3_url(text: &str) -> bool {
     text.trim().to_ascii_lowercase().starts_with("s3://")
 }
 

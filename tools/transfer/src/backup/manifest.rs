@@ -5,7 +5,7 @@ use dfs_types::Position;
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Backup {
+pub struct Backup {
     pub format: u32,
     pub cluster_id: String,
     /// Drawn when the metadata began. Empty in backups that an older release made.
@@ -26,7 +26,7 @@ pub(super) struct Backup {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct StateFile {
+pub struct StateFile {
     pub name: String,
     pub length: u64,
     /// In hex.

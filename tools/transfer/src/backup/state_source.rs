@@ -10,12 +10,12 @@ use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 
-use super::backup_content::OpenSnapshot;
-use super::backup_folder::BackupFolder;
-use super::backup_list::{Backup, StateFile};
-use crate::CliError;
+use super::folder::BackupFolder;
+use super::manifest::{Backup, StateFile};
+use super::restore::OpenSnapshot;
+use tool_kit::CliError;
 
-pub(super) enum StateSource<'a> {
+pub enum StateSource<'a> {
     Folder(BackupFolder, Backup),
     S3(OpenSnapshot<'a>),
 }

@@ -5,20 +5,20 @@ use dfs_client::Client;
 use dfs_types::ids::from_hex;
 use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde_json::{Value, json};
+use serde::Serialize;
 
-use super::repository::{ObjectName as _, Repository, integrity};
+use super::manifest::StateFile;
+use super::repository::{ObjectName as _, Repository};
 use super::snapshot::{BackupKey, Snapshot, SnapshotName};
 use super::state::read_piece;
 use super::transfer::{CONCURRENT_REQUESTS, ChunkOutcome, transfer};
-use crate::cluster::backup_list::StateFile;
-use crate::{CliError, Exit, Output, format, table};
+use tool_kit::{CliError, Exit, Reporter};
 
 /// A snapshot whose MAC is checked, with its key.
-pub(in crate::cluster) struct OpenSnapshot<'a> {
+pub struct OpenSnapshot<'a> {
     repository: &'a Repository,
     key: BackupKey,
-    pub snapshot: Snapshot,
+    pub(super) snapshot: Snapshot,
 }
 
 impl<'a> OpenSnapshot<'a> {
@@ -63,50 +63,61 @@ async fn existing_snapshots(repository: &Repository) -> Result<Vec<SnapshotName>
     Ok(names)
 }
 
-pub(crate) async fn list_snapshots(repository: &Repository, output: Output) -> Result<(), CliError> {
+#[derive(Serialize)]
+pub struct SnapshotSummary {
+    pub name: String,
+    pub taken: String,
+    pub files: u64,
+    pub chunks: u64,
+    pub chunk_bytes: u64,
+    pub missing_chunks: u64,
+    pub master_key_id: String,
+}
+
+pub async fn list_snapshots(
+    repository: &Repository,
+    reporter: &dyn Reporter,
+) -> Result<Vec<SnapshotSummary>, CliError> {
     let names = existing_snapshots(repository).await?;
     let mut snapshots =
         stream::iter(&names).map(|name| repository.snapshot(name, None)).buffered(CONCURRENT_REQUESTS);
-    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    let mut summaries = Vec::new();
     while let Some(snapshot) = snapshots.next().await {
         let snapshot = match snapshot {
             Err(error) if error.exit == Exit::Integrity => {
-                output.warning(error.message);
+                reporter.warning(&error.message);
                 continue;
             }
             snapshot => snapshot?,
         };
         let name = snapshot.name().name();
         let Snapshot { state, key_id, chunks, chunk_bytes, missing_chunks, .. } = snapshot;
-        values.push(json!({
-            "name": name,
-            "taken": state.taken,
-            "files": state.user_files,
-            "chunks": chunks,
-            "chunk_bytes": chunk_bytes,
-            "missing_chunks": missing_chunks,
-            "master_key_id": key_id,
-        }));
-        rows.push([
+        let (taken, files) = (state.taken, state.user_files);
+        summaries.push(SnapshotSummary {
             name,
-            state.user_files.to_string(),
-            format::size(chunk_bytes),
-            missing_chunks.to_string(),
-            format::printable(&key_id),
-        ]);
+            taken,
+            files,
+            chunks,
+            chunk_bytes,
+            missing_chunks,
+            master_key_id: key_id,
+        });
     }
-    let header = ["SNAPSHOT", "FILES", "CONTENT", "MISSING CHUNKS", "MASTER KEY"];
-    output.result(&json!({ "snapshots": values }), || table::table(header, &["MASTER KEY"], rows))
+    Ok(summaries)
 }
 
-/// Puts back every chunk that the cluster has lost. Prints the result, added to `value` and before `text`.
-pub(crate) async fn restore_chunks(
+pub struct RestoreReport {
+    pub restored_chunks: u64,
+    pub restored_bytes: u64,
+    pub missing_chunks: u64,
+}
+
+/// Puts back every chunk that the cluster has lost.
+pub async fn restore_chunks(
     repository: &Repository,
     client: &Client,
-    mut value: Value,
-    text: &str,
-    output: Output,
-) -> Result<(), CliError> {
+    reporter: &dyn Reporter,
+) -> Result<RestoreReport, CliError> {
     existing_snapshots(repository).await?;
     let restore = async |key| {
         let Some(sealed) = repository.get(&key).await? else {
@@ -115,19 +126,10 @@ pub(crate) async fn restore_chunks(
         client.restore_chunk(key, sealed).await?;
         Ok(ChunkOutcome::Copied)
     };
-    let restored = transfer(client.lost_chunks().err_into(), 0, output, restore).await?;
-    value["restored_chunks"] = restored.chunks.into();
-    value["restored_bytes"] = restored.bytes.into();
-    value["missing_chunks"] = restored.missing.into();
-    output.result(&value, || {
-        format!("restored {} chunks ({}){text}", restored.chunks, format::size(restored.bytes))
-    })?;
-    if restored.missing > 0 {
-        let message = format!(
-            "{} lost chunks are missing or damaged in the backup; all others are restored",
-            restored.missing
-        );
-        return Err(integrity(message).with_hint("`dfsctl cluster fsck` names their files. If you have another backup, restore from it with --chunks-only"));
-    }
-    Ok(())
+    let restored = transfer(client.lost_chunks().err_into(), 0, reporter, restore).await?;
+    Ok(RestoreReport {
+        restored_chunks: restored.chunks,
+        restored_bytes: restored.bytes,
+        missing_chunks: restored.missing,
+    })
 }

@@ -12,7 +12,7 @@ use super::lease::Lease;
 use super::repository::{ObjectName, Repository};
 use super::snapshot::{BackupKey, Digest};
 use super::transfer::CONCURRENT_REQUESTS;
-use crate::CliError;
+use tool_kit::CliError;
 use tool_kit::merge_join::{SortedStream, merge_join};
 
 /// Deletes between two proofs that no other backup has begun.

@@ -9,10 +9,10 @@ use dfs_types::ids::{from_hex, hex};
 use dfs_types::{ChunkId, DfsError};
 use futures::TryStreamExt as _;
 
+use super::fetch::StateSink;
 use super::repository::Repository;
 use super::snapshot::{BackupKey, Digest, StatePiece};
-use crate::cluster::backup_fetch::StateSink;
-use crate::{CliError, blocking};
+use tool_kit::{CliError, blocking};
 
 /// The metadata server waits while a piece is sent, and gives up after 20 s.
 const PIECE_BYTES: usize = 2 << 20;

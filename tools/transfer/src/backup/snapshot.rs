@@ -11,14 +11,14 @@ use dfs_types::{ChunkId, Secret};
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 
+use super::manifest::Backup;
 use super::repository::{ObjectName, Repository};
-use crate::CliError;
-use crate::cluster::backup_list::Backup;
+use tool_kit::CliError;
 
 pub(super) const FORMAT: u32 = 1;
 
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::cluster) struct Snapshot {
+pub(super) struct Snapshot {
     pub(super) format: u32,
     pub state: Backup,
     /// The master key from which the key of the pieces and of the MAC is derived.

@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::repository::Repository;
 use super::snapshot::{Digest, Snapshot};
 use super::state::MetadataWriter;
-use crate::CliError;
+use tool_kit::CliError;
 use tool_kit::merge_join::SortedStream;
 
 /// Realm id, chunk id, sealed length.

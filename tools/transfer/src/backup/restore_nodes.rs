@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use dfs_client::{Client, ErrorCode, v1};
 
-use crate::{CliError, Exit, Output};
+use tool_kit::{CliError, Exit, Reporter};
 
 /// After that, chunks go to the servers that are there.
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(500);
 
 /// Waits until each node is alive or has stayed away. `replace` gives up the old disks of servers that wait with new ones.
-pub(crate) async fn await_chunk_servers(
+pub async fn await_chunk_servers(
     client: &Client,
     replace: bool,
-    output: Output,
+    reporter: &dyn Reporter,
 ) -> Result<(), CliError> {
-    output.note(format!(
+    reporter.note(&format!(
         "the metadata is restored; waiting up to {} s for the chunk servers",
         WAIT_LIMIT.as_secs()
     ));
@@ -43,7 +43,7 @@ pub(crate) async fn await_chunk_servers(
                 continue;
             }
             match client.replace_node(name).await {
-                Ok(_) => output.note(format!("gave up the old disk of {name}")),
+                Ok(_) => reporter.note(&format!("gave up the old disk of {name}")),
                 // It has registered meanwhile, or a new leader has not heard it yet.
                 Err(error) if error.code == ErrorCode::NodeConflict => continue,
                 Err(error) => return Err(error.into()),
@@ -53,7 +53,7 @@ pub(crate) async fn await_chunk_servers(
         if absent.is_empty() || began.elapsed() > WAIT_LIMIT {
             for node in &absent {
                 let why = if node.waits_for.is_empty() { "it does not respond" } else { &node.waits_for };
-                output.warning(format!("restoring without chunk server {}: {why}", node.node_id));
+                reporter.warning(&format!("restoring without chunk server {}: {why}", node.node_id));
             }
             return Ok(());
         }

@@ -4,8 +4,7 @@ use dfs_client::Progress;
 use futures::{Stream, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
-use crate::progress::Bar;
-use crate::{CliError, Output};
+use tool_kit::{CliError, Reporter};
 
 pub(super) const CONCURRENT_REQUESTS: usize = 16;
 const BYTES_IN_FLIGHT: u32 = 128 << 20;
@@ -30,11 +29,11 @@ pub(super) struct TransferTotals {
 pub(super) async fn transfer<J>(
     jobs: impl Stream<Item = Result<(J, u64), CliError>>,
     expected_bytes: u64,
-    output: Output,
+    reporter: &dyn Reporter,
     copy: impl AsyncFn(J) -> Result<ChunkOutcome, CliError>,
 ) -> Result<TransferTotals, CliError> {
     let progress = Progress::with_total(expected_bytes);
-    let _bar = Bar::follow(output, &progress, None);
+    let _bar = reporter.follow(&progress, None);
     let (memory, copy) = (&Semaphore::new(BYTES_IN_FLIGHT as usize), &copy);
     let copies = jobs.map_ok(|(job, bytes)| async move {
         let _permit = memory.acquire_many(bytes.min(BYTES_IN_FLIGHT.into()) as u32).await;
@@ -53,7 +52,7 @@ pub(super) async fn transfer<J>(
             ChunkOutcome::Missing(why) => {
                 totals.missing += 1;
                 if totals.missing <= MAX_WARNINGS {
-                    output.warning(why);
+                    reporter.warning(&why);
                 }
             }
         }

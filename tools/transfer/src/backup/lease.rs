@@ -6,7 +6,7 @@ use dfs_client::{Client, ErrorCode};
 use dfs_types::limits::BACKUP_LEASE_MS;
 use tokio::time::sleep;
 
-use crate::{CliError, Exit, Output};
+use tool_kit::{CliError, Exit, Reporter};
 
 const RENEW_EVERY: Duration = Duration::from_millis(BACKUP_LEASE_MS / 4);
 /// Long enough for the lease of a killed run to lapse.
@@ -20,7 +20,11 @@ pub(super) struct Lease<'a> {
 }
 
 impl<'a> Lease<'a> {
-    pub async fn take(client: &'a Client, target: [u8; 16], output: Output) -> Result<Self, CliError> {
+    pub async fn take(
+        client: &'a Client,
+        target: [u8; 16],
+        reporter: &dyn Reporter,
+    ) -> Result<Self, CliError> {
         let mut waiting_since: Option<Instant> = None;
         loop {
             match client.take_backup_lease(target).await {
@@ -29,7 +33,7 @@ impl<'a> Lease<'a> {
                         && waiting_since.is_none_or(|since| since.elapsed() < WAIT_LIMIT) =>
                 {
                     if waiting_since.is_none() {
-                        output.note(format!(
+                        reporter.note(&format!(
                             "{}, or was just interrupted; waiting up to {} s",
                             error.message,
                             WAIT_LIMIT.as_secs()

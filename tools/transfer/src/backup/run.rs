@@ -5,42 +5,65 @@ use std::future::ready;
 
 use dfs_client::{Client, ErrorCode};
 use futures::TryStreamExt as _;
-use serde_json::json;
 
 use super::chunk_list;
+use super::fetch::{fetch_state, not_continued};
 use super::lease::Lease;
+use super::manifest::Backup;
 use super::prune::{PruneTotals, prune};
-use super::repository::{ObjectName as _, Repository, integrity};
+use super::repository::{ObjectName as _, Repository};
 use super::snapshot::{BackupKey, FORMAT, Snapshot};
 use super::state::MetadataWriter;
 use super::transfer::{ChunkOutcome, TransferTotals, transfer};
-use crate::cluster::backup::{BackupArgs, sentence};
-use crate::cluster::backup_fetch::{fetch_state, not_continued};
-use crate::{CliError, Context, Output, format};
 use tool_kit::merge_join::merge_join;
+use tool_kit::{CliError, Reporter};
+
+#[derive(Clone, Copy, Default)]
+pub struct BackupOptions {
+    /// Read what the repository has already, and send again what is damaged.
+    pub verify: bool,
+    /// Prune all but so many complete snapshots.
+    pub keep_last: Option<u16>,
+}
+
+/// A run that has written its snapshot.
+pub struct BackupReport {
+    pub snapshot: String,
+    pub state: Backup,
+    /// The bytes of the state that were new.
+    pub fetched_bytes: u64,
+    pub chunks: u64,
+    pub chunk_bytes: u64,
+    pub sent_chunks: u64,
+    pub sent_bytes: u64,
+    pub missing_chunks: u64,
+    pub pruned_snapshots: u64,
+    pub pruned_chunks: u64,
+}
 
 struct BackupRun<'a> {
-    args: &'a BackupArgs,
+    options: BackupOptions,
     client: &'a Client,
     repository: &'a Repository,
     key: &'a BackupKey,
     lease: &'a Lease<'a>,
-    output: Output,
+    reporter: &'a dyn Reporter,
 }
 
-pub(crate) async fn back_up(args: &BackupArgs, client: &Client, context: &Context) -> Result<(), CliError> {
-    let repository = &Repository::open(&args.dir.to_string_lossy(), &args.s3).await?;
-    context.set_interrupt_message(
-        "interrupted; earlier backups are whole, and the same command sends only what is still missing",
-    );
+pub async fn back_up(
+    client: &Client,
+    repository: &Repository,
+    options: BackupOptions,
+    reporter: &dyn Reporter,
+) -> Result<BackupReport, CliError> {
     let key = &BackupKey::fetch(client, None).await?;
-    let lease = &Lease::take(client, repository.id(), context.output).await?;
-    let run = BackupRun { args, client, repository, key, lease, output: context.output };
+    let lease = &Lease::take(client, repository.id(), reporter).await?;
+    let run = BackupRun { options, client, repository, key, lease, reporter };
     lease.hold_during(Box::pin(run.run())).await
 }
 
 impl BackupRun<'_> {
-    async fn run(&self) -> Result<(), CliError> {
+    async fn run(&self) -> Result<BackupReport, CliError> {
         let Self { repository, key, lease, .. } = *self;
         let (mut snapshot, fetched) = self.send_metadata().await?;
         let sent = self.send_chunks(&snapshot).await?;
@@ -51,7 +74,7 @@ impl BackupRun<'_> {
         }
         lease.renew().await?;
         repository.put(&snapshot.name(), snapshot.encode(key)).await?;
-        let pruned = match self.args.keep_last {
+        let pruned = match self.options.keep_last {
             Some(keep) if sent.missing == 0 => {
                 prune(repository, key, lease, keep).await.map_err(|error| CliError {
                     message: format!(
@@ -64,15 +87,18 @@ impl BackupRun<'_> {
             }
             _ => PruneTotals::default(),
         };
-        self.report(&snapshot, fetched, &sent, &pruned)?;
-        if sent.missing > 0 {
-            let message = format!(
-                "the snapshot lacks {} chunks that no chunk server gave, and nothing was pruned",
-                sent.missing
-            );
-            return Err(integrity(message).with_hint("`dfsctl cluster fsck` names their files: start their chunk servers or purge the files, and back up again"));
-        }
-        Ok(())
+        Ok(BackupReport {
+            snapshot: snapshot.name().name(),
+            state: snapshot.state,
+            fetched_bytes: fetched,
+            chunks: snapshot.chunks,
+            chunk_bytes: snapshot.chunk_bytes,
+            sent_chunks: sent.chunks,
+            sent_bytes: sent.bytes,
+            missing_chunks: sent.missing,
+            pruned_snapshots: pruned.snapshots,
+            pruned_chunks: pruned.chunks,
+        })
     }
 
     async fn last(&self) -> Result<Option<Snapshot>, CliError> {
@@ -83,14 +109,14 @@ impl BackupRun<'_> {
     /// Sends the state and the list of its chunks. Also returns how many bytes of the state were new.
     async fn send_metadata(&self) -> Result<(Snapshot, u64), CliError> {
         let last = self.last().await?;
-        let mut writer = MetadataWriter::open(self.repository, self.key, self.args.verify).await?;
+        let mut writer = MetadataWriter::open(self.repository, self.key, self.options.verify).await?;
         let have = match &last {
             Some(last) if last.key_id == self.key.id => writer.reuse(&last.pieces).await?,
             _ => Vec::new(),
         };
         let last = last.as_ref().map(|last| &last.state);
         let (state, fetched) =
-            fetch_state(self.client, &mut writer, &self.repository.url(), last, &have, self.output).await?;
+            fetch_state(self.client, &mut writer, &self.repository.url(), last, &have, self.reporter).await?;
         let pieces = state.files.iter().filter_map(|file| writer.files.remove_entry(&file.blake3)).collect();
         let mut snapshot =
             Snapshot { format: FORMAT, state, key_id: self.key.id.clone(), pieces, ..Snapshot::default() };
@@ -105,7 +131,7 @@ impl BackupRun<'_> {
                 ready(Ok(wanted.map(|length| ((key, stored == wanted), length))))
             });
         let send = async |(key, is_listed)| {
-            if is_listed && (!self.args.verify || repository.get(&key).await?.is_some()) {
+            if is_listed && (!self.options.verify || repository.get(&key).await?.is_some()) {
                 return Ok(ChunkOutcome::Present);
             }
             match self.client.read_sealed_chunk(key).await {
@@ -115,45 +141,6 @@ impl BackupRun<'_> {
                 sealed => repository.put(&key, sealed?).await.map(|()| ChunkOutcome::Copied),
             }
         };
-        transfer(jobs, snapshot.chunk_bytes, self.output, send).await
-    }
-
-    fn report(
-        &self,
-        snapshot: &Snapshot,
-        fetched: u64,
-        sent: &TransferTotals,
-        pruned: &PruneTotals,
-    ) -> Result<(), CliError> {
-        let (state, name, target) = (&snapshot.state, snapshot.name().name(), self.repository.url());
-        let value = json!({
-            "target": target,
-            "snapshot": name,
-            "taken": state.taken,
-            "position": state.position,
-            "files": state.user_files,
-            "bytes": state.bytes(),
-            "fetched_bytes": fetched,
-            "master_key_id": state.master_key_id,
-            "other_master_key_ids": state.other_master_key_ids,
-            "chunks": snapshot.chunks,
-            "chunk_bytes": snapshot.chunk_bytes,
-            "sent_chunks": sent.chunks,
-            "sent_bytes": sent.bytes,
-            "missing_chunks": sent.missing,
-            "pruned_snapshots": pruned.snapshots,
-            "pruned_chunks": pruned.chunks,
-        });
-        self.output.result(&value, || {
-            let (all, new) = (format::size(snapshot.chunk_bytes), format::size(sent.bytes));
-            let mut text = format!(
-                "wrote snapshot {name} to {target}: {} chunks ({all}), of which {} ({new}) were sent\n",
-                snapshot.chunks, sent.chunks
-            );
-            if pruned.snapshots + pruned.chunks > 0 {
-                text += &format!("pruned {} snapshots and {} chunks\n", pruned.snapshots, pruned.chunks);
-            }
-            text + &sentence(state, fetched)
-        })
+        transfer(jobs, snapshot.chunk_bytes, self.reporter, send).await
     }
 }

@@ -5,28 +5,27 @@ use std::collections::BTreeSet;
 use dfs_client::{Client, DfsError, ErrorCode, Progress, v1};
 use dfs_types::ids::hex;
 
-use super::backup_list::{Backup, StateFile};
-use crate::file::batch::files;
-use crate::progress::Bar;
-use crate::{CliError, Exit, Output, format};
+use super::manifest::{Backup, StateFile};
+use tool_kit::batch::files;
+use tool_kit::{CliError, Exit, Reporter, format};
 
 /// Where the files go. One that is dropped before `keep` does not count.
-pub(super) trait StateSink {
+pub trait StateSink {
     type File;
     fn begin(&mut self, hash: &[u8]) -> Result<Self::File, CliError>;
-    async fn write(&mut self, file: &mut Self::File, data: &[u8]) -> Result<(), CliError>;
-    async fn keep(&mut self, file: Self::File) -> Result<(), CliError>;
+    fn write(&mut self, file: &mut Self::File, data: &[u8]) -> impl Future<Output = Result<(), CliError>>;
+    fn keep(&mut self, file: Self::File) -> impl Future<Output = Result<(), CliError>>;
 }
 
 /// Gives `sink` the files whose hashes are not in `have`, if the cluster continues `last`, the backup in `target`.
 /// Returns what the new backup consists of, and how many bytes came.
-pub(super) async fn fetch_state(
+pub async fn fetch_state(
     client: &Client,
     sink: &mut impl StateSink,
     target: &str,
     last: Option<&Backup>,
     have: &[[u8; 32]],
-    output: Output,
+    reporter: &dyn Reporter,
 ) -> Result<(Backup, u64), CliError> {
     let status = client.status().await?;
     if let (Some(last), Some(recovery)) = (&last, &status.recovery)
@@ -40,7 +39,7 @@ pub(super) async fn fetch_state(
         addresses.sort_by_key(|address| *address != last.address);
     }
     let progress = Progress::new();
-    let bar = Bar::follow(output, &progress, None);
+    let bar = reporter.follow(&progress, None);
     let mut failed = None;
     for address in addresses {
         match fetch(client, sink, &address, status.position, have, &progress).await {

@@ -1,0 +1,26 @@
+//! Backups and restores. The metadata alone goes into a folder (`folder.rs`). A content backup has sealed chunks and
+//! encrypted metadata in an S3 bucket: `run.rs` makes one, `restore.rs` reads one, and `repository.rs` has the layout.
+
+mod chunk_list;
+mod fetch;
+mod folder;
+mod lease;
+mod manifest;
+mod prune;
+mod repository;
+mod restore;
+mod restore_nodes;
+mod run;
+mod snapshot;
+mod state;
+mod state_source;
+mod transfer;
+
+pub use fetch::{StateSink, fetch_state};
+pub use folder::BackupFolder;
+pub use manifest::{Backup, StateFile};
+pub use repository::{Repository, is_s3_url};
+pub use restore::{OpenSnapshot, RestoreReport, SnapshotSummary, list_snapshots, restore_chunks};
+pub use restore_nodes::await_chunk_servers;
+pub use run::{BackupOptions, BackupReport, back_up};
+pub use state_source::StateSource;
