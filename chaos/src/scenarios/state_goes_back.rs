@@ -129,6 +129,8 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         cluster.start_all(&running)?;
     }
     until_recovery_opens(cluster)?;
+    let removal = cluster.command(["node", "remove", FIRST_NODES[0]]).output()?;
+    ensure!(String::from_utf8_lossy(&removal.stderr).contains("a recovery is open"), "{removal:?}");
     let ended = cluster.json(["cluster", "end-recovery"])?;
     let down = if stay_away { &FIRST_NODES[..] } else { dead };
     if stay_away {

@@ -192,6 +192,13 @@ impl Session {
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let id = NodeId::new(request.node_id.as_str())?;
+        if query::open_recovery(&self.view().await?)?.is_some() {
+            let message = format!(
+                "a recovery is open, so node {id} may hold the only copies of chunks that the state does not list there; \
+                 if it drains, let them be listed with `dfsctl node resume {id}`; then `dfsctl cluster end-recovery`"
+            );
+            return Err(DfsError::new(ErrorCode::NodeConflict, message));
+        }
         let kind = Kind::DropNode(v1::DropNode { node_id: id.to_string() });
         match self.propose(&request.mutation, kind).await {
             Ok(result) => {
