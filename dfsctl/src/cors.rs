@@ -63,6 +63,10 @@ impl CorsArgs {
             return Ok(Some(Vec::new()));
         }
         let Some(name) = self.set.as_ref().or(self.remove.as_ref()) else { return Ok(None) };
+        // S3 tools make rules without a name, and an unset shell variable must not choose one of them.
+        if name.trim().is_empty() {
+            return Err(CliError::usage("the name of the rule is empty"));
+        }
         let place = rules.iter().position(|rule| rule.id == *name);
         match (&self.set, place) {
             // The order matters, so a rule keeps its place.
@@ -184,6 +188,7 @@ mod tests {
         assert_eq!(after("cors photos --set new --origin *").unwrap()[2].1, "*: GET, HEAD");
         assert_eq!(ids("cors photos --remove one").unwrap(), ["two"]);
         assert_eq!(ids("cors photos --clear"), Some(Vec::new()));
+        assert_eq!(ids("cors photos --set= --origin *"), None);
         for refused in
             ["photos --set new", "photos --remove three", "photos --origin *", "photos --clear --remove one"]
         {
