@@ -17,7 +17,7 @@ use crate::rows::credentials::Credentials;
 use crate::rows::principals::{Principals, PrincipalsByName};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Account};
-use crate::rules::{credentials, identities, principals};
+use crate::rules::{credentials, features, identities, principals};
 
 /// STS records unchanged claims only if they are so much newer than the recorded ones.
 const RECORD_AFTER_SECONDS: u64 = 3_600;
@@ -130,8 +130,16 @@ fn create_user(ctx: &mut Ctx<'_>, c: &v1::ApplyClaims) -> Result<v1::CredentialR
     let Some(new) = &c.new_user else {
         return needs_link(c, "this identity has no user here, and is in no group that gets one");
     };
-    if forms::principal_name(&new.name).is_err() || principals::refuse_reserved(&new.name).is_err() {
-        return needs_link(c, "the provider gives no usable user name (1-63 of a-z 0-9 . _ - @)");
+    let level = ctx.feature_level()?;
+    if forms::principal_name(&new.name).is_err()
+        || features::permit_name(&new.name, level).is_err()
+        || principals::refuse_reserved(&new.name).is_err()
+    {
+        let plus = if level >= features::RELEASE_0_10 { " +" } else { "" };
+        return needs_link(
+            c,
+            &format!("the provider gives no usable user name (1-63 of a-z 0-9 . _ - @{plus})"),
+        );
     }
     let name = Tail(new.name.clone());
     if ctx.get::<PrincipalsByName>(&name)?.is_some() {

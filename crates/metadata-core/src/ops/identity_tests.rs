@@ -87,6 +87,18 @@ fn world() -> World {
 }
 
 #[test]
+fn a_name_may_have_a_plus_from_level_10_on() {
+    let group = || Kind::PutGroup(v1::PutGroup { principal_id: fresh(), name: "c++".into() });
+    let mut old = World::at_level(9);
+    assert_eq!(shows(&mut old, claims("ann+dfs@example.com", 1, &[])), Err(ErrorCode::PermissionDenied));
+    old.fails(old.admin, group(), ErrorCode::FailedPrecondition);
+    let mut new = World::at_level(10);
+    shows(&mut new, claims("ann+dfs@example.com", 1, &[])).unwrap();
+    new.ok(new.admin, group());
+    new.user("bob+ci");
+}
+
+#[test]
 fn only_the_cluster_applies_claims_and_only_at_level_9() {
     let mut world = world();
     let eve = world.user("eve");

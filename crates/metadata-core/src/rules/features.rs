@@ -47,7 +47,18 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
         return Err(Fault::TooNew { level: row.feature_level });
     }
     permitted(introduced(kind), row.feature_level)?;
+    if let Kind::PutPrincipal(v1::PutPrincipal { name, .. }) | Kind::PutGroup(v1::PutGroup { name, .. }) =
+        kind
+    {
+        permit_name(name, row.feature_level)?;
+    }
     Ok(permit_actions(kind, row.feature_level)?)
+}
+
+/// Members below level 10 refuse a `+` in the name of a user or group as malformed.
+pub(crate) fn permit_name(name: &str, level: u32) -> Result<(), DfsError> {
+    permitted(if name.contains('+') { RELEASE_0_10 } else { 0 }, level)
+        .map_err(|error| error.context("a name with `+` is not available yet"))
 }
 
 /// Members below level 10 refuse [`Actions::VERSIONS`] as malformed. Like that refusal, this one is not stored.

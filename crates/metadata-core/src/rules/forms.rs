@@ -77,10 +77,11 @@ pub(crate) fn node_id(text: &str) -> Check {
     NodeId::new(text).map(drop)
 }
 
+/// A `+` also needs feature level 10, which `features::permit_name` checks.
 pub(crate) fn principal_name(text: &str) -> Check {
-    let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-@".contains(&b);
+    let plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-@+".contains(&b);
     if text.is_empty() || text.len() > MAX_PRINCIPAL_NAME_BYTES || !text.bytes().all(plain) {
-        let message = format!("{text:?} is not a principal's name (1-63 of a-z 0-9 . _ - @)");
+        let message = format!("{text:?} is not a principal's name (1-63 of a-z 0-9 . _ - @ +)");
         return Err(DfsError::new(ErrorCode::InvalidName, message));
     }
     Ok(())

@@ -8,7 +8,7 @@ use dfs_types::limits::MAX_CREDENTIALS;
 use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
 use super::forms::{Check, invalid};
-use super::{credentials, principals};
+use super::{credentials, features, principals};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::credentials::{Credentials, CredentialsByIdentity};
@@ -166,7 +166,14 @@ pub(crate) fn require_fresh_login(ctx: &Ctx<'_>) -> Result<(), Fault> {
     }
     let message = "a new key needs a login at your provider within the last five minutes: \
                    run `dfsctl login --sso --reauthenticate` first";
-    refuse(ErrorCode::PermissionDenied, message)
+    // A refusal is stored, so its text belongs to a feature level.
+    let more = if ctx.feature_level()? >= features::RELEASE_0_10 {
+        ". If the provider then asks for no password, use a private browser window. If its tokens have no auth_time, \
+         an operator can set keys_without_auth_time"
+    } else {
+        ""
+    };
+    refuse(ErrorCode::PermissionDenied, format!("{message}{more}"))
 }
 
 /// How long a key of a federated user lives. 0 asks for the longest time.

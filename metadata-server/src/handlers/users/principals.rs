@@ -86,7 +86,7 @@ impl Session {
     ) -> Result<v1::PrincipalInfo, DfsError> {
         let role = v1::Role::try_from(request.role).unwrap_or_default();
         let name = &request.name;
-        let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@".contains(&b);
+        let plain = |b: u8| b.is_ascii_alphanumeric() || b"._-@+".contains(&b);
         if role == v1::Role::Unspecified
             || name.is_empty()
             || name.len() > MAX_PRINCIPAL_NAME_BYTES
@@ -94,7 +94,7 @@ impl Session {
         {
             return Err(DfsError::new(
                 ErrorCode::InvalidArgument,
-                "a user needs a role and a name of 1-63 letters, digits or . _ - @",
+                "a user needs a role and a name of 1-63 letters, digits or . _ - @ +",
             ));
         }
         let keyring = &self.parts().keyring;

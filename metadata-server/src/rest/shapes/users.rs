@@ -115,7 +115,7 @@ pub struct UserList {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "ann"}))]
 pub struct CreateUser {
-    /// 1 to 63 of `a-z 0-9 . _ - @`.
+    /// 1 to 63 of `a-z 0-9 . _ - @ +`.
     #[schema(min_length = 1, max_length = 63)]
     pub name: String,
     /// Absent: `user`.
@@ -157,7 +157,7 @@ pub struct UserRemoved {
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"name": "editors"}))]
 pub struct CreateGroup {
-    /// 1 to 63 of `a-z 0-9 . _ - @`. Users and groups share their names.
+    /// 1 to 63 of `a-z 0-9 . _ - @ +`. Users and groups share their names.
     #[schema(min_length = 1, max_length = 63)]
     pub name: String,
 }

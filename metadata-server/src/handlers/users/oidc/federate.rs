@@ -132,6 +132,15 @@ impl Operations {
     ) -> Result<Option<v1::CredentialRow>, DfsError> {
         let known = identity_in(view, claims)?;
         self.add_ids_and_keys(claims, known.as_ref())?;
+        if claims.new_user.as_ref().is_some_and(|user| user.name.contains('+')) {
+            // Apply would only say that the name is unusable.
+            apply::require_level(view, apply::RELEASE_0_10).map_err(|error| {
+                DfsError::new(
+                    ErrorCode::PermissionDenied,
+                    format!("your name has a `+`, and {}", error.message),
+                )
+            })?;
+        }
         let kind = Some(Kind::ApplyClaims(claims.clone()));
         let command = v1::Command { principal_id: vec![0; 16].into(), kind, ..Default::default() };
         apply::validate(&command)?;
