@@ -48,24 +48,39 @@ impl Client {
         Ok((Session::of(self.config().cluster_id, tokens), response.return_to))
     }
 
-    /// Polls at the provider's pace until the user has approved the device.
+    /// Polls at the provider's pace until the user has approved the device, also through an outage of the provider.
     ///
     /// # Errors
     /// As [`finish_oidc`](Self::finish_oidc); `unauthenticated` also if the user declines, or the code expires.
     pub async fn wait_for_device_login(&self, begun: &v1::BeginOidcResponse, label: &str) -> Result<Session> {
         let (started, mut interval) = (Instant::now(), Duration::from_millis(begun.interval_ms));
+        let mut provider_error = String::new();
+        let mut failure =
+            DfsError::new(ErrorCode::Unauthenticated, "the code was not approved in time: log in again");
         while started.elapsed() < Duration::from_millis(begun.expires_in_ms) {
             sleep(interval).await;
             match self.redeem(&begun.sealed_login, "", label).await {
                 Ok(v1::FinishOidcResponse { tokens: Some(tokens), .. }) => {
                     return Ok(Session::of(self.config().cluster_id, tokens));
                 }
-                Ok(pending) if !pending.slow_down => {}
-                Err(error) if error.code != ErrorCode::Overloaded => return Err(error),
-                Ok(_) | Err(_) => interval += SLOW_DOWN,
+                Ok(pending) => {
+                    if pending.slow_down {
+                        interval += SLOW_DOWN;
+                    }
+                    provider_error = pending.provider_error;
+                }
+                Err(error) if error.code == ErrorCode::Overloaded => interval += SLOW_DOWN,
+                Err(error) => {
+                    failure = error;
+                    break;
+                }
             }
         }
-        Err(DfsError::new(ErrorCode::Unauthenticated, "the code was not approved in time: log in again"))
+        if !provider_error.is_empty() {
+            failure.message =
+                format!("{} (the identity provider was failing: {provider_error})", failure.message);
+        }
+        Err(failure)
     }
 
     /// Lets a user log in with this `sub` of a provider; an empty `provider` means the only one. The user's password and

@@ -1,6 +1,7 @@
 //! BeginOidc. All that FinishOidc has to know goes to the caller, sealed, so anonymous callers fill no memory and no log.
 
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
@@ -10,9 +11,12 @@ use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::query;
 use prost::Message as _;
+use serde_json::Value;
 
 use super::http::encode_form;
 use super::id_token::millis;
+use super::oauth_client::OAuthRequest;
+use super::oauth_error::OAuthError;
 use super::provider::{Discovery, Provider};
 use super::{excerpt, invalid, unauthenticated, unusable};
 use crate::handlers::users::login::attempts::Subject;
@@ -50,11 +54,12 @@ impl Operations {
         let scope = provider.settings.scope();
         let mut fields = vec![("scope", scope.as_str())];
         fields.extend(request.reauthenticate.then_some(("max_age", "0")));
+        let random = || URL_SAFE_NO_PAD.encode(self.parts.keyring.draw().expose());
+        login.verifier = random();
         let response = if request.device {
             begin_device_flow(provider, &discovery, &fields, &mut login).await?
         } else {
-            [login.verifier, login.nonce, login.state] =
-                [(); 3].map(|()| URL_SAFE_NO_PAD.encode(self.parts.keyring.draw().expose()));
+            (login.nonce, login.state) = (random(), random());
             login.return_to = request.return_to;
             begin_code_flow(provider, &discovery, &fields, &login)?
         };
@@ -92,13 +97,17 @@ fn check_return_target(path: &str) -> Result<(), DfsError> {
     )))
 }
 
+fn pkce_challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()))
+}
+
 fn begin_code_flow(
     provider: &Provider,
     discovery: &Discovery,
     common: &[(&str, &str)],
     login: &v1::PendingOidcLogin,
 ) -> Result<v1::BeginOidcResponse, DfsError> {
-    let challenge = URL_SAFE_NO_PAD.encode(digest(&SHA256, login.verifier.as_bytes()));
+    let challenge = pkce_challenge(&login.verifier);
     let fields = [
         ("response_type", "code"),
         ("client_id", provider.settings.client_id.as_str()),
@@ -121,23 +130,65 @@ async fn begin_device_flow(
     login: &mut v1::PendingOidcLogin,
 ) -> Result<v1::BeginOidcResponse, DfsError> {
     require_device_flow(provider)?;
-    let grant = provider.post(discovery, "device_authorization_endpoint", fields).await?.map_err(|code| {
-        unusable(format!(
-            "the identity provider refuses the device flow ({code}): check the client's settings there"
-        ))
-    })?;
+    let grant = authorize_device(provider, discovery, fields, login).await?;
     let code = |name: &str| {
         let code = grant[name].as_str().filter(|code| (1..=MAX_DEVICE_CODE_BYTES).contains(&code.len()));
         code.ok_or_else(|| unusable(format!("the identity provider gave no usable {name}")))
     };
     login.device_code = code("device_code")?.to_owned();
+    // Google keeps the name of a draft of RFC 8628, and so do Entra's endpoints of version 1, whose numbers are strings.
+    let is_draft = grant["verification_uri"].is_null() && !grant["verification_url"].is_null();
+    let url = provider.http.url_in(&grant, if is_draft { "verification_url" } else { "verification_uri" })?;
+    let duration_ms = |name: &str| {
+        let in_text = grant[name].as_str().and_then(|text| text.parse::<u32>().ok());
+        millis(&grant[name]).or(in_text.map(|seconds| u64::from(seconds) * 1000))
+    };
     Ok(v1::BeginOidcResponse {
-        url: provider.http.url_in(&grant, "verification_uri")?.to_owned(),
+        url: url.to_owned(),
         user_code: excerpt(code("user_code")?),
-        expires_in_ms: millis(&grant["expires_in"]).unwrap_or(LOGIN_MS).min(LOGIN_MS),
-        interval_ms: millis(&grant["interval"]).unwrap_or(5_000).clamp(1_000, LOGIN_MS),
+        expires_in_ms: duration_ms("expires_in").unwrap_or(LOGIN_MS).min(LOGIN_MS),
+        interval_ms: duration_ms("interval").unwrap_or(5_000).clamp(1_000, LOGIN_MS),
         ..Default::default()
     })
+}
+
+/// RFC 8628 has no PKCE, so only a provider that refuses a request without it gets it, as Keycloak can. For the others the login's
+/// verifier is cleared.
+async fn authorize_device(
+    provider: &Provider,
+    discovery: &Discovery,
+    common: &[(&str, &str)],
+    login: &mut v1::PendingOidcLogin,
+) -> Result<Value, DfsError> {
+    let challenge = pkce_challenge(&login.verifier);
+    let mut with_pkce = provider.device_needs_pkce.load(Ordering::Relaxed);
+    loop {
+        let mut fields = common.to_vec();
+        if with_pkce {
+            fields.extend([("code_challenge", challenge.as_str()), ("code_challenge_method", "S256")]);
+        }
+        let (client, request) = (&provider.device_client, OAuthRequest::AuthorizeDevice);
+        match client.post(&provider.http, &discovery.document, request, &fields).await? {
+            Ok(grant) => {
+                provider.device_needs_pkce.store(with_pkce, Ordering::Relaxed);
+                if !with_pkce {
+                    login.verifier.clear();
+                }
+                return Ok(grant);
+            }
+            Err(error) if error.is_outage() || error.is_pending() => return Err(outage(&error)),
+            Err(_) if !with_pkce => with_pkce = true,
+            Err(error) => {
+                return Err(unusable(format!(
+                    "the identity provider refuses the device flow ({error}): check the client's settings there, and device_client_id here"
+                )));
+            }
+        }
+    }
+}
+
+pub(super) fn outage(error: &OAuthError) -> DfsError {
+    unusable(format!("the identity provider cannot answer now ({error}): try again"))
 }
 
 pub(super) fn redirect_uri(provider: &Provider) -> Result<&str, DfsError> {

@@ -61,11 +61,17 @@ pub(super) fn map(
 }
 
 /// For how much longer this login counts as recent.
-pub(super) fn fresh_ms(token: &VerifiedToken, login: &v1::PendingOidcLogin, now_ms: u64) -> u64 {
+pub(super) fn fresh_ms(
+    settings: &ProviderSettings,
+    token: &VerifiedToken,
+    login: &v1::PendingOidcLogin,
+    now_ms: u64,
+) -> u64 {
     match millis(&token.claims["auth_time"]) {
         Some(at @ 1..) if at <= now_ms + TOKEN_LEEWAY_MS => {
             FRESH_MS.saturating_sub(now_ms.saturating_sub(at))
         }
+        None | Some(0) if settings.keys_without_auth_time => FRESH_MS,
         // Glewlwyd sends this in place of the time.
         Some(0) if login.reauthenticate => FRESH_MS,
         // In the code flow, a missing time means that `max_age` was taken out of the URL.

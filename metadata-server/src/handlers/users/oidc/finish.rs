@@ -9,10 +9,12 @@ use dfs_types::{DfsError, percent};
 use serde_json::Value;
 use server_kit::credentials::equal;
 
-use super::begin::{redirect_uri, require_device_flow};
+use super::begin::{outage, redirect_uri, require_device_flow};
 use super::id_token::{MAX_TOKEN_BYTES, UnverifiedToken, VerifiedToken, rejected, strings};
+use super::oauth_client::OAuthRequest;
+use super::oauth_error::OAuthError;
 use super::provider::{Discovery, Provider};
-use super::{claims, excerpt, unauthenticated};
+use super::{claims, unauthenticated};
 use crate::audit::origin;
 use crate::audit::refusals::address_bytes;
 use crate::handlers::users::login::attempts::Subject;
@@ -38,23 +40,27 @@ impl Operations {
         if settings.issuer_id() != login.issuer {
             return Err(unauthenticated("the provider's settings changed during this login: log in again"));
         }
-        let discovery = provider.discovery(self.now()).await?;
+        let is_device = !login.device_code.is_empty();
+        let discovery = match provider.discovery(self.now()).await {
+            Err(error) if is_device => return Ok(pending(&OAuthError::outage(error.message))),
+            discovery => discovery?,
+        };
         // A code is good once, so it is not spent while there is no leader.
         self.federate::<()>(v1::FederationCall::default(), limit).await?;
-        let is_device = !login.device_code.is_empty();
         let grant = match redeem(provider, &discovery, &login, &request.callback_url).await? {
             Ok(grant) => grant,
-            Err(code) if is_device && (code == "authorization_pending" || code == "slow_down") => {
-                return Ok(v1::FinishOidcResponse { slow_down: code == "slow_down", ..Default::default() });
+            Err(error) if is_device && (error.is_pending() || error.is_outage()) => {
+                return Ok(pending(&error));
             }
-            Err(code) => return Err(refused_by_provider(&code)),
+            Err(error) if error.is_outage() => return Err(outage(&error)),
+            Err(error) => return Err(refused_by_provider(&error)),
         };
         let token = self.id_token(provider, &grant, &login).await?;
         let user_info = user_info(provider, &discovery, &grant, &token).await?;
         let session = v1::NewOidcSession {
             label: request.label,
             lifetime_ms: settings.session_lifetime_ms,
-            fresh_ms: claims::fresh_ms(&token, &login, self.oidc_now_ms()?),
+            fresh_ms: claims::fresh_ms(settings, &token, &login, self.oidc_now_ms()?),
             not_for_admin: is_device && !settings.device_flow_for_admins,
             ..Default::default()
         };
@@ -68,7 +74,7 @@ impl Operations {
             sts_lifetime_ms: 0,
         };
         let tokens = Some(self.federate(call, limit).await?);
-        Ok(v1::FinishOidcResponse { tokens, slow_down: false, return_to: login.return_to })
+        Ok(v1::FinishOidcResponse { tokens, return_to: login.return_to, ..Default::default() })
     }
 
     async fn id_token(
@@ -79,7 +85,9 @@ impl Operations {
     ) -> Result<VerifiedToken, DfsError> {
         let text =
             grant["id_token"].as_str().ok_or_else(|| rejected("is missing: allow the scope openid there"))?;
-        let client_id = &provider.settings.client_id;
+        let client =
+            if login.device_code.is_empty() { &provider.code_client } else { &provider.device_client };
+        let client_id = &client.id;
         let token = self
             .verify_token(provider, UnverifiedToken::parse(text)?, std::slice::from_ref(client_id))
             .await?;
@@ -98,8 +106,17 @@ impl Operations {
     }
 }
 
-fn refused_by_provider(code: &str) -> DfsError {
-    unauthenticated(format!("the identity provider refused the login ({}): log in again", excerpt(code)))
+/// The device code outlasts an outage of the provider, so the caller polls again.
+fn pending(error: &OAuthError) -> v1::FinishOidcResponse {
+    v1::FinishOidcResponse {
+        slow_down: error.code == "slow_down",
+        provider_error: if error.is_outage() { error.to_string() } else { String::new() },
+        ..Default::default()
+    }
+}
+
+fn refused_by_provider(error: &OAuthError) -> DfsError {
+    unauthenticated(format!("the identity provider refused the login ({error}): log in again"))
 }
 
 async fn redeem(
@@ -107,11 +124,15 @@ async fn redeem(
     discovery: &Discovery,
     login: &v1::PendingOidcLogin,
     callback_url: &str,
-) -> Result<Result<Value, String>, DfsError> {
+) -> Result<Result<Value, OAuthError>, DfsError> {
     if !login.device_code.is_empty() {
         require_device_flow(provider)?;
-        let fields = [("grant_type", DEVICE_GRANT), ("device_code", login.device_code.as_str())];
-        return provider.post(discovery, "token_endpoint", &fields).await;
+        let mut fields = vec![("grant_type", DEVICE_GRANT), ("device_code", login.device_code.as_str())];
+        fields.extend((!login.verifier.is_empty()).then_some(("code_verifier", login.verifier.as_str())));
+        return provider
+            .device_client
+            .post(&provider.http, &discovery.document, OAuthRequest::PollDevice, &fields)
+            .await;
     }
     let redirect_uri = redirect_uri(provider)?;
     let code = code_in(callback_url, redirect_uri, &discovery.document, &login.state)?;
@@ -121,7 +142,7 @@ async fn redeem(
         ("redirect_uri", redirect_uri),
         ("code_verifier", login.verifier.as_str()),
     ];
-    provider.post(discovery, "token_endpoint", &fields).await
+    provider.code_client.post(&provider.http, &discovery.document, OAuthRequest::RedeemCode, &fields).await
 }
 
 /// The code in a callback that belongs to this login. The code of one provider must never be sent to another (mix-up attack).
@@ -149,7 +170,10 @@ fn code_in(
         _ => return Err(wrong("issuer")),
     }
     match (values("error").first(), &values("code")[..]) {
-        (Some(error), _) => Err(refused_by_provider(error)),
+        (Some(error), _) => {
+            let description = values("error_description").join(" ");
+            Err(refused_by_provider(&OAuthError { code: (*error).to_owned(), description }))
+        }
         (None, [code]) => Ok((*code).to_owned()),
         (None, _) => Err(wrong("code")),
     }

@@ -10,10 +10,14 @@ use http::{Request, StatusCode, Uri};
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
-use super::{excerpt, unusable};
+use super::oauth_error::OAuthError;
+use super::unusable;
 use crate::http_client::HttpClient;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a request that spends no code is sent again after a status 5xx.
+const RETRIES: u32 = 2;
+const RETRY_PAUSE: Duration = Duration::from_millis(400);
 const MAX_URL_BYTES: usize = 2048;
 /// Anonymous callers cause these. A GET is part of the one fetch of keys, or follows a redeemed code.
 const MAX_CONCURRENT_POSTS: usize = 32;
@@ -58,38 +62,60 @@ impl ProviderClient {
     }
 
     pub async fn get(&self, url: &str, authorization: Option<&str>) -> Result<Value, DfsError> {
-        match self.send(url, authorization, None).await? {
+        match self.send_with_retries(url, authorization, None, RETRIES).await? {
             (StatusCode::OK, body) if body.is_object() => Ok(body),
             (status, _) => Err(unexpected(url, status)),
         }
     }
 
-    /// The inner error is the code of an OAuth error response.
+    /// The inner error is a refusal or an outage. `is_repeatable`: the request spends no code.
     pub async fn post(
         &self,
         url: &str,
         authorization: Option<&str>,
-        form: String,
-    ) -> Result<Result<Value, String>, DfsError> {
+        form: &str,
+        is_repeatable: bool,
+    ) -> Result<Result<Value, OAuthError>, DfsError> {
         let _permit = self.posts.try_acquire().map_err(|_| {
             let why = format!(
                 "too many calls wait for the identity provider (limit {MAX_CONCURRENT_POSTS}): retry later"
             );
             DfsError::new(ErrorCode::Overloaded, why)
         })?;
-        let (status, body) = self.send(url, authorization, Some(form)).await?;
-        match body["error"].as_str() {
-            Some(code) if !status.is_server_error() => Ok(Err(excerpt(code))),
+        let retries = if is_repeatable { RETRIES } else { 0 };
+        let (status, body) = match self.send_with_retries(url, authorization, Some(form), retries).await {
+            Ok(response) => response,
+            Err(error) => return Ok(Err(OAuthError::outage(error.message))),
+        };
+        match OAuthError::of_response(status, &body) {
+            Some(error) => Ok(Err(error)),
             None if status == StatusCode::OK && body.is_object() => Ok(Ok(body)),
-            _ => Err(unexpected(url, status)),
+            None => Err(unexpected(url, status)),
         }
+    }
+
+    async fn send_with_retries(
+        &self,
+        url: &str,
+        authorization: Option<&str>,
+        form: Option<&str>,
+        retries: u32,
+    ) -> Result<(StatusCode, Value), DfsError> {
+        for _ in 0..retries {
+            let (status, body) = self.send(url, authorization, form).await?;
+            if !status.is_server_error() {
+                return Ok((status, body));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        self.send(url, authorization, form).await
     }
 
     async fn send(
         &self,
         url: &str,
         authorization: Option<&str>,
-        form: Option<String>,
+        form: Option<&str>,
     ) -> Result<(StatusCode, Value), DfsError> {
         let mut request = match form {
             Some(_) => Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded"),
@@ -102,7 +128,8 @@ impl ProviderClient {
         let request = request.header(ACCEPT, "application/json").header(CONNECTION, "close");
         let failed =
             |why: String| unusable(format!("the call to the identity provider at {url} failed: {why}"));
-        let request = request.body(form.unwrap_or_default()).map_err(|error| failed(error.to_string()))?;
+        let request =
+            request.body(form.unwrap_or_default().to_owned()).map_err(|error| failed(error.to_string()))?;
         let (status, body) = self.client.send(request, TIMEOUT).await.map_err(failed)?;
         Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
     }

@@ -67,7 +67,7 @@ impl<'a> UnverifiedToken<'a> {
 
     /// Only for choosing the provider.
     pub fn issuer(&self) -> &str {
-        self.claims["iss"].as_str().unwrap_or_default()
+        issuer_in(&self.claims)
     }
 
     fn is_signed_by(&self, discovery: &Discovery) -> bool {
@@ -92,6 +92,14 @@ impl<'a> UnverifiedToken<'a> {
             (Algorithm::EdDSA, "OKP", Some("Ed25519")) => DecodingKey::from_ed_components(part("x")?).ok(),
             _ => None,
         }
+    }
+}
+
+/// Google documents two spellings of its issuer.
+fn issuer_in(claims: &Value) -> &str {
+    match claims["iss"].as_str().unwrap_or_default() {
+        "accounts.google.com" => "https://accounts.google.com",
+        issuer => issuer,
     }
 }
 
@@ -124,7 +132,7 @@ fn check_claims(
     audiences: &[String],
     now_ms: u64,
 ) -> Result<VerifiedToken, DfsError> {
-    if claims["iss"] != *issuer {
+    if issuer.as_str() != Some(issuer_in(&claims)) {
         return Err(rejected("has another issuer"));
     }
     let named = strings(&claims["aud"]);
@@ -172,6 +180,22 @@ impl Operations {
         match query::clock(&view)?.unix_ms {
             0 => Err(DfsError::new(ErrorCode::Unavailable, "the members have not agreed on the time yet")),
             now_ms => Ok(now_ms),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_google_may_leave_out_the_scheme_of_its_issuer() {
+        for (host, is_good) in [("accounts.google.com", true), ("id.example", false)] {
+            let claims = json!({ "iss": host, "aud": "dfs", "sub": "ann", "iat": 1, "exp": 9 });
+            let checked = check_claims(claims, &json!(format!("https://{host}")), &["dfs".to_owned()], 2_000);
+            assert_eq!(checked.is_ok(), is_good, "{host}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Single sign-on with OpenID Connect. The metadata service is the relying party, so no gateway can invent a user.
 //!
 //! - `settings`: the file of providers. `http`: calls to them. `provider`: their endpoints and keys, cached.
+//! - `oauth_client`: client authentication. `oauth_error`: a provider's refusals and outages.
 //! - `id_token`: verifies a token. `claims`: maps what it says to a user, groups and a role.
 //! - `begin`, `finish`: the code flow and the device flow. `sts`: temporary S3 credentials.
 //! - `federate`: what the leader does with verified claims.
@@ -13,6 +14,8 @@ mod federate;
 mod finish;
 mod http;
 mod id_token;
+mod oauth_client;
+mod oauth_error;
 mod provider;
 mod settings;
 mod sts;
@@ -36,5 +39,6 @@ fn unusable(why: impl Into<String>) -> DfsError {
 
 /// A bounded, printable part of a provider's text, for messages.
 fn excerpt(text: &str) -> String {
-    text.chars().filter(|c| *c == ' ' || c.is_ascii_graphic()).take(200).collect()
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    line.chars().filter(|c| *c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric()).take(400).collect()
 }

@@ -3,18 +3,16 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use dfs_types::input::plain_text;
-use dfs_types::{DfsError, MonotonicMillis, percent};
+use dfs_types::{DfsError, MonotonicMillis};
 use serde_json::Value;
 use tokio::time::timeout;
-use zeroize::Zeroizing;
 
-use super::http::{ProviderClient, encode_form};
+use super::http::ProviderClient;
+use super::oauth_client::OAuthClient;
 use super::settings::{self, ProviderSettings};
 use super::{excerpt, invalid, unusable};
 
@@ -77,7 +75,10 @@ pub(super) struct Provider {
     pub name: String,
     pub settings: ProviderSettings,
     pub http: ProviderClient,
-    client_secret: Option<Zeroizing<String>>,
+    pub code_client: OAuthClient,
+    pub device_client: OAuthClient,
+    /// The provider has given a device code only with PKCE.
+    pub device_needs_pkce: AtomicBool,
     cache: Mutex<Option<Arc<Discovery>>>,
     /// Held during a fetch.
     backoff: Arc<tokio::sync::Mutex<FetchBackoff>>,
@@ -99,11 +100,26 @@ struct FetchBackoff {
 impl Provider {
     fn new(name: &str, settings: ProviderSettings, folder: &Path) -> Result<Self, String> {
         let ca = settings.ca.as_ref().map(|file| folder.join(file));
-        let secret = settings.client_secret_file.as_ref().map(|file| read_secret(&folder.join(file)));
+        let client = |id: &str, secret_file: Option<&Path>, setting: &str| {
+            let file = secret_file.map(|file| folder.join(file));
+            OAuthClient::new(id, file.as_deref(), settings.client_auth)
+                .map_err(|why| format!("{setting}: {why}"))
+        };
+        let main_client =
+            || client(&settings.client_id, settings.client_secret_file.as_deref(), "client_secret_file");
+        let code_client = main_client()?;
+        let device_client = match &settings.device_client_id {
+            Some(id) => {
+                client(id, settings.device_client_secret_file.as_deref(), "device_client_secret_file")?
+            }
+            None => main_client()?,
+        };
         Ok(Self {
             name: name.to_owned(),
             http: ProviderClient::new(&settings.issuer, ca.as_deref())?,
-            client_secret: secret.transpose()?,
+            code_client,
+            device_client,
+            device_needs_pkce: AtomicBool::new(false),
             settings,
             cache: Mutex::default(),
             backoff: Arc::default(),
@@ -168,37 +184,5 @@ impl Provider {
             Value::Array(keys) => Ok(Discovery { document, keys, fetched: now }),
             _ => Err(unusable(format!("the identity provider {issuer} has no keys at its jwks_uri"))),
         }
-    }
-
-    /// Posts a form to an endpoint, authenticated as our client. The inner error is the provider's code for a refusal.
-    pub async fn post(
-        &self,
-        discovery: &Discovery,
-        endpoint: &str,
-        fields: &[(&str, &str)],
-    ) -> Result<Result<Value, String>, DfsError> {
-        let client_id = self.settings.client_id.as_str();
-        let mut fields = [fields, &[("client_id", client_id)]].concat();
-        let methods = discovery.document["token_endpoint_auth_methods_supported"].as_array();
-        let mut authorization = None;
-        if let Some(secret) = &self.client_secret {
-            if methods.is_none_or(|all| all.iter().any(|method| method == "client_secret_basic")) {
-                let pair = [client_id, secret].map(|part| percent::encode(part, true)).join(":");
-                authorization = Some(format!("Basic {}", STANDARD.encode(pair)));
-            } else {
-                fields.push(("client_secret", secret));
-            }
-        }
-        let url = self.http.url_in(&discovery.document, endpoint)?;
-        self.http.post(url, authorization.as_deref(), encode_form(&fields)).await
-    }
-}
-
-fn read_secret(file: &Path) -> Result<Zeroizing<String>, String> {
-    let bytes =
-        server_kit::secret_file::read(file).map_err(|error| format!("client_secret_file: {error}"))?;
-    match std::str::from_utf8(&plain_text(&bytes)).map(str::trim) {
-        Ok(secret) if secret.lines().count() == 1 => Ok(Zeroizing::new(secret.to_owned())),
-        _ => Err(format!("client_secret_file: {} must hold one line with the secret", file.display())),
     }
 }

@@ -10,6 +10,17 @@ use serde::{Deserialize, Deserializer};
 
 use super::http::checked_url;
 
+/// How a client that has a secret shows it.
+#[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum ClientAuth {
+    Auto,
+    #[serde(alias = "client_secret_basic")]
+    Basic,
+    #[serde(alias = "client_secret_post")]
+    Post,
+}
+
 #[derive(Deserialize, Debug)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ProviderSettings {
@@ -17,6 +28,10 @@ pub(super) struct ProviderSettings {
     /// Empty: the provider serves only STS.
     pub client_id: String,
     pub client_secret_file: Option<PathBuf>,
+    pub client_auth: ClientAuth,
+    /// None: the device flow uses the client above. Google and Okta offer it only to clients of another type.
+    pub device_client_id: Option<String>,
+    pub device_client_secret_file: Option<PathBuf>,
     pub ca: Option<PathBuf>,
     /// None: no code flow.
     pub redirect_uri: Option<String>,
@@ -33,6 +48,8 @@ pub(super) struct ProviderSettings {
     pub session_lifetime_ms: u64,
     pub device_flow: bool,
     pub device_flow_for_admins: bool,
+    /// A login whose token does not say when the user authenticated counts as recent.
+    pub keys_without_auth_time: bool,
     /// Empty: no STS.
     pub sts_audiences: Vec<String>,
     /// Subject -> local user.
@@ -45,6 +62,9 @@ impl Default for ProviderSettings {
             issuer: String::new(),
             client_id: String::new(),
             client_secret_file: None,
+            client_auth: ClientAuth::Auto,
+            device_client_id: None,
+            device_client_secret_file: None,
             ca: None,
             redirect_uri: None,
             scopes: vec!["profile".to_owned()],
@@ -57,6 +77,7 @@ impl Default for ProviderSettings {
             session_lifetime_ms: 12 * 3_600_000,
             device_flow: true,
             device_flow_for_admins: false,
+            keys_without_auth_time: false,
             sts_audiences: Vec::new(),
             workloads: BTreeMap::new(),
         }
@@ -92,8 +113,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<BTreeMap<String, ProviderSettings>, 
     })?;
     let (mut issuers, mut redirects) = (BTreeSet::new(), BTreeSet::new());
     for (name, settings) in &mut providers {
-        for value in
-            [&mut settings.issuer, &mut settings.client_id].into_iter().chain(&mut settings.redirect_uri)
+        for value in [&mut settings.issuer, &mut settings.client_id]
+            .into_iter()
+            .chain(&mut settings.redirect_uri)
+            .chain(&mut settings.device_client_id)
         {
             *value = value.trim().to_owned();
         }
@@ -119,6 +142,11 @@ impl ProviderSettings {
         }
         let why = if self.client_id.is_empty() && self.sts_audiences.is_empty() {
             "give client_id for logins, or sts_audiences for STS"
+        } else if self.device_client_id.as_ref().is_some_and(|id| id.is_empty() || self.client_id.is_empty())
+        {
+            "device_client_id needs a value, and client_id beside it"
+        } else if self.device_client_secret_file.is_some() && self.device_client_id.is_none() {
+            "device_client_secret_file needs device_client_id"
         } else if !(60_000..=SESSION_MS).contains(&self.session_lifetime_ms) {
             "session_lifetime must be a minute to 14 days"
         } else if self.new_user_quota > Some(i64::MAX as u64) {
@@ -161,6 +189,9 @@ mod tests {
             (good.replace("[a]", ""), "[NAME]"),
             (good.replace("'x'", "''"), "client_id"),
             (format!("{good}client_secret = 'hunter2'"), "line 5: unknown field"),
+            (format!("{good}client_auth = 'jwt'"), "line 5: unknown variant"),
+            (format!("{good}device_client_id = ' '"), "needs a value"),
+            (format!("{good}device_client_secret_file = 'a'"), "needs device_client_id"),
             (format!("{good}session_lifetime = '15d'"), "14 days"),
             (format!("{good}{}", second.replace("a.example", "a.example/")), "has this issuer"),
             (format!("{good}{}", second.replace("a.example", "c.example")), "of its own"),
