@@ -250,7 +250,7 @@ def temporary_credentials_cannot_be_stretched():
         ("InvalidAccessKeyId", s3_client(short | {"SessionToken": None})),
         ("InvalidAccessKeyId", s3_client(short | {"AccessKeyId": long["AccessKeyId"]})),
         ("SignatureDoesNotMatch", s3_client(long | {"SecretAccessKey": short["SecretAccessKey"]})),
-        ("Version 4", s3_client(short, signature="s3")),
+        ("InvalidAccessKeyId", s3_client(short | {"SessionToken": long["SessionToken"]}, signature="s3")),
         ("GetObject", s3_client(assume(main.token("ann")))),
     ):
         refused(why, client.get_object, **place)

@@ -13,9 +13,23 @@ use crate::dates::read_basic;
 use crate::request::{S3Request, split_path};
 use crate::validity::Validity;
 
+/// Services in the scope of a signature.
+const S3: &str = "s3";
+const STS: &str = "sts";
+
 /// When the request is good, and what it says. None: this is not a request to S3.
 pub fn read(shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Validity, S3Request)> {
-    steps(&shown.scope, &shown.time)?;
+    read_for(S3, shown, host_bucket)
+}
+
+/// When a request to STS is good. None: it is not one.
+pub fn read_sts(shown: &v1::SignatureV4) -> Option<Validity> {
+    let (validity, request) = read_for(STS, shown, "")?;
+    request.bucket.is_empty().then_some(validity)
+}
+
+fn read_for(service: &str, shown: &v1::SignatureV4, host_bucket: &str) -> Option<(Validity, S3Request)> {
+    steps(service, &shown.scope, &shown.time)?;
     let signed_ms = read_basic(&shown.time)?;
     let request = canonical(&shown.request, host_bucket)?;
     let validity = match request.parameter("X-Amz-Expires") {
@@ -66,9 +80,18 @@ fn begins_with_labels(host: &str, bucket: &str) -> bool {
 
 /// The signature that this secret gives the request. None: it was signed for something else than S3.
 pub fn signature(shown: &v1::SignatureV4, secret: &str) -> Option<hmac::Tag> {
+    signature_for(S3, shown, secret)
+}
+
+/// Such a signature says who calls, and is good for no request to S3.
+pub fn is_signed_for_sts(shown: &v1::SignatureV4, secret: &str) -> bool {
+    signature_for(STS, shown, secret).is_some_and(|signature| equal(signature.as_ref(), &shown.signature))
+}
+
+fn signature_for(service: &str, shown: &v1::SignatureV4, secret: &str) -> Option<hmac::Tag> {
     let request = hex(digest::digest(&digest::SHA256, &shown.request).as_ref());
     let text = format!("AWS4-HMAC-SHA256\n{}\n{}\n{request}", shown.time, shown.scope);
-    Some(hmac::sign(&signing_key(secret, &shown.scope, &shown.time)?, text.as_bytes()))
+    Some(hmac::sign(&signing_key_for(service, secret, &shown.scope, &shown.time)?, text.as_bytes()))
 }
 
 /// A client signs the path as it sends it, or in its canonical encoding. Browsers and proxies change the encoding on the way.
@@ -105,19 +128,23 @@ pub fn are_signed(request: &v1::CheckPiecesRequest, secret: &str) -> bool {
     })
 }
 
-/// The four steps from a secret to a signing key: DATE/REGION/s3/aws4_request, with the day of `time`.
-fn steps<'s>(scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
+/// The four steps from a secret to a signing key: DATE/REGION/SERVICE/aws4_request, with the day of `time`.
+fn steps<'s>(service: &str, scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
     let steps: [&str; 4] = scope.split('/').collect::<Vec<_>>().try_into().ok()?;
-    let [date, region, service, end] = steps;
-    let fits = time.get(..8) == Some(date) && !region.is_empty() && (service, end) == ("s3", "aws4_request");
+    let [date, region, named, end] = steps;
+    let fits = time.get(..8) == Some(date) && !region.is_empty() && (named, end) == (service, "aws4_request");
     fits.then_some(steps)
 }
 
 /// The key that a secret gives for one day and region. None: it is for something else than S3.
 pub(crate) fn signing_key(secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
+    signing_key_for(S3, secret, scope, time)
+}
+
+fn signing_key_for(service: &str, secret: &str, scope: &str, time: &str) -> Option<hmac::Key> {
     let secret = Zeroizing::new(format!("AWS4{secret}"));
     let mut key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-    for step in steps(scope, time)? {
+    for step in steps(service, scope, time)? {
         key = hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, step.as_bytes()).as_ref());
     }
     Some(key)
@@ -208,6 +235,18 @@ mod tests {
         ] {
             assert_eq!(is_signed(&shown(&request(path), &good), SECRET), is_same, "{path}");
         }
+    }
+
+    #[test]
+    fn a_signature_is_good_for_one_service() {
+        let mut for_s3 = shown(&format!("GET\n/\n\nhost:h\n\nhost\n{EMPTY}"), EMPTY);
+        let mut for_sts = v1::SignatureV4 { scope: SCOPE.replace(S3, STS), ..for_s3.clone() };
+        for_s3.signature = signature(&for_s3, SECRET).unwrap().as_ref().to_vec().into();
+        for_sts.signature = signature_for(STS, &for_sts, SECRET).unwrap().as_ref().to_vec().into();
+        assert!(read_sts(&for_sts).is_some() && is_signed_for_sts(&for_sts, SECRET));
+        assert!(!is_signed_for_sts(&for_sts, EMPTY));
+        assert!(read(&for_sts, "").is_none() && !is_signed(&for_sts, SECRET));
+        assert!(read_sts(&for_s3).is_none() && !is_signed_for_sts(&for_s3, SECRET));
     }
 
     #[test]

@@ -126,8 +126,7 @@ async fn serve(
     }
     let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
     if sts::is_sts(&head, &address) {
-        *name = Some(sts::ACTION);
-        return Ok(sts::post(&gateway, &head, body).await);
+        return Ok(sts::serve(&gateway, head, body, name).await);
     }
     if post_object::is_form(&head, &address) {
         *name = Some("PostObject");

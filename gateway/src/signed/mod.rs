@@ -60,7 +60,7 @@ pub async fn caller(gateway: &Gateway, head: &Parts) -> Result<Caller, Fault> {
 }
 
 /// What the metadata service gets to see of a request.
-fn question(gateway: &Gateway, head: &Parts) -> Result<(AdmitRequest, BodySignature), Fault> {
+pub(crate) fn question(gateway: &Gateway, head: &Parts) -> Result<(AdmitRequest, BodySignature), Fault> {
     let host_bucket =
         virtual_host::bucket(&head.uri, &head.headers, &gateway.behaviour.hosts)?.unwrap_or_default();
     let (shown, body) = shown(head, &host_bucket)?;

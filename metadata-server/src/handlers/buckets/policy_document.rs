@@ -111,7 +111,9 @@ fn principals(kv: &dyn KvRead, denies: bool, read: &Principal) -> Result<Vec<Byt
 /// The id of a user: by itself, or by name in `arn:aws:iam:::user/NAME`.
 fn user(kv: &dyn KvRead, denies: bool, text: &str) -> Result<Bytes, DfsError> {
     let missing = || refused(format!("there is no user {text:?}: write a user as arn:aws:iam:::user/NAME"));
-    if let Some(name) = text.strip_prefix("arn:aws:iam:::user/") {
+    // `GetCallerIdentity` gives the second form.
+    let prefixes = ["arn:aws:iam:::user/", "arn:aws:iam::000000000000:user/"];
+    if let Some(name) = prefixes.into_iter().find_map(|prefix| text.strip_prefix(prefix)) {
         let row = query::principal_by_name(kv, name)?.filter(|row| !row.group);
         return Ok(row.ok_or_else(missing)?.principal_id);
     }

@@ -20,7 +20,7 @@ use super::{temporary, tickets};
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
 
-/// A ticket that was just signed.
+/// A ticket that was just signed. For a request to STS, the answer has no ticket and the claims are empty.
 pub struct Issued {
     pub answer: v1::AdmitResponse,
     /// What the ticket says, except when it ends. So this server need not verify its own signature.
@@ -88,6 +88,12 @@ pub fn decide(
     if let Some(Shown::Form(form)) = &request.shown {
         return decide_form(kv, keyring, cluster, key, request, form);
     }
+    if let Some(Shown::V4(shown)) = &request.shown
+        && let Some(validity) = sigv4::read_sts(shown)
+    {
+        validity.check(now_ms(kv)?)?;
+        return identify(kv, keyring, key, shown);
+    }
     let (shown, host_bucket) = (&request.shown, request.host_bucket.as_str());
     let read = match shown {
         Some(Shown::V4(shown)) => sigv4::read(shown, host_bucket),
@@ -108,7 +114,26 @@ pub fn decide(
     ticket(kv, keyring, cluster, &user_of(kv, key)?, &signed, request)
 }
 
-/// The same for a form. Its fields are compared with the policy only after the signature was found good.
+/// For `GetCallerIdentity`: says whose signature this is, and gives no ticket.
+fn identify(
+    kv: &dyn KvRead,
+    keyring: &Keyring,
+    key: &v1::CredentialRow,
+    shown: &v1::SignatureV4,
+) -> Result<Issued, NoTicket> {
+    if !sigv4::is_signed_for_sts(shown, &secret_of(keyring, key, &shown.access_key)?) {
+        return Err(AdmitRefusal::WrongSignature.into());
+    }
+    let viewer = user_of(kv, key)?;
+    let answer = v1::AdmitResponse {
+        principal_id: viewer.id().to_vec().into(),
+        user: viewer.row().name.clone(),
+        ..Default::default()
+    };
+    Ok(Issued { answer, claims: v1::TicketClaims::default() })
+}
+
+/// Decides about a form. Its fields are compared with the policy only after the signature was found good.
 fn decide_form(
     kv: &dyn KvRead,
     keyring: &Keyring,

@@ -161,6 +161,7 @@ impl Operations {
     ) -> Result<(v1::AdmitResponse, Option<v1::TicketClaims>), DfsError> {
         let access_key = decide::access_key(&request);
         let (refusal, why) = match self.ticket(access_key, &request, limit).await {
+            Ok(Issued { answer, .. }) if answer.ticket.is_empty() => return Ok((answer, None)),
             Ok(Issued { answer, claims }) => return Ok((answer, Some(claims))),
             Err(NoTicket::Failed(error)) => return Err(self.hand_over(error)),
             Err(NoTicket::Refused(refusal)) => (refusal, String::new()),

@@ -6,7 +6,7 @@ use dfs_proto::v1::AdmitRefusal;
 use dfs_proto::v1::admit_request::Shown;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
-use s3_protocol::sigv4;
+use s3_protocol::{sigv2, sigv4};
 use server_kit::credentials::equal;
 
 use super::decide::NoTicket;
@@ -32,13 +32,13 @@ pub(super) fn check(
                 sigv4::canonical(&shown.request, &request.host_bucket).ok_or(AdmitRefusal::Malformed)?;
             signed.headers.iter().chain(&signed.query).any(|(name, value)| is_token(name, value))
         }
-        Some(Shown::Form(form)) if !form.time.is_empty() => {
-            form.fields.iter().any(|field| is_token(&field.name, &field.value))
+        // The signed text has the token among its headers, also if a URL has it in its query.
+        Some(Shown::V2(shown)) => {
+            let (_, signed) = sigv2::read(shown, &request.host_bucket).ok_or(AdmitRefusal::Malformed)?;
+            signed.headers.iter().any(|(name, value)| is_token(name, value))
         }
-        _ => {
-            let why = "temporary credentials need Signature Version 4".to_owned();
-            return Err(NoTicket::Explained(AdmitRefusal::AgainstPolicy, why));
-        }
+        Some(Shown::Form(form)) => form.fields.iter().any(|field| is_token(&field.name, &field.value)),
+        Some(Shown::Unsigned(_)) | None => false,
     };
     let clock = query::clock(kv)?;
     if has_token && clock.cluster_ms < key.expires_ms && clock.unix_ms < key.expires_unix_ms {

@@ -1,4 +1,7 @@
-//! STS `AssumeRoleWithWebIdentity`: an unsigned `POST /` with a form. The metadata service verifies the token in it.
+//! STS on the S3 port: `POST /` with a form. `AssumeRoleWithWebIdentity` is unsigned, and the metadata service verifies the token
+//! in it. `caller_identity` has the other action.
+
+mod caller_identity;
 
 use std::time::Duration;
 
@@ -8,7 +11,7 @@ use dfs_client::v1;
 use dfs_types::{DfsError, ErrorCode, percent};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
-use http::{Method, StatusCode};
+use http::{HeaderValue, Method, StatusCode};
 use s3_protocol::dates;
 use server_kit::request_id;
 use tokio::time::timeout;
@@ -18,7 +21,9 @@ use super::xml::Writer;
 use crate::Gateway;
 use crate::signed::client_address;
 
-pub const ACTION: &str = "AssumeRoleWithWebIdentity";
+const ASSUME_ROLE: &str = "AssumeRoleWithWebIdentity";
+/// A cluster has no accounts, and clients expect twelve digits.
+const ACCOUNT: &str = "000000000000";
 /// A token of 16 KiB and the other fields.
 const MAX_FORM_BYTES: usize = 18 * 1024;
 const FORM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,14 +36,37 @@ pub fn is_sts(head: &Parts, address: &Address) -> bool {
     };
     let has_action =
         || head.uri.query().unwrap_or_default().split('&').any(|part| part.starts_with("Action="));
-    head.method == Method::POST && address.bucket.is_empty() && (is_form() || has_action())
+    let is_presigned =
+        || head.method == Method::GET && asks_for_identity(head.uri.query().unwrap_or_default());
+    address.bucket.is_empty()
+        && ((head.method == Method::POST && (is_form() || has_action())) || is_presigned())
 }
 
-pub async fn post(gateway: &Gateway, head: &Parts, body: Body) -> Response {
-    match assume_role(gateway, head, body).await {
-        Ok(credentials) => ([(CACHE_CONTROL, "no-store")], success(&credentials)).into_response(),
-        Err(error) => failure(&error),
-    }
+/// `name` gets that of the action, for metrics.
+pub async fn serve(gateway: &Gateway, head: Parts, body: Body, name: &mut Option<&'static str>) -> Response {
+    *name = Some(ASSUME_ROLE);
+    // Read before the permit is taken, so slow senders hold none. The listener bounds their number, as for POST Object.
+    let Some(body) = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await.ok().and_then(Result::ok)
+    else {
+        return failure(&invalid("the form must have at most 18 KiB, and arrive within 5 s"));
+    };
+    let form = format!("{}&{}", head.uri.query().unwrap_or_default(), String::from_utf8_lossy(&body));
+    let mut response = if asks_for_identity(&form) {
+        *name = Some(caller_identity::ACTION);
+        caller_identity::get(gateway, head, &body).await
+    } else {
+        match assume_role(gateway, &head, &form).await {
+            Ok(credentials) => success(&credentials).into_response(),
+            Err(error) => failure(&error),
+        }
+    };
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}
+
+fn asks_for_identity(form: &str) -> bool {
+    let mut actions = form.split('&').filter_map(|part| part.strip_prefix("Action=")).peekable();
+    actions.peek().is_some() && actions.all(|action| action == caller_identity::ACTION)
 }
 
 fn invalid(why: &str) -> DfsError {
@@ -48,13 +76,9 @@ fn invalid(why: &str) -> DfsError {
 async fn assume_role(
     gateway: &Gateway,
     head: &Parts,
-    body: Body,
+    form: &str,
 ) -> Result<v1::TemporaryCredentials, DfsError> {
-    // Read before the permit is taken, so slow senders hold none. The listener bounds their number, as for POST Object.
-    let form = timeout(FORM_TIMEOUT, to_bytes(body, MAX_FORM_BYTES)).await.ok().and_then(Result::ok);
-    let form = form.ok_or_else(|| invalid("the form must have at most 18 KiB, and arrive within 5 s"))?;
-    let request =
-        parse(&format!("{}&{}", head.uri.query().unwrap_or_default(), String::from_utf8_lossy(&form)))?;
+    let request = parse(form)?;
     let _permit = timeout(FORM_TIMEOUT, gateway.unproven.acquire()).await.map_err(|_| {
         DfsError::new(
             ErrorCode::Overloaded,
@@ -77,8 +101,9 @@ fn parse(form: &str) -> Result<v1::AssumeRoleRequest, DfsError> {
             _ => Err(invalid(&format!("{name} is given twice"))),
         }
     };
-    if field("Action")? != Some(ACTION) {
-        return Err(DfsError::new(ErrorCode::Unimplemented, format!("the only STS action here is {ACTION}")));
+    if field("Action")? != Some(ASSUME_ROLE) {
+        let why = format!("the only STS actions here are {ASSUME_ROLE} and {}", caller_identity::ACTION);
+        return Err(DfsError::new(ErrorCode::Unimplemented, why));
     }
     if fields.iter().any(|(name, value)| name.to_ascii_lowercase().starts_with("policy") && !value.is_empty())
     {
@@ -96,6 +121,10 @@ fn parse(form: &str) -> Result<v1::AssumeRoleRequest, DfsError> {
     })
 }
 
+fn assumed_role_arn(user: &str) -> String {
+    format!("arn:aws:sts::{ACCOUNT}:assumed-role/distribute/{user}")
+}
+
 fn success(credentials: &v1::TemporaryCredentials) -> Writer {
     let mut xml = Writer::new();
     xml.fixed(r#"<AssumeRoleWithWebIdentityResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/">"#);
@@ -105,7 +134,7 @@ fn success(credentials: &v1::TemporaryCredentials) -> Writer {
     xml.text("SessionToken", &credentials.session_token);
     xml.text("Expiration", &dates::iso(credentials.expires_unix_ms));
     xml.fixed("</Credentials><AssumedRoleUser>");
-    xml.text("Arn", &format!("arn:aws:sts::000000000000:assumed-role/distribute/{}", credentials.user));
+    xml.text("Arn", &assumed_role_arn(&credentials.user));
     xml.text("AssumedRoleId", &credentials.user);
     xml.close("AssumedRoleUser");
     xml.text("SubjectFromWebIdentityToken", &credentials.subject);
@@ -127,11 +156,15 @@ fn failure(error: &DfsError) -> Response {
         ErrorCode::Overloaded => (StatusCode::BAD_REQUEST, "Throttling"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable"),
     };
+    error_document(status, code, &error.message)
+}
+
+fn error_document(status: StatusCode, code: &str, message: &str) -> Response {
     let mut xml = Writer::new();
     xml.fixed(r#"<ErrorResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><Error>"#);
     xml.text("Type", if status.is_client_error() { "Sender" } else { "Receiver" });
     xml.text("Code", code);
-    xml.text("Message", &error.message);
+    xml.text("Message", message);
     xml.close("Error");
     write_request_id(&mut xml);
     xml.close("ErrorResponse");
@@ -150,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_form_that_asks_for_less_or_is_ambiguous_is_refused() {
-        let good = format!("Action={ACTION}&WebIdentityToken=a.b.c&RoleArn=any&PolicyArns=");
+        let good = format!("Action={ASSUME_ROLE}&WebIdentityToken=a.b.c&RoleArn=any&PolicyArns=");
         assert_eq!(parse(&good).unwrap().lifetime_ms, 3_600_000);
         for more in [
             "Policy=%7B%7D",
