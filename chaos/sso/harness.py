@@ -1,4 +1,4 @@
-"""What both programs need: requests to chaos/src/scenarios/sso.rs, dfsctl on a user's machine, and boto3."""
+"""What all programs need: requests to chaos/src/scenarios/sso.rs, dfsctl on a user's machine, and boto3."""
 
 import json
 import os

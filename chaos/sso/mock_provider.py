@@ -11,7 +11,7 @@ import threading
 import time
 from collections import defaultdict
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote_plus
 
 from Crypto.Hash import SHA256, SHA512
 from Crypto.PublicKey import ECC, RSA
@@ -28,7 +28,7 @@ SIGNERS = {
     "none": lambda key, data: b"",
 }
 # In the place of a response.
-HANG = object()
+HANG, DROP = object(), object()
 
 
 def b64(data):
@@ -76,7 +76,7 @@ class MockProvider:
         for endpoint in ("authorization", "token", "userinfo", "device_authorization"):
             self.document[f"{endpoint}_endpoint"] = f"{self.issuer}/{endpoint}"
         device = {"device_code": secrets.token_hex(), "user_code": "ABCD", "verification_uri": self.issuer}
-        # Endpoint -> a body, a status, HANG, or a function that gives one of them.
+        # Endpoint -> a body, a status, a pair of both, HANG, DROP, or a function that gives one of them.
         self.responses = {
             ".well-known/openid-configuration": self.document,
             "jwks": lambda: {"keys": [jwk(key) | {"kid": kid} for kid, key in self.keys.items()]},
@@ -96,6 +96,174 @@ class MockProvider:
     def grant(self, sub, **changed):
         return {"id_token": self.token(sub, **changed), "access_token": self.access_token}
 
+    def respond(self, endpoint, headers, form):
+        response = self.responses.get(endpoint, 404)
+        return response() if callable(response) else response
+
+
+class OAuthError(Exception):
+    def __init__(self, code, description=None, status=400):
+        self.response = status, present({"error": code, "error_description": description})
+
+
+class StrictProvider(MockProvider):
+    """Keeps to RFC 6749, 7636 and 8628: it checks the client, spends each code once, and sends no auth_time.
+
+    A subclass departs from that as one real provider does.
+    """
+
+    # Client -> the methods with which it may authenticate.
+    code_clients = device_clients = {"dfs": ("basic", "post")}
+    listed_methods = ("client_secret_basic", "client_secret_post")
+    pending_status = 400
+
+    def __init__(self, server, name, settings=""):
+        super().__init__(server, name, f'client_secret_file = "dfs.secret"\n{settings}')
+        self.document["token_endpoint_auth_methods_supported"] = self.listed_methods
+        # Code -> the form with which its login began, and the claims once the user has approved it.
+        self.logins = {}
+        # Endpoint -> what it answers before it works again.
+        self.faults = defaultdict(list)
+        self.refusals = []
+
+    @staticmethod
+    def secret_of(client):
+        return f"the+secret:of/{client}%"
+
+    def approve(self, code, sub, **claims):
+        self.logins[code]["claims"] = {"sub": sub} | claims
+
+    def respond(self, endpoint, headers, form):
+        if self.faults[endpoint]:
+            return self.faults[endpoint].pop(0)
+        try:
+            if endpoint == "token":
+                return self.redeem(headers, form)
+            if self.document["device_authorization_endpoint"].endswith(f"/{endpoint}"):
+                return self.authorize_device(headers, form)
+        except OAuthError as error:
+            self.refusals.append(error.response[1].get("error"))
+            return error.response
+        return super().respond(endpoint, headers, form)
+
+    def authenticate(self, headers, form, clients):
+        client, secret = form.get("client_id"), form.get("client_secret")
+        method = "post" if secret else "none"
+        if "authorization" in headers:
+            if secret:
+                raise OAuthError("invalid_request", "more than one method of client authentication")
+            pair = base64.b64decode(headers["authorization"].removeprefix("Basic ")).decode()
+            method, (client, secret) = "basic", map(unquote_plus, pair.split(":"))
+        if method not in clients.get(client, ()) or (method != "none" and secret != self.secret_of(client)):
+            raise OAuthError("invalid_client", "Client authentication failed.", 401)
+        return client
+
+    def authorize_device(self, headers, form):
+        return self.device_code(form | {"client_id": self.authenticate(headers, form, self.device_clients)})
+
+    def device_code(self, form):
+        user_code = secrets.token_hex(4)
+        self.logins[user_code] = dict(form)
+        codes = {"device_code": f"device-{user_code}", "user_code": user_code}
+        return codes | {"verification_uri": self.issuer, "expires_in": 600, "interval": 1}
+
+    def redeem(self, headers, form):
+        is_device = form["grant_type"] == "urn:ietf:params:oauth:grant-type:device_code"
+        client = self.authenticate(headers, form, self.device_clients if is_device else self.code_clients)
+        code = form["device_code"].removeprefix("device-") if is_device else form["code"]
+        if self.logins.get(code, {}).get("client_id") != client:
+            raise OAuthError("invalid_grant", "The code is unknown, or of another client.")
+        if "claims" not in self.logins[code]:
+            raise OAuthError("authorization_pending", status=self.pending_status)
+        login, verifier = self.logins.pop(code), form.get("code_verifier")
+        if login.get("code_challenge") != (verifier and b64(hashlib.sha256(verifier.encode()).digest())):
+            raise OAuthError("invalid_grant", "PKCE verification failed.")
+        if login.get("redirect_uri") != form.get("redirect_uri"):
+            raise OAuthError("invalid_grant", "The redirect URI differs.")
+        return self.grant(aud=client, nonce=login.get("nonce"), **login["claims"])
+
+
+class BasicWithClientId(StrictProvider):
+    """Takes only a Basic header together with client_id, and refuses anything else without a code."""
+
+    def authenticate(self, headers, form, clients):
+        if "authorization" not in headers or "client_id" not in form:
+            raise OAuthError(None, status=403)
+        return super().authenticate(headers, form, clients)
+
+
+class Okta(StrictProvider):
+    """Only a native application has the device flow."""
+
+    code_clients, device_clients = {"dfs": ("basic",)}, {"native": ("none",), "dfs-native": ("basic",)}
+
+    def authenticate(self, headers, form, clients):
+        if "authorization" in headers and "client_id" in form:
+            raise OAuthError("invalid_request", "Cannot supply multiple client credentials.", 401)
+        return super().authenticate(headers, form, clients)
+
+
+class Google(StrictProvider):
+    """Only a client for TVs has the device flow, whose names are those of a draft of RFC 8628."""
+
+    device_clients, pending_status = {"tv": ("basic", "post")}, 428
+
+    def authorize_device(self, headers, form):
+        if form.get("client_id") not in self.device_clients:
+            raise OAuthError("invalid_client", "Invalid client type.", 401)
+        response = self.device_code(form)
+        response["verification_url"] = response.pop("verification_uri")
+        return response
+
+
+class Dex(StrictProvider):
+    """Gives anybody a device code, and compares the secret of the form only when the user approves it."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self.document["device_authorization_endpoint"] = f"{self.issuer}/device/code"
+
+    def authorize_device(self, headers, form):
+        return self.device_code(form)
+
+    def approve(self, code, sub, **claims):
+        login = self.logins[code]
+        is_good = "redirect_uri" in login or login.get("client_secret") == self.secret_of(login["client_id"])
+        assert is_good, "the browser shows: Invalid client credentials."
+        super().approve(code, sub, **claims)
+
+
+class OldDex(Dex):
+    listed_methods, pending_status = ("client_secret_basic",), 401
+
+
+class Keycloak(StrictProvider):
+    """A client with a PKCE method needs it in the device flow too."""
+
+    def device_code(self, form):
+        if form.get("code_challenge_method") != "S256":
+            raise OAuthError("invalid_request", "Missing parameter: code_challenge_method")
+        return super().device_code(form)
+
+
+class Entra(StrictProvider):
+    """One application is confidential in the code flow and public in the device flow. It says so after the approval."""
+
+    device_clients = {"dfs": ("none",)}
+
+    def authorize_device(self, headers, form):
+        if "client_id" not in form:
+            raise OAuthError("invalid_request", "AADSTS900144: The request body must contain 'client_id'.")
+        return self.device_code(form)
+
+    def redeem(self, headers, form):
+        if "device_code" in form:
+            if "claims" not in self.logins[form["device_code"].removeprefix("device-")]:
+                raise OAuthError("authorization_pending", "AADSTS70016: Pending.\r\nTrace ID: 1")
+            if "authorization" in headers or "client_secret" in form:
+                raise OAuthError("invalid_client", "AADSTS700025: Client is public.\r\nTrace ID: 2", 401)
+        return super().redeem(headers, form)
+
 
 class Handler(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
@@ -105,13 +273,15 @@ class Handler(BaseHTTPRequestHandler):
         provider = self.server.providers[name]
         form = dict(parse_qsl(self.rfile.read(int(self.headers.get("content-length", 0))).decode()))
         provider.calls[endpoint].append((time.monotonic(), form))
-        response = provider.responses.get(endpoint, 404)
-        response = response() if callable(response) else response
+        response = provider.respond(endpoint, self.headers, form)
         if response is HANG:
             self.rfile.read()
+        if response is HANG or response is DROP:
             return
-        body = json.dumps(response).encode()
-        self.send_response(response if isinstance(response, int) else 400 if "error" in response else 200)
+        if not isinstance(response, tuple):
+            response = response if isinstance(response, int) else 400 if "error" in response else 200, response
+        body = json.dumps(response[1]).encode()
+        self.send_response(response[0])
         self.send_header("location", f"{provider.issuer}/elsewhere")
         self.send_header("content-length", len(body))
         self.end_headers()

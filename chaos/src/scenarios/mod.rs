@@ -223,6 +223,7 @@ pub const SCENARIOS: &[Scenario] = &[
     late::LATE_DELETE_TICKETS,
     login::LOGIN,
     sso::SSO_CHECKS,
+    sso::SSO_DIALECTS,
     sso::SSO_PROVIDERS,
     memory::BOUNDED_MEMORY,
     http_clients::HTTP_CLIENTS,

@@ -32,6 +32,13 @@ pub const SSO_CHECKS: Scenario = Scenario {
     run: |_| drive(python("checks.py")?),
 };
 
+pub const SSO_DIALECTS: Scenario = Scenario {
+    name: "sso-dialects",
+    about: "Users log in at strict mocks of Okta, Google, Dex, Keycloak and Entra, also through an outage. boto3 presigns with \
+            temporary credentials, and asks who it is. CHAOS_CASES names single cases.",
+    run: dialects,
+};
+
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum DriverRequest {
@@ -47,6 +54,14 @@ fn real_providers(_: &Context) -> Result<()> {
     program.env("COMPANY_SETTINGS", provider.settings_file()).env("PASSWORD", PASSWORD);
     program.env("GLEWLWYD_ROOT", needs::installed("debs.sh", "chaos/sso/debs.txt")?);
     program.env("S3_TOOLS", needs::installed("programs.sh", "chaos/s3/programs.txt")?);
+    drive(program)
+}
+
+fn dialects(_: &Context) -> Result<()> {
+    let mut program = python("dialects.py")?;
+    program.args(
+        std::env::var("CHAOS_CASES").unwrap_or_default().split([',', ' ']).filter(|name| !name.is_empty()),
+    );
     drive(program)
 }
 
