@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use dfs_client::Client;
 use dfs_transfer::backup::{
-    Backup, BackupFolder, BackupOptions, Repository, back_up, fetch_state, is_s3_url,
+    Backup, BackupFolder, BackupOptions, BackupReport, Repository, back_up, fetch_state, is_s3_url,
 };
 use serde_json::json;
 
-use crate::s3_remote::S3Flags;
-use crate::{CliError, Context, Exit, format};
+use super::content_report::{add_fields, integrity, losses_text};
+use crate::s3_flags::S3Flags;
+use crate::{CliError, Context, format};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -31,7 +32,7 @@ pub(crate) struct BackupArgs {
     /// Folder for the backup; with --content, s3://BUCKET[/PREFIX]
     #[arg(value_name = "TARGET")]
     pub dir: PathBuf,
-    /// Read what earlier backups have written too, and copy again what is damaged
+    /// Read what earlier backups have written too, and copy again what is damaged or cannot be read
     #[arg(long)]
     pub verify: bool,
     /// Also back up the chunks. The S3 server sees neither content nor names
@@ -74,8 +75,8 @@ async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) 
     );
     let options = BackupOptions { verify: args.verify, keep_last: args.keep_last };
     let done = back_up(client, repository, options, &context.output).await?;
-    let (state, target) = (&done.state, repository.url());
-    let value = json!({
+    let (state, pruned, target) = (&done.state, &done.pruned, repository.url());
+    let mut value = json!({
         "target": target,
         "snapshot": done.snapshot,
         "taken": state.taken,
@@ -89,31 +90,47 @@ async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) 
         "chunk_bytes": done.chunk_bytes,
         "sent_chunks": done.sent_chunks,
         "sent_bytes": done.sent_bytes,
-        "missing_chunks": done.missing_chunks,
-        "pruned_snapshots": done.pruned_snapshots,
-        "pruned_chunks": done.pruned_chunks,
+        "unreadable_snapshots": done.unreadable_snapshots.len(),
+        "pruned_snapshots": pruned.snapshots,
+        "pruned_chunks": pruned.chunks,
+        "failed_deletes": pruned.failed_deletes,
     });
+    add_fields(&mut value, json!(done.losses));
     context.output.result(&value, || {
         let (all, new) = (format::size(done.chunk_bytes), format::size(done.sent_bytes));
         let mut text = format!(
             "wrote snapshot {} to {target}: {} chunks ({all}), of which {} ({new}) were sent\n",
             done.snapshot, done.chunks, done.sent_chunks
         );
-        if done.pruned_snapshots + done.pruned_chunks > 0 {
-            text +=
-                &format!("pruned {} snapshots and {} chunks\n", done.pruned_snapshots, done.pruned_chunks);
+        if pruned.snapshots + pruned.chunks > 0 {
+            text += &format!("pruned {} snapshots and {} chunks\n", pruned.snapshots, pruned.chunks);
         }
-        text + &sentence(state, done.fetched_bytes)
+        text + &sentence(state, done.fetched_bytes) + &losses_text(&done.losses, "not backed up")
     })?;
-    if done.missing_chunks > 0 {
-        let message = format!(
-            "the snapshot lacks {} chunks that no chunk server gave, and nothing was pruned",
-            done.missing_chunks
-        );
-        let error = CliError { exit: Exit::Integrity, code: "integrity", message, hint: None };
-        return Err(error.with_hint("`dfsctl cluster fsck` names their files: start their chunk servers or purge the files, and back up again"));
+    verdict(done)
+}
+
+fn verdict(done: BackupReport) -> Result<(), CliError> {
+    let (name, missing) = (&done.snapshot, done.losses.missing_chunks);
+    if missing > 0 {
+        let message = format!("the snapshot lacks {missing} chunks, and nothing was pruned");
+        return Err(integrity(message).with_hint(
+            "start the chunk servers that have them, or mend what the S3 server reports, and back up again",
+        ));
     }
-    Ok(())
+    if let Some(error) = done.unreadable_snapshots.first() {
+        return Err(integrity(format!(
+            "snapshot {name} is complete, but {} before it cannot be read, and nothing was pruned: {}",
+            done.unreadable_snapshots.len(),
+            error.message
+        )));
+    }
+    let Some(error) = done.pruned.error else { return Ok(()) };
+    let what = match done.pruned.failed_deletes {
+        0 => "pruning failed".to_owned(),
+        count => format!("pruning could not delete {count} objects"),
+    };
+    Err(CliError { message: format!("snapshot {name} is complete, but {what}: {}", error.message), ..error })
 }
 
 fn report(args: &BackupArgs, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {

@@ -19,11 +19,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::{Dialer, Expect, Role, Tls};
 
+use super::content_report::{list_snapshots, restore_chunks};
 use super::join;
 use super::recover::is_denied;
-use super::restore_report::{list_snapshots, restore_chunks};
 use crate::progress::Bar;
-use crate::s3_remote::S3Flags;
+use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, format};
 
 /// Messages between the disk and the network.
@@ -124,7 +124,14 @@ async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) ->
         return restore_chunks(repository, own, json!({}), "", context.output).await;
     }
     let (client, status) = admitted(own, args.admin_key_file.as_deref(), context).await?;
-    let source = StateSource::S3(OpenSnapshot::open(repository, args.snapshot.as_deref(), &client).await?);
+    let snapshot = OpenSnapshot::open(repository, args.snapshot.as_deref(), &client).await?;
+    if snapshot.missing_chunks() > 0 {
+        context.output.warning(format!(
+            "the backup of this snapshot could not copy {} chunks",
+            snapshot.missing_chunks()
+        ));
+    }
+    let source = StateSource::S3(snapshot);
     let restored = restore_state(&source, own, client, status, context).await?;
     if !restored.keys.is_empty() {
         return Err(CliError { exit: Exit::Denied, ..CliError::failed(restored.sentence()) }
@@ -297,15 +304,16 @@ async fn fill(
     let rejoin =
         others.iter().cloned().map(|(name, address)| v1::RejoiningMember { name, address }).collect();
     let call = async { Ok(client.restore(&address, bytes, ReceiverStream::new(parts)).await?) };
-    let ((), restored) =
-        futures::try_join!(source.send(rejoin, &progress, sender), call).map_err(|error| {
-            match others {
-[] => error,
-_ => error.with_hint(format!(
-            "{leader} is the only member for now: repeat the command, which also adds the other servers again"
-        )),
-    }
-        })?;
+    let sent = futures::try_join!(source.send(rejoin, &progress, sender), call);
+    let ((), restored) = sent.map_err(|error| {
+        if others.is_empty() {
+            return error;
+        }
+        let before = error.hint.as_ref().map(|hint| format!("{hint}\n")).unwrap_or_default();
+        error.with_hint(format!(
+            "{before}{leader} is the only member for now: repeat the command, which also adds the other servers again"
+        ))
+    })?;
     drop(bar);
     until_ready(client.config(), leader, &address, context).await?;
     Ok(restored.position)

@@ -19,7 +19,7 @@ const MAX_PAGE_BYTES: usize = 16_384 * ENTRY_BYTES;
 pub(super) async fn write(
     client: &Client,
     lease: u64,
-    writer: &MetadataWriter<'_>,
+    writer: &mut MetadataWriter<'_>,
     snapshot: &mut Snapshot,
 ) -> Result<(), CliError> {
     let (mut chunks, mut page) = (client.leased_chunks(lease), BytesMut::new());
@@ -34,7 +34,8 @@ pub(super) async fn write(
         }
         if !page.is_empty() && chunk.is_none_or(|(key, _)| ends_page(key) || page.len() == MAX_PAGE_BYTES) {
             let id = Digest(*blake3::hash(&page).as_bytes());
-            writer.store(id, page.split().freeze()).await?;
+            // The run needs the page itself, so a damaged one would end every run.
+            writer.store(id, page.split().freeze(), true).await?;
             snapshot.chunk_list.push(id);
         }
         if chunk.is_none() {
@@ -53,11 +54,29 @@ pub(super) fn read<'a>(repository: &'a Repository, pages: &'a [Digest]) -> Sorte
     let entries = move |id, page: Bytes| {
         let offsets = (0..page.len()).step_by(ENTRY_BYTES);
         stream::iter(offsets)
-            .map(move |offset| parse_entry(&page[offset..]).ok_or_else(|| repository.damaged(id)))
+            .map(move |offset| parse_entry(&page[offset..]).ok_or_else(|| repository.damaged(id).error))
     };
     let pages = stream::iter(pages)
         .then(move |id| async move { repository.must_get(id).await.map(|page| entries(id, page)) });
     pages.try_flatten().boxed_local()
+}
+
+/// About `count` chunks from all over the list.
+pub(super) async fn sample(
+    repository: &Repository,
+    pages: &[Digest],
+    count: usize,
+) -> Result<Vec<ChunkKey>, CliError> {
+    let (mut keys, per_page) = (Vec::new(), count.div_ceil(pages.len().max(1)));
+    for id in pages.iter().step_by(pages.len().div_ceil(count).max(1)) {
+        let page = repository.must_get(id).await?;
+        let step = (page.len() / ENTRY_BYTES).div_ceil(per_page).max(1) * ENTRY_BYTES;
+        // From the end, because a restore meets the start of the list first.
+        let offsets =
+            (0..page.len()).step_by(step).filter_map(|back| (page.len() - back).checked_sub(ENTRY_BYTES));
+        keys.extend(offsets.filter_map(|offset| parse_entry(&page[offset..])).map(|(key, _)| key));
+    }
+    Ok(keys)
 }
 
 fn parse_entry(bytes: &[u8]) -> Option<(ChunkKey, u64)> {

@@ -83,11 +83,12 @@ impl BackupFolder {
                 let Some(hash) = name.to_str().and_then(|name| blake3::Hash::from_hex(name).ok()) else {
                     continue;
                 };
-                if verify && hash_of(&entry.path())? != hash {
-                    fs::remove_file(entry.path())?;
-                    continue;
+                match if verify { hash_of(&entry.path()) } else { Ok(hash) } {
+                    Ok(found) if found == hash => have.push(*hash.as_bytes()),
+                    Ok(_) => fs::remove_file(entry.path())?,
+                    // It is fetched again, and stays until then.
+                    Err(_) => {}
                 }
-                have.push(*hash.as_bytes());
             }
             Ok(have)
         };
@@ -127,12 +128,13 @@ impl BackupFolder {
 
     /// The backup in `path`, which must have all its files.
     pub fn whole(path: &Path) -> Result<(Self, Backup), CliError> {
+        // Before the folder is opened, which would make a missing one.
+        let Some(backup) = read(path)? else {
+            return Err(CliError::usage(format!("{} holds no backup", path.display())));
+        };
         let root =
             Root::open(path).map_err(|error| CliError::io(format!("opening {}", path.display()), error))?;
         let folder = Self { path: path.to_owned(), root, _lock: None };
-        let Some(backup) = folder.last()? else {
-            return Err(CliError::usage(format!("{} holds no backup", path.display())));
-        };
         for file in &backup.files {
             let there = fs::metadata(folder.path_of(file)).map(|there| there.len()).unwrap_or(u64::MAX);
             if there != file.length {

@@ -2,9 +2,12 @@
 //! encrypted metadata in an S3 bucket: `run.rs` makes one, `restore.rs` reads one, and `repository.rs` has the layout.
 
 mod chunk_list;
+mod fault;
 mod fetch;
 mod folder;
 mod lease;
+mod listing;
+mod losses;
 mod manifest;
 mod prune;
 mod repository;
@@ -18,9 +21,13 @@ mod transfer;
 
 pub use fetch::{StateSink, fetch_state};
 pub use folder::BackupFolder;
+pub use losses::{AffectedFile, FailedChunk, Losses};
 pub use manifest::{Backup, StateFile};
+pub use prune::PruneReport;
 pub use repository::{Repository, is_s3_url};
-pub use restore::{OpenSnapshot, RestoreReport, SnapshotSummary, list_snapshots, restore_chunks};
+pub use restore::{
+    OpenSnapshot, RestoreReport, SnapshotList, SnapshotSummary, list_snapshots, restore_chunks,
+};
 pub use restore_nodes::await_chunk_servers;
 pub use run::{BackupOptions, BackupReport, back_up};
 pub use state_source::StateSource;

@@ -18,11 +18,15 @@ use dfs_types::{ChunkId, ChunkKey, RealmId};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 use md5::{Digest as _, Md5};
-use serde::Deserialize;
 
-use crate::s3_remote::{S3Call, S3Client};
+use super::fault::{FaultKind, ObjectFault, ObjectResult};
+use super::listing::{ListBucketResult, ListCursor, ListPage};
+use crate::s3_remote::{S3Call, S3Client, S3Error};
 use tool_kit::merge_join::SortedStream;
 use tool_kit::{CliError, Exit, blocking};
+
+/// An object with a wrong hash is read again, because it may have been damaged on the way.
+pub(super) const READS: usize = 2;
 
 pub struct Repository {
     s3: S3Client,
@@ -59,22 +63,6 @@ impl ObjectName for ChunkKey {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ListBucketResult {
-    #[serde(default)]
-    contents: Vec<ListedObject>,
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ListedObject {
-    key: String,
-    size: u64,
-}
-
 impl Repository {
     /// `s3` is awaited only if the URL is valid.
     pub async fn open(
@@ -106,66 +94,77 @@ impl Repository {
         S3Call { method, bucket: &self.bucket, key, ..S3Call::default() }
     }
 
-    pub(super) async fn put(&self, name: &impl ObjectName, body: Bytes) -> Result<(), CliError> {
+    pub(super) fn url_of(&self, name: &impl ObjectName) -> String {
+        format!("s3://{}/{}", self.bucket, self.key(name))
+    }
+
+    fn fault<T>(&self, error: S3Error) -> ObjectResult<T> {
+        ObjectFault::classify(error, self.s3.is_down()).map(Err)
+    }
+
+    pub(super) async fn put(&self, name: &impl ObjectName, body: Bytes) -> ObjectResult<()> {
         // Buckets with Object Lock refuse a put without it.
         let (key, content) = (self.key(name), body.clone());
         let md5 = blocking(move || BASE64_STANDARD.encode(Md5::digest(&content))).await?;
-        self.s3
-            .request(&S3Call { headers: &[("content-md5", &md5)], body, ..self.call(Method::PUT, &key) })
-            .await?;
-        Ok(())
+        let call = S3Call { headers: &[("content-md5", &md5)], body, ..self.call(Method::PUT, &key) };
+        match self.s3.request(&call).await {
+            Ok(_) => Ok(Ok(())),
+            Err(error) => self.fault(error),
+        }
     }
 
-    /// None if it is absent or does not have its hash.
-    pub(super) async fn get(&self, name: &impl ObjectName) -> Result<Option<Bytes>, CliError> {
+    /// The content, checked against its hash if the name tells one.
+    pub(super) async fn get(&self, name: &impl ObjectName) -> ObjectResult<Bytes> {
         let (key, hash) = (self.key(name), name.hash());
-        let body =
-            match self.s3.bytes(&self.call(Method::GET, &key), sealed_length(MAX_CHUNK_BYTES) as usize).await
-            {
-                Err(error) if error.is_not_found() => return Ok(None),
-                body => body?,
+        let (call, limit) = (self.call(Method::GET, &key), sealed_length(MAX_CHUNK_BYTES) as usize);
+        for _ in 0..READS {
+            let body = match self.s3.bytes(&call, limit).await {
+                Ok(body) => body,
+                Err(error) if error.is_not_found() => break,
+                Err(error) => return self.fault(error),
             };
-        blocking(move || hash.is_none_or(|hash| blake3::hash(&body) == hash.0).then_some(body)).await
+            let checked =
+                blocking(move || hash.is_none_or(|hash| blake3::hash(&body) == hash.0).then_some(body));
+            if let Some(body) = checked.await? {
+                return Ok(Ok(body));
+            }
+        }
+        Ok(Err(self.damaged(name)))
     }
 
     pub(super) async fn must_get(&self, name: &impl ObjectName) -> Result<Bytes, CliError> {
-        self.get(name).await?.ok_or_else(|| self.damaged(name))
+        Ok(self.get(name).await??)
     }
 
-    pub(super) fn damaged(&self, name: &impl ObjectName) -> CliError {
-        integrity(format!("s3://{}/{} is missing or damaged", self.bucket, self.key(name)))
+    pub(super) fn damaged(&self, name: &impl ObjectName) -> ObjectFault {
+        let error = integrity(format!("{} is missing or damaged", self.url_of(name)));
+        ObjectFault { kind: FaultKind::Damaged, error }
     }
 
-    pub(super) async fn delete(&self, name: &impl ObjectName) -> Result<(), CliError> {
+    pub(super) async fn delete(&self, name: &impl ObjectName) -> ObjectResult<()> {
         match self.s3.request(&self.call(Method::DELETE, &self.key(name))).await {
-            Err(error) if !error.is_not_found() => Err(error.into()),
-            _ => Ok(()),
+            Err(error) if !error.is_not_found() => self.fault(error),
+            _ => Ok(Ok(())),
         }
     }
 
     /// The objects of one kind with their sizes, in the order of their names.
     pub(super) fn list<N: ObjectName>(&self) -> SortedStream<'_, N, u64> {
-        let pages = stream::try_unfold(Some(String::new()), move |token| async move {
-            let Some(token) = token else { return Ok(None) };
+        let pages = stream::try_unfold(Some(ListCursor::default()), move |cursor| async move {
+            let Some(cursor) = cursor else { return Ok::<_, CliError>(None) };
             let folder = format!("{}{}/", self.prefix, N::FOLDER);
             let mut query = vec![("list-type", "2"), ("prefix", folder.as_str())];
-            query.extend((!token.is_empty()).then_some(("continuation-token", token.as_str())));
+            query.extend((!cursor.token.is_empty()).then_some(("continuation-token", cursor.token.as_str())));
             let page: ListBucketResult =
                 self.s3.xml(&S3Call { query: &query, ..self.call(Method::GET, "") }).await?;
-            let next = page
-                .next_continuation_token
-                .filter(|next| page.is_truncated && !next.is_empty() && *next != token);
-            if page.is_truncated && next.is_none() {
-                return Err(CliError::failed(format!(
-                    "{} cannot continue a listing: it must support ListObjectsV2",
+            let ListPage { objects, next } = cursor.advance::<N>(&folder, page).map_err(|why| {
+                CliError::failed(format!(
+                    "listing s3://{}/{folder} at {}: {why}",
+                    self.bucket,
                     self.s3.endpoint()
-                )));
-            }
-            let ours = page.contents.into_iter().filter_map(move |object| {
-                let name = object.key.strip_prefix(&folder)?;
-                N::parse(name).filter(|parsed| parsed.name() == name).map(|parsed| Ok((parsed, object.size)))
-            });
-            Ok(Some((stream::iter(ours), next)))
+                ))
+            })?;
+            Ok(Some((stream::iter(objects).map(Ok::<_, CliError>), next)))
         });
         pages.try_flatten().boxed_local()
     }

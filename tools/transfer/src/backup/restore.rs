@@ -1,18 +1,27 @@
 //! Reads a content backup: its snapshots, the state of one of them, and the chunks that the cluster has lost.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
-use dfs_client::Client;
+use dfs_client::{Client, ErrorCode};
+use dfs_types::ChunkKey;
 use dfs_types::ids::from_hex;
 use futures::stream::{self, LocalBoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
+use super::chunk_list;
+use super::fault::{FaultKind, FaultStreak, ObjectFault, in_context};
+use super::losses::Losses;
 use super::manifest::StateFile;
 use super::repository::{ObjectName as _, Repository};
 use super::snapshot::{BackupKey, Snapshot, SnapshotName};
 use super::state::read_piece;
 use super::transfer::{CONCURRENT_REQUESTS, ChunkOutcome, transfer};
 use tool_kit::{CliError, Exit, Reporter};
+
+const GIVES_NO_CHUNKS: &str =
+    "the restore has stopped, because the S3 server gives none of the chunks that were tried";
 
 /// A snapshot whose MAC is checked, with its key.
 pub struct OpenSnapshot<'a> {
@@ -36,17 +45,40 @@ impl<'a> OpenSnapshot<'a> {
                 not_found(format!("{} has no snapshot {:?}", repository.url(), name.unwrap_or_default()))
                     .with_hint("--list shows the snapshots")
             })?;
-        let key = BackupKey::fetch(client, from_hex(&repository.snapshot(found, None).await?.key_id)).await?;
-        let snapshot = repository.snapshot(found, Some(&key)).await?;
+        let unreadable = |fault: ObjectFault| {
+            fault
+                .error
+                .with_hint("other snapshots do not need it: --list shows them, and --snapshot restores one")
+        };
+        let unchecked = repository.snapshot(found, None).await?.map_err(unreadable)?;
+        let key = BackupKey::fetch(client, from_hex(&unchecked.key_id)).await?;
+        let snapshot = repository.snapshot(found, Some(&key)).await?.map_err(unreadable)?;
         if snapshot.key_id != key.id {
-            return Err(repository.damaged(found));
+            return Err(unreadable(repository.damaged(found)));
         }
         Ok(Self { repository, key, snapshot })
     }
 
+    /// How many chunks its backup could not copy.
+    pub fn missing_chunks(&self) -> u64 {
+        self.snapshot.missing_chunks
+    }
+
     pub fn read(&self, file: &StateFile) -> LocalBoxStream<'_, Result<Bytes, CliError>> {
         let pieces = stream::iter(self.snapshot.pieces.get(&file.blake3).into_iter().flatten());
-        pieces.map(|piece| read_piece(self.repository, &self.key, *piece)).buffered(2).boxed_local()
+        let with_hint = |error: CliError| {
+            if error.hint.is_some() {
+                return error;
+            }
+            error.with_hint(
+                "another snapshot may not need this object: --list shows them, and --snapshot restores one",
+            )
+        };
+        pieces
+            .map(|piece| read_piece(self.repository, &self.key, *piece))
+            .buffered(2)
+            .map_err(with_hint)
+            .boxed_local()
     }
 }
 
@@ -74,62 +106,120 @@ pub struct SnapshotSummary {
     pub master_key_id: String,
 }
 
+#[derive(Default, Serialize)]
+pub struct SnapshotList {
+    pub snapshots: Vec<SnapshotSummary>,
+    /// The names of the others.
+    pub unreadable: Vec<String>,
+}
+
 pub async fn list_snapshots(
     repository: &Repository,
     reporter: &dyn Reporter,
-) -> Result<Vec<SnapshotSummary>, CliError> {
+) -> Result<SnapshotList, CliError> {
     let names = existing_snapshots(repository).await?;
-    let mut snapshots =
-        stream::iter(&names).map(|name| repository.snapshot(name, None)).buffered(CONCURRENT_REQUESTS);
-    let mut summaries = Vec::new();
-    while let Some(snapshot) = snapshots.next().await {
-        let snapshot = match snapshot {
-            Err(error) if error.exit == Exit::Integrity => {
-                reporter.warning(&error.message);
-                continue;
+    let mut snapshots = stream::iter(&names)
+        .map(|name| async move { (name.name(), repository.snapshot(name, None).await) })
+        .buffered(CONCURRENT_REQUESTS);
+    let mut list = SnapshotList::default();
+    while let Some((name, snapshot)) = snapshots.next().await {
+        match snapshot? {
+            Ok(Snapshot { state, key_id, chunks, chunk_bytes, missing_chunks, .. }) => {
+                let (taken, files, master_key_id) = (state.taken, state.user_files, key_id);
+                list.snapshots.push(SnapshotSummary {
+                    name,
+                    taken,
+                    files,
+                    chunks,
+                    chunk_bytes,
+                    missing_chunks,
+                    master_key_id,
+                });
             }
-            snapshot => snapshot?,
-        };
-        let name = snapshot.name().name();
-        let Snapshot { state, key_id, chunks, chunk_bytes, missing_chunks, .. } = snapshot;
-        let (taken, files) = (state.taken, state.user_files);
-        summaries.push(SnapshotSummary {
-            name,
-            taken,
-            files,
-            chunks,
-            chunk_bytes,
-            missing_chunks,
-            master_key_id: key_id,
-        });
+            Err(fault) => {
+                reporter.warning(&fault.error.message);
+                list.unreadable.push(name);
+            }
+        }
     }
-    Ok(summaries)
+    Ok(list)
 }
 
+#[derive(Serialize)]
 pub struct RestoreReport {
     pub restored_chunks: u64,
     pub restored_bytes: u64,
-    pub missing_chunks: u64,
+    /// The missing chunks that the server refused or failed to give. They may be whole.
+    pub unreadable_chunks: u64,
+    #[serde(flatten)]
+    pub losses: Losses,
 }
 
-/// Puts back every chunk that the cluster has lost.
+/// Puts back every chunk that the cluster has lost and the repository gives.
+///
+/// No number of bad chunks ends it by itself: a repeated run meets just those first, and would never get past them.
 pub async fn restore_chunks(
     repository: &Repository,
     client: &Client,
     reporter: &dyn Reporter,
 ) -> Result<RestoreReport, CliError> {
     existing_snapshots(repository).await?;
-    let restore = async |key| {
-        let Some(sealed) = repository.get(&key).await? else {
-            return Ok(ChunkOutcome::Missing(repository.damaged(&key).message));
+    let (streak, unreadable, last_error) = (FaultStreak::default(), Cell::new(0_u64), Cell::new(None));
+    let restore = async |key: ChunkKey| -> Result<ChunkOutcome, CliError> {
+        let fault = match repository.get(&key).await? {
+            Ok(sealed) => {
+                streak.reset();
+                return match client.restore_chunk(key, sealed).await {
+                    Ok(()) => Ok(ChunkOutcome::Copied),
+                    // Its files were purged meanwhile.
+                    Err(error) if error.code == ErrorCode::ChunkNotFound => Ok(ChunkOutcome::Present),
+                    Err(error) => Err(error.into()),
+                };
+            }
+            Err(fault) => fault,
         };
-        client.restore_chunk(key, sealed).await?;
-        Ok(ChunkOutcome::Copied)
+        // Only these faults are slow enough to make a run hopeless.
+        if fault.kind == FaultKind::Failing && streak.add() && !gives_chunks(repository).await? {
+            return Err(in_context(GIVES_NO_CHUNKS, fault.error));
+        }
+        let why = fault.error.message.clone();
+        if fault.kind != FaultKind::Damaged {
+            unreadable.set(unreadable.get() + 1);
+            last_error.set(Some(fault.error));
+        }
+        Ok(ChunkOutcome::missing(key, why))
     };
-    let restored = transfer(client.lost_chunks().err_into(), 0, reporter, restore).await?;
+    let mut restored = transfer(client.lost_chunks().err_into(), 0, reporter, restore).await?;
+    if restored.losses.missing_chunks > 0 {
+        // No file is called lost because the server has gone or the key was revoked.
+        existing_snapshots(repository).await?;
+        if let Some(error) = last_error.take()
+            && restored.chunks == 0
+            && unreadable.get() > 1
+            && matches!(gives_chunks(repository).await, Ok(false))
+        {
+            return Err(in_context(GIVES_NO_CHUNKS, error));
+        }
+        restored.losses.find_files(client, reporter).await;
+    }
     Ok(RestoreReport {
         restored_chunks: restored.chunks,
         restored_bytes: restored.bytes,
-        missing_chunks: restored.missing,
+        unreadable_chunks: unreadable.get(),
+        losses: restored.losses,
     })
+}
+
+/// Whether any of a sample of the newest snapshot's chunks can be read.
+async fn gives_chunks(repository: &Repository) -> Result<bool, CliError> {
+    let Some(newest) = repository.snapshots().await?.pop() else { return Ok(false) };
+    let snapshot = repository.snapshot(&newest, None).await??;
+    let keys = chunk_list::sample(repository, &snapshot.chunk_list, CONCURRENT_REQUESTS).await?;
+    let mut reads = stream::iter(&keys).map(|key| repository.get(key)).buffer_unordered(CONCURRENT_REQUESTS);
+    while let Some(read) = reads.try_next().await? {
+        if read.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -1,22 +1,34 @@
 //! One run of `dfsctl cluster backup --content`. Under a lease it copies the state, lists the chunks, sends those that
 //! the repository lacks, writes the snapshot, and prunes. Until the snapshot is written, it only adds objects.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::future::ready;
 
 use dfs_client::{Client, ErrorCode};
+use dfs_types::ChunkKey;
 use futures::TryStreamExt as _;
 
 use super::chunk_list;
+use super::fault::{FaultStreak, in_context};
 use super::fetch::{fetch_state, not_continued};
 use super::lease::Lease;
+use super::losses::Losses;
 use super::manifest::Backup;
-use super::prune::{PruneTotals, prune};
-use super::repository::{ObjectName as _, Repository};
-use super::snapshot::{BackupKey, FORMAT, Snapshot};
+use super::prune::{PruneReport, prune};
+use super::repository::{ObjectName, Repository};
+use super::snapshot::{BackupKey, FORMAT, Snapshot, SnapshotName};
 use super::state::MetadataWriter;
 use super::transfer::{ChunkOutcome, TransferTotals, transfer};
+use tool_kit::format::printable;
 use tool_kit::merge_join::merge_join;
 use tool_kit::{CliError, Reporter};
+
+/// A snapshot names so many suspect chunks. After a full list, the next run verifies all chunks.
+const MAX_SUSPECTS: usize = 1000;
+const MAX_UNREADABLE_SNAPSHOTS: usize = 8;
+/// How often the state is asked for while the S3 server stalls. Each time, what was stored stays.
+const MAX_FETCHES: u32 = 5;
 
 #[derive(Clone, Copy, Default)]
 pub struct BackupOptions {
@@ -36,9 +48,21 @@ pub struct BackupReport {
     pub chunk_bytes: u64,
     pub sent_chunks: u64,
     pub sent_bytes: u64,
-    pub missing_chunks: u64,
-    pub pruned_snapshots: u64,
-    pub pruned_chunks: u64,
+    /// With any, the snapshot is incomplete and nothing was pruned.
+    pub losses: Losses,
+    /// Of the snapshots just before this one. With any, nothing was pruned.
+    pub unreadable_snapshots: Vec<CliError>,
+    pub pruned: PruneReport,
+}
+
+/// The end of the repository's list of snapshots.
+#[derive(Default)]
+struct History {
+    newest: Option<SnapshotName>,
+    /// The newest that can be read.
+    last: Option<Snapshot>,
+    /// Why those after it cannot.
+    unreadable: Vec<CliError>,
 }
 
 struct BackupRun<'a> {
@@ -65,82 +89,160 @@ pub async fn back_up(
 impl BackupRun<'_> {
     async fn run(&self) -> Result<BackupReport, CliError> {
         let Self { repository, key, lease, .. } = *self;
-        let (mut snapshot, fetched) = self.send_metadata().await?;
-        let sent = self.send_chunks(&snapshot).await?;
-        snapshot.missing_chunks = sent.missing;
+        let before = self.history().await?;
+        before.unreadable.iter().for_each(|error| self.reporter.warning(&error.message));
+        let (mut snapshot, fetched) = self.send_metadata(before.last.as_ref()).await?;
+        let suspects = before.last.map(|last| last.suspect_chunks).unwrap_or_default();
+        let (mut sent, suspects) = self.send_chunks(&snapshot, suspects).await?;
         // The lease does not keep out another cluster.
-        if let Some(last) = self.last().await?.filter(|last| !snapshot.state.may_replace(&last.state)) {
+        let now = self.history().await?;
+        if let Some(last) = now.last.filter(|last| !snapshot.state.may_replace(&last.state)) {
             return Err(not_continued(&repository.url(), &last.state));
         }
+        let name = snapshot.name();
+        snapshot.missing_chunks = sent.losses.missing_chunks;
+        snapshot.suspect_chunks = suspects;
+        snapshot.previous =
+            now.newest.max(before.newest).filter(|last| *last != name).map(|last| last.name());
         lease.renew().await?;
-        repository.put(&snapshot.name(), snapshot.encode(key)).await?;
+        repository.put(&name, snapshot.encode(key)).await??;
+        let written = repository.snapshot(&name, Some(key)).await?;
+        written.map_err(|fault| in_context("the new snapshot cannot be read back", fault.error))?;
         let pruned = match self.options.keep_last {
-            Some(keep) if sent.missing == 0 => {
-                prune(repository, key, lease, keep).await.map_err(|error| CliError {
-                    message: format!(
-                        "snapshot {} is complete, but pruning failed: {}",
-                        snapshot.name().name(),
-                        error.message
-                    ),
-                    ..error
-                })?
+            Some(keep) if snapshot.missing_chunks == 0 && before.unreadable.is_empty() => {
+                prune(repository, key, lease, &name, keep).await
             }
-            _ => PruneTotals::default(),
+            _ => PruneReport::default(),
         };
+        sent.losses.find_files(self.client, self.reporter).await;
         Ok(BackupReport {
-            snapshot: snapshot.name().name(),
+            snapshot: name.name(),
             state: snapshot.state,
             fetched_bytes: fetched,
             chunks: snapshot.chunks,
             chunk_bytes: snapshot.chunk_bytes,
             sent_chunks: sent.chunks,
             sent_bytes: sent.bytes,
-            missing_chunks: sent.missing,
-            pruned_snapshots: pruned.snapshots,
-            pruned_chunks: pruned.chunks,
+            losses: sent.losses,
+            unreadable_snapshots: before.unreadable,
+            pruned,
         })
     }
 
-    async fn last(&self) -> Result<Option<Snapshot>, CliError> {
-        let Some(name) = self.repository.snapshots().await?.pop() else { return Ok(None) };
-        self.repository.snapshot(&name, Some(self.key)).await.map(Some)
+    /// One bad snapshot must not end all backups. But without a good one, nothing shows whose repository this is.
+    async fn history(&self) -> Result<History, CliError> {
+        let mut names = self.repository.snapshots().await?;
+        let mut history = History::default();
+        for name in names.iter().rev().take(MAX_UNREADABLE_SNAPSHOTS) {
+            match self.repository.snapshot(name, Some(self.key)).await? {
+                Ok(last) => {
+                    history.last = Some(last);
+                    break;
+                }
+                Err(fault) => history.unreadable.push(fault.error),
+            }
+        }
+        history.newest = names.pop();
+        match (&mut history.last, &history.newest) {
+            // The cluster must continue the unreadable ones too.
+            (Some(last), Some(newest)) => last.state.position = newest.position,
+            (None, Some(_)) => {
+                let error = in_context("no recent snapshot can be read", history.unreadable.swap_remove(0));
+                return Err(error.with_hint("make it readable, or back up to another prefix"));
+            }
+            (_, None) => {}
+        }
+        Ok(history)
     }
 
     /// Sends the state and the list of its chunks. Also returns how many bytes of the state were new.
-    async fn send_metadata(&self) -> Result<(Snapshot, u64), CliError> {
-        let last = self.last().await?;
+    async fn send_metadata(&self, last: Option<&Snapshot>) -> Result<(Snapshot, u64), CliError> {
         let mut writer = MetadataWriter::open(self.repository, self.key, self.options.verify).await?;
-        let have = match &last {
-            Some(last) if last.key_id == self.key.id => writer.reuse(&last.pieces).await?,
-            _ => Vec::new(),
+        if let Some(last) = last.filter(|last| last.key_id == self.key.id) {
+            writer.reuse(&last.pieces).await?;
+        }
+        let (url, last, mut attempts) = (self.repository.url(), last.map(|last| &last.state), 0);
+        let (state, fetched) = loop {
+            let have = writer.hashes();
+            (writer.was_slow, attempts) = (false, attempts + 1);
+            match fetch_state(self.client, &mut writer, &url, last, &have, self.reporter).await {
+                Err(error) if writer.was_slow && error.code != "s3" && attempts < MAX_FETCHES => {
+                    self.reporter
+                        .note("the metadata server did not wait for the S3 server; asking it for the rest");
+                }
+                outcome => break outcome?,
+            }
         };
-        let last = last.as_ref().map(|last| &last.state);
-        let (state, fetched) =
-            fetch_state(self.client, &mut writer, &self.repository.url(), last, &have, self.reporter).await?;
         let pieces = state.files.iter().filter_map(|file| writer.files.remove_entry(&file.blake3)).collect();
         let mut snapshot =
             Snapshot { format: FORMAT, state, key_id: self.key.id.clone(), pieces, ..Snapshot::default() };
-        chunk_list::write(self.client, self.lease.position, &writer, &mut snapshot).await?;
+        chunk_list::write(self.client, self.lease.position, &mut writer, &mut snapshot).await?;
         Ok((snapshot, fetched))
     }
 
-    async fn send_chunks(&self, snapshot: &Snapshot) -> Result<TransferTotals, CliError> {
+    /// Takes the suspect chunks of the last snapshot, and returns those of this one.
+    async fn send_chunks(
+        &self,
+        snapshot: &Snapshot,
+        suspects: Vec<String>,
+    ) -> Result<(TransferTotals, Vec<String>), CliError> {
         let repository = self.repository;
+        let verify_all = self.options.verify || suspects.len() >= MAX_SUSPECTS;
+        let suspects: BTreeSet<ChunkKey> =
+            suspects.iter().filter_map(|name| <ChunkKey as ObjectName>::parse(name)).collect();
         let jobs = merge_join(chunk_list::read(repository, &snapshot.chunk_list), repository.list())
             .try_filter_map(|(key, (wanted, stored))| {
                 ready(Ok(wanted.map(|length| ((key, stored == wanted), length))))
             });
-        let send = async |(key, is_listed)| {
-            if is_listed && (!self.options.verify || repository.get(&key).await?.is_some()) {
+        let (streak, still_suspect) = (FaultStreak::default(), RefCell::new(Vec::new()));
+        let send = async |(key, is_listed): (ChunkKey, bool)| -> Result<ChunkOutcome, CliError> {
+            if is_listed && !verify_all && !suspects.contains(&key) {
                 return Ok(ChunkOutcome::Present);
             }
-            match self.client.read_sealed_chunk(key).await {
-                Err(error) if error.code == ErrorCode::ChunkNotFound => {
-                    Ok(ChunkOutcome::Missing(error.message))
-                }
-                sealed => repository.put(&key, sealed?).await.map(|()| ChunkOutcome::Copied),
+            let outcome = self.send_chunk(key, is_listed, &streak).await?;
+            let mut names = still_suspect.borrow_mut();
+            if is_listed && matches!(outcome, ChunkOutcome::Missing { .. }) && names.len() < MAX_SUSPECTS {
+                names.push(key.name());
             }
+            Ok(outcome)
         };
-        transfer(jobs, snapshot.chunk_bytes, self.reporter, send).await
+        let sent = transfer(jobs, snapshot.chunk_bytes, self.reporter, send).await?;
+        Ok((sent, still_suspect.take()))
+    }
+
+    /// A chunk that `is_listed` is sent only if it cannot be read, and must be readable afterwards.
+    async fn send_chunk(
+        &self,
+        key: ChunkKey,
+        is_listed: bool,
+        streak: &FaultStreak,
+    ) -> Result<ChunkOutcome, CliError> {
+        let repository = self.repository;
+        if is_listed {
+            match repository.get(&key).await? {
+                Ok(_) => {
+                    streak.reset();
+                    return Ok(ChunkOutcome::Present);
+                }
+                Err(fault) => {
+                    self.reporter.note(&format!("sending again: {}", printable(&fault.error.message)))
+                }
+            }
+        }
+        let sealed = match self.client.read_sealed_chunk(key).await {
+            Err(error) if error.code == ErrorCode::ChunkNotFound => {
+                return Ok(ChunkOutcome::missing(key, error.message));
+            }
+            sealed => sealed?,
+        };
+        let mut outcome = repository.put(&key, sealed).await?;
+        let was_copied = outcome.is_ok();
+        if is_listed && was_copied {
+            outcome = repository.get(&key).await?.map(drop);
+        }
+        Ok(match streak.check(outcome)? {
+            Ok(()) => ChunkOutcome::Copied,
+            Err(fault) => ChunkOutcome::Missing { key, why: fault.error.message, was_copied },
+        })
     }
 }

@@ -11,8 +11,9 @@ use dfs_types::{ChunkId, Secret};
 use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 
+use super::fault::ObjectResult;
 use super::manifest::Backup;
-use super::repository::{ObjectName, Repository};
+use super::repository::{ObjectName, READS, Repository};
 use tool_kit::CliError;
 
 pub(super) const FORMAT: u32 = 1;
@@ -29,8 +30,14 @@ pub(super) struct Snapshot {
     pub(super) chunk_list: Vec<Digest>,
     pub(super) chunks: u64,
     pub(super) chunk_bytes: u64,
-    /// Those that neither the cluster nor the repository had.
+    /// Those that the repository lacks or does not give back.
     pub(super) missing_chunks: u64,
+    /// The names of missing chunks that the listing shows all the same. The next run verifies them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) suspect_chunks: Vec<String>,
+    /// The name of the snapshot that was the newest before. With it, pruning notices a listing that hides one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) previous: Option<String>,
 }
 
 /// A part of a file of the state, sealed like a chunk.
@@ -80,7 +87,7 @@ impl ObjectName for Digest {
 /// Ordered by position, so that a wrong clock cannot make pruning take a new snapshot for an old one.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SnapshotName {
-    position: u64,
+    pub position: u64,
     /// As `20260102T030405Z`.
     time: String,
 }
@@ -153,17 +160,24 @@ impl Repository {
         &self,
         name: &SnapshotName,
         key: Option<&BackupKey>,
-    ) -> Result<Snapshot, CliError> {
-        match Snapshot::decode(&self.must_get(name).await?, key) {
-            Some(snapshot) if snapshot.format != FORMAT => Err(CliError::failed(format!(
-                "snapshot {} has a format that this dfsctl does not know: use a newer one",
-                name.name()
-            ))),
-            Some(snapshot) if snapshot.name() == *name => Ok(snapshot),
-            _ => Err(self.damaged(name).with_hint(
-                "other snapshots do not need it: restore one with --snapshot, or delete this object",
-            )),
+    ) -> ObjectResult<Snapshot> {
+        for _ in 0..READS {
+            let bytes = match self.get(name).await? {
+                Ok(bytes) => bytes,
+                Err(fault) => return Ok(Err(fault)),
+            };
+            match Snapshot::decode(&bytes, key) {
+                Some(snapshot) if snapshot.format != FORMAT => {
+                    return Err(CliError::failed(format!(
+                        "snapshot {} has a format that this dfsctl does not know: use a newer one",
+                        name.name()
+                    )));
+                }
+                Some(snapshot) if snapshot.name() == *name => return Ok(Ok(snapshot)),
+                _ => {}
+            }
         }
+        Ok(Err(self.damaged(name)))
     }
 }
 

@@ -2,6 +2,7 @@
 //! and sealed like chunks. Nothing of them touches the local disk.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use chunk_format::seal::{content_secret, open, plain_hash, seal_in_place, sealed_length};
@@ -16,6 +17,8 @@ use tool_kit::{CliError, blocking};
 
 /// The metadata server waits while a piece is sent, and gives up after 20 s.
 const PIECE_BYTES: usize = 2 << 20;
+/// The metadata server may have given up meanwhile.
+const SLOW_STORE: Duration = Duration::from_secs(15);
 
 /// Writes the objects in `metadata/` that are not there yet.
 pub(super) struct MetadataWriter<'a> {
@@ -26,6 +29,8 @@ pub(super) struct MetadataWriter<'a> {
     present: BTreeMap<Digest, u64>,
     /// The files that the repository has whole, by their hash.
     pub files: BTreeMap<String, Vec<StatePiece>>,
+    /// Set when an object was stored after a long wait for the S3 server.
+    pub was_slow: bool,
 }
 
 /// A file of the state on its way.
@@ -47,35 +52,47 @@ impl<'a> MetadataWriter<'a> {
             verify,
             present: repository.list().try_collect().await?,
             files: BTreeMap::new(),
+            was_slow: false,
         })
     }
 
-    /// Takes over those files of an earlier snapshot that have all their pieces, and returns their hashes.
-    pub async fn reuse(
-        &mut self,
-        files: &BTreeMap<String, Vec<StatePiece>>,
-    ) -> Result<Vec<[u8; 32]>, CliError> {
+    /// Takes over those files of an earlier snapshot that have all their pieces.
+    pub async fn reuse(&mut self, files: &BTreeMap<String, Vec<StatePiece>>) -> Result<(), CliError> {
         'files: for (hash, pieces) in files {
             for piece in pieces {
-                if !self.has(piece.id, sealed_length(piece.length.into())).await? {
+                if !self.has(piece.id, sealed_length(piece.length.into()), self.verify).await? {
                     continue 'files;
                 }
             }
             self.files.insert(hash.clone(), pieces.clone());
         }
-        Ok(self.files.keys().filter_map(|hash| from_hex(hash)).collect())
+        Ok(())
     }
 
-    async fn has(&self, id: Digest, size: u64) -> Result<bool, CliError> {
-        Ok(self.present.get(&id) == Some(&size)
-            && (!self.verify || self.repository.get(&id).await?.is_some()))
+    /// Of the files that the repository has whole.
+    pub fn hashes(&self) -> Vec<[u8; 32]> {
+        self.files.keys().filter_map(|hash| from_hex(hash)).collect()
     }
 
-    pub async fn store(&self, id: Digest, bytes: Bytes) -> Result<(), CliError> {
-        if self.has(id, bytes.len() as u64).await? { Ok(()) } else { self.repository.put(&id, bytes).await }
+    async fn has(&self, id: Digest, size: u64, verify: bool) -> Result<bool, CliError> {
+        Ok(self.present.get(&id) == Some(&size) && (!verify || self.repository.get(&id).await?.is_ok()))
     }
 
-    async fn store_piece(&self, plain: BytesMut) -> Result<StatePiece, CliError> {
+    /// A snapshot is useless without any of these objects, so the fault of one ends the run.
+    pub async fn store(&mut self, id: Digest, bytes: Bytes, verify: bool) -> Result<(), CliError> {
+        let (began, size) = (Instant::now(), bytes.len() as u64);
+        if !self.has(id, size, verify).await? {
+            self.repository.put(&id, bytes).await??;
+            if self.present.insert(id, size).is_some() {
+                // What spoiled the old object may spoil the new one.
+                self.repository.must_get(&id).await?;
+            }
+        }
+        self.was_slow |= began.elapsed() > SLOW_STORE;
+        Ok(())
+    }
+
+    async fn store_piece(&mut self, plain: BytesMut) -> Result<StatePiece, CliError> {
         let (key, length) = (self.key.secret.clone(), plain.len() as u32);
         let sealing = blocking(move || {
             let hash = plain_hash(&plain);
@@ -83,7 +100,7 @@ impl<'a> MetadataWriter<'a> {
         });
         let (hash, sealed) = sealing.await?.map_err(DfsError::from)?;
         let piece = StatePiece { id: Digest(sealed.id.0), plain_hash: Digest(hash), length };
-        self.store(piece.id, sealed.bytes).await?;
+        self.store(piece.id, sealed.bytes, self.verify).await?;
         Ok(piece)
     }
 }
@@ -120,5 +137,5 @@ pub(super) async fn read_piece(
     let sealed = repository.must_get(&piece.id).await?;
     let secret = content_secret(&key.secret, &piece.plain_hash.0);
     let plain = blocking(move || open(&secret, piece.length.into(), &ChunkId(piece.id.0), &sealed)).await?;
-    plain.map_err(|_| repository.damaged(&piece.id))
+    plain.map_err(|_| repository.damaged(&piece.id).error)
 }

@@ -1,5 +1,7 @@
 //! Where a restore reads the files of the state, and how they become the stream that a metadata server takes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use dfs_client::{Progress, v1};
 use dfs_proto::v1::snapshot_part::Part;
@@ -8,12 +10,16 @@ use dfs_types::limits::DATA_MESSAGE_BYTES;
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
 use super::folder::BackupFolder;
 use super::manifest::{Backup, StateFile};
 use super::restore::OpenSnapshot;
 use tool_kit::CliError;
+
+/// The metadata server gives up after 20 s without a message. An empty one keeps it waiting for a slow source.
+const KEEPALIVE: Duration = Duration::from_secs(5);
 
 pub enum StateSource<'a> {
     Folder(BackupFolder, Backup),
@@ -60,7 +66,12 @@ impl StateSource<'_> {
             }))
             .await;
             let mut content = self.read(file);
-            while let Some(data) = content.try_next().await? {
+            loop {
+                let Ok(next) = timeout(KEEPALIVE, content.try_next()).await else {
+                    send(Part::Data(Bytes::new())).await;
+                    continue;
+                };
+                let Some(data) = next? else { break };
                 for message in data.chunks(DATA_MESSAGE_BYTES) {
                     send(Part::Data(data.slice_ref(message))).await;
                 }

@@ -1,28 +1,38 @@
 //! Moves many chunks at once within a memory budget, for backups and restores.
 
 use dfs_client::Progress;
+use dfs_types::ChunkKey;
 use futures::{Stream, TryStreamExt as _};
 use tokio::sync::Semaphore;
 
+use super::losses::Losses;
 use tool_kit::{CliError, Reporter};
 
 pub(super) const CONCURRENT_REQUESTS: usize = 16;
 const BYTES_IN_FLIGHT: u32 = 128 << 20;
-/// Further missing chunks are only counted.
-const MAX_WARNINGS: u64 = 10;
 
 pub(super) enum ChunkOutcome {
     Present,
     Copied,
-    /// The source cannot give it, and why. That does not stop the others.
-    Missing(String),
+    /// The destination lacks it, or does not give it back although it `was_copied`. That does not stop the others.
+    Missing {
+        key: ChunkKey,
+        why: String,
+        was_copied: bool,
+    },
+}
+
+impl ChunkOutcome {
+    pub fn missing(key: ChunkKey, why: String) -> Self {
+        Self::Missing { key, why, was_copied: false }
+    }
 }
 
 #[derive(Default)]
 pub(super) struct TransferTotals {
     pub chunks: u64,
     pub bytes: u64,
-    pub missing: u64,
+    pub losses: Losses,
 }
 
 /// Runs `copy` on each job, which comes with its size. `expected_bytes` is for the progress bar; 0 if unknown.
@@ -49,11 +59,10 @@ pub(super) async fn transfer<J>(
                 totals.chunks += 1;
                 totals.bytes += bytes;
             }
-            ChunkOutcome::Missing(why) => {
-                totals.missing += 1;
-                if totals.missing <= MAX_WARNINGS {
-                    reporter.warning(&why);
-                }
+            ChunkOutcome::Missing { key, why, was_copied } => {
+                totals.chunks += u64::from(was_copied);
+                totals.bytes += if was_copied { bytes } else { 0 };
+                totals.losses.add(key, why, reporter);
             }
         }
     }
