@@ -117,7 +117,11 @@ async fn by_provider(
         eprintln!("open {url} and enter the code {code}");
     }
     context.output.note(format!("waiting for up to {} min", begun.expires_in_ms.div_ceil(60_000)));
-    Ok(client.wait_for_device_login(&begun, label).await?)
+    client.wait_for_device_login(&begun, label).await.map_err(|error| {
+        CliError::hinted(error, ErrorCode::Unauthenticated, || {
+            "if it happens again, show this message to the cluster's operator".to_owned()
+        })
+    })
 }
 
 pub(crate) async fn logout(args: LogoutArgs, context: &Context) -> Result<(), CliError> {
