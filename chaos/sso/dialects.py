@@ -79,6 +79,7 @@ def okta_takes_one_credential():
 def google_has_a_client_for_devices():
     claims = dict(email="Gil+dfs@example.com", email_verified=True, hd="staff", groups=None)
     assert by_device(google, "gil", **claims) == by_code(google, "gil", **claims) == "gil+dfs@example.com"
+    google.responses["userinfo"] = {"sub": "guest"}
     refused("in no group", by_code, google, "guest", **claims | {"hd": None})
 
 
@@ -138,8 +139,8 @@ def a_device_login_outlasts_an_outage():
     assert by_device(plain, "otto", groups=None) == "otto"
     assert not any(plain.faults.values())
     codes = {"device_code": "device-never", "user_code": "never", "verification_uri": plain.issuer}
-    plain.faults["device_authorization"] = [codes | {"interval": "1", "expires_in": "4"}]
-    plain.faults["token"] = [503] * 10
+    plain.faults["device_authorization"] = [codes | {"interval": "1", "expires_in": "8"}]
+    plain.faults["token"] = [503] * 20
     with DeviceLogin("plain", "eve") as login:
         refused("status 503", login.user)
 
