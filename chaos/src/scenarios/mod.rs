@@ -11,6 +11,7 @@ mod abuse_starts;
 mod alert_rules;
 mod alerts;
 mod audit;
+mod backup_faults;
 mod begun_reads;
 mod catch_up;
 mod check_config;
@@ -256,6 +257,11 @@ pub const SCENARIOS: &[Scenario] = &[
     state_goes_back::ROLLED_BACK_CLUSTER,
     content_backup::TOTAL_LOSS,
     content_backup::UPKEEP,
+    backup_faults::BAD_CHUNKS,
+    backup_faults::REFUSALS,
+    backup_faults::OUTAGE,
+    backup_faults::THROTTLED,
+    backup_faults::CEPH,
     mirror::MIRROR,
     released::DATA,
     released::INTERFACE,
