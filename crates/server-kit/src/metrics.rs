@@ -24,7 +24,7 @@ use futures::future::BoxFuture;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 
-use crate::{Problem, Shutdown, Work, worker};
+use crate::{Health, Problem, Shutdown, Work, worker};
 
 /// Upper bounds of histograms whose name ends in `_seconds`.
 const SECONDS: &[f64] =
@@ -201,10 +201,26 @@ pub async fn open_port(
     shutdown: Shutdown,
     answer: impl Fn() -> Response + Send + Sync + 'static,
 ) -> Result<BoxFuture<'static, ()>, DfsError> {
+    Ok(serve(bind(listen).await?, shutdown, Router::new(), Arc::new(answer)))
+}
+
+/// The same with `/health` and `/ready`, for a program that has no other port.
+///
+/// # Errors
+/// If the address cannot be used.
+pub async fn open_port_with_health(
+    listen: &str,
+    shutdown: Shutdown,
+    health: &Health,
+) -> Result<BoxFuture<'static, ()>, DfsError> {
+    Ok(serve(bind(listen).await?, shutdown, health.routes(), Arc::new(response)))
+}
+
+async fn bind(listen: &str) -> Result<TcpListener, DfsError> {
     let failed = |error| DfsError::new(ErrorCode::Io, format!("metrics_listen {listen}: {error}"));
     let listener = TcpListener::bind(listen).await.map_err(failed)?;
     tracing::info!(address = %listener.local_addr().map_err(failed)?, "serving metrics");
-    Ok(serve(listener, shutdown, Arc::new(answer)))
+    Ok(listener)
 }
 
 /// It is not generic, so that its server of HTTP is compiled once, and not again for each program.
@@ -212,9 +228,10 @@ pub async fn open_port(
 fn serve(
     listener: TcpListener,
     shutdown: Shutdown,
+    routes: Router,
     answer: Arc<dyn Fn() -> Response + Send + Sync>,
 ) -> BoxFuture<'static, ()> {
-    let routes = Router::new().route("/metrics", get(move || std::future::ready(answer())));
+    let routes = routes.route("/metrics", get(move || std::future::ready(answer())));
     let routes = routes.layer(from_fn(close_after_expect));
     Box::pin(async move {
         let stopped = async move { shutdown.wait().await };

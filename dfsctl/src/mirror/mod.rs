@@ -1,19 +1,18 @@
-//! `dfsctl mirror`: makes buckets of a second cluster follow those of this one.
-//!
-//! It is a client of both clusters. Each pass compares whole listings instead of replaying changes, so nothing is lost
-//! however long either side was away.
+//! `dfsctl mirror` and `dfsctl fail-back`: flags and printing for `dfs_transfer::mirror`.
+
+pub(crate) mod fail_back;
+mod monitor;
 
 use std::path::Path;
 use std::time::Duration;
 
-use dfs_client::{Client, ErrorCode};
-use dfs_types::{Clock as _, SystemClock};
+use dfs_client::Client;
+use dfs_transfer::mirror::{Mirror, MirrorOptions, PassReport, Scope};
+use tool_kit::address::Address;
+use tool_kit::batch::{Failure, files};
 
-use crate::file::address::Address;
-use crate::progress::Bar;
-use crate::{CliError, Context, Exit, Output, format};
-use dfs_transfer::mirror::{MirrorOptions, Pass, PassReport};
-use tool_kit::batch::files;
+use self::monitor::Monitor;
+use crate::{CliError, Context, Output, format};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -25,7 +24,8 @@ Examples:
 /// Copy buckets into a second cluster, keep them up to date, and report the lag
 ///
 /// One way: the current version of each file goes to the same bucket and key, with its content type, metadata, tags and
-/// ETag. Missing buckets are created. Files that were written at the destination are never deleted.
+/// ETag. Missing buckets are created. Files that were written at the destination are never deleted. If the source was
+/// restored, rolled back or emptied, the mirror stops and says why. `dfsctl fail-back` is the way back.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MirrorArgs {
@@ -44,12 +44,18 @@ pub(crate) struct MirrorArgs {
     /// Also replace files that were not mirrored from the source
     #[arg(long)]
     overwrite: bool,
+    /// For one pass, follow a source that was restored, emptied or made anew. This can destroy the only copy of a file
+    #[arg(long, conflicts_with = "follow")]
+    force: bool,
     /// Repeat until stopped, also through outages, and print a line for each pass
     #[arg(long)]
     follow: bool,
     /// The pause between two passes
     #[arg(long, value_name = "TIME", default_value = "30s", requires = "follow", value_parser = parse_interval)]
     interval: Duration,
+    /// Serve /metrics, /health and /ready here, in plain HTTP and without a credential
+    #[arg(long, value_name = "HOST:PORT", requires = "follow")]
+    metrics_listen: Option<String>,
     /// Change nothing: count what is pending, and report the lag
     #[arg(long)]
     dry_run: bool,
@@ -71,36 +77,54 @@ fn parse_folder(text: &str) -> Result<Address, CliError> {
     }
 }
 
-pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliError> {
-    let named = args.buckets.iter().map(|text| parse_folder(text)).collect::<Result<Vec<_>, _>>()?;
-    let source = context.client().await?;
-    let other =
-        match args.to.contains('/') || Path::new(&args.to).extension().is_some_and(|end| end == "toml") {
-            true => context.of_cluster(Some(args.to.clone().into()), None),
-            false => context.of_cluster(None, Some(args.to.clone())),
-        };
-    let destination = other.client().await?;
-    if source.config().cluster_id == destination.config().cluster_id {
-        return Err(CliError::usage("--to names the source cluster")
-            .with_hint("`dfsctl cp -r` copies within a cluster"));
+fn scope(buckets: &[String], all: bool) -> Result<Scope, CliError> {
+    if all {
+        return Ok(Scope::AllBuckets);
     }
+    buckets.iter().map(|text| parse_folder(text)).collect::<Result<Vec<_>, _>>().map(Scope::Folders)
+}
+
+/// The cluster that `name` names. `same`: what to say if that is `this` one.
+async fn second_cluster(
+    context: &Context,
+    name: &str,
+    this: &Client,
+    same: &str,
+) -> Result<(Context, Client), CliError> {
+    let other = match name.contains('/') || Path::new(name).extension().is_some_and(|end| end == "toml") {
+        true => context.of_cluster(Some(name.into()), None),
+        false => context.of_cluster(None, Some(name.to_owned())),
+    };
+    let client = other.client().await?;
+    if this.config().cluster_id == client.config().cluster_id {
+        return Err(CliError::usage(same).with_hint("`dfsctl cp -r` copies within a cluster"));
+    }
+    Ok((other, client))
+}
+
+pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliError> {
+    let scope = scope(&args.buckets, args.all)?;
+    let source = context.client().await?;
+    let (other, destination) =
+        second_cluster(context, &args.to, &source, "--to names the source cluster").await?;
+    let monitor = match &args.metrics_listen {
+        Some(listen) => Some(Monitor::start(listen).await?),
+        None => None,
+    };
     context.set_interrupt_message("interrupted; the same command goes on where it stopped");
-    let (clock, mut synced_ms) = (SystemClock::new(), None);
-    let options = MirrorOptions { delete: args.delete, overwrite: args.overwrite, dry_run: args.dry_run };
+    let options = MirrorOptions {
+        delete: args.delete,
+        overwrite: args.overwrite,
+        force: args.force,
+        dry_run: args.dry_run,
+        state_dir: dfs_client::config::state_dir(),
+    };
+    let mut mirror = Mirror::new(&source, &destination, scope, options, &context.output);
     loop {
-        let began_ms = clock.unix_millis();
-        let mut report = PassReport::new(args.dry_run);
-        match folders(&args, &named, &source).await {
-            Ok(folders) => {
-                mirror_all(&Pass::new(&options, &source, &destination), &folders, &mut report, context.output)
-                    .await
-            }
-            Err(error) => report.fail("/", error),
+        let report = mirror.pass().await;
+        if let Some(monitor) = &monitor {
+            monitor.record(&report);
         }
-        if report.is_synced() {
-            synced_ms = Some(began_ms);
-        }
-        report.set_lag(synced_ms, clock.unix_millis());
         print(&report, context.output)?;
         if !args.follow {
             other.keep_known_servers();
@@ -110,46 +134,14 @@ pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliEr
     }
 }
 
-/// What the next pass covers. Fails while the source has gone back to an older state, because the destination may then
-/// have the only copy of newer files.
-async fn folders(args: &MirrorArgs, named: &[Address], source: &Client) -> Result<Vec<Address>, CliError> {
-    match source.status().await {
-        Ok(status) if status.recovery.is_some() && !args.dry_run => {
-            let message = "the source is in a recovery, and the destination may have newer files: fetch those, then run \
-                           `dfsctl cluster end-recovery`";
-            return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
-        }
-        // A restricted key may not ask.
-        Err(error) if error.code != ErrorCode::PermissionDenied => {
-            return Err(error.context("source").into());
-        }
-        _ => {}
+fn print_failures(failed: &[Failure], output: Output) {
+    for failure in failed.iter().filter(|_| !output.is_json()) {
+        eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
     }
-    if !args.all {
-        return Ok(named.to_vec());
-    }
-    Ok(source
-        .buckets()
-        .await?
-        .into_iter()
-        .map(|bucket| Address { bucket: bucket.name, key: String::new() })
-        .collect())
-}
-
-async fn mirror_all(pass: &Pass<'_>, folders: &[Address], report: &mut PassReport, output: Output) {
-    let _bar = Bar::follow(output, &pass.progress, Some(0));
-    for folder in folders {
-        if let Err(error) = pass.mirror(folder, report).await {
-            report.fail(&folder.folder(), error);
-        }
-    }
-    report.sent_bytes = pass.progress.snapshot().sent_bytes;
 }
 
 fn print(report: &PassReport, output: Output) -> Result<(), CliError> {
-    for failure in report.failed.iter().filter(|_| !output.is_json()) {
-        eprintln!("dfsctl: {}", format::printable(&format!("{}: {}", failure.path, failure.message)));
-    }
+    print_failures(&report.failed, output);
     output.result(report, || {
         let PassReport { tagged, deleted, unchanged, failures, .. } = report;
         let (copied, size) = (files(report.copied), format::size(report.bytes));

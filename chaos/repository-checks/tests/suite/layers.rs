@@ -122,6 +122,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "chunk-format",
             "ipfs-format",
             "s3-protocol",
+            // For the metrics and health of `mirror --follow`.
+            "server-kit",
             "transport",
             "traces",
             "dfs-client",

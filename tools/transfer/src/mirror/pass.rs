@@ -1,174 +1,216 @@
-//! One pass over one bucket: compares the listings of both clusters, and makes each change on the condition that the
-//! destination still has what was listed.
+//! One pass over one folder: surveys it, stops if the source went back or was emptied, and otherwise makes the changes.
 
-use std::future::ready;
-
-use dfs_client::v1::{self, FileInfo};
-use dfs_client::{
-    BucketOptions, Client, Condition, ErrorCode, FileRef, Listing, Progress, PutOptions, ReadRange, Source,
-};
+use dfs_client::v1::FileInfo;
+use dfs_client::{Client, Condition, ErrorCode, FileRef};
+use dfs_types::ids::hex;
+use dfs_types::{Clock as _, SystemClock};
+use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use tokio::sync::Semaphore;
-use tokio_util::io::StreamReader;
+use tool_kit::address::Address;
+use tool_kit::{CliError, Exit, Reporter};
 
 use super::MirrorOptions;
-use super::plan::{Action, MARKER, MirrorRules};
-use super::report::PassReport;
-use tool_kit::address::Address;
-use tool_kit::batch::{LARGE_BYTES, share_memory};
-use tool_kit::merge_join::{SortedStream, merge_join};
-use tool_kit::{CliError, Exit};
+use super::checkpoint::{Checkpoint, CheckpointFile, Synced};
+use super::delete_guard::RecentDeletes;
+use super::files::{CONCURRENT_FILES, Side, Transfers};
+use super::marker::Markers;
+use super::plan::{Action, MirrorRules};
+use super::report::{PassReport, SOURCE_DIVERGED, stop};
+use super::survey::{Change, Comparison, diverged};
 
-const CONCURRENT_FILES: usize = 16;
-/// Each of these moves several chunks at once.
-const CONCURRENT_LARGE_FILES: usize = 2;
-
-pub struct Pass<'a> {
-    args: &'a MirrorOptions,
-    source: &'a Client,
-    destination: &'a Client,
-    large_files: Semaphore,
-    pub progress: Progress,
+pub(super) struct Pass<'a> {
+    pub source: &'a Client,
+    pub destination: &'a Client,
+    pub options: &'a MirrorOptions,
+    pub transfers: &'a Transfers,
+    pub reporter: &'a dyn Reporter,
 }
 
-impl<'a> Pass<'a> {
-    pub fn new(args: &'a MirrorOptions, source: &'a Client, destination: &'a Client) -> Self {
-        Self {
-            args,
+impl Pass<'_> {
+    pub async fn mirror(
+        &self,
+        folder: &Address,
+        recent: &mut RecentDeletes,
+        report: &mut PassReport,
+    ) -> Result<(), CliError> {
+        let MirrorOptions { delete, overwrite, force, dry_run, .. } = *self.options;
+        let source = Side { client: self.source, name: "source" };
+        let destination = Side { client: self.destination, name: "destination" };
+        let bucket = source.bucket(&folder.bucket).await?;
+        let target = match destination.find_bucket(&folder.bucket).await? {
+            None if !dry_run => Some(destination.create_bucket_like(&bucket).await?),
+            found => found,
+        };
+        let file =
+            CheckpointFile::new(self.options.state_dir.as_deref(), self.source, self.destination, folder);
+        let stored = file.load(&bucket);
+        let reverse = target.as_ref().map(Markers::of).unwrap_or_default();
+        let comparison = Comparison {
             source,
             destination,
-            large_files: Semaphore::new(CONCURRENT_LARGE_FILES),
-            progress: Progress::new(),
+            folder,
+            source_bucket: &bucket,
+            has_destination: target.is_some(),
+            rules: MirrorRules { markers: Markers::of(&bucket), reverse, delete, overwrite },
+            verified: stored.verified.as_ref(),
+            force,
+        };
+        let position = source.position(folder).await?;
+        let survey = comparison.survey().await?;
+        if !force
+            && let Err(error) = comparison.check(&survey, stored.accepts_earlier_copies, recent.files()).await
+        {
+            report.add_pending(survey.oldest_pending_ms);
+            return Err(error);
+        }
+        let mut checkpoint = stored.clone();
+        checkpoint.accepts_earlier_copies |= force;
+        checkpoint.verified = comparison.verify(&survey, position).await?;
+
+        let failures = report.failures;
+        if !dry_run {
+            recent.record(survey.deletes, survey.added, SystemClock::new().unix_millis());
+        }
+        if survey.overflowed {
+            self.apply_listed(&comparison, survey.deletes, report).await?;
+        } else {
+            report.unchanged += survey.unchanged;
+            // Deletes come last, so that a renamed file is never missing under both names.
+            let (deletes, others): (Vec<_>, Vec<_>) =
+                survey.changes.into_iter().partition(|change| change.action == Some(Action::Delete));
+            for changes in [others, deletes] {
+                self.apply_all(&comparison, stream::iter(changes).map(Ok).boxed_local(), report).await?;
+            }
+        }
+        let Some(target) = target.filter(|_| !dry_run) else { return Ok(()) };
+        if report.failures == failures {
+            checkpoint.synced = Some(Synced {
+                source_position: position,
+                newest_unix_ms: survey.newest_unix_ms,
+                destination_bucket: hex(&target.bucket_id),
+                destination_position: destination.position(folder).await?,
+            });
+        }
+        self.save(&file, &checkpoint);
+        Ok(())
+    }
+
+    fn save(&self, file: &CheckpointFile, checkpoint: &Checkpoint) {
+        if let Err(error) = file.save(checkpoint) {
+            let text = format!(
+                "the mirror's checkpoint cannot be written, so a fail-back will find more conflicts: {error}"
+            );
+            self.reporter.warning(&text);
         }
     }
 
-    pub async fn mirror(&self, folder: &Address, report: &mut PassReport) -> Result<(), CliError> {
-        let bucket = self.source.bucket(&folder.bucket).await.map_err(|error| error.context("source"))?;
-        let copies = match self.prepare_bucket(&bucket).await.map_err(|error| error.context("destination"))? {
-            true => listing(self.destination, folder, "destination"),
-            false => stream::empty().boxed_local(),
-        };
-        let rules = &MirrorRules {
-            source_bucket_id: bucket.bucket_id,
-            delete: self.args.delete,
-            overwrite: self.args.overwrite,
-        };
-        let changes = merge_join(listing(self.source, folder, "source"), copies).map_ok(
-            |(path, (file, copy))| async move {
-                let outcome = match rules.action(file.as_ref(), copy.as_ref()) {
-                    Some(action) if !self.args.dry_run || action == Action::Conflict => {
-                        self.apply(rules, action, &path, file.as_ref(), copy.map_or(0, |copy| copy.version))
-                            .await
-                    }
-                    action => Ok(action),
-                };
-                Ok((path, file, outcome))
-            },
-        );
-        let mut changes = std::pin::pin!(changes.try_buffer_unordered(CONCURRENT_FILES));
-        while let Some((path, file, outcome)) = changes.try_next().await? {
+    /// Reads the listings again. Only as many copies are deleted as the survey has checked.
+    async fn apply_listed(
+        &self,
+        comparison: &Comparison<'_>,
+        mut deletes: u64,
+        report: &mut PassReport,
+    ) -> Result<(), CliError> {
+        let changes = comparison.changes().try_filter(move |change| {
+            let is_delete = change.action == Some(Action::Delete);
+            let wanted = !is_delete || deletes > 0;
+            deletes = deletes.saturating_sub(u64::from(is_delete));
+            std::future::ready(wanted)
+        });
+        self.apply_all(comparison, changes.boxed_local(), report).await
+    }
+
+    async fn apply_all(
+        &self,
+        comparison: &Comparison<'_>,
+        changes: LocalBoxStream<'_, Result<Change, CliError>>,
+        report: &mut PassReport,
+    ) -> Result<(), CliError> {
+        let outcomes = changes.map_ok(|change| async move {
+            let outcome = self.apply(comparison, &change).await;
+            Ok((change, outcome))
+        });
+        let mut outcomes = std::pin::pin!(outcomes.try_buffer_unordered(CONCURRENT_FILES));
+        while let Some((change, outcome)) = outcomes.try_next().await? {
+            let outcome = match outcome {
+                Err(error) if error.code == SOURCE_DIVERGED => return Err(error),
+                outcome => outcome,
+            };
             let is_outage = outcome.as_ref().is_err_and(|error| error.exit == Exit::Unavailable);
-            report.count(&path, file.as_ref(), outcome);
-            self.progress.add_file();
+            report.count(&change.path, change.file.as_ref(), outcome);
+            self.transfers.progress.add_file();
             if is_outage {
-                // Without the destination, every further file would wait for its own time-out.
-                self.destination
-                    .bucket(&folder.bucket)
-                    .await
-                    .map_err(|error| error.context("destination"))?;
+                // Without one of the clusters, every further file would wait for its own time-out.
+                comparison.destination.bucket(&comparison.folder.bucket).await?;
+                comparison.source.bucket(&comparison.folder.bucket).await?;
             }
         }
         Ok(())
     }
 
-    /// Creates the destination's bucket if it is missing. False if it stays missing, in a dry run.
-    async fn prepare_bucket(&self, source: &v1::Bucket) -> dfs_client::Result<bool> {
-        match self.destination.bucket(&source.name).await {
-            Err(error) if error.code == ErrorCode::BucketNotFound => {}
-            found => return found.map(|_| true),
-        }
-        if self.args.dry_run {
-            return Ok(false);
-        }
-        let versioning =
-            Some(source.versioning()).filter(|state| *state == v1::Versioning::On).unwrap_or_default();
-        let options = BucketOptions { keep_ms: Some(source.keep_ms), versioning, ..BucketOptions::default() };
-        self.destination.create_bucket(&source.name, options).await.map(|_| true)
-    }
-
-    /// `listed`: the destination's version, or 0. Returns None if the source has changed so that nothing is left to do.
-    async fn apply(
-        &self,
-        rules: &MirrorRules,
-        action: Action,
-        path: &str,
-        file: Option<&FileInfo>,
-        listed: u64,
-    ) -> Result<Option<Action>, CliError> {
-        match action {
-            Action::Copy => return self.copy(rules, path, file.map_or(0, |file| file.size), listed).await,
-            Action::SetTags => {
+    /// Returns None if nothing is left to do.
+    async fn apply(&self, comparison: &Comparison<'_>, change: &Change) -> Result<Option<Action>, CliError> {
+        let (path, copy) = (change.path.as_str(), change.copy.as_ref());
+        let listed = copy.map_or(0, |copy| copy.version);
+        match change.action {
+            None => {}
+            Some(Action::Conflict) => {
+                let message = "the destination has a file that was not mirrored from this bucket. `dfsctl fail-back` fetches it, \
+                               and keeps both if both have changed; --overwrite replaces it";
+                return Err(stop("conflict", message));
+            }
+            Some(Action::StaleSource) if !self.options.force => {
+                let message = "the source has only a copy of another version of the destination's file, which therefore stays. To \
+                               go back to the first cluster after a failover, use `dfsctl fail-back`";
+                return Err(stop("conflict", message));
+            }
+            Some(Action::StaleSource) if self.options.dry_run => return Ok(Some(Action::Copy)),
+            Some(_) if self.options.dry_run => {}
+            Some(Action::Copy | Action::StaleSource) => {
+                return self.copy(comparison, change, change.file.as_ref().map_or(0, |file| file.size)).await;
+            }
+            Some(Action::SetTags) => {
                 // A listing shows no tags to a caller who may not read them, while this call fails.
-                let tags = self.source.tags(path).await?;
+                let tags = match self.source.tags(path).await {
+                    Err(error) if error.code == ErrorCode::NotFound => return Ok(None),
+                    tags => tags?,
+                };
                 self.destination.set_tags(FileRef::from(path).at_version(listed), &tags).await?;
             }
-            Action::Delete => {
+            Some(Action::Delete) => {
                 match self.source.stat(path).await {
-                    Ok(now) if !now.deleted => return self.copy(rules, path, now.size, listed).await,
+                    Ok(now) if !now.deleted => return self.copy(comparison, change, now.size).await,
                     Err(error) if error.code != ErrorCode::NotFound => return Err(error.into()),
                     _ => {}
                 }
-                self.destination
-                    .delete(path, Condition { if_version: Some(listed), ..Condition::default() }, false)
-                    .await?;
-            }
-            Action::Conflict => {
-                let message = "the destination has a file that was not mirrored from this bucket; --overwrite replaces it";
-                return Err(CliError { exit: Exit::Conflict, code: "conflict", ..CliError::failed(message) });
+                check_again(comparison, copy).await?;
+                let condition = Condition { if_version: Some(listed), ..Condition::default() };
+                self.destination.delete(path, condition, false).await?;
             }
         }
-        Ok(Some(action))
+        Ok(change.action)
     }
 
     async fn copy(
         &self,
-        rules: &MirrorRules,
-        path: &str,
+        comparison: &Comparison<'_>,
+        change: &Change,
         size: u64,
-        listed: u64,
     ) -> Result<Option<Action>, CliError> {
-        let _permit = if size > LARGE_BYTES { self.large_files.acquire().await.ok() } else { None };
-        let content = match share_memory(self.source, size).open_read(path, ReadRange::default()).await {
-            Err(error) if error.code == ErrorCode::NotFound => return Ok(None),
-            content => content.map_err(|error| error.context("source"))?,
-        };
-        let info = content.info.clone();
-        let marker = rules.marker(&info);
-        let mut options = PutOptions {
-            if_version: Some(listed),
-            content_type: info.content_type,
-            user_metadata: info.user_metadata.into_iter().collect(),
-            etag: info.etag,
-            tags: info.tags.into_iter().collect(),
-            progress: Some(self.progress.clone()),
-            ..PutOptions::default()
-        };
-        options.user_metadata.insert(MARKER.to_owned(), marker);
-        let content = Source::reader(StreamReader::new(content.map_err(std::io::Error::other)));
-        share_memory(self.destination, size).put(path, content, options).await?;
+        let _permit = self.transfers.permit(size).await;
+        let Some(content) = comparison.source.open(&change.path, size).await? else { return Ok(None) };
+        check_again(comparison, change.copy.as_ref()).await?;
+        let marker = comparison.rules.markers.value(&change.path, content.info.version);
+        let listed = change.copy.as_ref().map_or(0, |copy| copy.version);
+        self.transfers.send(content, comparison.destination, &change.path, listed, Some(marker)).await?;
         Ok(Some(Action::Copy))
     }
 }
 
-/// By path. `side` names the cluster in errors.
-fn listing(client: &Client, folder: &Address, side: &'static str) -> SortedStream<'static, String, FileInfo> {
-    let entries =
-        client.list_all(Listing { with_metadata: true, ..Listing::under(&folder.bucket, folder.prefix()) });
-    let files = entries.try_filter_map(|entry| {
-        ready(Ok(match entry.kind {
-            Some(v1::list_entry::Kind::File(file)) => Some((file.path.clone(), file)),
-            _ => None,
-        }))
-    });
-    files.map_err(move |error| error.context(side).into()).boxed_local()
+/// The source may have been restored since the survey.
+async fn check_again(comparison: &Comparison<'_>, copy: Option<&FileInfo>) -> Result<(), CliError> {
+    match copy {
+        Some(copy) if !comparison.may_destroy(copy).await? => Err(diverged(format!("dfs:/{}", copy.path))),
+        _ => Ok(()),
+    }
 }

@@ -8,7 +8,16 @@ use tool_kit::batch::Failure;
 use tool_kit::{CliError, Exit, format};
 
 /// Further failures are only counted.
-const MAX_FAILURES: usize = 20;
+pub(super) const MAX_FAILURES: usize = 20;
+
+/// The codes of the errors with which a mirror stops to protect the destination.
+pub(super) const SOURCE_DIVERGED: &str = "source_diverged";
+pub(super) const TOO_MANY_DELETES: &str = "too_many_deletes";
+
+/// The way out is part of the message, because a mirror that follows prints no hints.
+pub(super) fn stop(code: &'static str, message: impl Into<String>) -> CliError {
+    CliError { exit: Exit::Conflict, code, ..CliError::failed(message) }
+}
 
 #[derive(Default, Serialize)]
 pub struct PassReport {
@@ -21,16 +30,20 @@ pub struct PassReport {
     pub sent_bytes: u64,
     pub failures: u64,
     pub failed: Vec<Failure>,
+    /// The failures that are folders in which the mirror has stopped to protect the destination.
+    pub stopped: u64,
     pub synced_as_of: Option<String>,
     pub lag_seconds: Option<f64>,
     pub dry_run: bool,
+    #[serde(skip)]
+    pub synced_unix_ms: Option<u64>,
     /// When the oldest file was written that the destination still lacks.
     #[serde(skip)]
     oldest_pending_ms: Option<u64>,
 }
 
 impl PassReport {
-    pub fn new(dry_run: bool) -> Self {
+    pub(super) fn new(dry_run: bool) -> Self {
         Self { dry_run, ..Self::default() }
     }
 
@@ -41,11 +54,12 @@ impl PassReport {
         outcome: Result<Option<Action>, CliError>,
     ) {
         if outcome.is_err() || (self.dry_run && matches!(outcome, Ok(Some(Action::Copy)))) {
-            let written = source.map(|file| file.updated_unix_ms);
-            self.oldest_pending_ms = self.oldest_pending_ms.into_iter().chain(written).min();
+            self.add_pending(source.map(|file| file.updated_unix_ms));
         }
         match outcome {
-            Ok(None | Some(Action::Conflict)) => self.unchanged += u64::from(source.is_some()),
+            Ok(None | Some(Action::Conflict | Action::StaleSource)) => {
+                self.unchanged += u64::from(source.is_some())
+            }
             Ok(Some(Action::SetTags)) => self.tagged += 1,
             Ok(Some(Action::Delete)) => self.deleted += 1,
             Ok(Some(Action::Copy)) => {
@@ -56,9 +70,16 @@ impl PassReport {
         }
     }
 
-    pub fn fail(&mut self, path: &str, error: CliError) {
+    pub(super) fn add_pending(&mut self, written_ms: Option<u64>) {
+        self.oldest_pending_ms = self.oldest_pending_ms.into_iter().chain(written_ms).min();
+    }
+
+    pub(super) fn fail(&mut self, path: &str, error: CliError) {
+        let is_stop = [SOURCE_DIVERGED, TOO_MANY_DELETES].contains(&error.code);
         self.failures += 1;
-        if self.failed.len() < MAX_FAILURES {
+        self.stopped += u64::from(is_stop);
+        // A stop always says why. There is at most one for a folder.
+        if self.failed.len() < MAX_FAILURES || is_stop {
             self.failed.push(Failure::new(format!("dfs:/{path}"), error));
         }
     }
@@ -73,7 +94,8 @@ impl PassReport {
     }
 
     /// `synced_ms`: when the last pass began that [`Self::is_synced`].
-    pub fn set_lag(&mut self, synced_ms: Option<u64>, now_ms: u64) {
+    pub(super) fn set_lag(&mut self, synced_ms: Option<u64>, now_ms: u64) {
+        self.synced_unix_ms = synced_ms;
         self.synced_as_of = synced_ms.map(format::time);
         self.lag_seconds =
             synced_ms.or(self.oldest_pending_ms).map(|since| now_ms.saturating_sub(since) as f64 / 1000.0);

@@ -1,0 +1,118 @@
+//! What a mirror notes about a folder on its own machine. It is evidence that the clusters do not keep for long. Without it a mirror
+//! stops more often and a fail-back reports more conflicts, and nothing is lost.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use dfs_client::{Client, v1};
+use dfs_types::ids::hex;
+use serde::{Deserialize, Serialize};
+use tool_kit::address::Address;
+use tool_kit::safe_write::Root;
+
+const FORMAT: u32 = 1;
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    format: u32,
+    source_bucket: String,
+    /// An operator has accepted that the destination keeps copies of an earlier bucket of this name.
+    pub accepts_earlier_copies: bool,
+    pub verified: Option<Verified>,
+    pub synced: Option<Synced>,
+}
+
+/// At this position of the source, the destination had no copy of a version that the source had lost. So a recovery before it
+/// casts no doubt on the copies.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Verified {
+    pub position: u64,
+    /// The exceptions: versions of copies whose key the source lacked, and which a mirror without `--delete` left alone.
+    pub unproven: BTreeSet<u64>,
+}
+
+impl Verified {
+    pub fn covers(&self, version: u64) -> bool {
+        version <= self.position && !self.unproven.contains(&version)
+    }
+}
+
+/// The last pass without a failure. The destination had a copy of every file that the source had at its start.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Synced {
+    pub source_position: u64,
+    /// Of the source's youngest file, by the source's clock.
+    pub newest_unix_ms: u64,
+    pub destination_bucket: String,
+    /// At the end of the pass.
+    pub destination_position: u64,
+}
+
+pub(super) struct CheckpointFile {
+    dir: Option<PathBuf>,
+    name: String,
+}
+
+impl CheckpointFile {
+    pub fn new(state_dir: Option<&Path>, source: &Client, destination: &Client, folder: &Address) -> Self {
+        let mut hash = blake3::Hasher::new();
+        hash.update(source.config().cluster_id.as_bytes()).update(destination.config().cluster_id.as_bytes());
+        hash.update(folder.folder().as_bytes());
+        let name = format!("{}.json", hex(&hash.finalize().as_bytes()[..16]));
+        Self { dir: state_dir.map(|dir| dir.join("mirror")), name }
+    }
+
+    fn path(&self) -> Option<PathBuf> {
+        Some(self.dir.as_ref()?.join(&self.name))
+    }
+
+    pub fn exists(&self) -> bool {
+        self.path().is_some_and(|path| path.exists())
+    }
+
+    /// An empty one if the file is missing, damaged, or about another bucket of this name.
+    pub fn load(&self, source: &v1::Bucket) -> Checkpoint {
+        let source_bucket = hex(&source.bucket_id);
+        let bytes = self.path().and_then(|path| std::fs::read(path).ok()).unwrap_or_default();
+        match serde_json::from_slice::<Checkpoint>(&bytes) {
+            Ok(stored) if stored.format == FORMAT && stored.source_bucket == source_bucket => stored,
+            _ => Checkpoint { format: FORMAT, source_bucket, ..Checkpoint::default() },
+        }
+    }
+
+    pub fn save(&self, checkpoint: &Checkpoint) -> io::Result<()> {
+        let dir =
+            self.dir.as_ref().ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
+        let mut file = Root::open(dir)?.create(&[self.name.as_str()])?;
+        file.write(&serde_json::to_vec(checkpoint)?)?;
+        file.keep()
+    }
+
+    pub fn remove(&self) {
+        if let Some(path) = self.path() {
+            // If it stays, the next pass names the bucket again.
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_counts_only_whole_and_for_its_own_bucket() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = CheckpointFile { dir: Some(dir.path().join("mirror")), name: "x.json".into() };
+        let bucket = |id: u8| v1::Bucket { bucket_id: vec![id; 16].into(), ..v1::Bucket::default() };
+        let verified = Verified { position: 9, unproven: [7].into() };
+        assert_eq!([6, 7, 9, 10].map(|version| verified.covers(version)), [true, false, true, false]);
+        let checkpoint = Checkpoint { verified: Some(verified), ..file.load(&bucket(1)) };
+        file.save(&checkpoint).unwrap();
+        assert_eq!(file.load(&bucket(1)), checkpoint);
+        assert_eq!(file.load(&bucket(2)).verified, None);
+        std::fs::write(file.path().unwrap(), b"{\"format\":1,").unwrap();
+        assert_eq!(file.load(&bucket(1)).verified, None);
+    }
+}

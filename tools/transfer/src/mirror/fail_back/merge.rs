@@ -1,0 +1,217 @@
+//! The three-way merge of one key. The base is the site's version that the standby had last.
+//!
+//! The standby's old versions and deleted files name it in their markers. When those have expired, the mirror's checkpoint may.
+//! Without a base, a difference is a conflict, and both sides are kept.
+
+use dfs_client::ErrorCode;
+use dfs_client::v1::{self, FileInfo};
+use dfs_types::ids::hex;
+use tool_kit::CliError;
+use tool_kit::address::Address;
+
+use crate::mirror::checkpoint::{Checkpoint, Synced, Verified};
+use crate::mirror::files::{Side, is_copy_of, same_content};
+use crate::mirror::history::{FeedSummary, History};
+use crate::mirror::marker::{Markers, metadata_with};
+
+/// What a key needs that the standby has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    Unchanged,
+    /// Only the site has changed or deleted it. That is for the mirror to pass on.
+    SiteIsNewer,
+    SetTags,
+    /// Both have the same, and the standby's file lacks the marker.
+    Mark,
+    Send,
+    /// The site's file gets another name first.
+    KeepBoth,
+}
+
+/// Why the standby lacks a file of the site.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Absence {
+    NeverHad,
+    Deleted,
+    /// It has deleted the key, but nothing shows that it had this version.
+    DeletedAnother,
+}
+
+/// A copy at the standby, and the site's version of which it is one.
+struct Base {
+    copy: FileInfo,
+    version: u64,
+}
+
+pub(super) struct Merge<'a> {
+    site: History<'a>,
+    standby: History<'a>,
+    pub markers: Markers,
+    reverse: Markers,
+    site_changes: FeedSummary,
+    standby_changes: FeedSummary,
+    verified: Option<Verified>,
+    /// None also if the standby has not gone on from it.
+    synced: Option<Synced>,
+    undelete: bool,
+}
+
+impl<'a> Merge<'a> {
+    /// The site lacks the bucket only in a dry run.
+    pub async fn new(
+        folder: &'a Address,
+        (site, site_bucket): (Side<'a>, Option<&v1::Bucket>),
+        (standby, standby_bucket): (Side<'a>, &v1::Bucket),
+        checkpoint: Checkpoint,
+        undelete: bool,
+    ) -> Result<Self, CliError> {
+        let (site, standby) = (History { side: site, folder }, History { side: standby, folder });
+        let mut synced =
+            checkpoint.synced.filter(|synced| synced.destination_bucket == hex(&standby_bucket.bucket_id));
+        if let Some(position) = synced.as_ref().map(|synced| synced.destination_position)
+            && !standby.continues(position).await?
+        {
+            synced = None;
+        }
+        Ok(Self {
+            site,
+            standby,
+            markers: site_bucket.map(Markers::of).unwrap_or_default(),
+            reverse: Markers::of(standby_bucket),
+            site_changes: if site_bucket.is_some() { site.summary().await? } else { FeedSummary::default() },
+            standby_changes: standby.summary().await?,
+            verified: checkpoint.verified,
+            synced,
+            undelete,
+        })
+    }
+
+    pub async fn step(&self, file: Option<&FileInfo>, copy: &FileInfo) -> Result<Step, CliError> {
+        let (site, standby) = (self.site.side, self.standby.side);
+        let copied = self.markers.copied_version(copy);
+        if let Some(file) = file
+            && copied == Some(file.version)
+            && is_copy_of((site, file), (standby, copy)).await?
+        {
+            return Ok(self.merge_tags(file, copy));
+        }
+        if file.is_none() && (copied.is_none() || self.undelete) {
+            return Ok(Step::Send);
+        }
+        let mut base = self.base(&copy.path, &self.versions(&copy.path).await?, copy.version).await?;
+        // A version that was restored at the standby has its old marker, and is a change all the same.
+        if let Some(version) =
+            copied.filter(|version| base.as_ref().is_none_or(|base| base.version < *version))
+        {
+            if self.site.had(version, (standby, copy), self.verified.as_ref()).await? {
+                return Ok(Step::SiteIsNewer);
+            }
+            base = Some(Base { copy: copy.clone(), version });
+        }
+        let Some(file) = file else { return Ok(Step::Send) };
+        let same_labels = file.content_type == copy.content_type
+            && file.tags == copy.tags
+            && metadata_with(file, None) == metadata_with(copy, None);
+        if same_labels && same_content((site, file), (standby, copy)).await? {
+            return Ok(Step::Mark);
+        }
+        let is_superseded = match (self.reverse.copied_version(file), &base) {
+            (_, Some(base)) if self.is_behind(file, base).await? => true,
+            // A mirror in the other direction wrote the site's file.
+            (Some(original), _) => self.standby.had(original, (site, file), None).await?,
+            (None, Some(_)) => false,
+            (None, None) => self.was_mirrored(file, self.standby_changes.of(&file.path).put),
+        };
+        Ok(if is_superseded { Step::Send } else { Step::KeepBoth })
+    }
+
+    pub async fn absence(&self, file: &FileInfo) -> Result<Absence, CliError> {
+        let (at_site, at_standby) = (self.site_changes.of(&file.path), self.standby_changes.of(&file.path));
+        let versions = self.versions(&file.path).await?;
+        let is_deleted = match self.base(&file.path, &versions, u64::MAX).await? {
+            Some(base) => {
+                // The mirror may have deleted it, before a rename or an undelete at the site brought the same version back.
+                let deleted_ms = versions.first().map_or(0, |newest| newest.updated_unix_ms);
+                file.updated_unix_ms.max(at_site.put_unix_ms) <= deleted_ms
+                    && self.is_behind(file, &base).await?
+            }
+            None => self.was_mirrored(file, at_standby.deleted),
+        };
+        let has_trace = !versions.is_empty() || at_standby.deleted > 0;
+        Ok(if is_deleted {
+            Absence::Deleted
+        } else if has_trace && at_site.deleted == 0 {
+            Absence::DeletedAnother
+        } else {
+            // After a delete at the site, the standby's was the mirror's, and this file is a new one.
+            Absence::NeverHad
+        })
+    }
+
+    /// Tags change without a new version, so only the feeds know who changed them.
+    fn merge_tags(&self, file: &FileInfo, copy: &FileInfo) -> Step {
+        if file.tags == copy.tags {
+            return Step::Unchanged;
+        }
+        match (self.was_tagged(file), self.standby_changes.of(&copy.path).tagged > copy.version) {
+            (true, false) => Step::SiteIsNewer,
+            (false, true) => Step::SetTags,
+            _ => Step::KeepBoth,
+        }
+    }
+
+    fn was_tagged(&self, file: &FileInfo) -> bool {
+        self.site_changes.of(&file.path).tagged > file.version
+    }
+
+    /// Whether the site's file is the base, or came before it in a history that the site has lost.
+    async fn is_behind(&self, file: &FileInfo, base: &Base) -> Result<bool, CliError> {
+        let copy = (self.standby.side, &base.copy);
+        if file.tags != base.copy.tags && self.was_tagged(file) {
+            return Ok(false);
+        }
+        if file.version == base.version {
+            return is_copy_of((self.site.side, file), copy).await;
+        }
+        let arrived_ms = file.updated_unix_ms.max(self.site_changes.of(&file.path).put_unix_ms);
+        Ok(file.version < base.version
+            && arrived_ms <= base.copy.updated_unix_ms
+            && !self.site.had(base.version, copy, self.verified.as_ref()).await?)
+    }
+
+    /// Whether the last clean pass had this file, and the standby has changed its key since. `changed`: the position of that
+    /// change in the standby's feed, which must have it if it reaches back to the pass.
+    fn was_mirrored(&self, file: &FileInfo, changed: u64) -> bool {
+        let (Some(synced), Some(since)) = (&self.synced, self.standby_changes.since) else { return false };
+        let at_site = self.site_changes.of(&file.path);
+        file.version.max(at_site.put).max(at_site.tagged) <= synced.source_position
+            && file.updated_unix_ms <= synced.newest_unix_ms
+            && (changed > synced.destination_position || since > synced.destination_position)
+    }
+
+    /// The first page of the standby's versions of a key, newest first.
+    async fn versions(&self, path: &str) -> Result<Vec<FileInfo>, CliError> {
+        match self.standby.side.client.versions(path, "").await {
+            Ok(page) => Ok(page.versions),
+            Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::PermissionDenied) => {
+                Ok(Vec::new())
+            }
+            Err(error) => Err(self.standby.side.error(error)),
+        }
+    }
+
+    /// The newest of these versions below `below` that the mirror wrote.
+    async fn base(&self, path: &str, versions: &[FileInfo], below: u64) -> Result<Option<Base>, CliError> {
+        for old in versions.iter().filter(|old| !old.deleted && old.version < below) {
+            let named = FileInfo { path: path.to_owned(), version: old.version, ..FileInfo::default() };
+            let copy = match self.standby.side.stat(&named).await {
+                Err(error) if error.exit == tool_kit::Exit::NotFound => continue,
+                copy => FileInfo { path: named.path, ..copy? },
+            };
+            if let Some(version) = self.markers.copied_version(&copy) {
+                return Ok(Some(Base { copy, version }));
+            }
+        }
+        Ok(None)
+    }
+}

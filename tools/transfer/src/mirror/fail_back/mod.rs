@@ -1,0 +1,219 @@
+//! Brings what changed at the standby back to the site, so that the mirror can go on.
+//!
+//! Each file that is sent gets the site's marker at the standby. So an interrupted fail-back can be repeated, and the next pass of
+//! the mirror finds its own copies. Deletes come last, and only if everything else has arrived.
+
+mod merge;
+mod report;
+mod steps;
+
+use std::collections::HashSet;
+use std::path::PathBuf;
+
+use dfs_client::Client;
+use dfs_client::v1::FileInfo;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tool_kit::address::Address;
+use tool_kit::{CliError, Exit, Reporter};
+
+use self::merge::{Merge, Step};
+pub use self::report::{FailBackConflict, FailBackReport};
+use self::steps::Steps;
+use super::Scope;
+use super::checkpoint::CheckpointFile;
+use super::delete_guard::{count_renamed, is_mass_delete};
+use super::files::{CONCURRENT_FILES, Side, Transfers, on, pairs};
+use super::marker::MARKER;
+use super::report::{TOO_MANY_DELETES, stop};
+
+/// Of files that were sent, for telling renames from deletes. Beyond it, the delete guard is stricter.
+const MAX_HELD_FILES: usize = 100_000;
+
+#[derive(Clone, Debug, Default)]
+pub struct FailBackOptions {
+    /// Also sends the copies of files that were deleted at the site.
+    pub undelete: bool,
+    /// Deletes also if most of the site's files would go.
+    pub force: bool,
+    pub dry_run: bool,
+    /// Where the mirror has kept its checkpoints.
+    pub state_dir: Option<PathBuf>,
+}
+
+pub struct FailBack<'a> {
+    pub site: &'a Client,
+    pub standby: &'a Client,
+    pub options: FailBackOptions,
+    pub reporter: &'a dyn Reporter,
+}
+
+/// What the first half leaves for the deletes.
+#[derive(Default)]
+struct Listed {
+    site_files: u64,
+    only_at_site: Vec<FileInfo>,
+    sent: Vec<FileInfo>,
+    /// The markers and sizes of copies that were renamed or copied at the standby.
+    moved: HashSet<(String, u64)>,
+}
+
+impl FailBack<'_> {
+    pub async fn run(&self, scope: &Scope) -> FailBackReport {
+        let mut report = FailBackReport { dry_run: self.options.dry_run, ..FailBackReport::default() };
+        let transfers = Transfers::new();
+        let _shown = self.reporter.follow(&transfers.progress, Some(0));
+        match scope.folders(self.standby).await {
+            Ok(folders) => {
+                for folder in &folders {
+                    if let Err(error) = self.folder(folder, &transfers, &mut report).await {
+                        report.fail(&folder.folder(), error);
+                    }
+                }
+            }
+            Err(error) => report.fail("/", on("standby", error)),
+        }
+        report.sent_bytes = transfers.progress.snapshot().sent_bytes;
+        report
+    }
+
+    async fn folder(
+        &self,
+        folder: &Address,
+        transfers: &Transfers,
+        report: &mut FailBackReport,
+    ) -> Result<(), CliError> {
+        let site = Side { client: self.site, name: "site" };
+        let standby = Side { client: self.standby, name: "standby" };
+        let standby_bucket = standby.bucket(&folder.bucket).await?;
+        let site_bucket = match site.find_bucket(&folder.bucket).await? {
+            None if !self.options.dry_run => Some(site.create_bucket_like(&standby_bucket).await?),
+            found => found,
+        };
+        let file = CheckpointFile::new(self.options.state_dir.as_deref(), self.site, self.standby, folder);
+        let checkpoint = site_bucket.as_ref().map(|bucket| file.load(bucket)).unwrap_or_default();
+        let sides = ((site, site_bucket.as_ref()), (standby, &standby_bucket));
+        let merge = Merge::new(folder, sides.0, sides.1, checkpoint, self.options.undelete).await?;
+        let steps =
+            Steps { site, standby, markers: &merge.markers, transfers, dry_run: self.options.dry_run };
+
+        let failures = report.failures;
+        let listed = send_changes(folder, site_bucket.is_some(), &merge, &steps, report).await?;
+        let deletes = find_deletes(&merge, &listed, report).await;
+        if deletes.is_empty() {
+            return Ok(());
+        }
+        if report.failures > failures {
+            let count = deletes.len();
+            return Err(CliError::failed(format!(
+                "the deletes ({count}) wait until the other files have arrived"
+            )));
+        }
+        let mut lost = deletes.len() as u64;
+        if !self.options.force && is_mass_delete(lost, listed.site_files) {
+            // What was sent is known by its version at the site, except in a dry run.
+            let added = if self.options.dry_run { standby } else { site };
+            lost -= count_renamed((site, deletes.clone()), (added, listed.sent.iter().collect())).await?;
+            if is_mass_delete(lost, listed.site_files) {
+                let message = format!(
+                    "the standby has deleted {lost} of the site's {} files, and none was deleted here. --force deletes them; \
+                     `dfsctl mirror` copies them to the standby again",
+                    listed.site_files
+                );
+                return Err(stop(TOO_MANY_DELETES, message));
+            }
+        }
+        let steps = &steps;
+        let outcomes = stream::iter(deletes).map(|file| async move { (file, steps.delete(file).await) });
+        let mut outcomes = std::pin::pin!(outcomes.buffer_unordered(CONCURRENT_FILES));
+        while let Some((file, outcome)) = outcomes.next().await {
+            match outcome {
+                Ok(()) => report.deleted += 1,
+                Err(error) if error.exit == Exit::Unavailable => return Err(error),
+                Err(error) => report.fail(&file.path, error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Handles every key that the standby has.
+async fn send_changes(
+    folder: &Address,
+    has_site: bool,
+    merge: &Merge<'_>,
+    steps: &Steps<'_>,
+    report: &mut FailBackReport,
+) -> Result<Listed, CliError> {
+    let outcomes = pairs(folder, has_site.then_some(steps.site), Some(steps.standby)).map_ok(
+        |(_, (file, copy))| async move {
+            let outcome = match &copy {
+                Some(copy) => Some(match merge.step(file.as_ref(), copy).await {
+                    Ok(step) => steps.take(step, file.as_ref(), copy).await.map(|version| (step, version)),
+                    Err(error) => Err(error),
+                }),
+                None => None,
+            };
+            Ok((file, copy.zip(outcome)))
+        },
+    );
+    let mut outcomes = std::pin::pin!(outcomes.try_buffer_unordered(CONCURRENT_FILES));
+    let mut listed = Listed::default();
+    while let Some((file, handled)) = outcomes.try_next().await? {
+        listed.site_files += u64::from(file.is_some());
+        steps.transfers.progress.add_file();
+        let Some((copy, outcome)) = handled else {
+            listed.only_at_site.extend(file);
+            continue;
+        };
+        match outcome {
+            Ok((step, version)) => {
+                report.count(step, file.as_ref(), &copy);
+                if matches!(step, Step::Send | Step::KeepBoth) && listed.sent.len() < MAX_HELD_FILES {
+                    listed
+                        .moved
+                        .extend(copy.user_metadata.get(MARKER).map(|marker| (marker.clone(), copy.size)));
+                    listed.sent.push(FileInfo { version: version.unwrap_or(copy.version), ..copy });
+                }
+            }
+            Err(error) => {
+                let is_outage = error.exit == Exit::Unavailable;
+                report.fail(&copy.path, error);
+                if is_outage {
+                    // Without one of the clusters, every further file would wait for its own time-out.
+                    steps.site.find_bucket(&folder.bucket).await?;
+                    steps.standby.bucket(&folder.bucket).await?;
+                }
+            }
+        }
+    }
+    Ok(listed)
+}
+
+/// Those of the files that only the site has which the standby has deleted.
+async fn find_deletes<'l>(
+    merge: &Merge<'_>,
+    listed: &'l Listed,
+    report: &mut FailBackReport,
+) -> Vec<&'l FileInfo> {
+    let verdicts = stream::iter(&listed.only_at_site).map(|file| async move {
+        let was_moved = listed.moved.contains(&(merge.markers.value(&file.path, file.version), file.size));
+        (file, if was_moved { Ok(merge::Absence::Deleted) } else { merge.absence(file).await })
+    });
+    let mut verdicts = std::pin::pin!(verdicts.buffer_unordered(CONCURRENT_FILES));
+    let mut deletes = Vec::new();
+    while let Some((file, verdict)) = verdicts.next().await {
+        match verdict {
+            Ok(merge::Absence::Deleted) => deletes.push(file),
+            Ok(merge::Absence::DeletedAnother) => report.conflict(&file.path, None),
+            Ok(merge::Absence::NeverHad) => report.only_at_site += 1,
+            Err(error) => {
+                let is_outage = error.exit == Exit::Unavailable;
+                report.fail(&file.path, error);
+                if is_outage {
+                    break;
+                }
+            }
+        }
+    }
+    deletes
+}

@@ -1,0 +1,192 @@
+//! What a mirror and a fail-back both do with files and buckets: list, compare and send.
+
+use std::future::ready;
+
+use dfs_client::v1::{self, FileInfo};
+use dfs_client::{
+    BucketOptions, Client, ErrorCode, Listing, Progress, PutOptions, ReadRange, ReadStream, Source,
+};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::Semaphore;
+use tokio_util::io::StreamReader;
+use tool_kit::CliError;
+use tool_kit::address::Address;
+use tool_kit::batch::{LARGE_BYTES, share_memory};
+use tool_kit::merge_join::{SortedStream, merge_join};
+
+use super::marker::{MARKER, metadata_with};
+
+pub(super) const CONCURRENT_FILES: usize = 16;
+/// Each of these moves several chunks at once.
+const CONCURRENT_LARGE_FILES: usize = 2;
+
+/// A cluster, and what errors call it.
+#[derive(Clone, Copy)]
+pub(super) struct Side<'a> {
+    pub client: &'a Client,
+    pub name: &'static str,
+}
+
+pub(super) fn on(side: &str, error: CliError) -> CliError {
+    CliError { message: format!("{side}: {}", error.message), ..error }
+}
+
+impl Side<'_> {
+    pub fn error(&self, error: dfs_client::DfsError) -> CliError {
+        error.context(self.name).into()
+    }
+
+    pub async fn bucket(&self, name: &str) -> Result<v1::Bucket, CliError> {
+        self.client.bucket(name).await.map_err(|error| self.error(error))
+    }
+
+    pub async fn find_bucket(&self, name: &str) -> Result<Option<v1::Bucket>, CliError> {
+        match self.client.bucket(name).await {
+            Err(error) if error.code == ErrorCode::BucketNotFound => Ok(None),
+            found => found.map(Some).map_err(|error| self.error(error)),
+        }
+    }
+
+    pub async fn create_bucket_like(&self, other: &v1::Bucket) -> Result<v1::Bucket, CliError> {
+        let versioning =
+            Some(other.versioning()).filter(|state| *state == v1::Versioning::On).unwrap_or_default();
+        let options = BucketOptions { keep_ms: Some(other.keep_ms), versioning, ..BucketOptions::default() };
+        self.client.create_bucket(&other.name, options).await.map_err(|error| self.error(error))?;
+        self.bucket(&other.name).await
+    }
+
+    /// The cluster's log position now.
+    pub async fn position(&self, folder: &Address) -> Result<u64, CliError> {
+        let page =
+            self.client.list(Listing { limit: 1, ..Listing::under(&folder.bucket, folder.prefix()) }).await;
+        Ok(page.map_err(|error| self.error(error))?.position)
+    }
+
+    /// Unlike a listing, this has the content hash.
+    pub async fn stat(&self, file: &FileInfo) -> Result<FileInfo, CliError> {
+        let version = dfs_client::FileRef::from(&file.path).at_version(file.version);
+        self.client.stat(version).await.map_err(|error| self.error(error))
+    }
+
+    /// None if the file has gone.
+    pub async fn open(&self, path: &str, size: u64) -> Result<Option<ReadStream>, CliError> {
+        match share_memory(self.client, size).open_read(path, ReadRange::default()).await {
+            Err(error) if error.code == ErrorCode::NotFound => Ok(None),
+            content => content.map(Some).map_err(|error| self.error(error)),
+        }
+    }
+
+    /// Reads the file if its writer gave no hash, as in a multipart upload.
+    async fn content_hash(&self, file: &FileInfo) -> Result<Vec<u8>, CliError> {
+        let known = self.stat(file).await?.content_hash;
+        if !known.is_empty() {
+            return Ok(known.to_vec());
+        }
+        let version = dfs_client::FileRef::from(&file.path).at_version(file.version);
+        let content = share_memory(self.client, file.size).open_read(version, ReadRange::default()).await;
+        let mut content = std::pin::pin!(content.map_err(|error| self.error(error))?);
+        let mut hasher = blake3::Hasher::new();
+        while let Some(bytes) = content.try_next().await.map_err(|error| self.error(error))? {
+            hasher.update(&bytes);
+        }
+        Ok(hasher.finalize().as_bytes().to_vec())
+    }
+
+    /// By path.
+    fn listing(&self, folder: &Address) -> SortedStream<'static, String, FileInfo> {
+        let name = self.name;
+        let listing = Listing { with_metadata: true, ..Listing::under(&folder.bucket, folder.prefix()) };
+        let files = self.client.list_all(listing).try_filter_map(|entry| {
+            ready(Ok(match entry.kind {
+                Some(v1::list_entry::Kind::File(file)) => Some((file.path.clone(), file)),
+                _ => None,
+            }))
+        });
+        files.map_err(move |error| error.context(name).into()).boxed_local()
+    }
+}
+
+pub(super) type FilePair = (Option<FileInfo>, Option<FileInfo>);
+
+/// Each path of the folder with what the two sides have. A side that is None lacks the bucket.
+pub(super) fn pairs(
+    folder: &Address,
+    left: Option<Side<'_>>,
+    right: Option<Side<'_>>,
+) -> SortedStream<'static, String, FilePair> {
+    let listing = |side: Option<Side<'_>>| match side {
+        Some(side) => side.listing(folder),
+        None => stream::empty().boxed_local(),
+    };
+    merge_join(listing(left), listing(right))
+}
+
+/// Whether one of the first files is some mirror's copy.
+pub(super) async fn has_copies(client: &Client, folder: &Address) -> Result<bool, CliError> {
+    let mut files = Side { client, name: "destination" }.listing(folder).take(1000);
+    while let Some((_, file)) = files.try_next().await? {
+        if file.user_metadata.contains_key(MARKER) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+pub(super) async fn same_content(
+    a: (Side<'_>, &FileInfo),
+    b: (Side<'_>, &FileInfo),
+) -> Result<bool, CliError> {
+    Ok(a.1.size == b.1.size && a.0.content_hash(a.1).await? == b.0.content_hash(b.1).await?)
+}
+
+/// Whether `copy`, whose marker names the version of `file`, was made from it. A cluster that was rolled back can give out a
+/// version number again, and that file is then younger than the copy.
+pub(super) async fn is_copy_of(
+    file: (Side<'_>, &FileInfo),
+    copy: (Side<'_>, &FileInfo),
+) -> Result<bool, CliError> {
+    let same_etag = file.1.etag.is_some() && file.1.etag == copy.1.etag;
+    if same_etag || file.1.updated_unix_ms <= copy.1.updated_unix_ms {
+        return Ok(file.1.size == copy.1.size);
+    }
+    same_content(file, copy).await
+}
+
+pub(super) struct Transfers {
+    large_files: Semaphore,
+    pub progress: Progress,
+}
+
+impl Transfers {
+    pub fn new() -> Self {
+        Self { large_files: Semaphore::new(CONCURRENT_LARGE_FILES), progress: Progress::new() }
+    }
+
+    /// Held from before a file of this size is opened until it is sent.
+    pub async fn permit(&self, size: u64) -> Option<tokio::sync::SemaphorePermit<'_>> {
+        if size > LARGE_BYTES { self.large_files.acquire().await.ok() } else { None }
+    }
+
+    /// Writes over the version `listed`, or with 0 where there is no file. Returns the new version.
+    pub async fn send(
+        &self,
+        content: ReadStream,
+        to: Side<'_>,
+        path: &str,
+        listed: u64,
+        marker: Option<String>,
+    ) -> Result<u64, CliError> {
+        let info = content.info.clone();
+        let options = PutOptions {
+            if_version: Some(listed),
+            user_metadata: metadata_with(&info, marker),
+            content_type: info.content_type,
+            etag: info.etag,
+            tags: info.tags.into_iter().collect(),
+            progress: Some(self.progress.clone()),
+            ..PutOptions::default()
+        };
+        let content = Source::reader(StreamReader::new(content.map_err(std::io::Error::other)));
+        Ok(share_memory(to.client, info.size).put(path, content, options).await?.version)
+    }
+}

@@ -1,0 +1,244 @@
+//! Asks a cluster whether it ever had a version. If it had, its lack now is a user's overwrite or delete, which a mirror passes on.
+//! If not, the cluster went back in time, and the other cluster has the only copy.
+//!
+//! The evidence is the cluster's own, so it also covers what happened while no mirror ran: the versions that it keeps, and its change
+//! feed, which refuses every cursor from before a recovery, however old.
+
+use std::collections::HashMap;
+
+use dfs_client::v1::{self, FileChangeCause, FileChangeKind, FileInfo};
+use dfs_client::{DfsError, ErrorCode, FileRef};
+use tool_kit::CliError;
+use tool_kit::address::Address;
+
+use super::checkpoint::Verified;
+use super::files::{Side, is_copy_of};
+
+/// What a feed says to a cursor.
+enum FeedRead {
+    Page(v1::ListChangesResponse),
+    Refused(Refusal),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Refusal {
+    /// The cluster is below feature level 9, or the caller may not read the feed.
+    NoFeed,
+    /// The feed begins later. This hides a recovery, which the server checks next.
+    BeforeStart,
+    /// The cluster was recovered since, or has not reached the position.
+    Diverged,
+    /// The changes are not shown any more, and there was no recovery since.
+    Trimmed,
+}
+
+/// Only the message has the reason why a cursor expired. One that is not known here counts as the worst.
+fn refusal(error: &DfsError) -> Option<Refusal> {
+    let says = |phrases: [&str; 2]| phrases.iter().any(|phrase| error.message.contains(phrase));
+    match error.code {
+        ErrorCode::CursorExpired if says(["had no change feeds", "feed begins later"]) => {
+            Some(Refusal::BeforeStart)
+        }
+        ErrorCode::CursorExpired if says(["are not kept", "your access"]) => Some(Refusal::Trimmed),
+        ErrorCode::CursorExpired => Some(Refusal::Diverged),
+        ErrorCode::FailedPrecondition | ErrorCode::Unimplemented | ErrorCode::PermissionDenied => {
+            Some(Refusal::NoFeed)
+        }
+        _ => None,
+    }
+}
+
+/// The positions of the last changes of one key. 0: the feed has none.
+#[derive(Clone, Copy, Default)]
+pub(super) struct KeyChanges {
+    pub put: u64,
+    pub put_unix_ms: u64,
+    pub deleted: u64,
+    pub tagged: u64,
+}
+
+/// All that a feed still has of a folder.
+#[derive(Default)]
+pub(super) struct FeedSummary {
+    /// It has every change behind this position. None: there is no feed.
+    pub since: Option<u64>,
+    by_path: HashMap<String, KeyChanges>,
+}
+
+impl FeedSummary {
+    pub fn of(&self, path: &str) -> KeyChanges {
+        self.by_path.get(path).copied().unwrap_or_default()
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct History<'a> {
+    pub side: Side<'a>,
+    pub folder: &'a Address,
+}
+
+impl History<'_> {
+    /// Whether this cluster had `version`, of which `holder` has `copy`.
+    pub async fn had(
+        &self,
+        version: u64,
+        (holder, copy): (Side<'_>, &FileInfo),
+        verified: Option<&Verified>,
+    ) -> Result<bool, CliError> {
+        // Whatever keeps this from answering, the feed is asked next.
+        if let Ok(kept) = self.side.client.stat(FileRef::from(&copy.path).at_version(version)).await
+            && !kept.deleted
+        {
+            return is_copy_of((self.side, &kept), (holder, copy)).await;
+        }
+        let before = version.saturating_sub(1);
+        match self.read(&self.folder.prefix(), before, 1).await? {
+            FeedRead::Page(page) => {
+                // Under any key, since a rename keeps the version. The time tells it from a later write with the same number.
+                let wrote_it = |change: &v1::FileChange| {
+                    is_put_of(change, version, copy) && change.unix_ms <= copy.updated_unix_ms
+                };
+                Ok(page.changes.iter().any(wrote_it) || self.key_had(version, copy).await?)
+            }
+            FeedRead::Refused(_) if self.continues(before).await? => Ok(true),
+            FeedRead::Refused(_) => match verified.filter(|verified| verified.covers(version)) {
+                Some(verified) => self.continues(verified.position).await,
+                None => Ok(false),
+            },
+        }
+    }
+
+    /// The slow way: reads the changes of the copy's key.
+    async fn key_had(&self, version: u64, copy: &FileInfo) -> Result<bool, CliError> {
+        let key = copy.path.get(self.folder.bucket.len() + 2..).unwrap_or_default();
+        let mut after = version.saturating_sub(1);
+        while let FeedRead::Page(page) = self.read(key, after, 0).await? {
+            if page.changes.iter().any(|change| change.key == key && is_put_of(change, version, copy)) {
+                return Ok(true);
+            }
+            if !page.more {
+                break;
+            }
+            after = page.cursor;
+        }
+        Ok(false)
+    }
+
+    /// Whether the cluster has gone on from `position` without a recovery, as far as it can tell.
+    pub async fn continues(&self, position: u64) -> Result<bool, CliError> {
+        Ok(match self.probe(position).await? {
+            None | Some(Refusal::Trimmed) => true,
+            Some(Refusal::Diverged) => false,
+            Some(Refusal::NoFeed) => position <= self.side.position(self.folder).await?,
+            Some(Refusal::BeforeStart) => {
+                let start =
+                    self.first_cursor(position, |refusal| refusal != Some(Refusal::BeforeStart)).await?;
+                self.probe(start).await? != Some(Refusal::Diverged)
+            }
+        })
+    }
+
+    /// Deletes minus puts behind a cursor, and the next cursor.
+    pub async fn net_deletes(&self, mut after: u64) -> Result<(u64, u64), CliError> {
+        let (mut deletes, mut puts) = (0_u64, 0_u64);
+        while let FeedRead::Page(page) = self.read(&self.folder.prefix(), after, 0).await? {
+            let count = |kind| page.changes.iter().filter(|change| change.kind() == kind).count() as u64;
+            deletes += count(FileChangeKind::Delete);
+            puts += count(FileChangeKind::Put);
+            after = page.cursor;
+            if !page.more {
+                break;
+            }
+        }
+        Ok((deletes.saturating_sub(puts), after))
+    }
+
+    /// Its size is bounded by the cluster's budget for feeds.
+    pub async fn summary(&self) -> Result<FeedSummary, CliError> {
+        if self.probe(0).await? == Some(Refusal::NoFeed) {
+            return Ok(FeedSummary::default());
+        }
+        let mut after = self.first_cursor(0, |refusal| refusal.is_none()).await?;
+        let mut summary = FeedSummary { since: Some(after), ..FeedSummary::default() };
+        loop {
+            let FeedRead::Page(page) = self.read(&self.folder.prefix(), after, 0).await? else {
+                // It was trimmed meanwhile.
+                return Ok(FeedSummary::default());
+            };
+            for change in &page.changes {
+                let last =
+                    summary.by_path.entry(format!("/{}/{}", self.folder.bucket, change.key)).or_default();
+                match (change.kind(), change.cause()) {
+                    (FileChangeKind::Put, _) => {
+                        (last.put, last.put_unix_ms) = (change.position, change.unix_ms)
+                    }
+                    (FileChangeKind::Delete, _) => last.deleted = change.position,
+                    (_, FileChangeCause::Tag | FileChangeCause::Untag) => last.tagged = change.position,
+                    _ => {}
+                }
+            }
+            if !page.more {
+                return Ok(summary);
+            }
+            after = page.cursor;
+        }
+    }
+
+    /// The first cursor from `low` on whose response is `wanted`. By bisection, because servers of release 0.9 do not name it.
+    async fn first_cursor(&self, mut low: u64, wanted: fn(Option<Refusal>) -> bool) -> Result<u64, CliError> {
+        let mut high = self.side.position(self.folder).await?;
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if wanted(self.probe(middle).await?) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(low)
+    }
+
+    async fn probe(&self, after: u64) -> Result<Option<Refusal>, CliError> {
+        Ok(match self.read(&self.folder.prefix(), after, 1).await? {
+            FeedRead::Page(_) => None,
+            FeedRead::Refused(refusal) => Some(refusal),
+        })
+    }
+
+    async fn read(&self, prefix: &str, after: u64, limit: u32) -> Result<FeedRead, CliError> {
+        let mut watcher = self.side.client.watch(&self.folder.bucket, prefix, Some(after)).with_limit(limit);
+        match watcher.read().await {
+            Ok(page) => Ok(FeedRead::Page(page)),
+            Err(error) => refusal(&error).map(FeedRead::Refused).ok_or_else(|| self.side.error(error)),
+        }
+    }
+}
+
+fn is_put_of(change: &v1::FileChange, version: u64, copy: &FileInfo) -> bool {
+    change.kind() == FileChangeKind::Put && change.version == version && change.size == copy.size
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sentences are those of `metadata-core/src/query/feed.rs`, in release 0.9 too.
+    #[test]
+    fn a_cursor_that_expired_for_an_unknown_reason_counts_as_a_recovery() {
+        for (why, expected) in [
+            ("the cluster had no change feeds then", Refusal::BeforeStart),
+            ("the bucket's feed begins later", Refusal::BeforeStart),
+            ("changes that old are not kept", Refusal::Trimmed),
+            (
+                "your access to the bucket has changed since, and you may not see its history",
+                Refusal::Trimmed,
+            ),
+            ("the cluster was recovered from an older state since", Refusal::Diverged),
+            ("this cluster has not reached that position", Refusal::Diverged),
+            ("something new", Refusal::Diverged),
+        ] {
+            assert_eq!(refusal(&DfsError::new(ErrorCode::CursorExpired, why)), Some(expected), "{why}");
+        }
+        assert_eq!(refusal(&DfsError::new(ErrorCode::Unavailable, "down")), None);
+    }
+}

@@ -1,0 +1,268 @@
+//! The first half of a pass over a folder. It changes nothing: it finds what differs, and whether the mirror must stop.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use dfs_client::v1::{self, FileInfo};
+use futures::stream::LocalBoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+use tool_kit::CliError;
+use tool_kit::address::Address;
+use tool_kit::batch::files;
+
+use super::checkpoint::Verified;
+use super::delete_guard::{count_renamed, is_mass_delete};
+use super::files::{CONCURRENT_FILES, FilePair, Side, is_copy_of, pairs};
+use super::history::History;
+use super::marker::MARKER;
+use super::plan::{Action, MirrorRules};
+use super::report::{SOURCE_DIVERGED, TOO_MANY_DELETES, stop};
+
+/// With more changes the listings are read a second time.
+const MAX_HELD_CHANGES: usize = 100_000;
+const MAX_UNPROVEN: usize = 100_000;
+/// While the source goes on deleting, it is watched this often and this many times to see how far it goes.
+const SETTLE_PAUSE: Duration = Duration::from_secs(1);
+const SETTLE_ROUNDS: usize = 20;
+
+/// One key, as it was listed.
+pub(super) struct Change {
+    pub path: String,
+    pub action: Option<Action>,
+    pub file: Option<FileInfo>,
+    pub copy: Option<FileInfo>,
+    /// The action would destroy a copy of a version that the source does not know.
+    pub destroys_only_copy: bool,
+}
+
+/// A folder in both clusters.
+pub(super) struct Comparison<'a> {
+    pub source: Side<'a>,
+    pub destination: Side<'a>,
+    pub folder: &'a Address,
+    pub source_bucket: &'a v1::Bucket,
+    pub has_destination: bool,
+    pub rules: MirrorRules,
+    pub verified: Option<&'a Verified>,
+    pub force: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Survey {
+    /// The keys that need something, unless there are more than fit.
+    pub changes: Vec<Change>,
+    pub overflowed: bool,
+    pub unchanged: u64,
+    pub added: u64,
+    pub deletes: u64,
+    pub newest_unix_ms: u64,
+    /// Of the oldest file that the destination lacks.
+    pub oldest_pending_ms: Option<u64>,
+    source_files: u64,
+    copies: u64,
+    only_copies: Sample,
+    /// Files with another bucket's marker; and those of them that are older than the source's bucket.
+    other_copies: Sample,
+    earlier_copies: Sample,
+    /// The versions of copies that stay although the source lacks their key.
+    orphans: BTreeSet<u64>,
+}
+
+/// A count, with one path for the message.
+#[derive(Default)]
+struct Sample {
+    count: u64,
+    path: String,
+}
+
+impl Sample {
+    fn add(&mut self, path: &str) {
+        if self.count == 0 {
+            path.clone_into(&mut self.path);
+        }
+        self.count += 1;
+    }
+}
+
+impl std::fmt::Display for Sample {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}, such as dfs:/{}", files(self.count), self.path)
+    }
+}
+
+pub(super) fn diverged(what: impl std::fmt::Display) -> CliError {
+    let message = format!(
+        "the source was restored or rolled back: it does not know the version that the destination has of {what}. The mirror \
+         stops, because that may be the only copy. `dfsctl fail-back` fetches it; one pass with --force gives it up"
+    );
+    stop(SOURCE_DIVERGED, message)
+}
+
+impl Comparison<'_> {
+    pub fn history(&self) -> History<'_> {
+        History { side: self.source, folder: self.folder }
+    }
+
+    /// Whether the destination's file can go: it is no copy, or the source had its version and has moved on.
+    pub async fn may_destroy(&self, copy: &FileInfo) -> Result<bool, CliError> {
+        match self.rules.markers.copied_version(copy).filter(|_| !self.force) {
+            Some(version) => self.history().had(version, (self.destination, copy), self.verified).await,
+            None => Ok(true),
+        }
+    }
+
+    /// Every key of either side, in no order.
+    pub fn changes(&self) -> LocalBoxStream<'_, Result<Change, CliError>> {
+        pairs(self.folder, Some(self.source), self.has_destination.then_some(self.destination))
+            .map_ok(move |(path, pair)| self.compare(path, pair))
+            .try_buffer_unordered(CONCURRENT_FILES)
+            .boxed_local()
+    }
+
+    async fn compare(&self, path: String, (file, copy): FilePair) -> Result<Change, CliError> {
+        let mut action = self.rules.action(file.as_ref(), copy.as_ref());
+        if let (None | Some(Action::SetTags), Some(file), Some(copy)) = (action, &file, &copy)
+            && !is_copy_of((self.source, file), (self.destination, copy)).await?
+        {
+            action = Some(Action::Copy);
+        }
+        let destroys_only_copy = match (action, &copy) {
+            (Some(Action::Copy | Action::Delete), Some(copy)) => !self.may_destroy(copy).await?,
+            _ => false,
+        };
+        Ok(Change { path, action, file, copy, destroys_only_copy })
+    }
+
+    pub async fn survey(&self) -> Result<Survey, CliError> {
+        let (mut survey, mut changes) = (Survey::default(), self.changes());
+        while let Some(change) = changes.try_next().await? {
+            self.count(&mut survey, &change);
+            if change.action.is_none() {
+                survey.unchanged += u64::from(change.file.is_some());
+            } else if survey.changes.len() < MAX_HELD_CHANGES {
+                survey.changes.push(change);
+            } else {
+                survey.overflowed = true;
+            }
+        }
+        Ok(survey)
+    }
+
+    fn count(&self, survey: &mut Survey, change: &Change) {
+        if let Some(file) = &change.file {
+            survey.source_files += 1;
+            survey.added += u64::from(change.copy.is_none());
+            survey.newest_unix_ms = survey.newest_unix_ms.max(file.updated_unix_ms);
+            if change.action == Some(Action::Copy) {
+                survey.oldest_pending_ms =
+                    survey.oldest_pending_ms.into_iter().chain([file.updated_unix_ms]).min();
+            }
+        }
+        survey.deletes += u64::from(change.action == Some(Action::Delete));
+        if change.destroys_only_copy {
+            survey.only_copies.add(&change.path);
+        }
+        let Some(copy) = &change.copy else { return };
+        match self.rules.markers.copied_version(copy) {
+            Some(version) => {
+                survey.copies += 1;
+                if change.file.is_none() && change.action.is_none() && survey.orphans.len() <= MAX_UNPROVEN {
+                    survey.orphans.insert(version);
+                }
+            }
+            None if copy.user_metadata.contains_key(MARKER) => {
+                // A mirror in the other direction has brought this one back already.
+                let came_back =
+                    |file: &FileInfo| self.rules.reverse.copied_version(file) == Some(copy.version);
+                if !change.file.as_ref().is_some_and(came_back) {
+                    survey.other_copies.add(&change.path);
+                    if copy.updated_unix_ms < self.source_bucket.created_unix_ms {
+                        survey.earlier_copies.add(&change.path);
+                    }
+                }
+            }
+            None => {}
+        }
+    }
+
+    /// Fails if the mirror must stop. `deleted_before`: by the last passes.
+    pub async fn check(
+        &self,
+        survey: &Survey,
+        accepts_earlier_copies: bool,
+        deleted_before: u64,
+    ) -> Result<(), CliError> {
+        if survey.only_copies.count > 0 {
+            return Err(diverged(&survey.only_copies));
+        }
+        // An empty source needs no comparison of two clusters' clocks.
+        let earlier = if survey.source_files == 0 { &survey.other_copies } else { &survey.earlier_copies };
+        if self.rules.delete && earlier.count > 0 && !accepts_earlier_copies {
+            let message = format!(
+                "the source's bucket was made anew: the destination has copies from an earlier one ({earlier}). The mirror stops. \
+                 `dfsctl fail-back` fetches them; one pass with --force goes on without them"
+            );
+            return Err(stop(SOURCE_DIVERGED, message));
+        }
+        if survey.deletes == 0 {
+            return Ok(());
+        }
+        let all = survey.copies + deleted_before;
+        let mut lost = survey.deletes + deleted_before;
+        lost += self.further_deletes(lost, all).await?;
+        if is_mass_delete(lost, all) {
+            let gone = survey.changes.iter().filter(|change| change.action == Some(Action::Delete));
+            let added = survey.changes.iter().filter(|change| change.action == Some(Action::Copy));
+            let renamed = count_renamed(
+                (self.destination, gone.filter_map(|change| change.copy.as_ref()).collect()),
+                (self.source, added.filter_map(|change| change.file.as_ref()).collect()),
+            );
+            lost = lost.saturating_sub(renamed.await?);
+        }
+        if is_mass_delete(lost, all) {
+            let message = format!(
+                "the source was emptied, or has lost most of its files: --delete would take {} of the destination's {all} copies. \
+                 The mirror stops. `dfsctl fail-back --undelete` brings them back; one pass with --force deletes them",
+                lost.min(all)
+            );
+            return Err(stop(TOO_MANY_DELETES, message));
+        }
+        Ok(())
+    }
+
+    /// What the source deletes from now on, until it pauses or they are too many. A pass can fall into the start of an `rm -r`.
+    async fn further_deletes(&self, lost: u64, all: u64) -> Result<u64, CliError> {
+        let (mut further, mut cursor) = (0, self.source.position(self.folder).await?);
+        for _ in 0..SETTLE_ROUNDS {
+            if is_mass_delete(lost + further, all) {
+                break;
+            }
+            tokio::time::sleep(SETTLE_PAUSE).await;
+            let (deletes, next) = self.history().net_deletes(cursor).await?;
+            if deletes == 0 {
+                break;
+            }
+            (further, cursor) = (further + deletes, next);
+        }
+        Ok(further)
+    }
+
+    /// What a survey that began at `position`, and passed the check, has proved.
+    pub async fn verify(&self, survey: &Survey, position: u64) -> Result<Option<Verified>, CliError> {
+        let history = self.history();
+        if let Some(verified) = self.verified
+            && !self.force
+            && history.continues(verified.position).await?
+        {
+            return Ok(Some(verified.clone()));
+        }
+        if survey.orphans.len() > MAX_UNPROVEN {
+            return Ok(None);
+        }
+        let unproven = match survey.orphans.first() {
+            Some(oldest) if !history.continues(oldest.saturating_sub(1)).await? => survey.orphans.clone(),
+            _ => BTreeSet::new(),
+        };
+        Ok(Some(Verified { position, unproven }))
+    }
+}
