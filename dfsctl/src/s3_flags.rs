@@ -1,6 +1,7 @@
 //! The flags that name an S3 server and the credentials for it.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use dfs_transfer::s3_remote::{S3Client, S3Options};
 
@@ -18,12 +19,16 @@ pub(crate) struct S3Flags {
     #[arg(long, value_name = "FILE", help_heading = "S3 server")]
     pub s3_ca: Option<PathBuf>,
     /// Read AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the other AWS_* variables from this file instead of the
-    /// environment: NAME=VALUE lines, or AWS's credentials file with the profile AWS_PROFILE
+    /// environment: NAME=VALUE lines, or AWS's credentials file with the profile AWS_PROFILE. It may be renewed
+    /// during the run
     #[arg(long, value_name = "FILE", help_heading = "S3 server")]
     pub s3_credentials: Option<PathBuf>,
     /// Put the bucket into the host name, for servers that refuse path-style requests
     #[arg(long, help_heading = "S3 server")]
     pub s3_virtual_hosted: bool,
+    /// How long a request waits for a server that throttles or has gone away [default: 300]
+    #[arg(long, value_name = "SECONDS", help_heading = "S3 server")]
+    pub s3_retry_time: Option<u32>,
 }
 
 impl S3Flags {
@@ -34,6 +39,7 @@ impl S3Flags {
             ca: self.s3_ca.clone(),
             credentials: self.s3_credentials.clone(),
             virtual_hosted: self.s3_virtual_hosted,
+            retry_time: self.s3_retry_time.map(|seconds| Duration::from_secs(seconds.into())),
         }
     }
 

@@ -8,121 +8,226 @@ use bytes::Bytes;
 use dfs_types::ids::hex;
 use dfs_types::percent::encode;
 use dfs_types::{Clock as _, SystemClock};
-use http::header::{CONTENT_LENGTH, HOST};
-use http::{Method, Request};
+use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION};
+use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use quick_xml::events::Event;
 use serde::de::DeserializeOwned;
 
+use super::backoff::retry_after;
+use super::call::{AS_STORED, UNCOMPRESSED, is_compressed_in_transit};
+use super::connector::Connector;
+use super::credentials::Credentials;
+use super::limiter::Limiter;
 use super::options::Endpoint;
+use super::proxy::Proxy;
 use super::response::IDLE_TIMEOUT;
-use super::{S3Error, S3Response, Signer};
+use super::resume::Remainder;
+use super::retry::{Cause, Failure, Health, Retries};
+use super::{S3Call, S3Error, S3Response, Signer};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Below the 20 s after which AWS closes an idle connection.
 const POOL_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_IDLE_CONNECTIONS: usize = 64;
 /// A request gets a second more for so many bytes of its body.
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 32 << 10;
-const RETRIES: u32 = 6;
-/// Doubles with each retry.
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A page of 1,000 percent-encoded keys of 1,024 bytes fits several times.
 const MAX_XML_BYTES: usize = 16 << 20;
-const MAX_ERROR_BYTES: usize = 64 << 10;
 
-/// One request; by default a GET. Nothing in it is percent-encoded. It may be sent twice, so it must be idempotent.
-#[derive(Clone, Default)]
-pub struct S3Call<'a> {
-    pub method: Method,
-    /// Empty for `ListBuckets`.
-    pub bucket: &'a str,
-    /// Empty for a request to the bucket.
-    pub key: &'a str,
-    pub query: &'a [(&'a str, &'a str)],
-    pub headers: &'a [(&'a str, &'a str)],
-    pub body: Bytes,
-}
-
-/// Clones share the connections.
+/// Clones share the connections, and the limit on requests in flight.
 #[derive(Clone)]
 pub struct S3Client {
-    pool: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    endpoint: Arc<Endpoint>,
-    virtual_hosted: bool,
-    signer: Arc<Signer>,
+    pool: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    limiter: Arc<Limiter>,
+    pub(super) shared: Arc<Shared>,
+}
+
+pub(super) struct Shared {
+    pub endpoint: Endpoint,
+    pub virtual_hosted: bool,
+    pub proxy: Option<Proxy>,
+    pub credentials: Credentials,
+    pub retry_time: Duration,
+    pub health: Health,
 }
 
 impl S3Client {
-    pub(super) fn new(
-        endpoint: Endpoint,
-        virtual_hosted: bool,
-        tls: rustls::ClientConfig,
-        signer: Signer,
-    ) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    pub(super) fn new(shared: Shared, tls: rustls::ClientConfig) -> Self {
         let pool = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(POOL_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-            .build(HttpsConnector::from((tcp, tls)));
-        Self { pool, endpoint: Arc::new(endpoint), virtual_hosted, signer: Arc::new(signer) }
+            .build(HttpsConnector::from((Connector::new(shared.proxy.clone()), tls)));
+        Self { pool, limiter: Limiter::new(), shared: Arc::new(shared) }
     }
 
     /// Such as `https://minio.example.org:9000`.
     pub fn endpoint(&self) -> String {
-        format!("{}://{}", self.endpoint.scheme, self.endpoint.authority)
+        format!("{}://{}", self.shared.endpoint.scheme, self.shared.endpoint.authority)
+    }
+
+    /// `notice` learns, at most twice a minute, why requests are waiting. Only the first call counts.
+    pub fn on_wait(&self, notice: impl Fn(&str) + Send + Sync + 'static) {
+        let _ = self.shared.health.notice.set(Box::new(notice));
+    }
+
+    /// After an error: whether the server as a whole is unusable, rather than one object. Then a run should stop. Requests get
+    /// one attempt until the server responds again.
+    pub fn is_down(&self) -> bool {
+        self.shared.health.is_down()
     }
 
     /// Retries until the head of a 2xx response has arrived. Any other status is an error.
     pub async fn request(&self, call: &S3Call<'_>) -> Result<S3Response, S3Error> {
-        with_retries(|| self.attempt(call)).await
+        let mut response = self.head(call, &mut Retries::default()).await?;
+        // The caller may send other requests before it reads this body.
+        response.permit = None;
+        Ok(response)
     }
 
     /// The whole body, of at most `limit` bytes. Also retries if the body breaks off.
     pub async fn bytes(&self, call: &S3Call<'_>, limit: usize) -> Result<Bytes, S3Error> {
-        with_retries(|| async { self.attempt(call).await?.bytes(limit).await }).await
+        let mut retries = Retries::default();
+        loop {
+            let mut response = self.head(call, &mut retries).await?;
+            let outcome = response.collect(limit).await;
+            let was_retried = response.remainder.is_some();
+            drop(response);
+            match outcome {
+                Err(error) if !was_retried => retries.wait(self, call.bucket, error.into()).await?,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// The body as an XML document. `T` stands for its root element.
     pub async fn xml<T: DeserializeOwned>(&self, call: &S3Call<'_>) -> Result<T, S3Error> {
-        let body = self.bytes(call, MAX_XML_BYTES).await?;
-        quick_xml::de::from_reader(&body[..]).map_err(|error| {
-            S3Error::permanent(&self.describe(call), format!("the response is not S3's XML: {error}"))
-        })
+        let mut retries = Retries::default();
+        loop {
+            let body = self.bytes(call, MAX_XML_BYTES).await?;
+            let name = self.describe(call);
+            // These two would pass for an empty listing, because `T` does not look at the root's name.
+            let error = match root_element(&body).as_slice() {
+                b"error" => S3Error::refusal(&name, StatusCode::OK, &body),
+                b"html" => S3Error::permanent(&name, "the response is a web page, not S3's XML"),
+                _ => {
+                    return quick_xml::de::from_reader(&body[..]).map_err(|error| {
+                        S3Error::permanent(&name, format!("the response is not S3's XML: {error}"))
+                    });
+                }
+            };
+            retries.wait(self, call.bucket, error.into()).await?;
+        }
     }
 
-    async fn attempt(&self, call: &S3Call<'_>) -> Result<S3Response, S3Error> {
-        let name = self.describe(call);
+    pub(super) async fn head(&self, call: &S3Call<'_>, retries: &mut Retries) -> Result<S3Response, S3Error> {
         // With the body's hash in the signature, the server refuses a body that was damaged on the way.
         let body = call.body.clone();
-        let payload =
-            tokio::task::spawn_blocking(move || hex(digest::digest(&digest::SHA256, &body).as_ref()));
-        let payload = payload.await.map_err(|error| S3Error::permanent(&name, error))?;
-        let request = self.signed(call, &payload).ok_or_else(|| {
+        let payload = tokio::task::spawn_blocking(move || sha256(&body)).await;
+        let payload = payload.map_err(|error| S3Error::permanent(&self.describe(call), error))?;
+        loop {
+            match self.attempt(call, &payload).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => retries.wait(self, call.bucket, failure).await?,
+            }
+        }
+    }
+
+    /// Whether the server responds to `HeadBucket`, even if with a refusal.
+    pub(super) async fn probe(&self, bucket: &str) -> bool {
+        let call = S3Call { method: Method::HEAD, bucket, ..S3Call::default() };
+        let (signer, payload) = (self.shared.credentials.current().await, sha256(&[]));
+        let sent =
+            tokio::time::timeout(PROBE_TIMEOUT, self.send(&call, &payload, &signer, UNCOMPRESSED)).await;
+        let Ok(Ok(response)) = sent else { return false };
+        let is_up = !S3Error::refusal("", response.status, &[]).retryable;
+        if is_up {
+            self.shared.health.responded();
+        }
+        is_up
+    }
+
+    async fn attempt(&self, call: &S3Call<'_>, payload: &str) -> Result<S3Response, Failure> {
+        let Shared { credentials, health, .. } = &*self.shared;
+        let permit = self.limiter.acquire().await;
+        let signer = credentials.current().await;
+        let encoding = if call.reads_object() { AS_STORED } else { UNCOMPRESSED };
+        let mut response = self.send(call, payload, &signer, encoding).await?;
+        if call.reads_object() && is_compressed_in_transit(response.status, &response.headers) {
+            drop(response);
+            response = self.send(call, payload, &signer, UNCOMPRESSED).await?;
+        }
+        if response.status.is_success() {
+            health.succeeded();
+            permit.succeeded();
+            response.permit = Some(permit);
+            response.remainder = Remainder::of(self, call, &response).map(Box::new);
+            return Ok(response);
+        }
+        let asked = retry_after(&response.headers, SystemClock::new().unix_millis());
+        let error = response.refusal().await;
+        // A load balancer without servers says 503 too, and may be a wrong endpoint. A refused HEAD has no code.
+        let is_s3 = health.has_responded() || !error.code.is_empty() || call.method == Method::HEAD;
+        let cause = if (error.retryable && asked.is_some()) || (error.is_throttling() && is_s3) {
+            health.throttled();
+            permit.throttled();
+            Cause::Throttled(asked)
+        } else if error.retryable {
+            Cause::Transient
+        } else if matches!(response.status.as_u16(), 400 | 401 | 403)
+            && credentials.read_again().await != signer
+        {
+            Cause::Renewed
+        } else if error.is_expiry() && credentials.can_change() {
+            Cause::Expired
+        } else {
+            health.responded();
+            permit.succeeded();
+            Cause::Permanent
+        };
+        Err(Failure { error, cause })
+    }
+
+    /// One request, up to the head of a response with any status.
+    async fn send(
+        &self,
+        call: &S3Call<'_>,
+        payload: &str,
+        signer: &Signer,
+        encoding: &'static str,
+    ) -> Result<S3Response, S3Error> {
+        let name = self.describe(call);
+        let mut request = self.signed(call, payload, signer).ok_or_else(|| {
             S3Error::permanent(&name, "the bucket, region, access key or a header has an invalid character")
         })?;
+        // Outside the signature, because front ends rewrite it.
+        request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static(encoding));
+        if let Some(Proxy { authorization: Some(authorization), .. }) = &self.shared.proxy
+            && self.shared.endpoint.scheme == "http"
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
+        }
         let limit = IDLE_TIMEOUT + Duration::from_secs(call.body.len() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
         let response = tokio::time::timeout(limit, self.pool.request(request)).await;
         let response = response.map_err(|_| S3Error::timed_out(&name))?;
         let (head, body) = response.map_err(|error| S3Error::connection(&name, &error))?.into_parts();
-        let response = S3Response { headers: head.headers, request: name.clone(), body };
-        if head.status.is_success() {
-            return Ok(response);
-        }
-        Err(S3Error::refusal(&name, head.status, &response.bytes(MAX_ERROR_BYTES).await.unwrap_or_default()))
+        let (status, headers) = (head.status, head.headers);
+        Ok(S3Response { headers, status, request: name, body, permit: None, remainder: None })
     }
 
-    pub(super) fn signed(&self, call: &S3Call<'_>, payload: &str) -> Option<Request<Full<Bytes>>> {
-        let Endpoint { scheme, authority } = &*self.endpoint;
+    pub(super) fn signed(
+        &self,
+        call: &S3Call<'_>,
+        payload: &str,
+        signer: &Signer,
+    ) -> Option<Request<Full<Bytes>>> {
+        let Endpoint { scheme, authority } = &self.shared.endpoint;
         let (bucket, key) = (encode(call.bucket, true), encode(call.key, false));
         let (host, mut target) = match () {
-            () if self.virtual_hosted && !bucket.is_empty() => (format!("{bucket}.{authority}"), key),
+            () if self.shared.virtual_hosted && !bucket.is_empty() => (format!("{bucket}.{authority}"), key),
             () if key.is_empty() => (authority.clone(), bucket),
             () => (authority.clone(), format!("{bucket}/{key}")),
         };
@@ -134,7 +239,7 @@ impl S3Client {
         let request =
             call.headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         let (mut head, ()) = request.header(HOST, host).body(()).ok()?.into_parts();
-        self.signer.sign(&mut head, payload, SystemClock::new().unix_millis())?;
+        signer.sign(&mut head, payload, SystemClock::new().unix_millis())?;
         if matches!(call.method, Method::PUT | Method::POST) {
             head.headers.insert(CONTENT_LENGTH, call.body.len().into());
         }
@@ -143,19 +248,26 @@ impl S3Client {
 
     fn describe(&self, call: &S3Call<'_>) -> String {
         let slash = if call.key.is_empty() { "" } else { "/" };
-        format!("{} {}/{}{slash}{}", call.method, self.endpoint(), call.bucket, call.key)
+        let proxy = self.shared.proxy.as_ref().map(|proxy| format!(" through the proxy {}", proxy.uri));
+        let proxy = proxy.unwrap_or_default();
+        format!("{} {}/{}{slash}{}{proxy}", call.method, self.endpoint(), call.bucket, call.key)
     }
 }
 
-async fn with_retries<T, F: Future<Output = Result<T, S3Error>>>(
-    attempt: impl Fn() -> F,
-) -> Result<T, S3Error> {
-    for retry in 0..RETRIES {
-        match attempt().await {
-            Err(error) if error.retryable => tracing::debug!(%error, retry, "retrying an S3 request"),
-            outcome => return outcome,
+fn sha256(bytes: &[u8]) -> String {
+    hex(digest::digest(&digest::SHA256, bytes).as_ref())
+}
+
+/// In lower case. Empty if there is none.
+fn root_element(document: &[u8]) -> Vec<u8> {
+    let mut reader = quick_xml::Reader::from_reader(document);
+    loop {
+        match reader.read_event() {
+            Ok(Event::Start(root) | Event::Empty(root)) => {
+                return root.local_name().as_ref().to_ascii_lowercase();
+            }
+            Ok(Event::Eof) | Err(_) => return Vec::new(),
+            Ok(_) => {}
         }
-        tokio::time::sleep(FIRST_BACKOFF * (1 << retry)).await;
     }
-    attempt().await
 }

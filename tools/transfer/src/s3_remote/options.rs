@@ -2,16 +2,20 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::Uri;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore, crypto};
 use tool_kit::{CliError, text_file};
-use zeroize::Zeroizing;
 
+use super::S3Client;
+use super::client::Shared;
+use super::credentials::{Credentials, CredentialsFile, signer};
+use super::proxy::Proxy;
+use super::retry::{DEFAULT_RETRY_TIME, Health};
 use super::variables::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, Variables};
-use super::{S3Client, Signer};
 
 /// What is not set comes from the `AWS_*` variables.
 #[derive(Clone, Default, Debug)]
@@ -24,46 +28,51 @@ pub struct S3Options {
     pub credentials: Option<PathBuf>,
     /// The bucket goes into the host name.
     pub virtual_hosted: bool,
+    /// How long a request waits for a server that throttles or has gone away.
+    pub retry_time: Option<Duration>,
 }
 
 impl S3Options {
     /// Reads the credentials and the CAs. It sends nothing yet.
     pub async fn open(&self) -> Result<S3Client, CliError> {
         let options = self.clone();
-        let opened = tokio::task::spawn_blocking(move || options.open_blocking()).await;
-        opened.map_err(|error| CliError::failed(format!("reading the S3 credentials: {error}")))?
+        tool_kit::blocking(move || options.open_blocking(&|name| Variables::Environment.get(name))).await?
     }
 
-    fn open_blocking(self) -> Result<S3Client, CliError> {
+    /// `environment` has the proxy variables.
+    pub(super) fn open_blocking(
+        self,
+        environment: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<S3Client, CliError> {
+        let profile = Variables::Environment.get("AWS_PROFILE").unwrap_or_else(|| "default".into());
         let (variables, source) = match &self.credentials {
-            Some(file) => {
-                let profile = Variables::Environment.get("AWS_PROFILE").unwrap_or_else(|| "default".into());
-                (Variables::parse(&text_file::read(file)?, &profile), file.display().to_string())
-            }
+            Some(file) => (Variables::parse(&text_file::read(file)?, &profile), file.display().to_string()),
             None => (Variables::Environment, "the environment".to_owned()),
         };
-        let first = |names: &[&str]| names.iter().find_map(|name| variables.get(name));
-        let endpoint = self.endpoint.or_else(|| first(&["AWS_ENDPOINT_URL_S3", ENDPOINT]));
-        let endpoint = parse_endpoint(&endpoint.ok_or_else(|| {
+        let endpoint = parse_endpoint(&self.endpoint.or_else(|| variables.endpoint()).ok_or_else(|| {
             CliError::usage("no S3 server is named")
                 .with_hint(format!("pass --s3-endpoint URL, or set {ENDPOINT} in {source}"))
         })?)?;
-        let required = |name: &str| {
-            variables.get(name).ok_or_else(|| {
-                CliError::usage(format!("{source} has no {name}")).with_hint(format!(
-                    "set {ACCESS_KEY} and {SECRET_KEY}, or name a file that has them with --s3-credentials"
-                ))
-            })
-        };
-        let region = self.region.or_else(|| first(&[REGION, "AWS_DEFAULT_REGION"]));
-        let signer = Signer {
-            region: region.as_deref().map_or("us-east-1", str::trim).to_owned(),
-            access_key: required(ACCESS_KEY)?,
-            secret_key: Zeroizing::new(required(SECRET_KEY)?),
-            session_token: variables.get("AWS_SESSION_TOKEN").map(Zeroizing::new),
-        };
+        let region =
+            self.region.or_else(|| variables.get(REGION)).or_else(|| variables.get("AWS_DEFAULT_REGION"));
+        let region = region.as_deref().map_or("us-east-1", str::trim).to_owned();
+        let signer = signer(&variables, region).map_err(|name| {
+            CliError::usage(format!("{source} has no {name}")).with_hint(format!(
+                "set {ACCESS_KEY} and {SECRET_KEY}, or name a file that has them with --s3-credentials"
+            ))
+        })?;
+        let file =
+            self.credentials.map(|path| CredentialsFile { path, profile, endpoint: variables.endpoint() });
         let ca = self.ca.or_else(|| variables.get(CA).map(PathBuf::from));
-        Ok(S3Client::new(endpoint, self.virtual_hosted, tls_config(ca.as_deref())?, signer))
+        let shared = Shared {
+            proxy: Proxy::choose(&endpoint, environment)?,
+            endpoint,
+            virtual_hosted: self.virtual_hosted,
+            credentials: Credentials::new(signer, file),
+            retry_time: self.retry_time.unwrap_or(DEFAULT_RETRY_TIME),
+            health: Health::default(),
+        };
+        Ok(S3Client::new(shared, tls_config(ca.as_deref())?))
     }
 }
 
@@ -94,7 +103,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Endpoint, CliError> {
     if authority != uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")) {
         return Err(invalid());
     }
-    Ok(Endpoint { scheme, authority: authority.trim_end_matches(usual_port).to_owned() })
+    Ok(Endpoint { scheme, authority: authority.strip_suffix(usual_port).unwrap_or(authority).to_owned() })
 }
 
 /// TLS 1.2 and 1.3, trusting the CAs in this file or else those of the machine. It reads files.

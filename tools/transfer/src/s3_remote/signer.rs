@@ -9,6 +9,7 @@ use s3_protocol::{canonical, dates, sigv4};
 use zeroize::Zeroizing;
 
 /// Credentials, and the region that they sign for.
+#[derive(PartialEq, Eq)]
 pub struct Signer {
     pub region: String,
     pub access_key: String,

@@ -1,58 +1,244 @@
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
+use tokio::time::Instant;
 use tool_kit::{CliError, Exit};
 
 use super::options::parse_endpoint;
 use super::variables::Variables;
 use super::*;
 
-async fn open(options: S3Options) -> Result<S3Client, CliError> {
-    let file = tempfile::NamedTempFile::new().unwrap();
+/// The heads of the requests so far, in lower case.
+type Requests = Arc<Mutex<Vec<String>>>;
+
+fn open(options: S3Options, proxy: Option<String>) -> Result<(S3Client, NamedTempFile), CliError> {
+    let file = NamedTempFile::new().unwrap();
     std::fs::write(&file, "\u{feff}AWS_ACCESS_KEY_ID=a\r\nAWS_SECRET_ACCESS_KEY=b\r\n").unwrap();
-    S3Options { credentials: Some(file.path().into()), ..options }.open().await
+    let options = S3Options { credentials: Some(file.path().into()), ..options };
+    let client = options.open_blocking(&|name| proxy.clone().filter(|_| name.starts_with("HTTP")))?;
+    Ok((client, file))
 }
 
-/// A client of a server that sends these responses in turn: status, body, and how many bytes it withholds.
-async fn scripted(responses: &'static [(u16, &str, usize)]) -> S3Client {
+/// `headers` end with CRLF each. The body lacks its last `withheld` bytes.
+fn response(status: u16, headers: &str, body: &str, withheld: usize) -> String {
+    let length = body.len() + withheld;
+    format!("HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}content-length: {length}\r\n\r\n{body}")
+}
+
+fn ok(body: &str) -> String {
+    response(200, "", body, 0)
+}
+
+fn refusal(status: u16, code: &str) -> String {
+    response(status, "", &format!("<Error><Code>{code}</Code><Message>no</Message></Error>"), 0)
+}
+
+fn object(key: &str) -> S3Call<'_> {
+    S3Call { bucket: "b", key, ..S3Call::default() }
+}
+
+/// The address of a server that responds to each head with what `respond` returns.
+async fn serve(mut respond: impl FnMut(&str) -> String + Send + 'static) -> (String, Requests) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
+    let (address, requests) = (listener.local_addr().unwrap().to_string(), Requests::default());
+    let seen = Arc::clone(&requests);
     tokio::spawn(async move {
-        for (status, body, withheld) in responses {
+        loop {
             let mut stream = BufReader::new(listener.accept().await.unwrap().0);
-            while stream.read_line(&mut String::new()).await.unwrap() > 2 {}
-            let length = body.len() + withheld;
-            let text =
-                format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+            let mut head = String::new();
+            while stream.read_line(&mut head).await.unwrap() > 2 {}
+            head.make_ascii_lowercase();
+            let text = respond(&head);
+            seen.lock().unwrap().push(head);
             stream.write_all(text.as_bytes()).await.unwrap();
         }
     });
-    open(S3Options { endpoint, ..S3Options::default() }).await.unwrap()
+    // A paused clock jumps to the next timer while bytes are on their way. That must not be a time-out.
+    tokio::spawn(async {
+        loop {
+            tokio::task::spawn_blocking(std::thread::yield_now).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    });
+    (address, requests)
 }
 
-#[tokio::test]
+async fn client_of(
+    respond: impl FnMut(&str) -> String + Send + 'static,
+) -> (S3Client, Requests, NamedTempFile) {
+    let (address, requests) = serve(respond).await;
+    let options = S3Options { endpoint: Some(format!("http://{address}")), ..S3Options::default() };
+    let (client, file) = open(options, None).unwrap();
+    (client, requests, file)
+}
+
+/// The server sends these responses in turn, and then hangs up on everybody.
+async fn scripted(responses: Vec<String>) -> (S3Client, Requests, NamedTempFile) {
+    let mut responses = responses.into_iter();
+    client_of(move |_| responses.next().unwrap_or_default()).await
+}
+
+#[derive(serde::Deserialize, Debug)]
+struct Page {
+    #[serde(default)]
+    key: String,
+}
+
+#[tokio::test(start_paused = true)]
 async fn overload_and_a_truncated_body_are_retried() {
-    #[derive(serde::Deserialize)]
-    struct Page {
-        key: String,
-    }
-    let client = scripted(&[(503, "", 0), (200, "<a>", 9), (200, "<a><key> x &amp; y </key></a>", 0)]).await;
+    let page = ok("<a><key> x &amp; y </key></a>");
+    let script =
+        vec![response(503, "", "", 0), response(200, "", "<a>", 9), refusal(200, "InternalError"), page];
+    let (client, ..) = scripted(script).await;
     assert_eq!(client.xml::<Page>(&S3Call::default()).await.unwrap().key, " x & y ");
 }
 
 #[tokio::test]
 async fn refusals_and_oversized_bodies_are_not_retried() {
-    const REFUSAL: &str = "<Error><Code>InvalidAccessKeyId</Code><Message>unknown</Message></Error>";
-    let client = scripted(&[(403, REFUSAL, 0), (200, "12345", 0), (404, "", 0)]).await;
+    let (client, ..) =
+        scripted(vec![refusal(403, "AccessDenied"), ok("12345"), response(404, "", "", 0)]).await;
     let call = S3Call::default();
     let error = CliError::from(client.bytes(&call, 4).await.unwrap_err());
-    assert!(error.exit == Exit::Denied && error.message.ends_with("InvalidAccessKeyId: unknown"), "{error}");
+    assert!(error.exit == Exit::Denied && error.message.ends_with("AccessDenied: no"), "{error}");
     assert!(client.bytes(&call, 4).await.unwrap_err().message.contains("exceeds 4 bytes"));
     assert!(client.request(&call).await.is_err_and(|error| error.is_not_found()));
 }
 
 #[tokio::test]
+async fn neither_an_error_nor_a_web_page_is_an_empty_listing() {
+    let (client, ..) = scripted(vec![refusal(200, "AccessDenied"), ok("<!DOCTYPE html><HTML></HTML>")]).await;
+    assert_eq!(client.xml::<Page>(&S3Call::default()).await.unwrap_err().code, "AccessDenied");
+    assert!(client.xml::<Page>(&S3Call::default()).await.unwrap_err().message.contains("web page"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn throttling_is_waited_out_as_the_server_asks() {
+    for status in [429, 503] {
+        let mut script = vec![response(status, "retry-after: 15\r\n", "", 0); 10];
+        script.push(ok("x"));
+        let (client, ..) = scripted(script).await;
+        let (start, notices) = (Instant::now(), Requests::default());
+        let seen = Arc::clone(&notices);
+        client.on_wait(move |text| seen.lock().unwrap().push(text.to_owned()));
+        assert_eq!(client.bytes(&object("k"), 1).await.unwrap(), "x");
+        assert!(start.elapsed() >= Duration::from_secs(150));
+        assert!(notices.lock().unwrap()[0].ends_with("trying again for up to 300 s"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn endless_throttling_is_waited_for_once() {
+    let (client, requests, _file) = client_of(|_| refusal(503, "SlowDown")).await;
+    let start = Instant::now();
+    assert_eq!(CliError::from(client.bytes(&object("k"), 1).await.unwrap_err()).exit, Exit::Unavailable);
+    assert!(start.elapsed() >= Duration::from_secs(300) && client.is_down());
+    requests.lock().unwrap().clear();
+    assert!(client.bytes(&object("k"), 1).await.is_err());
+    assert_eq!(requests.lock().unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_server_that_has_responded_is_waited_for() {
+    let (client, requests, _file) = scripted(Vec::new()).await;
+    assert!(client.bytes(&object("k"), 1).await.is_err() && client.is_down());
+    assert!(requests.lock().unwrap().len() <= 8);
+
+    let (client, ..) = scripted([vec![ok("x")], vec![String::new(); 20], vec![ok("y"); 2]].concat()).await;
+    assert_eq!(client.bytes(&object("k"), 1).await.unwrap(), "x");
+    assert_eq!(client.bytes(&object("k"), 1).await.unwrap(), "y");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_bad_object_is_not_an_outage() {
+    let respond =
+        |head: &str| if head.starts_with("get /b/bad") { refusal(500, "InternalError") } else { ok("") };
+    let (client, requests, _file) = client_of(respond).await;
+    client.bytes(&object("good"), 1).await.unwrap();
+    assert!(client.bytes(&object("bad"), 1).await.unwrap_err().retryable && !client.is_down());
+    assert_eq!(requests.lock().unwrap().iter().filter(|head| head.starts_with("get /b/bad")).count(), 7);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_is_resumed_only_from_the_same_object() {
+    let start = response(200, "etag: \"1\"\r\n", "ab", 2);
+    let rest =
+        |etag: u8| response(206, &format!("etag: \"{etag}\"\r\ncontent-range: bytes 2-3/4\r\n"), "cd", 0);
+    let (client, requests, _file) = scripted(vec![start.clone(), rest(1)]).await;
+    assert_eq!(client.request(&object("k")).await.unwrap().bytes(4).await.unwrap(), "abcd");
+    let second = requests.lock().unwrap()[1].clone();
+    assert!(second.contains("range: bytes=2-3\r") && second.contains("if-match: \"1\"\r"), "{second}");
+
+    for other in [rest(2), refusal(412, "PreconditionFailed"), response(200, "etag: \"1\"\r\n", "abcd", 0)] {
+        let (client, ..) = scripted(vec![start.clone(), other, ok("wxyz")]).await;
+        assert_eq!(client.bytes(&object("k"), 4).await.unwrap(), "wxyz");
+    }
+}
+
+#[tokio::test]
+async fn objects_arrive_as_they_are_stored() {
+    let respond =
+        |head: &str| match (head.starts_with("get /b/packed"), head.contains("accept-encoding: gzip")) {
+            (true, true) => response(200, "content-encoding: gzip\r\netag: \"1\"\r\n", "stored", 0),
+            (true, false) => ok("unpacked"),
+            (false, true) => response(200, "content-encoding: gzip\r\netag: W/\"1\"\r\n", "packed", 0),
+            (false, false) => ok("stored"),
+        };
+    let (client, requests, _file) = client_of(respond).await;
+    for key in ["packed", "plain", ""] {
+        assert_eq!(client.bytes(&object(key), 9).await.unwrap(), "stored");
+    }
+    assert!(requests.lock().unwrap().iter().all(|head| head.matches("accept-encoding").count() == 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_follow_their_file() {
+    let respond = |head: &str| match head.starts_with("get /b/first") || head.contains("credential=new/") {
+        true => ok("x"),
+        false => refusal(400, "ExpiredToken"),
+    };
+    let (client, requests, file) = client_of(respond).await;
+    client.bytes(&object("first"), 1).await.unwrap();
+    let renew = async {
+        let foreign = "AWS_ACCESS_KEY_ID=foreign\nAWS_SECRET_ACCESS_KEY=c\nAWS_ENDPOINT_URL=other.invalid";
+        for text in ["AWS_ACCESS_KEY_ID=half", foreign, "AWS_ACCESS_KEY_ID=new\nAWS_SECRET_ACCESS_KEY=c"] {
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            std::fs::write(&file, text).unwrap();
+        }
+    };
+    let call = object("k");
+    assert_eq!(tokio::join!(client.bytes(&call, 1), renew).0.unwrap(), "x");
+    assert!(
+        !requests.lock().unwrap().iter().any(|head| head.contains("=foreign/") || head.contains("=half/"))
+    );
+
+    // Also without a refusal.
+    std::fs::write(&file, "AWS_ACCESS_KEY_ID=next\nAWS_SECRET_ACCESS_KEY=d").unwrap();
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    client.bytes(&object("first"), 1).await.unwrap();
+    assert!(requests.lock().unwrap().last().unwrap().contains("credential=next/"));
+    assert_eq!(CliError::from(client.bytes(&call, 1).await.unwrap_err()).exit, Exit::Denied);
+    assert!(client.is_down());
+}
+
+#[tokio::test]
+async fn a_proxy_gets_whole_urls_or_a_tunnel() {
+    for (scheme, line) in [("http", "get http://s3.invalid/b/k "), ("https", "connect s3.invalid:443 ")] {
+        let (address, requests) = serve(|_| response(407, "", "", 0)).await;
+        let options = S3Options { endpoint: Some(format!("{scheme}://s3.invalid")), ..S3Options::default() };
+        let (client, _file) = open(options, Some(format!("http://a:b@{address}"))).unwrap();
+        let error = CliError::from(client.bytes(&object("k"), 1).await.unwrap_err());
+        assert!(error.exit == Exit::Denied && error.message.contains(&address), "{error}");
+        let head = requests.lock().unwrap().concat();
+        assert!(head.starts_with(line) && head.contains("proxy-authorization: basic ytpi\r"), "{head}");
+    }
+}
+
+#[tokio::test]
 async fn there_is_no_default_endpoint() {
-    assert!(open(S3Options::default()).await.is_err_and(|error| error.message == "no S3 server is named"));
+    assert!(open(S3Options::default(), None).is_err_and(|error| error.message == "no S3 server is named"));
 }
 
 #[tokio::test]
@@ -62,7 +248,9 @@ async fn the_bucket_is_in_the_path_or_in_the_host() {
             S3Options { endpoint: Some("s3.invalid".into()), virtual_hosted, ..S3Options::default() };
         let call =
             S3Call { bucket: "b", key: "a/+ ?", query: &[("acl", ""), ("v", "/")], ..S3Call::default() };
-        let request = open(options).await.unwrap().signed(&call, "UNSIGNED-PAYLOAD").unwrap();
+        let (client, _file) = open(options, None).unwrap();
+        let signer = client.shared.credentials.current().await;
+        let request = client.signed(&call, "UNSIGNED-PAYLOAD", &signer).unwrap();
         assert_eq!(request.uri().to_string(), format!("{base}/a/%2B%20%3F?acl=&v=%2F"));
     }
 }

@@ -34,6 +34,10 @@ impl Variables {
         Self::File(values)
     }
 
+    pub fn endpoint(&self) -> Option<String> {
+        self.get("AWS_ENDPOINT_URL_S3").or_else(|| self.get(ENDPOINT))
+    }
+
     /// An empty value counts as none.
     pub fn get(&self, name: &str) -> Option<String> {
         let value = match self {
