@@ -131,7 +131,7 @@ VALUES = {
     "ChecksumType": "COMPOSITE|FULL_OBJECT",
     "EncodingType": "url",
     "EncryptionType": "NONE",
-    "Event": "s3:(?!ObjectCreated:Post)(ObjectCreated|ObjectRemoved|ObjectAcl|ObjectTagging|LifecycleExpiration):.*",
+    "Event": "s3:(?!MultipartUpload|ObjectAnnotation|ObjectRetention).*",
     "ExpirationStatus": "Enabled|Disabled",
     "FilterRuleName": "prefix|suffix",
     "MFADelete": "Disabled",

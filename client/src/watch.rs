@@ -45,6 +45,13 @@ impl Watcher {
         self
     }
 
+    /// Pages also have S3's `events`, and at most about 100 changes. Servers of release 0.9 ignore this.
+    #[must_use]
+    pub fn with_events(mut self) -> Self {
+        self.request.with_events = true;
+        self
+    }
+
     /// Begins behind this time at the earliest, and with the oldest change that is kept if the feed does not reach back so far.
     /// The first page says in `reaches_back` which it is. Servers of release 0.9 ignore this.
     #[must_use]

@@ -68,8 +68,8 @@ impl Watchers {
             let next = timeout(heartbeat, async {
                 loop {
                     match pages.recv().await {
-                        Some(Ok(ListChangesResponse { changes, cursor: advanced, .. }))
-                            if changes.is_empty() =>
+                        Some(Ok(ListChangesResponse { changes, events, cursor: advanced, .. }))
+                            if changes.is_empty() && events.is_empty() =>
                         {
                             cursor = advanced
                         }

@@ -6,13 +6,14 @@
 //!   signed it. [`validity`]: for how long it is good.
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
-//! - [`notification`]: changes as event records.
+//! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
 
 pub mod bucket_policy;
 pub mod canonical;
 pub mod dates;
 pub mod encoded_words;
 pub mod etag;
+pub mod event_record;
 pub mod notification;
 pub mod operation;
 pub mod post_policy;

@@ -1,60 +1,120 @@
-//! Changes of a feed as S3 event records, for webhooks and for MinIO's listen API.
+//! The names of S3's events, and which of them a rule of a webhook or of MinIO's listen API asks for.
 
-use dfs_proto::v1::{FileChange, FileChangeCause as Cause, FileChangeKind as Kind, NotificationRule};
-use dfs_types::percent;
-use serde_json::{Value, json};
+use dfs_proto::v1::{
+    FileChange, FileChangeCause as Cause, FileChangeKind as Kind, NotificationRule, ObjectEvent,
+    ObjectEventKind as Event,
+};
 
-use crate::dates;
-
-/// What a rule can ask for. A POST Object form is reported as a put.
-const EVENTS: &[&str] = &[
-    "s3:ObjectCreated:Put",
-    "s3:ObjectCreated:Copy",
-    "s3:ObjectCreated:CompleteMultipartUpload",
-    "s3:ObjectRemoved:Delete",
-    "s3:ObjectRemoved:DeleteMarkerCreated",
-    "s3:LifecycleExpiration:Delete",
-    "s3:LifecycleExpiration:DeleteMarkerCreated",
-    "s3:ObjectTagging:Put",
-    "s3:ObjectTagging:Delete",
-    "s3:ObjectAcl:Put",
+const PUT: &str = "s3:ObjectCreated:Put";
+const AWS_NAMES: &[(Event, &str)] = &[
+    (Event::Put, PUT),
+    (Event::Post, "s3:ObjectCreated:Post"),
+    (Event::Copy, "s3:ObjectCreated:Copy"),
+    (Event::Multipart, "s3:ObjectCreated:CompleteMultipartUpload"),
+    (Event::Delete, "s3:ObjectRemoved:Delete"),
+    (Event::DeleteMarker, "s3:ObjectRemoved:DeleteMarkerCreated"),
+    (Event::Expire, "s3:LifecycleExpiration:Delete"),
+    (Event::ExpireMarker, "s3:LifecycleExpiration:DeleteMarkerCreated"),
+    (Event::Tag, "s3:ObjectTagging:Put"),
+    (Event::Untag, "s3:ObjectTagging:Delete"),
+    (Event::Acl, "s3:ObjectAcl:Put"),
+];
+/// No `*` stands for these. A receiver of `s3:ObjectCreated:*` that tags what it gets would call itself for ever.
+const MINIO_NAMES: &[(Event, &str)] = &[
+    (Event::Tag, "s3:ObjectCreated:PutTagging"),
+    (Event::Untag, "s3:ObjectCreated:DeleteTagging"),
+    (Event::Retention, "s3:ObjectCreated:PutRetention"),
+    (Event::LegalHold, "s3:ObjectCreated:PutLegalHold"),
+];
+/// Rules may have these, as they may at AWS in a bucket that has neither replication nor storage classes.
+const NEVER_OCCURRING: &[&str] = &[
+    "s3:IntelligentTiering",
+    "s3:LifecycleTransition",
+    "s3:ObjectRestore:Completed",
+    "s3:ObjectRestore:Delete",
+    "s3:ObjectRestore:Post",
+    "s3:ReducedRedundancyLostObject",
+    "s3:Replication:OperationFailedReplication",
+    "s3:Replication:OperationMissedThreshold",
+    "s3:Replication:OperationNotTracked",
+    "s3:Replication:OperationReplicatedAfterThreshold",
 ];
 
-/// None: S3 has no event for this.
-fn event_name(change: &FileChange) -> Option<&'static str> {
+/// The event as far as a change tells it, which is all that is known below feature level 10.
+pub fn event_of(change: FileChange) -> ObjectEvent {
     let has_marker = !change.version_id.is_empty();
-    Some(match (change.kind(), change.cause()) {
-        (Kind::Put, Cause::Copy | Cause::Rename) => "s3:ObjectCreated:Copy",
-        (Kind::Put, Cause::Multipart) => "s3:ObjectCreated:CompleteMultipartUpload",
-        (Kind::Put, _) => "s3:ObjectCreated:Put",
-        (Kind::Delete, Cause::Lifecycle) if has_marker => "s3:LifecycleExpiration:DeleteMarkerCreated",
-        (Kind::Delete, Cause::Lifecycle) => "s3:LifecycleExpiration:Delete",
-        (Kind::Delete, _) if has_marker => "s3:ObjectRemoved:DeleteMarkerCreated",
-        (Kind::Delete, _) => "s3:ObjectRemoved:Delete",
-        (Kind::Attributes, Cause::Tag) => "s3:ObjectTagging:Put",
-        (Kind::Attributes, Cause::Untag) => "s3:ObjectTagging:Delete",
-        (Kind::Attributes, Cause::Acl) => "s3:ObjectAcl:Put",
-        (Kind::Attributes | Kind::Unspecified, _) => return None,
-    })
+    let kind = match (change.kind(), change.cause()) {
+        (Kind::Put, Cause::Copy | Cause::Rename) => Event::Copy,
+        (Kind::Put, Cause::Multipart) => Event::Multipart,
+        (Kind::Put, _) => Event::Put,
+        (Kind::Delete, Cause::Lifecycle) if has_marker => Event::ExpireMarker,
+        (Kind::Delete, Cause::Lifecycle) => Event::Expire,
+        (Kind::Delete, _) if has_marker => Event::DeleteMarker,
+        (Kind::Delete, _) => Event::Delete,
+        (Kind::Attributes, Cause::Tag) => Event::Tag,
+        (Kind::Attributes, Cause::Untag) => Event::Untag,
+        (Kind::Attributes, Cause::Acl) => Event::Acl,
+        (Kind::Attributes | Kind::Unspecified, _) => Event::Unspecified,
+    };
+    ObjectEvent { kind: kind.into(), former_kind: kind.into(), version: Some(change), ..Default::default() }
+}
+
+/// Such an event has no size, ETag or headers.
+pub fn is_removal(kind: Event) -> bool {
+    matches!(kind, Event::Delete | Event::DeleteMarker | Event::Expire | Event::ExpireMarker)
+}
+
+/// A rule, as it selects events.
+pub struct EventFilter {
+    pub rule: NotificationRule,
+    by_former_kind: bool,
+}
+
+impl EventFilter {
+    /// Below feature level 10, `s3:ObjectCreated:Put` also stands for a form, and for an older version that is current again.
+    /// Receivers rely on that, so a rule from then keeps its events, unless it names one that did not exist.
+    pub fn new(rule: NotificationRule, since_level_10: bool) -> Self {
+        let names = |end: &str| rule.events.iter().any(|event| event.ends_with(end));
+        let is_newer =
+            since_level_10 || ["Created:Post", ":PutRetention", ":PutLegalHold"].into_iter().any(names);
+        Self { by_former_kind: !is_newer && names(PUT), rule }
+    }
+
+    /// The kind and the name under which the rule asks for this event, if it does.
+    pub fn select(&self, event: &ObjectEvent) -> Option<(Event, &'static str)> {
+        let (rule, key) = (&self.rule, &event.version.as_ref()?.key);
+        if !key.starts_with(&rule.prefix) || !key.ends_with(&rule.suffix) {
+            return None;
+        }
+        let kind = if self.by_former_kind { event.former_kind() } else { event.kind() };
+        let find = |names: &[(Event, &'static str)], asks: fn(&str, &str) -> bool| {
+            let mut names = names.iter().copied();
+            names.find(|(own, name)| *own == kind && rule.events.iter().any(|pattern| asks(pattern, name)))
+        };
+        find(MINIO_NAMES, |pattern, name| pattern == name).or_else(|| find(AWS_NAMES, covers))
+    }
 }
 
 fn covers(pattern: &str, event: &str) -> bool {
     pattern == event
         || pattern
             .strip_suffix(":*")
+            .filter(|family| family.contains(':'))
             .is_some_and(|family| event.rsplit_once(':').is_some_and(|(own, _)| own == family))
 }
 
 /// # Errors
-/// The reason, if no change ever has this name or a name of this family.
+/// The reason, if a rule cannot have this name or this family of names.
 pub fn check_event(pattern: &str) -> Result<(), String> {
-    if EVENTS.iter().any(|event| covers(pattern, event)) {
+    let names = || AWS_NAMES.iter().chain(MINIO_NAMES).map(|(_, name)| *name);
+    if names().chain(NEVER_OCCURRING.iter().copied()).any(|name| covers(pattern, name)) {
         Ok(())
     } else if pattern.starts_with("s3:ObjectAccessed") {
         Err("reads make no events: with mc, add --event put,delete".to_owned())
     } else {
         let pattern = &pattern[..pattern.floor_char_boundary(100)];
-        Err(format!("there is no event {pattern:?}: use one of {}, or * as its last part", EVENTS.join(", ")))
+        let names = names().collect::<Vec<_>>().join(", ");
+        Err(format!("there is no event {pattern:?}: use one of {names}, or * as its last part"))
     }
 }
 
@@ -70,80 +130,47 @@ pub fn arn_of_target(target: &str) -> String {
     format!("arn:dfs:sqs::{target}:webhook")
 }
 
-/// How a record spells keys.
-#[derive(Clone, Copy, Debug)]
-pub enum KeyEncoding {
-    /// As in a form, which is what receivers of webhooks expect.
-    Form,
-    /// As they are, which is what clients of the listen API expect.
-    Verbatim,
-}
-
-/// The record for a change, if the rule asks for it.
-pub fn record(
-    rule: &NotificationRule,
-    bucket: &str,
-    change: &FileChange,
-    encoding: KeyEncoding,
-) -> Option<Value> {
-    let name = event_name(change).filter(|name| rule.events.iter().any(|pattern| covers(pattern, name)))?;
-    if !change.key.starts_with(&rule.prefix) || !change.key.ends_with(&rule.suffix) {
-        return None;
-    }
-    let key = match encoding {
-        KeyEncoding::Form => percent::encode(&change.key, false).replace("%20", "+"),
-        KeyEncoding::Verbatim => change.key.clone(),
-    };
-    let mut object = json!({ "key": key, "sequencer": format!("{:016X}", change.position) });
-    if change.kind() != Kind::Delete {
-        object["size"] = change.size.into();
-        object["eTag"] = change.etag.as_str().into();
-    }
-    if !change.version_id.is_empty() {
-        object["versionId"] = change.version_id.as_str().into();
-    }
-    Some(json!({
-        "eventVersion": "2.1",
-        "eventSource": "dfs:s3",
-        "awsRegion": "",
-        "eventTime": dates::iso(change.unix_ms),
-        "eventName": name,
-        "userIdentity": { "principalId": change.writer },
-        "requestParameters": {},
-        "responseElements": {},
-        "s3": {
-            "s3SchemaVersion": "1.0",
-            "configurationId": rule.id,
-            "bucket": { "name": bucket, "arn": format!("arn:aws:s3:::{bucket}") },
-            "object": object,
-        },
-    }))
-}
-
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
+    fn selected(events: &[&str], since_level_10: bool, kind: Event, former: Event) -> Option<&'static str> {
+        let events = events.iter().map(|event| event.to_string()).collect();
+        let event = ObjectEvent {
+            kind: kind.into(),
+            former_kind: former.into(),
+            version: Some(FileChange::default()),
+            ..Default::default()
+        };
+        let filter = EventFilter::new(NotificationRule { events, ..Default::default() }, since_level_10);
+        filter.select(&event).map(|(_, name)| name)
+    }
+
     #[test]
-    fn rules_can_ask_for_exactly_the_events_that_occur() {
-        let mut occurring = BTreeSet::new();
-        for (kind, cause) in (0..4).flat_map(|kind| (0..11).map(move |cause| (kind, cause))) {
-            for version_id in ["", "7"] {
-                occurring.extend(event_name(&FileChange {
-                    kind,
-                    cause,
-                    version_id: version_id.into(),
-                    ..Default::default()
-                }));
-            }
+    fn rules_can_ask_for_each_event_by_each_of_its_names() {
+        for kind in (1..).map_while(|number| Event::try_from(number).ok()) {
+            assert!(AWS_NAMES.iter().chain(MINIO_NAMES).any(|(own, _)| *own == kind), "{kind:?}");
         }
-        assert_eq!(occurring, EVENTS.iter().copied().collect());
-        assert_eq!(check_event("s3:ObjectCreated:*"), Ok(()));
-        for never in ["", "*", "s3:*", "s3:ObjectCreated", "s3:ObjectCreated:Post", "s3:ObjectAccessed:*"] {
+        for &(kind, name) in AWS_NAMES.iter().chain(MINIO_NAMES) {
+            assert_eq!(check_event(name), Ok(()));
+            assert_eq!(selected(&[name], true, kind, Event::Unspecified), Some(name));
+        }
+        assert_eq!(selected(&["s3:ObjectCreated:*"], true, Event::Tag, Event::Tag), None);
+        assert_eq!(check_event("s3:Replication:*"), Ok(()));
+        for never in ["", "*", "s3:*", "s3:ObjectCreated", "s3:ObjectAccessed:*"] {
             assert!(check_event(never).is_err(), "{never}");
         }
+    }
+
+    #[test]
+    fn only_a_put_rule_from_level_9_gets_forms_and_uncovered_versions_as_puts() {
+        for kind in [Event::Post, Event::Unspecified] {
+            assert_eq!(selected(&[PUT], false, kind, Event::Put), Some(PUT));
+            assert_eq!(selected(&[PUT], true, kind, Event::Put), None);
+        }
+        let post = "s3:ObjectCreated:Post";
+        assert_eq!(selected(&[PUT, post], false, Event::Post, Event::Put), Some(post));
+        assert_eq!(selected(&["s3:ObjectCreated:*"], false, Event::Post, Event::Put), Some(post));
     }
 
     #[test]
@@ -154,15 +181,13 @@ mod tests {
             suffix: ".jpg".into(),
             ..Default::default()
         };
-        let key = |kind: Kind, key: &str| {
+        let filter = EventFilter::new(rule, true);
+        let asks = |(kind, key): (Kind, &str)| {
             let change = FileChange { kind: kind.into(), key: key.into(), ..Default::default() };
-            record(&rule, "photos", &change, KeyEncoding::Form)
-                .map(|record| record["s3"]["object"]["key"].clone())
+            filter.select(&event_of(change)).is_some()
         };
-        assert_eq!(key(Kind::Put, "in/a b+ü%20.jpg"), Some(json!("in/a+b%2B%C3%BC%2520.jpg")));
-        assert_eq!(
-            [key(Kind::Delete, "in/a.jpg"), key(Kind::Put, "a.jpg"), key(Kind::Put, "in/a")],
-            [None, None, None]
-        );
+        let changes =
+            [(Kind::Put, "in/a.jpg"), (Kind::Delete, "in/a.jpg"), (Kind::Put, "a.jpg"), (Kind::Put, "in/a")];
+        assert_eq!(changes.map(asks), [true, false, false, false]);
     }
 }

@@ -11,7 +11,7 @@ use crate::operation::{COPY_SOURCE, HISTORY, READ, VERSION_ID};
 use crate::route::is_read;
 use crate::{Operation, S3Request};
 
-/// The setting in a ticket for a list with MinIO's `metadata=true`.
+/// The setting in a ticket for a list with MinIO's `metadata=true`, and for listening, whose events have metadata too.
 pub const LISTED_METADATA: &str = "metadata";
 /// The header with which a request lifts a lock, as far as its caller may.
 const BYPASS: &str = "x-amz-bypass-governance-retention";
@@ -28,7 +28,8 @@ pub fn scope(request: &S3Request) -> Option<v1::Scope> {
     // The list of buckets says nothing about what is in them.
     let key = if request.bucket.is_empty() { NO_KEY } else { request.key.as_str() };
     let mut first = place(&request.bucket, key, row.actions);
-    first.setting = if given("metadata") == Some("true") { LISTED_METADATA } else { row.setting }.to_owned();
+    let has_metadata = given("metadata") == Some("true") || operation == Operation::ListenBucketNotification;
+    first.setting = if has_metadata { LISTED_METADATA } else { row.setting }.to_owned();
     if given(VERSION_ID).is_some() {
         first.actions |= HISTORY;
     }

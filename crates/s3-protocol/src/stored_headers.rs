@@ -17,6 +17,7 @@ pub const PART_SIZES: &str = ":part-sizes";
 /// The most that is kept of the sizes of parts, and of their checksums.
 pub const MAX_PART_LIST_BYTES: usize = 1536;
 const CONTENT_TYPE: &str = "content-type";
+const UNKNOWN_TYPE: &str = "application/octet-stream";
 const KEPT: &[&str] =
     &["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
 
@@ -65,12 +66,23 @@ pub fn show(info: &FileInfo, headers: &mut HeaderMap) {
         }
     };
     let content_type = info.content_type.as_str();
-    put(CONTENT_TYPE, if content_type.is_empty() { "application/octet-stream" } else { content_type });
+    put(CONTENT_TYPE, if content_type.is_empty() { UNKNOWN_TYPE } else { content_type });
     for name in KEPT {
         if let Some(value) = info.user_metadata.get(&format!(":{name}")) {
             put(name, value);
         }
     }
+}
+
+/// The content type and all that was kept, by the names of their headers.
+pub fn all(content_type: &str, user_metadata: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let header = |name: &str| match shown(name) {
+        Some(own) => Some(format!("{OWN}{own}")),
+        None => name.strip_prefix(':').filter(|name| KEPT.contains(name)).map(str::to_owned),
+    };
+    let kept = user_metadata.iter().filter_map(|(name, value)| Some((header(name)?, value.clone())));
+    let content_type = if content_type.is_empty() { UNKNOWN_TYPE } else { content_type };
+    kept.chain([(CONTENT_TYPE.to_owned(), content_type.to_owned())]).collect()
 }
 
 /// The name under which a user's own metadata is kept.

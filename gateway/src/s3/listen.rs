@@ -6,7 +6,8 @@ use axum::response::Response;
 use dfs_client::v1::NotificationRule;
 use dfs_types::PrincipalId;
 use futures::{StreamExt as _, future};
-use s3_protocol::notification::{KeyEncoding, check_event, record};
+use s3_protocol::event_record::{RecordFormat, record};
+use s3_protocol::notification::{EventFilter, check_event, event_of};
 use serde_json::json;
 
 use super::error::S3Error;
@@ -29,16 +30,24 @@ pub async fn listen(request: &Request) -> Result<Response, S3Error> {
         suffix: request.asked("suffix").unwrap_or_default().to_owned(),
         ..Default::default()
     };
+    let filter = EventFilter::new(rule, true);
     let usual = WATCHER_HEARTBEAT.as_secs() as u32;
     let heartbeat = Duration::from_secs(request.number("ping", usual, usual)?.max(1).into());
     let bucket = request.address.bucket.clone();
-    let watcher = request.client().watch(&bucket, request.asked("prefix").unwrap_or_default(), None);
+    let watcher =
+        request.client().watch(&bucket, request.asked("prefix").unwrap_or_default(), None).with_events();
     let user = request.caller.user.unwrap_or(PrincipalId::EVERYONE);
     let pages = request.gateway.watchers.follow(user, watcher, heartbeat).await?;
     // The protocol has no errors. The client connects again, and is refused then.
     let lines = pages.filter_map(|page| future::ready(page.ok())).map(move |page| {
+        // A leader of release 0.9 sends only changes.
+        let events: Vec<_> = if page.events.is_empty() {
+            page.changes.into_iter().map(event_of).collect()
+        } else {
+            page.events
+        };
         let records =
-            page.changes.iter().filter_map(|change| record(&rule, &bucket, change, KeyEncoding::Verbatim));
+            events.iter().filter_map(|event| record(&filter, &bucket, event, &RecordFormat::Listen));
         let lines: String = records.map(|record| json!({ "Records": [record] }).to_string() + "\n").collect();
         if lines.is_empty() { "{\"Records\":[]}\n".to_owned() } else { lines }
     });

@@ -13,18 +13,8 @@ use super::request::Request;
 use super::xml::{Element, Writer};
 
 const ROOT: &str = "NotificationConfiguration";
-/// How the names of events begin that S3 has and a cluster never makes.
-const ABSENT_EVENTS: &[&str] = &[
-    "IntelligentTiering",
-    "LifecycleTransition",
-    "MultipartUpload",
-    "ObjectAnnotation",
-    "ObjectCreated:Post",
-    "ObjectRestore",
-    "ObjectRetention",
-    "ReducedRedundancyLostObject",
-    "Replication",
-];
+/// How the names of events begin that S3 would send for what happens here, or for features that are refused.
+const ABSENT_EVENTS: &[&str] = &["MultipartUpload", "ObjectAnnotation", "ObjectRetention"];
 
 /// GET ?notification.
 pub async fn get(request: &Request) -> Result<Response, S3Error> {

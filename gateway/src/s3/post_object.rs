@@ -21,7 +21,7 @@ use super::request::Request;
 use super::xml::{Element, Writer};
 use super::{customer_key, refused, tagging};
 use crate::fault::Fault;
-use crate::signed::{Form, Incoming, caller, caller_of_form, form};
+use crate::signed::{Form, FormUpload, Incoming, caller, caller_of_form, form};
 use crate::{Gateway, etag, percent};
 
 /// Fields that stand for the header with the same name. So does each that begins with `x-amz-`.
@@ -66,6 +66,7 @@ pub async fn post(
     let referer = head.headers.remove(REFERER);
     (head.method, head.headers) = (Method::PUT, headers(&form)?);
     head.headers.extend(referer.map(|referer| (REFERER, referer)));
+    head.extensions.insert(FormUpload);
     let shown = signed(&form, &address.bucket)?;
     let (caller, least, most) = match shown {
         Some(shown) => {

@@ -22,11 +22,13 @@ use axum::extract::ConnectInfo;
 use bytes::Bytes;
 use dfs_client::Client;
 use dfs_client::v1::admit_request::Shown;
-use dfs_client::v1::{AdmitRefusal, AdmitRequest, AdmitResponse, SignedForm, Unsigned};
+use dfs_client::v1::{AdmitRefusal, AdmitRequest, AdmitResponse, RequestSource, SignedForm, Unsigned};
 use dfs_types::PrincipalId;
-use http::header::REFERER;
+use http::Method;
+use http::header::{REFERER, USER_AGENT};
 use http::request::Parts;
 use s3_protocol::canonical::{denied, not_signed, shown};
+use server_kit::request_id;
 use tokio::sync::OwnedSemaphorePermit;
 
 pub use body::Incoming;
@@ -48,6 +50,10 @@ pub struct Caller {
     /// The place of a request that goes to the cluster before anybody has proved whose it is.
     _place: Option<OwnedSemaphorePermit>,
 }
+
+/// In the extensions of a PUT that came as a form.
+#[derive(Clone, Copy)]
+pub struct FormUpload;
 
 /// Has the signature of a request to S3 checked. It stands in the header `authorization`, or in the query.
 ///
@@ -82,7 +88,20 @@ pub async fn caller_of_form(
 
 fn showing(shown: Shown, head: &Parts) -> AdmitRequest {
     let referer = head.headers.get(REFERER).map(text).unwrap_or_default();
-    AdmitRequest { shown: Some(shown), client_address: client_address(head), referer, ..Default::default() }
+    let makes_events = head.method != Method::GET && head.method != Method::HEAD;
+    let source = makes_events.then(|| RequestSource {
+        form: head.extensions.get::<FormUpload>().is_some(),
+        user_agent: head.headers.get(USER_AGENT).map(text).unwrap_or_default(),
+        request_id: request_id::current().map(|id| id.as_str().to_owned()).unwrap_or_default(),
+        ..Default::default()
+    });
+    AdmitRequest {
+        shown: Some(shown),
+        client_address: client_address(head),
+        referer,
+        source,
+        ..Default::default()
+    }
 }
 
 async fn admit(

@@ -39,6 +39,8 @@ pub struct Session {
     /// For the audit log.
     pub(crate) noted: Arc<Noted>,
     compared: Arc<ComparedTags>,
+    /// Of the version that this call writes, for its event.
+    pub(crate) sealed_headers: Arc<std::sync::OnceLock<bytes::Bytes>>,
     /// Of the request (`retries.rs`). Empty if it changes nothing, and below feature level 9.
     pub(crate) fingerprint: bytes::Bytes,
 }
@@ -97,6 +99,7 @@ impl Session {
             batch_call: (method == Method::CopyBatch).then(|| Arc::new(call.clone())),
             noted,
             compared,
+            sealed_headers: Arc::default(),
             fingerprint,
         })
     }
@@ -193,7 +196,11 @@ impl Session {
             unix_ms: self.operations.unix_millis(),
             trace_parent: trace_parent(),
             asked: Some(self.asked(request_id.as_bytes())),
-            facts: Some(v1::RequestFacts { compared_tags: self.compared.names(), ..viewer.facts().clone() }),
+            facts: Some(v1::RequestFacts {
+                compared_tags: self.compared.names(),
+                source: self.event_source(viewer),
+                ..viewer.facts().clone()
+            }),
             kind: Some(kind),
         };
         // A repeated request gets its first answer, also when nothing can be added now.

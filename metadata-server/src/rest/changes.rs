@@ -31,6 +31,7 @@ pub async fn list_changes(asked: Asked) -> Answer<ChangeList> {
         after: query.parse("after")?,
         limit: query.limit()?,
         since_unix_ms: None,
+        with_events: false,
     };
     let page = asked.call(request).await?;
     let changes = page.changes.into_iter().map(|change| Change::new(bucket.as_str(), change)).collect();

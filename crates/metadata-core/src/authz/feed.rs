@@ -20,6 +20,14 @@ pub struct ChangeFeed {
     pub listing: Listing,
     /// The oldest cursor that the caller's rights cover.
     pub(crate) visible_after: u64,
+    pub(crate) sees_history: bool,
+}
+
+impl Authorized<ChangeFeed> {
+    /// Who opens versions for the headers in events. None: the caller's ticket was not given for that.
+    pub fn header_reader(&self, viewer: &Viewer) -> Option<Viewer> {
+        viewer.for_listed_metadata(&self.of(self.listing.clone())).ok()
+    }
 }
 
 /// Errors: `bucket_not_found`, `permission_denied`, and `failed_precondition` below feature level 9.
@@ -35,13 +43,14 @@ pub fn change_feed(
     let viewer = viewer.clone().with_facts(facts);
     let listed = listing(kv, &viewer, bucket, prefix, S3Action::ListBucket)?;
     require_level(kv, RELEASE_0_9)?;
-    let history = AccessRequest::Target(Target::file(&listed.bucket, prefix), S3Action::ListBucketVersions);
-    let visible_after = if authorize(kv, &viewer, history)?.is_allowed() {
-        0
-    } else {
-        rights_since(kv, &viewer, listed.bucket_id)?
-    };
-    Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after }))
+    let sees_history = may_see_history(kv, &viewer, &listed)?;
+    let visible_after = if sees_history { 0 } else { rights_since(kv, &viewer, listed.bucket_id)? };
+    Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after, sees_history }))
+}
+
+fn may_see_history(kv: &dyn KvRead, viewer: &Viewer, listed: &Listing) -> Result<bool, DfsError> {
+    let target = Target::file(&listed.bucket, &listed.prefix);
+    Ok(authorize(kv, viewer, AccessRequest::Target(target, S3Action::ListBucketVersions))?.is_allowed())
 }
 
 fn rights_since(kv: &dyn KvRead, viewer: &Viewer, bucket: BucketId) -> Result<u64, DfsError> {
@@ -67,7 +76,10 @@ pub fn notified_feed(
     let author = Viewer::without_credential(kv, author)?.ok_or_else(paused)?;
     let name = query::system::bucket_by_id(kv, bucket)?.ok_or_else(paused)?.name;
     match listing(kv, &author, &name, "", S3Action::ListBucket) {
-        Ok(listed) => Ok((listed.of(ChangeFeed { listing: (*listed).clone(), visible_after: 0 }), author)),
+        Ok(listed) => {
+            let sees_history = may_see_history(kv, &author, &listed)?;
+            Ok((listed.of(ChangeFeed { listing: (*listed).clone(), visible_after: 0, sees_history }), author))
+        }
         Err(error) if matches!(error.code, ErrorCode::BucketNotFound | ErrorCode::PermissionDenied) => {
             Err(paused())
         }

@@ -192,3 +192,57 @@ fn a_target_keeps_its_cursor_which_only_advances() {
     );
     world.ok(ann, drop_bucket("photos"));
 }
+
+fn events(world: &World, user: PrincipalId, after: u64) -> Vec<(v1::ObjectEventKind, u64)> {
+    let entries = page(world, user, "", after, 1000).unwrap().entries;
+    let stored = entries.into_iter().flat_map(|(_, entry)| entry.events);
+    stored.map(|event| (event.kind(), event.version.unwrap().version)).collect()
+}
+
+#[test]
+fn what_happens_to_versions_is_an_event_from_level_10_on_and_no_change() {
+    use v1::ObjectEventKind::{Delete, Untag};
+    for level in [9, 10] {
+        let (mut world, ann, id) = with_bucket(level);
+        let versioning = v1::Versioning::On.into();
+        world.ok(
+            ann,
+            Kind::SetBucket(v1::SetBucket { name: "photos".into(), versioning, ..Default::default() }),
+        );
+        let bob = world.user("bob");
+        world.ok(ann, share("photos", bob, Actions::READ));
+        let [one, _, three] = [b"1", b"2", b"3"].map(|content| world.ok(ann, put_inline(&id, "a", content)));
+        let start = world.position();
+        let untag = v1::SetTags { file_id: one.file_id.clone(), version: one.version, ..Default::default() };
+        world.ok(ann, Kind::SetTags(untag));
+        world.ok(ann, delete_version(&id, "a", one.version));
+        world.ok(ann, delete_version(&id, "a", three.version));
+        assert_eq!(changes(&world, ann, "", start).unwrap(), ["put a delete"]);
+        let all = [(Untag, one.version), (Delete, one.version), (Delete, three.version)];
+        let (for_ann, for_bob) = if level == 10 { (&all[..], &all[2..]) } else { (&all[..0], &all[..0]) };
+        assert_eq!(events(&world, ann, start), for_ann);
+        assert_eq!(events(&world, bob, start), for_bob, "he may not see old versions");
+    }
+}
+
+#[test]
+fn a_rule_from_level_9_stays_one_when_it_is_written_back() {
+    let (mut world, ann, id) = with_bucket(9);
+    let set = |world: &mut World, rules: &[(&str, &str)]| {
+        let rule = |(id, arn): &(&str, &str)| v1::NotificationRule {
+            id: id.to_string(),
+            arn: arn.to_string(),
+            target: "hook".into(),
+            events: vec!["s3:ObjectCreated:Put".into()],
+            ..Default::default()
+        };
+        let rules = rules.iter().map(rule).collect();
+        world.ok(ann, Kind::SetNotifications(v1::SetNotifications { name: "photos".into(), rules }));
+        let row = query::system::notifications_row(&world.kv, BucketId::from_slice(&id).unwrap());
+        row.unwrap().unwrap().since_level_10
+    };
+    assert!(set(&mut world, &[("old", "")]).is_empty());
+    world.ok(CLUSTER, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: 10 }));
+    assert_eq!(set(&mut world, &[("new", ""), ("old", "arn")]), [true, false]);
+    assert_eq!(set(&mut world, &[("old", ""), ("new", "")]), [false, true]);
+}

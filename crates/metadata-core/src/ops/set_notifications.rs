@@ -10,6 +10,7 @@ use crate::authz::Action;
 use crate::rights::Operation;
 use crate::rows::feed::Notifications;
 use crate::rules::buckets;
+use crate::rules::features::RELEASE_0_10;
 use crate::rules::forms::{self, Check, invalid};
 
 const MAX_NOTIFICATION_RULES: usize = 32;
@@ -41,15 +42,25 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetNotifications) -> OpResult {
         ctx.delete::<Notifications>(&bucket);
         return Ok(v1::CommandResult::default());
     }
-    let kept = ctx.get::<Notifications>(&bucket)?.unwrap_or_default().cursors;
+    let old = ctx.get::<Notifications>(&bucket)?.unwrap_or_default();
     let cursor = |target: &String| v1::NotificationCursor {
         target: target.clone(),
-        after: kept.iter().find(|kept| kept.target == *target).map_or(ctx.position, |kept| kept.after),
+        after: old.cursors.iter().find(|kept| kept.target == *target).map_or(ctx.position, |kept| kept.after),
         ..Default::default()
     };
     let targets: BTreeSet<_> = c.rules.iter().map(|rule| &rule.target).collect();
     let cursors = targets.into_iter().map(cursor).collect();
-    let row = v1::NotificationsRow { rules: c.rules.clone(), author: ctx.caller.to_vec().into(), cursors };
+    // Tools write all rules back when they change one, and S3 adds an ARN on the way.
+    let is_new = |rule: &v1::NotificationRule| {
+        let same = |kept: &v1::NotificationRule| {
+            *kept == v1::NotificationRule { arn: kept.arn.clone(), ..rule.clone() }
+        };
+        old.rules.iter().position(same).is_none_or(|index| old.since_level_10.get(index) == Some(&true))
+    };
+    let since_level_10 =
+        if ctx.feature_level()? >= RELEASE_0_10 { c.rules.iter().map(is_new).collect() } else { Vec::new() };
+    let author = ctx.caller.to_vec().into();
+    let row = v1::NotificationsRow { rules: c.rules.clone(), author, cursors, since_level_10 };
     ctx.put::<Notifications>(&bucket, &row);
     Ok(v1::CommandResult::default())
 }

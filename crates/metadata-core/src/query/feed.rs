@@ -19,7 +19,7 @@ const SMALL_FEED_BYTES: u64 = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub struct FeedPage {
-    /// By position, with only the changes below the prefix. None is empty.
+    /// By position, with only the changes and events below the prefix. Each has one or the other.
     pub entries: Vec<(u64, v1::FeedEntryRow)>,
     pub cursor: u64,
     pub more: bool,
@@ -79,11 +79,20 @@ impl Authorized<ChangeFeed> {
                 if found >= limit || scanned >= MAX_SCANNED_CHANGES {
                     return Ok(page);
                 }
-                scanned += entry.changes.len();
+                scanned += entry.changes.len().max(entry.events.len());
                 entry.changes.retain(|change| change.key.starts_with(&self.listing.prefix));
-                found += entry.changes.len();
+                // An event about an old version can name a deleted file.
+                let is_visible = |key: &String| {
+                    key.starts_with(&self.listing.prefix)
+                        && (self.sees_history || entry.changes.iter().any(|change| change.key == *key))
+                };
+                entry
+                    .events
+                    .retain(|event| event.version.as_ref().is_some_and(|version| is_visible(&version.key)));
+                let count = entry.changes.len().max(entry.events.len());
+                found += count;
                 page.cursor = position;
-                page.entries.extend((!entry.changes.is_empty()).then_some((position, entry)));
+                page.entries.extend((count > 0).then_some((position, entry)));
             }
         }
         Ok(FeedPage { cursor: now, more: false, ..page })

@@ -9,7 +9,8 @@ use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
 use dfs_types::{BucketId, FileId, UploadId};
 use prost::Message as _;
 
-use super::features::{self, RELEASE_0_9};
+use super::features::{self, RELEASE_0_9, RELEASE_0_10};
+use super::feed_events;
 use super::versions::bucket_of;
 use crate::kv::{KvRead, WriteSet};
 use crate::ops::ctx::{Ctx, Fault};
@@ -32,22 +33,39 @@ pub(crate) fn record(
     result: &v1::CommandResult,
 ) -> Result<(), Fault> {
     let sets_attributes = matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_));
-    if (!sets_attributes && written_heads(ctx.writes()).next().is_none())
-        || features::level(before)? < RELEASE_0_9
-    {
+    let deletes = matches!(kind, Kind::DeleteFile(_) | Kind::ExpireObjects(_));
+    if !sets_attributes && !deletes && written_heads(ctx.writes()).next().is_none() {
         return Ok(());
     }
-    let changed =
+    let level = features::level(before)?;
+    if level < RELEASE_0_9 {
+        return Ok(());
+    }
+    let mut changed =
         if sets_attributes { changed_attributes(ctx, result)? } else { changed_heads(ctx, before)? };
+    let mut events = BTreeMap::new();
+    if level >= RELEASE_0_10 {
+        // Commands that have such events are about one bucket.
+        let changes = changed.values().next().map(Vec::as_slice).unwrap_or_default();
+        if let Some((bucket, found)) = feed_events::of_command(ctx, before, kind, result, changes)? {
+            changed.entry(bucket).or_default();
+            events.insert(bucket, found);
+        }
+    }
     for (bucket, mut changes) in changed {
         // Whoever replays a rename of `a` to `a/b` on a file system needs the delete first.
         changes.sort_by_key(|change| change.kind() != FileChangeKind::Delete);
+        let (address, source) =
+            if level >= RELEASE_0_10 { feed_events::source(ctx, bucket)? } else { Default::default() };
         let entry = v1::FeedEntryRow {
             changes,
             cause: cause(before, kind)?.into(),
             writer: ctx.credential().map_or_else(Bytes::new, |_| ctx.caller.to_vec().into()),
             unix_ms: ctx.unix_ms,
             cluster_ms: ctx.clock.cluster_ms,
+            events: events.remove(&bucket).unwrap_or_default(),
+            address,
+            source,
         };
         let mut feed = load(ctx, bucket)?;
         feed.newest = ctx.position;

@@ -4,6 +4,7 @@ pub(crate) mod page;
 pub(crate) mod targets;
 pub(crate) mod waiting;
 
+mod events;
 mod notifications;
 
 use std::collections::BTreeMap;

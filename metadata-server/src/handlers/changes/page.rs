@@ -3,16 +3,20 @@
 use dfs_proto::v1::{self, FileChangeKind};
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketName, DfsError, ErrorCode};
-use metadata_core::authz::Authorized;
+use metadata_core::authz::{Authorized, Viewer};
 use metadata_core::query::{self, ChangeFeed};
 use s3_protocol::etag;
 
+use super::events::EventReader;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::files::labels::Etags;
 use crate::handlers::files::namespace::OwnerNames;
-use crate::keyring::Keyring;
+use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
+
+/// Each event can have 8 KiB of headers.
+const MAX_CHANGES_WITH_EVENTS: usize = 100;
 
 impl Session {
     pub(crate) async fn list_changes(
@@ -33,9 +37,11 @@ impl Session {
             let feed = query::change_feed(&view, &viewer, name.as_str(), &request.prefix)?;
             let since = request.since_unix_ms.map(|unix_ms| feed.cursor_at(&view, unix_ms)).transpose()?;
             let after = request.after.max(since.map(|(cursor, _)| cursor));
-            let mut page = read_page(&session.parts().keyring, &view, &feed, after, limit)?;
+            let events_for = request.with_events.then_some(&viewer);
+            let limit = if request.with_events { limit.min(MAX_CHANGES_WITH_EVENTS) } else { limit };
+            let mut page = read_page(&session.operations, &view, &feed, after, limit, events_for)?;
             page.reaches_back = since.is_some_and(|(_, reaches_back)| reaches_back);
-            if page.changes.is_empty() && request.after.is_some() {
+            if page.changes.is_empty() && page.events.is_empty() && request.after.is_some() {
                 // Idle watchers would fill the audit log.
                 session.noted.continues();
             }
@@ -45,28 +51,31 @@ impl Session {
     }
 }
 
+/// `events_for`: the page also has events, with what this caller may know of them.
 pub(crate) fn read_page(
-    keyring: &Keyring,
+    operations: &Operations,
     view: &StateView,
     feed: &Authorized<ChangeFeed>,
     after: Option<u64>,
     limit: usize,
+    events_for: Option<&Viewer>,
 ) -> Result<v1::ListChangesResponse, DfsError> {
     let (page, bucket) = (feed.page(view, after, limit)?, &feed.listing.bucket);
-    let (mut names, mut etags) = (OwnerNames::new(view), Etags::with(keyring, bucket));
-    let mut changes = Vec::new();
+    let (mut names, mut etags) = (OwnerNames::new(view), Etags::with(&operations.parts.keyring, bucket));
+    let reader = events_for.map(|viewer| EventReader::new(operations, view, feed, viewer)).transpose()?;
+    let (mut changes, mut events) = (Vec::new(), Vec::new());
     for (position, entry) in page.entries {
         let writer = if entry.writer.is_empty() { String::new() } else { names.of(&entry.writer)? };
-        for head in entry.changes {
+        let mut show = |head: &v1::HeadChange| -> Result<v1::FileChange, DfsError> {
             let exists = head.kind() != FileChangeKind::Delete;
             let tag =
                 etags.open(&head.sealed_etag)?.unwrap_or_else(|| etag::derived(&head.file_id, head.version));
-            changes.push(v1::FileChange {
+            Ok(v1::FileChange {
                 position,
-                key: head.key,
+                key: head.key.clone(),
                 kind: head.kind,
                 cause: entry.cause,
-                file_id: head.file_id,
+                file_id: head.file_id.clone(),
                 version: head.version,
                 version_id: if exists || head.marker {
                     query::version_id(bucket, head.own_id, head.version)
@@ -77,12 +86,18 @@ pub(crate) fn read_page(
                 etag: if exists { etag::quoted(&tag).replace('"', "") } else { String::new() },
                 writer: writer.clone(),
                 unix_ms: entry.unix_ms,
-            });
+            })
+        };
+        let shown = entry.changes.iter().map(&mut show).collect::<Result<Vec<_>, _>>()?;
+        if let Some(reader) = &reader {
+            events.extend(reader.events(&entry, &shown, &mut show)?);
         }
+        changes.extend(shown);
     }
     let (bucket_id, position) = (bucket.bucket_id.clone(), view.position().0);
     Ok(v1::ListChangesResponse {
         changes,
+        events,
         cursor: page.cursor,
         more: page.more,
         bucket_id,

@@ -16,6 +16,7 @@ use http::{HeaderValue, Request, Uri};
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
+use s3_protocol::event_record::RecordFormat;
 use serde::Deserialize;
 use server_kit::secret_file;
 use tokio::sync::Semaphore;
@@ -40,6 +41,8 @@ struct TargetSettings {
     #[serde(default)]
     groups: Vec<String>,
     batch: Option<usize>,
+    format: Option<String>,
+    region: Option<String>,
 }
 
 pub(crate) struct NotificationTarget {
@@ -50,6 +53,7 @@ pub(crate) struct NotificationTarget {
     client: HttpClient,
     /// Changes in one request, at most.
     pub batch: usize,
+    pub format: RecordFormat,
     pub slots: Semaphore,
 }
 
@@ -147,6 +151,13 @@ impl NotificationTarget {
         if !(1..=MAX_NOTIFICATION_BATCH).contains(&batch) {
             return Err(format!("batch must be 1 to {MAX_NOTIFICATION_BATCH}"));
         }
+        let format = settings.format.map(|format| format.trim().to_ascii_lowercase());
+        let format = match (format.as_deref(), settings.region.as_deref().map(str::trim)) {
+            (Some("aws"), region) => RecordFormat::Aws { region: region.unwrap_or("us-east-1").to_owned() },
+            (None | Some("minio"), None) => RecordFormat::Webhook,
+            (None | Some("minio"), Some(_)) => return Err("region needs format = \"aws\"".to_owned()),
+            _ => return Err("format must be \"minio\" or \"aws\"".to_owned()),
+        };
         let header = |token: &str| {
             HeaderValue::try_from(if token.contains(' ') {
                 token.to_owned()
@@ -162,6 +173,7 @@ impl NotificationTarget {
             authorization: authorization.map_err(|_| "auth_token has a character that no header can have")?,
             groups: settings.groups.iter().map(|group| group.trim().to_owned()).collect(),
             batch,
+            format,
             slots: Semaphore::new(DELIVERIES_PER_TARGET),
         })
     }
@@ -206,6 +218,8 @@ mod tests {
             (good.replace("secret =", "secrets ="), "line 3"),
             (format!("secret = '{SECRET}'"), "[NAME]"),
             (format!("{good}batch = 0"), "batch must"),
+            (format!("{good}format = 'sqs'"), "format must"),
+            (format!("{good}region = 'eu-west-1'"), "region needs"),
         ] {
             let error = NotificationTargets::parse(&bad).unwrap_err();
             assert!(error.contains(words) && !error.contains(SECRET), "{error}");

@@ -277,6 +277,7 @@ impl Session {
             true => request.tags.into_iter().collect(),
             false => self.visible_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
         };
+        self.keep_headers(&kek, new_bound.bucket, &root);
         let kind = Kind::CopyFile(v1::CopyFile {
             from_file_id: found.file_id.to_vec().into(),
             from_version: found.version,

@@ -15,7 +15,7 @@ use s3_protocol::post_policy::{self, PostPolicy};
 use s3_protocol::{S3Request, scope, sigv2, sigv4};
 use zeroize::Zeroizing;
 
-use super::facts::facts;
+use super::facts::{facts, source};
 use super::{temporary, tickets};
 use crate::audit::refusals::{address_bytes, address_of};
 use crate::keyring::Keyring;
@@ -211,7 +211,10 @@ fn ticket(
         credential_id: viewer.credential().to_vec().into(),
         scope: Some(scope::scope(read).ok_or(AdmitRefusal::Malformed)?),
         client_address: address_of(&request.client_address).map_or_else(Bytes::new, address_bytes),
-        facts: Some(facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?),
+        facts: Some(v1::RequestFacts {
+            source: request.source.as_ref().map(source),
+            ..facts(read, &request.referer).ok_or(AdmitRefusal::Malformed)?
+        }),
         ..Default::default()
     };
     let answer = v1::AdmitResponse {

@@ -10,6 +10,19 @@ use s3_protocol::operation::COPY_SOURCE;
 const DIRECTIVE: &str = "x-amz-metadata-directive";
 /// Policies see so much of the address of a web page. Tickets and commands carry it.
 const MAX_REFERER_BYTES: usize = 256;
+const MAX_USER_AGENT_BYTES: usize = 128;
+const MAX_SOURCE_ID_BYTES: usize = 64;
+
+/// What a gateway says about a request for its events, cut to size. Nobody has signed it, and it decides nothing.
+pub fn source(told: &v1::RequestSource) -> v1::RequestSource {
+    let cut = |text: &str, bytes: usize| text[..text.floor_char_boundary(bytes)].to_owned();
+    v1::RequestSource {
+        form: told.form,
+        user_agent: cut(&told.user_agent, MAX_USER_AGENT_BYTES),
+        request_id: cut(&told.request_id, MAX_SOURCE_ID_BYTES),
+        ..Default::default()
+    }
+}
 
 /// What policies and access lists look at in the request. None: it is more than a ticket can take.
 pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {

@@ -78,6 +78,7 @@ impl Session {
             content_type: request.content_type,
             user_metadata,
         };
+        self.keep_headers(&kek, bound.bucket, &root);
         let kind = Kind::PutInline(v1::PutInline {
             bucket_id: bucket.bucket_id.clone(),
             key: path.key.to_string(),

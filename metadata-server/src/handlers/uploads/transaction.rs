@@ -420,6 +420,7 @@ impl Session {
             user_metadata: facts.user_metadata,
         };
         let entropy = self.parts().keyring.entropy();
+        self.keep_headers(&kek, bound.bucket, &root);
         Ok(v1::CommitUpload {
             upload_id: id.to_vec().into(),
             chunks: manifest.chunks,

@@ -7,7 +7,8 @@ use dfs_types::ids::hex;
 use dfs_types::limits::DEFAULT_DEADLINE_MS;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use metadata_core::query;
-use s3_protocol::notification::{KeyEncoding, record};
+use s3_protocol::event_record::{RecordFormat, record};
+use s3_protocol::notification::EventFilter;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -26,18 +27,18 @@ const LEAST_DELIVERY_PAGE: usize = 100;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct FeedOffset {
     pub after: u64,
-    /// So many changes of the next position are done with too.
-    changes: usize,
+    /// So many events of the next position are done with too.
+    events: usize,
 }
 
 impl FeedOffset {
     pub fn behind(after: u64) -> Self {
-        Self { after, changes: 0 }
+        Self { after, events: 0 }
     }
 }
 
 struct WebhookMessage {
-    /// Of the last change in it.
+    /// Of the last event in it.
     offset: FeedOffset,
     body: Value,
     outcome: &'static str,
@@ -72,8 +73,8 @@ impl Delivery {
             // A leader that was replaced without noticing it gets no view, and so does not send beside its successor for long.
             let view =
                 parts.consensus.read(Instant::now() + Duration::from_millis(DEFAULT_DEADLINE_MS)).await?;
-            let (delivery, batch) = (self.clone(), target.batch);
-            let page = blocking(move || delivery.next_page(&view, batch)).await?;
+            let (delivery, batch, format) = (self.clone(), target.batch, target.format.clone());
+            let page = blocking(move || delivery.next_page(&view, batch, &format)).await?;
             for WebhookMessage { offset, body, outcome } in page.messages {
                 // Equal requests have equal ids, also from another leader.
                 let body = body.to_string();
@@ -92,10 +93,17 @@ impl Delivery {
         }
     }
 
-    fn next_page(&self, view: &StateView, batch: usize) -> Result<MessagePage, DfsError> {
+    fn next_page(
+        &self,
+        view: &StateView,
+        batch: usize,
+        format: &RecordFormat,
+    ) -> Result<MessagePage, DfsError> {
         let ((bucket_id, target), parts) = (&self.id, &self.operations.parts);
-        let mut row = query::system::notifications_row(view, *bucket_id)?.unwrap_or_default();
-        row.rules.retain(|rule| rule.target == *target);
+        let row = query::system::notifications_row(view, *bucket_id)?.unwrap_or_default();
+        let marks = row.since_level_10.iter().copied().chain(std::iter::repeat(false));
+        let rules = row.rules.iter().zip(marks).filter(|(rule, _)| rule.target == *target);
+        let filters: Vec<_> = rules.map(|(rule, is_new)| EventFilter::new(rule.clone(), is_new)).collect();
         let Some(stored) = row.cursors.iter().find(|cursor| cursor.target == *target) else {
             return Ok(MessagePage { messages: Vec::new(), cursor: view.position().0, more: false });
         };
@@ -117,41 +125,48 @@ impl Delivery {
             let messages = vec![WebhookMessage { offset: FeedOffset::behind(oldest), body, outcome: "gap" }];
             return Ok(MessagePage { messages, cursor: oldest, more: true });
         }
-        let page = read_page(&parts.keyring, view, &feed, Some(from.after), batch.max(LEAST_DELIVERY_PAGE))?;
+        let limit = batch.max(LEAST_DELIVERY_PAGE);
+        let page = read_page(&self.operations, view, &feed, Some(from.after), limit, Some(&author))?;
         Ok(MessagePage {
-            messages: messages(&row.rules, bucket, &page.changes, from, batch),
+            messages: messages(&filters, bucket, &page.events, from, batch, format),
             cursor: page.cursor,
             more: page.more,
         })
     }
 }
 
-/// A change goes to a target once, under the first rule that asks for it. `EventName` and `Key` are those of the first record,
+/// An event goes to a target once, under the first rule that asks for it. `EventName` and `Key` are those of the first record,
 /// for receivers that were written for MinIO.
 fn messages(
-    rules: &[v1::NotificationRule],
+    filters: &[EventFilter],
     bucket: &str,
-    changes: &[v1::FileChange],
+    events: &[v1::ObjectEvent],
     from: FeedOffset,
     batch: usize,
+    format: &RecordFormat,
 ) -> Vec<WebhookMessage> {
     let mut wanted = Vec::new();
-    for command in changes.chunk_by(|one, other| one.position == other.position) {
-        for (change, done) in command.iter().zip(1..) {
+    let events: Vec<_> = events.iter().filter_map(|event| Some((event.version.as_ref()?, event))).collect();
+    for command in events.chunk_by(|(one, _), (other, _)| one.position == other.position) {
+        for (&(change, event), done) in command.iter().zip(1..) {
             let offset = if done == command.len() {
                 FeedOffset::behind(change.position)
             } else {
-                FeedOffset { after: change.position - 1, changes: done }
+                FeedOffset { after: change.position - 1, events: done }
             };
-            let record = rules.iter().find_map(|rule| record(rule, bucket, change, KeyEncoding::Form));
+            let record = filters.iter().find_map(|filter| record(filter, bucket, event, format));
             wanted.extend(record.filter(|_| offset > from).map(|record| (offset, &change.key, record)));
         }
     }
     let message = |records: &[(FeedOffset, &String, Value)]| {
         let ((_, key, first), (offset, ..)) = (records.first()?, records.last()?);
         let records: Vec<_> = records.iter().map(|(.., record)| record).collect();
-        let body =
-            json!({ "EventName": first["eventName"], "Key": format!("{bucket}/{key}"), "Records": records });
+        let body = match format {
+            RecordFormat::Aws { .. } => json!({ "Records": records }),
+            _ => {
+                json!({ "EventName": first["eventName"], "Key": format!("{bucket}/{key}"), "Records": records })
+            }
+        };
         Some(WebhookMessage { offset: *offset, body, outcome: "delivered" })
     };
     wanted.chunks(batch).filter_map(message).collect()
@@ -159,11 +174,14 @@ fn messages(
 
 #[cfg(test)]
 mod tests {
+    use s3_protocol::notification::event_of;
+
     use super::*;
 
     #[test]
     fn a_webhook_that_takes_one_request_a_turn_gets_each_change_once() {
         let rule = v1::NotificationRule { events: vec!["s3:ObjectCreated:*".into()], ..Default::default() };
+        let filters = [rule.clone(), rule].map(|rule| EventFilter::new(rule, true));
         let put = |(position, key): (u64, &str)| v1::FileChange {
             position,
             key: key.into(),
@@ -174,9 +192,14 @@ mod tests {
         for batch in 1..=6 {
             let (mut offset, mut keys) = (FeedOffset::behind(1), String::new());
             while offset.after < 9 {
-                let page: Vec<_> =
-                    changes.iter().filter(|change| change.position > offset.after).cloned().collect();
-                let first = messages(&[rule.clone(), rule.clone()], "photos", &page, offset, batch).remove(0);
+                let page: Vec<_> = changes
+                    .iter()
+                    .filter(|change| change.position > offset.after)
+                    .cloned()
+                    .map(event_of)
+                    .collect();
+                let first =
+                    messages(&filters, "photos", &page, offset, batch, &RecordFormat::Webhook).remove(0);
                 keys.extend(
                     first.body["Records"]
                         .as_array()
