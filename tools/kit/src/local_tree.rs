@@ -15,6 +15,12 @@ pub struct LocalFile {
     pub meta: Metadata,
 }
 
+pub struct LocalDirectory {
+    /// Its path with a slash at the end. Empty for the directory that is walked.
+    pub key: String,
+    pub meta: Metadata,
+}
+
 /// A link, a special file, or a directory that could not be read.
 pub struct SkippedEntry {
     /// Its path below the directory. What cannot be a key is replaced.
@@ -26,6 +32,8 @@ pub struct SkippedEntry {
 pub struct LocalTree {
     /// In the order of their keys.
     pub files: Vec<LocalFile>,
+    /// In the order of their keys, without those whose path cannot be one.
+    pub directories: Vec<LocalDirectory>,
     pub skipped: Vec<SkippedEntry>,
     pub empty_directories: Vec<PathBuf>,
 }
@@ -34,6 +42,7 @@ impl LocalTree {
     /// Blocks. `excludes` gets the key of each entry and whether it is a directory, which is then not read.
     pub fn walk(root: &Path, excludes: impl Fn(&str, bool) -> bool) -> Self {
         let mut tree = Self::default();
+        tree.directories.extend(root.metadata().ok().map(|meta| LocalDirectory { key: String::new(), meta }));
         let mut waiting = vec![root.to_owned()];
         while let Some(directory) = waiting.pop() {
             let entries = match std::fs::read_dir(&directory) {
@@ -59,7 +68,10 @@ impl LocalTree {
                 let relative = path.strip_prefix(root).unwrap_or(&path);
                 match key_of(relative) {
                     _ if excludes(&relative.to_string_lossy(), meta.is_dir()) => {}
-                    _ if meta.is_dir() => waiting.push(path),
+                    key if meta.is_dir() => {
+                        tree.directories.extend(key.ok().map(|key| LocalDirectory { key: key + "/", meta }));
+                        waiting.push(path);
+                    }
                     _ if !meta.is_file() => {
                         let why = format!("{} and was left out", special(meta.file_type()));
                         tree.skip(root, &path, CliError::failed(why));
@@ -70,6 +82,7 @@ impl LocalTree {
             }
         }
         tree.files.sort_by(|a, b| a.key.cmp(&b.key));
+        tree.directories.sort_by(|a, b| a.key.cmp(&b.key));
         tree
     }
 

@@ -88,13 +88,10 @@ impl Root {
         Ok(unlinkat(&dir, name, AtFlags::REMOVEDIR)?)
     }
 
-    /// Removes the file at `parts`, and the directories above it that are then empty.
+    /// Removes the file at `parts`.
     pub fn remove(&self, parts: &[&str]) -> io::Result<()> {
         let (dir, name) = self.parent(parts)?;
-        unlinkat(&dir, name, AtFlags::empty())?;
-        // This ends at the first one that has other entries.
-        let _ = (1..parts.len()).rev().try_for_each(|depth| self.remove_directory(&parts[..depth]));
-        Ok(())
+        Ok(unlinkat(&dir, name, AtFlags::empty())?)
     }
 
     fn parent<'p>(&self, parts: &[&'p str]) -> io::Result<(OwnedFd, &'p str)> {

@@ -10,10 +10,12 @@ use std::time::{Duration, UNIX_EPOCH};
 use dfs_client::v1;
 
 use super::baseline::FileStamp;
+use super::directories::MODE_BITS;
 
 const MTIME: &str = "mtime";
-const MODE: &str = "mode";
+pub(crate) const MODE: &str = "mode";
 const REGULAR_FILE: u32 = 0o100_000;
+const DIRECTORY: u32 = 0o040_000;
 const FILE_TYPE: u32 = 0o170_000;
 const NANOS: i128 = 1_000_000_000;
 
@@ -29,17 +31,16 @@ impl Attributes {
         let entry = |name: &str| info.user_metadata.get(name);
         Self {
             mtime_ns: entry(MTIME).and_then(|text| parse_time(text)),
-            mode: entry(MODE).and_then(|text| parse_mode(text)),
+            mode: entry(MODE).and_then(|text| parse_mode(text, REGULAR_FILE)).map(|mode| mode & 0o777),
         }
     }
 
-    pub fn metadata(stamp: &FileStamp) -> BTreeMap<String, String> {
+    /// Without the mode if the file system has made it up.
+    pub fn metadata(stamp: &FileStamp, keeps_modes: bool) -> BTreeMap<String, String> {
         let (sign, ns) = (if stamp.mtime_ns < 0 { "-" } else { "" }, stamp.mtime_ns.abs());
         let mtime = format!("{sign}{}.{:09}", ns / NANOS, ns % NANOS);
-        BTreeMap::from([
-            (MTIME.to_owned(), mtime),
-            (MODE.to_owned(), format!("{:o}", REGULAR_FILE | stamp.mode)),
-        ])
+        let mode = keeps_modes.then(|| (MODE.to_owned(), format!("{:o}", REGULAR_FILE | stamp.mode)));
+        mode.into_iter().chain([(MTIME.to_owned(), mtime)]).collect()
     }
 
     pub fn apply(self, file: &File) -> io::Result<()> {
@@ -54,18 +55,42 @@ impl Attributes {
     }
 }
 
+pub(crate) fn directory_metadata(mode: u32) -> BTreeMap<String, String> {
+    BTreeMap::from([(MODE.to_owned(), format!("{:o}", DIRECTORY | mode))])
+}
+
+pub(crate) fn directory_mode(marker: &v1::FileInfo) -> Option<u32> {
+    parse_mode(marker.user_metadata.get(MODE)?, DIRECTORY).map(|mode| mode & MODE_BITS)
+}
+
+/// Whether this entry of the metadata still holds when the content changes. Names with one colon are stored headers, or the
+/// gateway's notes on parts, checksums and keys. Other tools keep a hash of the content.
+pub(crate) fn outlives_content(name: &str) -> bool {
+    const HEADERS: [&str; 5] =
+        ["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
+    const HASHES: [&str; 7] = ["md5", "sha1", "sha256", "sha512", "crc32", "checksum", "s3cmd-attrs"];
+    match name.strip_prefix(':') {
+        Some(header) => header.starts_with(':') || HEADERS.contains(&header),
+        None => !HASHES.iter().any(|hash| name.to_ascii_lowercase().contains(hash)),
+    }
+}
+
 fn parse_time(text: &str) -> Option<i128> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let ns = i128::from(format!("{fraction:0<9.9}").parse::<u32>().ok()?);
     Some(i128::from(seconds.parse::<i64>().ok()?) * NANOS + if text.starts_with('-') { -ns } else { ns })
 }
 
-/// s3fs writes it in decimal. Read as octal, that is no regular file.
-fn parse_mode(text: &str) -> Option<u32> {
-    let octal =
-        u32::from_str_radix(text, 8).ok().filter(|mode| [0, REGULAR_FILE].contains(&(mode & FILE_TYPE)));
-    let decimal = || text.parse::<u32>().ok().filter(|mode| mode & FILE_TYPE == REGULAR_FILE);
-    octal.or_else(decimal).map(|mode| mode & 0o777)
+/// s3fs writes it in decimal. Read as octal, that is not of this `kind`.
+fn parse_mode(text: &str, kind: u32) -> Option<u32> {
+    let is_of_kind = |mode: &u32| mode & FILE_TYPE == kind;
+    let octal = u32::from_str_radix(text, 8).ok();
+    let decimal = text.parse::<u32>().ok().filter(is_of_kind);
+    octal
+        .filter(is_of_kind)
+        .or(decimal)
+        .or(octal.filter(|mode| mode & FILE_TYPE == 0))
+        .map(|mode| mode & 0o7777)
 }
 
 #[cfg(test)]
@@ -75,7 +100,8 @@ mod tests {
     #[test]
     fn attributes_come_back_from_metadata() {
         for mtime_ns in [0, 1_798_329_600_000_000_001, -1_500_000_000, -5] {
-            let metadata = Attributes::metadata(&FileStamp { mtime_ns, mode: 0o750, ..FileStamp::default() });
+            let metadata =
+                Attributes::metadata(&FileStamp { mtime_ns, mode: 0o750, ..FileStamp::default() }, true);
             let info = v1::FileInfo { user_metadata: metadata.into_iter().collect(), ..Default::default() };
             assert_eq!(Attributes::of(&info), Attributes { mtime_ns: Some(mtime_ns), mode: Some(0o750) });
         }
@@ -88,8 +114,17 @@ mod tests {
             [Some(12 * NANOS), Some(12_500_000_000), Some(12 * NANOS + 1), None]
         );
         assert_eq!(
-            ["644", "33188", "33261", "104755", "rw"].map(parse_mode),
-            [Some(0o644), Some(0o644), Some(0o755), Some(0o755), None]
+            ["644", "33188", "33261", "104755", "rw"].map(|text| parse_mode(text, REGULAR_FILE)),
+            [Some(0o644), Some(0o644), Some(0o755), Some(0o4755), None]
         );
+        assert_eq!(["40700", "16832", "700"].map(|text| parse_mode(text, DIRECTORY)), [Some(0o700); 3]);
+        let user_metadata = [(MODE.to_owned(), "104755".to_owned())].into_iter().collect();
+        assert_eq!(Attributes::of(&v1::FileInfo { user_metadata, ..Default::default() }).mode, Some(0o755));
+    }
+
+    #[test]
+    fn an_edit_drops_only_what_describes_the_old_content() {
+        assert!(["author", ":cache-control", "::own"].into_iter().all(outlives_content));
+        assert!(![":part-sizes", "md5chksum", "s3cmd-attrs"].into_iter().any(outlives_content));
     }
 }

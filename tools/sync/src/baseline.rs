@@ -52,6 +52,13 @@ pub(crate) struct BaselineEntry {
     pub hash: Option<u128>,
 }
 
+/// The marker of a directory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct DirectoryEntry {
+    pub version: u64,
+    pub mode: Option<u32>,
+}
+
 /// The first half of a BLAKE3 hash. None if it is empty.
 pub(crate) fn short_hash(hash: &[u8]) -> Option<u128> {
     hash.first_chunk().copied().map(u128::from_be_bytes)
@@ -89,6 +96,8 @@ pub(crate) struct Baseline {
 #[derive(Default)]
 struct BaselineState {
     entries: Entries,
+    directories: BTreeMap<String, DirectoryEntry>,
+    mounts: BTreeSet<String>,
     checkpoint: Option<Checkpoint>,
     unsaved: Vec<Record>,
 }
@@ -99,6 +108,10 @@ impl BaselineState {
             Record::File(key, Some(entry)) => _ = self.entries.insert(key, entry),
             Record::File(key, None) => _ = self.entries.remove(&key),
             Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
+            Record::Directory(key, Some(entry)) => _ = self.directories.insert(key, entry),
+            Record::Directory(key, None) => _ = self.directories.remove(&key),
+            Record::Mount(key, true) => _ = self.mounts.insert(key),
+            Record::Mount(key, false) => _ = self.mounts.remove(&key),
         }
     }
 
@@ -109,7 +122,14 @@ impl BaselineState {
 
     fn snapshot(&self) -> Vec<Record> {
         let files = self.entries.iter().map(|(key, entry)| Record::File(key.clone(), Some(*entry)));
-        files.chain(self.checkpoint.clone().map(Record::Checkpoint)).collect()
+        let directories =
+            self.directories.iter().map(|(key, entry)| Record::Directory(key.clone(), Some(*entry)));
+        let mounts = self.mounts.iter().map(|key| Record::Mount(key.clone(), true));
+        files
+            .chain(directories)
+            .chain(mounts)
+            .chain(self.checkpoint.clone().map(Record::Checkpoint))
+            .collect()
     }
 }
 
@@ -155,6 +175,51 @@ impl Baseline {
         unsaved.extend(dropped.map(|(key, _)| Record::File(key, None)));
     }
 
+    /// Moves the entries at and below a local name. Their content is compared at the next sync.
+    pub fn rename(&self, from: &str, to: &str) {
+        let mut state = self.state();
+        let moved = |key: &str| {
+            let rest = key.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+            rest.map(|rest| format!("{to}{rest}"))
+        };
+        let mut records = Vec::new();
+        for (key, entry) in
+            state.entries.range(from.to_owned()..).take_while(|(key, _)| key.starts_with(from))
+        {
+            if let Some(new) = moved(key) {
+                let entry = BaselineEntry { local: entry.local.unverified(), ..*entry };
+                records.extend([Record::File(key.clone(), None), Record::File(new, Some(entry))]);
+            }
+        }
+        records.into_iter().for_each(|record| state.record(record));
+    }
+
+    pub fn directory(&self, key: &str) -> Option<DirectoryEntry> {
+        self.state().directories.get(key).copied()
+    }
+
+    pub fn directories(&self) -> BTreeMap<String, DirectoryEntry> {
+        self.state().directories.clone()
+    }
+
+    pub fn set_directory(&self, key: &str, entry: Option<DirectoryEntry>) {
+        if self.directory(key) != entry {
+            self.state().record(Record::Directory(key.to_owned(), entry));
+        }
+    }
+
+    /// The keys of the directories at which other file systems were mounted.
+    pub fn mounts(&self) -> BTreeSet<String> {
+        self.state().mounts.clone()
+    }
+
+    pub fn set_mount(&self, key: &str, is_mounted: bool) {
+        let mut state = self.state();
+        if state.mounts.contains(key) != is_mounted {
+            state.record(Record::Mount(key.to_owned(), is_mounted));
+        }
+    }
+
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         self.state().checkpoint.clone()
     }
@@ -185,7 +250,7 @@ impl Baseline {
     fn sync_directories(&self, records: &[Record]) -> io::Result<()> {
         let mut directories = BTreeSet::new();
         for record in records {
-            if let Record::File(key, Some(_)) = record {
+            if let Record::File(key, Some(_)) | Record::Directory(key, Some(_)) = record {
                 directories.extend(Path::new(key).ancestors().skip(1));
             }
         }

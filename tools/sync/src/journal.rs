@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::baseline::{BaselineEntry, Checkpoint};
+use super::baseline::{BaselineEntry, Checkpoint, DirectoryEntry};
 
 const HEADER: &[u8] = b"{\"format\":1}\n";
 /// The file is compacted when it has doubled, but not for fewer records than this.
@@ -18,6 +18,8 @@ const MIN_APPENDS: usize = 1000;
 pub(crate) enum Record {
     File(String, Option<BaselineEntry>),
     Checkpoint(Checkpoint),
+    Directory(String, Option<DirectoryEntry>),
+    Mount(String, bool),
 }
 
 pub(crate) struct Journal {
@@ -94,6 +96,8 @@ mod tests {
 {"file":["a\nb",{"version":7,"local":{"size":1,"mtime_ns":-2,"ctime_ns":3,"mode":420},"hash":340282366920938463463374607431768211455}]}
 {"checkpoint":{"folder":{"inode":2,"created_ns":5},"bucket_id":"0a","cursor":9}}
 {"file":["a\nb",null]}
+{"directory":["a/",{"version":8,"mode":448}]}
+{"mount":["a/usb/",true]}
 "#;
 
     #[test]

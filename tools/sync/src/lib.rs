@@ -1,22 +1,29 @@
 //! The engine of `dfsctl sync`: makes a directory in the cluster equal to a local one, or the other way round.
 //!
-//! - `plan` decides from both listings and the `baseline` what each file needs. It does no I/O.
-//! - `transfer` does that. Every change is conditional on the state that was listed.
-//! - `watch` keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
+//! - `one_way` reads both `sides`. `plan` and `directory_plan` decide from them and the `baseline`, without I/O.
+//! - `transfer`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
+//! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
 //! - `attributes`: times and modes as user metadata. `exclude`: the patterns of `--exclude`.
+//! - `file_system`, `names` and `mounts`: what the local side can hold, and whether all of it is there.
 
 mod attributes;
 mod baseline;
+mod directories;
+mod directory_plan;
+mod directory_tasks;
 mod exclude;
+mod file_system;
 mod journal;
 mod local_file;
+mod mounts;
+mod names;
 mod one_way;
 mod plan;
 mod sides;
 mod transfer;
 pub mod watch;
 
-pub use exclude::Exclude;
+pub use exclude::{Exclude, Excludes};
 pub use one_way::{SyncOptions, SyncReport, sync};
 pub use plan::Direction;
 pub use sides::check_local;

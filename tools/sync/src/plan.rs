@@ -31,7 +31,15 @@ pub(crate) struct Rules<'a> {
     pub delete: bool,
     pub checksum: bool,
     /// Keys of links and unreadable directories in the source. It is not known what is there, so nothing is deleted for them.
-    pub unknown: &'a [String],
+    pub unknown: &'a BTreeSet<String>,
+}
+
+impl Rules<'_> {
+    /// Whether this file or `directory/` is at or below an unknown key.
+    pub fn is_unknown(&self, key: &str) -> bool {
+        let parents = key.match_indices('/').map(|(slash, _)| &key[..slash]);
+        parents.chain(["", key]).any(|path| self.unknown.contains(path))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,7 +74,6 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub fn of(pairs: &BTreeMap<String, Pair>, baseline: Option<&Entries>, rules: &Rules<'_>) -> Self {
-        let unknown: BTreeSet<&str> = rules.unknown.iter().map(String::as_str).collect();
         let mut plan = Self::default();
         for (key, pair) in pairs {
             let (local, remote) = (pair.local.map(|file| file.size), pair.remote.map(|file| file.size));
@@ -77,11 +84,9 @@ impl Plan {
             let task = |step| Task { key: key.clone(), pair: *pair, step, bytes: source.unwrap_or(0) };
             plan.destination_files += usize::from(destination.is_some());
             if source.is_none() {
-                let parents = key.match_indices('/').map(|(slash, _)| &key[..slash]);
-                let is_unknown = parents.chain(["", key.as_str()]).any(|path| unknown.contains(path));
                 // A conflict copy that was itself synced is a file like any other.
                 let is_conflict_copy = entry.is_none() && key.contains(CONFLICT_MARK);
-                if rules.delete && !is_unknown && !is_conflict_copy {
+                if rules.delete && !rules.is_unknown(key) && !is_conflict_copy {
                     plan.deletes.push(task(if is_edited == Some(true) { Step::Keep } else { Step::Delete }));
                 }
             } else if !rules.checksum && entry.is_some_and(|entry| is_as_left(pair, entry)) {
@@ -144,7 +149,8 @@ mod tests {
             Pair { local: time.map(stamp), remote: version.map(|version| RemoteFile { version, size: 1 }) };
         let baseline =
             Entries::from([("a/b".to_owned(), BaselineEntry { version: 1, local: stamp(1), hash: None })]);
-        let rules = Rules { direction, delete: true, checksum: false, unknown };
+        let rules =
+            Rules { direction, delete: true, checksum: false, unknown: &unknown.iter().cloned().collect() };
         let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
         plan.deletes.iter().chain(&plan.updates).map(|task| task.step).next()
     }

@@ -2,17 +2,18 @@
 //! through [`Root`], after a look whether the file is still as it was scanned.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, PutOptions, ReadRange, Source, v1};
-use dfs_types::media_types;
+use dfs_types::{ErrorCode, media_types};
 use futures::TryStreamExt;
 use serde::Serialize;
 
-use super::attributes::Attributes;
+use super::attributes::{Attributes, outlives_content};
 use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
+use super::file_system::FileSystems;
 use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
 use tool_kit::address::{Address, local_parts};
@@ -22,6 +23,9 @@ use tool_kit::resume::resume_file;
 use tool_kit::safe_write::Root;
 use tool_kit::{CliError, blocking};
 
+const CONTENT_ENCODING: &str = ":content-encoding";
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
@@ -30,6 +34,8 @@ pub enum Action {
     Attributes,
     Delete,
     Keep,
+    /// The name got the spelling of the source, on a file system that takes both for one.
+    Rename,
     Unchanged,
 }
 
@@ -53,6 +59,7 @@ pub(crate) struct Transfers<'a> {
     /// By local name: the keys that differ from it, such as `a//b`. Only for downloads.
     pub remote_keys: BTreeMap<String, String>,
     pub baseline: &'a Baseline,
+    pub file_systems: &'a FileSystems,
     /// Where large uploads note how far they came.
     pub notes: Option<PathBuf>,
     pub progress: &'a Progress,
@@ -64,11 +71,15 @@ pub(crate) struct Transfers<'a> {
 impl Transfers<'_> {
     pub async fn run(&self, task: Task) -> Result<SyncedFile, Failure> {
         let path = self.destination(&task.key);
+        let racy = task.pair.local.filter(|stamp| self.file_systems.of(&task.key).may_hide_edit(stamp));
         let done = match task.step {
             Step::Update { trusts_time, keeps_edit } => self.update(&task, trusts_time, keeps_edit).await,
             Step::Delete => self.delete(&task).await.map(|()| (Action::Delete, None)),
             Step::Keep => Ok((Action::Keep, None)),
         };
+        if let Some(entry) = self.baseline.get(&task.key).filter(|entry| Some(entry.local) == racy) {
+            self.baseline.set(&task.key, Some(BaselineEntry { local: entry.local.unverified(), ..entry }));
+        }
         self.progress.add_file();
         let (action, copy) = done.map_err(|error| Failure::new(&path, error))?;
         Ok(SyncedFile {
@@ -95,6 +106,9 @@ impl Transfers<'_> {
     ) -> Result<(Action, Option<String>), CliError> {
         let Task { key, pair, .. } = task;
         local_parts(key).map_err(CliError::failed)?;
+        if let Some(why) = self.file_systems.refusal(key).filter(|_| pair.local.is_none()) {
+            return Err(CliError::failed(why));
+        }
         if let (Some(local), Some(remote)) = (pair.local, pair.remote)
             && local.size == remote.size
         {
@@ -152,13 +166,13 @@ impl Transfers<'_> {
         local: FileStamp,
         info: v1::FileInfo,
     ) -> Result<Action, CliError> {
-        let theirs = Attributes::of(&info);
+        let (theirs, system) = (self.attributes(key, &info), self.file_systems.of(key));
         let differs = theirs.mode.is_some_and(|mode| mode != local.mode)
             || (self.direction == Direction::Download
-                && theirs.mtime_ns.is_some_and(|ns| ns != local.mtime_ns));
+                && theirs.mtime_ns.is_some_and(|ns| !system.is_same_time(ns, local.mtime_ns)));
         let mut entry = BaselineEntry { version: info.version, local, hash: short_hash(&info.content_hash) };
         if differs && !self.dry_run && self.direction == Direction::Upload {
-            let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local)).collect();
+            let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local, true)).collect();
             let own = CopyOptions { metadata: Some((info.content_type, metadata)), ..CopyOptions::default() };
             let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
             let source = FileRef::from(&info.path).at_version(info.version);
@@ -188,6 +202,18 @@ impl Transfers<'_> {
         // It may have changed since the scan, or be a link by now.
         let local =
             self.locally(key, |root, parts| Ok(FileStamp::of(&root.open_file(parts)?.metadata()?))).await?;
+        let mut options = self.inherited(key, old.map(|old| old.version)).await?;
+        options.user_metadata.extend(Attributes::metadata(&local, self.file_systems.of(key).keeps_modes));
+        if options.content_type.is_empty() {
+            options.content_type = media_types::by_name(key).unwrap_or_default().to_owned();
+        }
+        // Browsers could not read plain content under this header.
+        if let Some(encoding) = options.user_metadata.remove(CONTENT_ENCODING)
+            && encoding == "gzip"
+            && self.locally(key, is_gzip).await?
+        {
+            options.user_metadata.insert(CONTENT_ENCODING.to_owned(), encoding);
+        }
         let (source, target) = (self.local.join(key), self.remote.join(key));
         if let (Some(copy), Some(old)) = (copy, old) {
             let free = Condition { if_to_version: Some(0), ..Condition::default() };
@@ -196,12 +222,9 @@ impl Transfers<'_> {
         let client = share_memory(self.client, local.size);
         let notes = self.notes.as_deref().filter(|_| local.size > LARGE_BYTES);
         let options = PutOptions {
-            if_version: Some(old.map_or(0, |old| old.version)),
-            content_type: media_types::by_name(key).unwrap_or_default().to_owned(),
-            user_metadata: Attributes::metadata(&local),
             progress: Some(self.progress.clone()),
             resume_file: notes.and_then(|folder| resume_file(folder, &client, &source, &target)),
-            ..PutOptions::default()
+            ..options
         };
         let version = client.put(&target.path(), Source::file(source), options).await?.version;
         // Without the hash, a touched file can become a needless conflict copy. That is no reason to fail.
@@ -213,6 +236,36 @@ impl Transfers<'_> {
         Ok(BaselineEntry { version, local, hash })
     }
 
+    /// The options of a put that replaces the version `old`, with what it keeps of that one.
+    pub async fn inherited(&self, key: &str, old: Option<u64>) -> Result<PutOptions, CliError> {
+        let mut options = PutOptions { if_version: Some(old.unwrap_or(0)), ..PutOptions::default() };
+        if old.is_none() {
+            return Ok(options);
+        }
+        // If this is another version by now, the put fails.
+        match self.client.stat(self.remote.join(key).path()).await {
+            Ok(info) => {
+                options.user_metadata =
+                    info.user_metadata.into_iter().filter(|(name, _)| outlives_content(name)).collect();
+                options.tags = info.tags.into_iter().collect();
+                // This is what S3 tools send when they know no type.
+                if !info.content_type.ends_with("/octet-stream") {
+                    options.content_type = info.content_type;
+                }
+            }
+            // A user may be allowed to write and not to read.
+            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::NotFound) => {}
+            Err(error) => return Err(error.into()),
+        }
+        Ok(options)
+    }
+
+    /// Those that the local file can have.
+    fn attributes(&self, key: &str, info: &v1::FileInfo) -> Attributes {
+        let all = Attributes::of(info);
+        Attributes { mode: all.mode.filter(|_| self.file_systems.of(key).keeps_modes), ..all }
+    }
+
     async fn download(
         &self,
         key: &str,
@@ -222,7 +275,7 @@ impl Transfers<'_> {
     ) -> Result<(BaselineEntry, Option<String>), CliError> {
         let client = share_memory(self.client, remote.size);
         let mut stream = client.open_read(self.remote_file(key, remote), ReadRange::default()).await?;
-        let mut attributes = Attributes::of(&stream.info);
+        let mut attributes = self.attributes(key, &stream.info);
         attributes.mtime_ns.get_or_insert(i128::from(stream.info.updated_unix_ms) * 1_000_000);
         let begin = move |root: &Root, parts: &[&str]| {
             let out = root.create(parts)?;
@@ -291,4 +344,10 @@ impl Transfers<'_> {
         })
         .await?
     }
+}
+
+fn is_gzip(root: &Root, parts: &[&str]) -> io::Result<bool> {
+    let mut start = Vec::new();
+    root.open_file(parts)?.take(2).read_to_end(&mut start)?;
+    Ok(start == GZIP_MAGIC)
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dfs_sync::watch::WatchOptions;
-use dfs_sync::{Action, Direction, Exclude, SyncOptions, SyncReport, SyncedFile, check_local};
+use dfs_sync::{Action, Direction, Exclude, Excludes, SyncOptions, SyncReport, SyncedFile, check_local};
 
 use super::address::Address;
 use super::batch::{PrintReport as _, files};
@@ -19,11 +19,12 @@ Examples:
   dfsctl sync dfs://photos/2026 photos              the other way round
   dfsctl sync --delete --dry-run site dfs://www/    also what is gone; show it first
   dfsctl sync --exclude .git/ --exclude '*.o' src dfs://code/src
+  dfsctl sync --exclude-from src/.gitignore --exclude '!.env' src dfs://code/src
   dfsctl sync --watch --delete notes dfs://notes/   both directions, until Ctrl-C
 
-The content of SRC goes into DST, with or without a slash. Times and modes are kept, and an unchanged file makes no new
-version. A file that was edited in DST since the last sync is kept as NAME.conflict-TIME, and is not deleted. Links are
-not followed; they are named, and the exit code is 1 unless you exclude them.
+The content of SRC goes into DST, with or without a slash. Times, modes and empty directories are kept, and an unchanged
+file makes no new version. A file that was edited in DST since the last sync is kept as NAME.conflict-TIME, and is not
+deleted. Links are not followed; they are named, and the exit code is 1 unless you exclude them.
 
 With --watch the order of SRC and DST does not matter. If both sides have changed a file, both get both contents. A
 deleted file is copied back, unless you give --delete.";
@@ -48,9 +49,15 @@ pub(crate) struct SyncArgs {
     #[arg(long, requires = "delete")]
     force: bool,
     /// Leave these alone on both sides; may be repeated. As in .gitignore: *.tmp at any depth, build/ only a directory,
-    /// /top or a/**/b from the root
+    /// /top or a/**/b from the root, !keep.tmp an exception to the patterns before it
     #[arg(long, value_name = "PATTERN", value_parser = Exclude::parse)]
     exclude: Vec<Exclude>,
+    /// Read patterns from a file in the form of a .gitignore; may be repeated. They come before those of --exclude
+    #[arg(long, value_name = "FILE")]
+    exclude_from: Vec<PathBuf>,
+    /// Go on although a file system that was mounted inside the local directory is missing. Its files count as deleted
+    #[arg(long)]
+    forget_mounts: bool,
     /// Compare the content of all files, also where size and time are the same
     #[arg(long, short)]
     checksum: bool,
@@ -61,14 +68,22 @@ pub(crate) struct SyncArgs {
 
 pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliError> {
     let (direction, local, remote) = sides(&args)?;
-    let SyncArgs { exclude: excludes, delete, force, checksum, dry_run, .. } = args;
+    let SyncArgs { delete, force, forget_mounts, checksum, dry_run, .. } = args;
+    let mut patterns = Vec::new();
+    for file in &args.exclude_from {
+        patterns.extend(Exclude::read(file)?);
+    }
+    patterns.extend(args.exclude);
+    let excludes = Excludes::new(patterns);
     if args.two_way.watch {
-        return watch::run(&local, &remote, WatchOptions { excludes, delete, force }, context).await;
+        return watch::run(&local, &remote, WatchOptions { excludes, delete, force, forget_mounts }, context)
+            .await;
     }
     check_local(&local, direction)?;
     let client = context.client().await?;
     context.set_interrupt_message("interrupted; the files that were done stay, and the same command goes on");
-    let options = SyncOptions { direction, local, remote, excludes, delete, force, checksum, dry_run };
+    let options =
+        SyncOptions { direction, local, remote, excludes, delete, force, forget_mounts, checksum, dry_run };
     let all = dfs_sync::sync(client, options, Arc::new(context.output)).await?;
     context.output.result(&all, || text(&all))?;
     all.report.outcome(context.output, "synced")
@@ -95,6 +110,7 @@ fn text(all: &SyncReport) -> String {
         Some(format::printable(&match (file.action, &file.conflict_copy) {
             (_, Some(copy)) => format!("conflict  {path}: the edit in DST is kept as {copy}"),
             (Action::Keep, _) => format!("keep      {path}: it is gone from SRC, but was edited in DST"),
+            (Action::Rename, _) => format!("rename    {path}: the name had another spelling in DST"),
             _ if !all.dry_run => return None,
             (Action::Copy, _) => format!("copy      {path}"),
             (Action::Delete, _) => format!("delete    {path}"),
@@ -111,5 +127,17 @@ fn text(all: &SyncReport) -> String {
         }
     }
     summary += &format!(", {} unchanged", all.unchanged);
-    all.report.files.iter().filter_map(line).chain([summary]).collect::<Vec<_>>().join("\n")
+    if !all.directories.is_empty() {
+        let count = all.directories.len();
+        summary +=
+            &format!("; {count} {} {would}updated", if count == 1 { "directory" } else { "directories" });
+    }
+    all.report
+        .files
+        .iter()
+        .chain(&all.directories)
+        .filter_map(line)
+        .chain([summary])
+        .collect::<Vec<_>>()
+        .join("\n")
 }
