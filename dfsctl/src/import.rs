@@ -4,10 +4,10 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use dfs_transfer::import::{FinishOptions, ImportOptions, ImportReport, Importer, finish_without_source};
+use dfs_transfer::import::{ImportOptions, ImportReport, Importer, finish_without_source};
 use tool_kit::address::Address;
 
-use crate::s3_remote::S3Flags;
+use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Output, password};
 
 /// Copy a bucket from another S3 server, with all its versions and their times (administrators only)
@@ -23,6 +23,9 @@ pub(crate) struct ImportArgs {
     /// Compare the listings, say what is missing, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Open a finished import again, to bring what is missing. Others can only read the bucket until the next `finish`
+    #[arg(long)]
+    reopen: bool,
     #[command(flatten)]
     options: ImportFlags,
 }
@@ -32,19 +35,16 @@ enum ImportCommand {
     Finish(FinishArgs),
 }
 
-/// Copy the rest, apply tags and locks, and open the bucket to its users. This cannot be undone
+/// Copy the rest, apply tags and locks, and open the bucket to its users
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl import finish s3://photos --s3-credentials minio.env\n  dfsctl import finish s3://photos --s3-credentials minio.env --with-access --yes\n\nStop all writers of the source first. It shows the locks, and asks before it applies them."
+    after_help = "Examples:\n  dfsctl import finish s3://photos --s3-credentials minio.env\n  dfsctl import finish s3://photos --s3-credentials minio.env --with-access --yes\n\nStop all writers of the source first. It shows the locks and public ACLs, and asks before it applies them."
 )]
 struct FinishArgs {
     /// Do not ask. Without this and without a terminal, it stops after the summary
     #[arg(long, short)]
     yes: bool,
-    /// Also copy the bucket policy, and what ACLs grant to everyone or to all users
-    #[arg(long)]
-    with_access: bool,
-    /// Finish although some keys have failed
+    /// Finish although some keys have failed. Their other versions are copied, and a key without its current one is hidden
     #[arg(long)]
     allow_incomplete: bool,
     /// The source is gone: finish with what has arrived, and without its locks
@@ -73,6 +73,18 @@ struct ImportFlags {
     /// For a source whose ETags are not MD5 hashes: accept such an object if two reads of it are equal
     #[arg(long)]
     opaque_etags: bool,
+    /// The same for one key. Can be repeated
+    #[arg(long, value_name = "KEY")]
+    opaque_key: Vec<String>,
+    /// Leave out versions that are archived, refused or damaged, and copy the newer ones. They cannot be added later
+    #[arg(long)]
+    skip_unreadable: bool,
+    /// Read the tags, locks and ACLs of all versions again, and not only of those that are new or listed as changed
+    #[arg(long)]
+    recheck: bool,
+    /// Read ACLs. `finish` then copies what they grant to everyone or to all users, the policy and Block Public Access
+    #[arg(long)]
+    with_access: bool,
     /// Continue an import that was begun with another API key, login or address of the source
     #[arg(long)]
     take_over: bool,
@@ -100,11 +112,23 @@ impl ImportFlags {
         Ok((source.to_owned(), destination.bucket))
     }
 
-    async fn connect(self, context: &Context) -> Result<Importer<'_>, CliError> {
+    async fn connect(self, reopen: bool, context: &Context) -> Result<Importer<'_>, CliError> {
         let (source, bucket) = self.buckets()?;
-        let Self { map, parallel, page_size, opaque_etags, take_over, s3, .. } = self;
-        let options = ImportOptions { source, bucket, map, parallel, page_size, opaque_etags, take_over };
-        let (s3, client) = (s3.open().await?, context.client().await?);
+        let options = ImportOptions {
+            source,
+            bucket,
+            map: self.map,
+            parallel: self.parallel,
+            page_size: self.page_size,
+            opaque_etags: self.opaque_etags,
+            opaque_keys: self.opaque_key,
+            skip_unreadable: self.skip_unreadable,
+            recheck: self.recheck,
+            with_access: self.with_access,
+            take_over: self.take_over,
+            reopen,
+        };
+        let (s3, client) = (self.s3.open().await?, context.client().await?);
         context.set_interrupt_message("interrupted: the same command continues the import");
         Importer::connect(s3, client, options, &context.output).await
     }
@@ -115,7 +139,7 @@ pub(crate) async fn run(args: ImportArgs, context: &Context) -> Result<(), CliEr
     if let Some(ImportCommand::Finish(args)) = args.command {
         return print(&finish(args, context).await?, output);
     }
-    let importer = args.options.connect(context).await?;
+    let importer = args.options.connect(args.reopen, context).await?;
     if args.dry_run {
         return print(&importer.dry_run().await?, output);
     }
@@ -125,13 +149,13 @@ pub(crate) async fn run(args: ImportArgs, context: &Context) -> Result<(), CliEr
 }
 
 async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, CliError> {
-    let FinishArgs { yes, with_access, allow_incomplete, without_source, options } = args;
+    let FinishArgs { yes, allow_incomplete, without_source, options } = args;
     let ask = async |report: &ImportReport| confirm(report, yes, context.output).await;
     if without_source {
         let (_, bucket) = options.buckets()?;
         return finish_without_source(&context.client().await?, &bucket, ask).await;
     }
-    options.connect(context).await?.finish(FinishOptions { with_access, allow_incomplete }, ask).await
+    options.connect(false, context).await?.finish(allow_incomplete, ask).await
 }
 
 async fn confirm(report: &ImportReport, yes: bool, output: Output) -> Result<(), CliError> {
@@ -139,7 +163,8 @@ async fn confirm(report: &ImportReport, yes: bool, output: Output) -> Result<(),
         return Ok(());
     }
     if std::io::stdin().is_terminal() {
-        let question = format!("{}\nFinish the import? This cannot be undone [y/N]", report.text());
+        let question =
+            format!("{}\nFinish the import? Compliance locks cannot be undone [y/N]", report.text());
         if matches!(
             password::ask(&question, "--yes does not ask").await?.to_lowercase().as_str(),
             "y" | "yes"
@@ -149,7 +174,7 @@ async fn confirm(report: &ImportReport, yes: bool, output: Output) -> Result<(),
     } else {
         output.result(report, || report.text())?;
     }
-    Err(CliError::failed("nothing was locked, and the import stays open")
+    Err(CliError::failed("nothing was locked or made public, and the import stays open")
         .with_hint("--yes accepts this summary"))
 }
 

@@ -1,36 +1,31 @@
-//! `dfsctl import finish`: a last pass, then locks and bucket settings. The import ends last, so an interrupted run is repeated.
+//! `dfsctl import finish`: a last pass and a cross-check, the operator's answer, then access, locks and bucket settings. The
+//! import ends last, so an interrupted run is repeated.
 
-use dfs_client::v1::{self, AccessSetting, LockMode, Versioning};
+use dfs_client::v1::{self, LockMode, Versioning};
 use dfs_client::{BucketOptions, Client, DfsError, ErrorCode};
-
-use super::Importer;
-use super::pass::PassMode;
-use super::report::ImportReport;
-use super::survey::VersionSurvey;
 use tool_kit::CliError;
 
-#[derive(Clone, Copy, Default)]
-pub struct FinishOptions {
-    /// Also copy the bucket policy, and what ACLs grant to everyone or to all users.
-    pub with_access: bool,
-    /// Finish although some keys have failed.
-    pub allow_incomplete: bool,
-}
+use super::Importer;
+use super::access::BucketAccess;
+use super::pass::PassMode;
+use super::pending::PendingChanges;
+use super::report::{ImportReport, KeyState};
 
 /// Finishes with what has arrived, unless `confirm` fails.
 pub async fn finish_without_source(
     client: &Client,
     bucket: &str,
-    confirm: impl AsyncFnOnce(&ImportReport) -> Result<(), CliError>,
+    confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
 ) -> Result<ImportReport, CliError> {
     with_open_import(client, bucket).await?;
-    let report = ImportReport { bucket: bucket.to_owned(), ..Default::default() };
+    let mut report = ImportReport::new(bucket, false);
     confirm(&report).await?;
     client.finish_import(bucket).await?;
-    Ok(ImportReport { finished: true, ..report })
+    report.finished = true;
+    Ok(report)
 }
 
-async fn with_open_import(client: &Client, name: &str) -> Result<v1::Bucket, CliError> {
+async fn with_open_import(client: &Client, name: &str) -> Result<(), CliError> {
     let bucket = client.bucket(name).await?;
     if bucket.import.as_ref().is_none_or(|import| import.finished) {
         let message = format!(
@@ -38,7 +33,7 @@ async fn with_open_import(client: &Client, name: &str) -> Result<v1::Bucket, Cli
         );
         return Err(DfsError::new(ErrorCode::FailedPrecondition, message).into());
     }
-    Ok(bucket)
+    Ok(())
 }
 
 fn describe(rule: v1::ObjectLock) -> Option<String> {
@@ -47,49 +42,85 @@ fn describe(rule: v1::ObjectLock) -> Option<String> {
 }
 
 impl Importer<'_> {
-    /// `confirm` gets the summary before anything is locked. If it fails, the import stays open.
+    /// `confirm` gets the summary before anything is locked, opened to others or given up. If it fails, the import stays open.
     pub async fn finish(
         &self,
-        options: FinishOptions,
-        confirm: impl AsyncFnOnce(&ImportReport) -> Result<(), CliError>,
+        allow_incomplete: bool,
+        confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ImportReport, CliError> {
         let (client, name) = (&self.client, self.bucket.as_str());
-        let bucket = with_open_import(client, name).await?;
+        with_open_import(client, name).await?;
         let map = self.map_file().await?;
-        self.open().await?;
+        let bucket = self.open().await?;
         // A default retention that the bucket was given here stays.
         let own_rule = bucket.object_lock.filter(|rule| rule.mode() != LockMode::Unspecified);
         let rule = self.source.object_lock().await?.map(|rule| own_rule.unwrap_or(rule));
-        let survey = VersionSurvey::new(rule.is_some(), options.with_access).await?;
-        survey.summary.borrow_mut().default_retention = rule.and_then(describe);
-        let mut report = self.pass(PassMode::Finish(&survey)).await?;
-        report.locks = rule.map(|_| survey.summary.take());
-        report.map = Some(self.write_map(map).await?);
-        if report.failed.count > 0 && !options.allow_incomplete {
+        let access = if self.options.with_access { Some(BucketAccess::read(self).await?) } else { None };
+        let pending = PendingChanges::new(access.as_ref().is_some_and(|access| access.blocks_acls)).await?;
+        pending.locks.borrow_mut().default_retention = rule.and_then(describe);
+        let mut survey = self.survey(&bucket, &map, rule.is_some()).await?;
+        survey.pending = Some(pending);
+        // Returns how many changes the summary has.
+        let summarize = |report: &mut ImportReport| {
+            let pending = survey.pending.as_ref()?;
+            report.locks = rule.map(|_| pending.locks.borrow().clone());
+            report.access = access.as_ref().map(|access| access.summary(pending.access.borrow().clone()));
+            Some(pending.count())
+        };
+
+        let mut report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        let has_failed_keys = self.check_listing(&mut report).await;
+        let accepted = summarize(&mut report);
+        report.map = Some(self.write_map(map.clone()).await?);
+        if report.is_incomplete() && !allow_incomplete {
             return Ok(report);
         }
-        self.warn_of_settings_left(options.with_access).await;
+        self.warn_of_settings_left().await;
         confirm(&report).await?;
-        if rule.is_some() && bucket.object_lock.is_none() {
-            client
-                .set_bucket(
-                    name,
-                    BucketOptions { object_lock: Some(Default::default()), ..Default::default() },
-                )
-                .await?;
+        if has_failed_keys {
+            report = self.pass(PassMode::Salvage(&survey), report).await?;
+            self.write_map(map).await?;
+            // The versions that were held up may have locks and ACLs of their own.
+            if summarize(&mut report) != accepted {
+                confirm(&report).await?;
+            }
         }
-        survey.apply_locks(self).await?;
-        self.copy_settings(rule.or(bucket.object_lock)).await?;
-        if options.with_access {
-            self.copy_access().await.map_err(|error| {
+
+        if let Some(access) = &access {
+            access.apply(self).await.map_err(|error| {
                 error.with_hint("finish without --with-access, and set the policy or ACL afterwards")
             })?;
         }
+        if rule.is_some() && bucket.object_lock.is_none() {
+            let options = BucketOptions { object_lock: Some(Default::default()), ..Default::default() };
+            client.set_bucket(name, options).await?;
+        }
+        if let Some(pending) = survey.pending {
+            pending.apply(self).await?;
+        }
+        self.copy_settings(rule.or(bucket.object_lock), survey.settled_unix_ms == 0).await?;
+        if let Some(access) = &access {
+            access.complete_block(self).await?;
+        }
         client.finish_import(name).await?;
-        Ok(ImportReport { finished: true, ..report })
+        survey.cache.remove().await;
+        report.finished = true;
+        Ok(report)
     }
 
-    async fn warn_of_settings_left(&self, with_access: bool) {
+    /// A second listing that cannot be had is a failure of the bucket. Returns whether single keys have failed.
+    async fn check_listing(&self, report: &mut ImportReport) -> bool {
+        let checked = self.cross_check(report).await;
+        let has_failed_keys = report.failed.count > 0;
+        if let Err(error) = checked {
+            let message = format!("comparing with a second listing of the source: {}", error.message);
+            report.fail(self.path(""), KeyState::Failed, CliError { message, ..error });
+        }
+        has_failed_keys
+    }
+
+    async fn warn_of_settings_left(&self) {
+        let with_access = self.options.with_access;
         let settings = [
             ("lifecycle", "lifecycle rules are not copied: set them with `dfsctl bucket lifecycle`"),
             ("cors", "CORS rules are not copied: set them with `dfsctl bucket cors`"),
@@ -101,11 +132,21 @@ impl Importer<'_> {
                 self.reporter.warning(&format!("the source's {warning}"));
             }
         }
+        if !with_access
+            && self.source.public_access_block().await.is_ok_and(|block| block != Default::default())
+        {
+            self.reporter.warning("the source's Block Public Access is copied only with --with-access");
+        }
     }
 
-    async fn copy_settings(&self, object_lock: Option<v1::ObjectLock>) -> Result<(), CliError> {
+    /// `with_tags`: not after the bucket has been in use.
+    async fn copy_settings(
+        &self,
+        object_lock: Option<v1::ObjectLock>,
+        with_tags: bool,
+    ) -> Result<(), CliError> {
         let tags = self.source.tags(None).await?;
-        if !tags.is_empty() {
+        if with_tags && !tags.is_empty() {
             self.client.set_bucket_tags(&self.bucket, &tags).await?;
         }
         let suspends = self.source.versioning == Versioning::Suspended && object_lock.is_none();
@@ -113,32 +154,6 @@ impl Importer<'_> {
         if suspends || object_lock.is_some() {
             self.client
                 .set_bucket(&self.bucket, BucketOptions { versioning, object_lock, ..Default::default() })
-                .await?;
-        }
-        Ok(())
-    }
-
-    async fn copy_access(&self) -> Result<(), CliError> {
-        let request = |setting: AccessSetting| v1::SetBucketAccessRequest {
-            name: self.bucket.clone(),
-            setting: setting.into(),
-            ..Default::default()
-        };
-        let grants = self.source.group_grants(None).await?;
-        if !grants.is_empty() {
-            let list = Some(v1::AccessList { grants, ..Default::default() });
-            self.client
-                .set_bucket_access(v1::SetBucketAccessRequest { list, ..request(AccessSetting::List) })
-                .await?;
-        }
-        let mut policy = self.source.setting("policy").await?;
-        for end in ['"', '/'] {
-            let arn = |bucket: &str| format!("\"arn:aws:s3:::{bucket}{end}");
-            policy = policy.replace(&arn(&self.source.name), &arn(&self.bucket));
-        }
-        if !policy.is_empty() {
-            self.client
-                .set_bucket_access(v1::SetBucketAccessRequest { policy, ..request(AccessSetting::Policy) })
                 .await?;
         }
         Ok(())

@@ -2,137 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use dfs_client::v1::EntityTag;
-use dfs_types::percent;
-use s3_protocol::{dates, etag};
-use serde::Deserialize;
-
-use super::source::{SourceBucket, unreadable};
 use tool_kit::CliError;
+
+use super::page::{Cursor, ListOperation, SourceVersion};
+use super::source::{SourceBucket, unreadable};
 
 /// A history is listed newest first and copied oldest first, so all of it is in memory.
 pub(super) const MAX_VERSIONS_OF_KEY: usize = 1_000_000;
-/// The id of a version that was written without versioning. The next such write gets it again.
-pub(super) const NULL_ID: &str = "null";
-/// Of keys and version ids. S3 allows 1,024 bytes, which are three times as long when they are encoded.
-const MAX_NAME_BYTES: usize = 4096;
-
-/// A version or delete marker at the source.
-#[derive(Clone, Default, Debug)]
-pub(super) struct SourceVersion {
-    pub key: String,
-    pub id: String,
-    pub unix_ms: u64,
-    pub size: u64,
-    /// None: it does not have the form of an MD5 hash.
-    pub etag: Option<EntityTag>,
-    pub marker: bool,
-    pub latest: bool,
-}
-
-/// A response to ListObjectVersions or ListObjectsV2. The order of versions and markers matters, so it is one list.
-#[derive(Deserialize)]
-struct ListDocument {
-    #[serde(rename = "$value", default)]
-    elements: Vec<ListElement>,
-}
-
-#[derive(Deserialize)]
-enum ListElement {
-    Version(ListEntry),
-    Contents(ListEntry),
-    DeleteMarker(ListEntry),
-    IsTruncated(bool),
-    EncodingType(String),
-    NextKeyMarker(String),
-    NextVersionIdMarker(String),
-    NextContinuationToken(String),
-    #[serde(other)]
-    Other,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct ListEntry {
-    key: String,
-    version_id: String,
-    is_latest: bool,
-    last_modified: String,
-    e_tag: String,
-    size: u64,
-}
-
-/// The query that continues a listing.
-type Cursor = Vec<(&'static str, String)>;
-
-impl ListDocument {
-    fn into_page(self) -> Result<(Vec<SourceVersion>, Option<Cursor>), CliError> {
-        let is_encoded = self
-            .elements
-            .iter()
-            .any(|element| matches!(element, ListElement::EncodingType(name) if name == "url"));
-        let decode = |key: String| match is_encoded {
-            true => percent::decode(&key.replace('+', " ")).ok_or_else(|| unreadable("key", &key)),
-            false => Ok(key),
-        };
-        let version = |entry: ListEntry, marker| {
-            if entry.key.is_empty() || entry.key.len().max(entry.version_id.len()) > MAX_NAME_BYTES {
-                return Err(unreadable("key or version id", &entry.key));
-            }
-            Ok(SourceVersion {
-                key: decode(entry.key)?,
-                id: if entry.version_id.is_empty() { NULL_ID.to_owned() } else { entry.version_id },
-                unix_ms: dates::read_iso(&entry.last_modified)
-                    .ok_or_else(|| unreadable("time", &entry.last_modified))?,
-                size: if marker { 0 } else { entry.size },
-                etag: etag::read(&entry.e_tag).filter(|_| !marker),
-                marker,
-                latest: entry.is_latest,
-            })
-        };
-        let (mut versions, mut cursor, mut truncated) = (Vec::new(), Cursor::new(), None);
-        for element in self.elements {
-            match element {
-                ListElement::Version(entry) | ListElement::Contents(entry) => {
-                    versions.push(version(entry, false)?)
-                }
-                ListElement::DeleteMarker(entry) => versions.push(version(entry, true)?),
-                ListElement::IsTruncated(more) => truncated = Some(more),
-                ListElement::NextKeyMarker(key) => cursor.push(("key-marker", decode(key)?)),
-                ListElement::NextVersionIdMarker(id) => cursor.push(("version-id-marker", id)),
-                ListElement::NextContinuationToken(token) => cursor.push(("continuation-token", token)),
-                ListElement::EncodingType(_) | ListElement::Other => {}
-            }
-        }
-        cursor.retain(|(_, value)| !value.is_empty());
-        let truncated =
-            truncated.ok_or_else(|| unreadable("listing", "is the endpoint that of the S3 API?"))?;
-        Ok((versions, truncated.then_some(cursor)))
-    }
-}
-
-impl SourceBucket {
-    async fn page(
-        &self,
-        size: u16,
-        cursor: &Cursor,
-    ) -> Result<(Vec<SourceVersion>, Option<Cursor>), CliError> {
-        // Servers without versioning often lack ListObjectVersions.
-        let operation = if self.has_versions() { ("versions", "") } else { ("list-type", "2") };
-        let size = size.to_string();
-        let mut query = vec![operation, ("encoding-type", "url"), ("max-keys", &size)];
-        query.extend(cursor.iter().map(|(name, value)| (*name, value.as_str())));
-        self.s3.xml::<ListDocument>(&self.call(None, &query)).await?.into_page()
-    }
-
-    pub async fn has_key(&self, key: &str) -> Result<bool, CliError> {
-        let (versions, _) = self.page(1, &vec![("prefix", key.to_owned())]).await?;
-        Ok(versions.iter().any(|version| version.key == key))
-    }
-}
 
 pub(super) struct SourceListing<'s> {
     source: &'s SourceBucket,
+    operation: ListOperation,
     page_size: u16,
     /// None: the last page was read.
     cursor: Option<Cursor>,
@@ -142,9 +22,10 @@ pub(super) struct SourceListing<'s> {
 }
 
 impl<'s> SourceListing<'s> {
-    pub fn new(source: &'s SourceBucket, page_size: u16) -> Self {
+    pub fn new(source: &'s SourceBucket, operation: ListOperation, page_size: u16) -> Self {
         Self {
             source,
+            operation,
             page_size,
             cursor: Some(Cursor::new()),
             complete: BTreeMap::new(),
@@ -157,7 +38,7 @@ impl<'s> SourceListing<'s> {
         while self.complete.is_empty()
             && let Some(cursor) = self.cursor.take()
         {
-            let (versions, next) = self.source.page(self.page_size, &cursor).await?;
+            let (versions, next) = self.source.page(self.operation, self.page_size, &cursor).await?;
             if next.as_ref().is_some_and(|next| next.is_empty() || *next == cursor) {
                 return Err(unreadable("listing", "it is truncated, and does not advance"));
             }
@@ -192,7 +73,11 @@ pub(super) fn too_many_versions(key: &str) -> CliError {
 
 /// Some servers list the markers of a page apart from its versions, so the two are merged by time. Each keeps its own order,
 /// and so do equal times.
-fn oldest_first(listed: Vec<SourceVersion>) -> Vec<SourceVersion> {
+fn oldest_first(mut listed: Vec<SourceVersion>) -> Vec<SourceVersion> {
+    if listed.iter().any(|version| version.in_order) {
+        listed.reverse();
+        return listed;
+    }
     let (mut markers, mut versions): (VecDeque<_>, VecDeque<_>) =
         listed.into_iter().enumerate().partition(|(_, version)| version.marker);
     let rank = |(index, version): &(usize, SourceVersion)| {
@@ -211,34 +96,28 @@ fn oldest_first(listed: Vec<SourceVersion>) -> Vec<SourceVersion> {
 mod tests {
     use super::*;
 
-    fn parse(xml: &str) -> Result<(Vec<SourceVersion>, Option<Cursor>), CliError> {
-        quick_xml::de::from_str::<ListDocument>(xml).unwrap().into_page()
+    fn history(listed: [(bool, char, u64); 3], in_order: bool) -> String {
+        let version = |(marker, id, unix_ms): (bool, char, u64)| SourceVersion {
+            marker,
+            id: id.into(),
+            unix_ms,
+            latest: id == 'c',
+            in_order,
+            ..Default::default()
+        };
+        oldest_first(listed.map(version).into()).iter().map(|version| version.id.as_str()).collect()
     }
 
     #[test]
     fn markers_find_their_place_however_they_are_listed() {
-        let (v, m) = ("Version", "DeleteMarker");
+        let (v, m) = (false, true);
         for listed in [
             [(v, 'c', 1), (m, 'b', 1), (v, 'a', 1)],
             [(m, 'b', 2), (v, 'c', 3), (v, 'a', 1)],
             [(m, 'b', 2), (v, 'c', 2), (v, 'a', 1)],
         ] {
-            let entries = listed.map(|(kind, id, second)| {
-                format!(
-                    "<{kind}><Key>a+%2B</Key><VersionId>{id}</VersionId><IsLatest>{}</IsLatest>\
-                     <LastModified>2020-01-01T00:00:0{second}.000Z</LastModified></{kind}>\n",
-                    id == 'c'
-                )
-            });
-            let end = "<Name>b</Name><IsTruncated>false</IsTruncated><EncodingType>url</EncodingType>";
-            let history = oldest_first(parse(&format!("<L>{}{end}</L>", entries.concat())).unwrap().0);
-            assert_eq!(history.iter().map(|version| version.id.as_str()).collect::<String>(), "abc");
-            assert_eq!(history[0].key, "a +");
+            assert_eq!(history(listed, false), "abc");
         }
-    }
-
-    #[test]
-    fn a_web_page_is_not_an_empty_bucket() {
-        assert!(parse("<html><body>Console</body></html>").is_err());
+        assert_eq!(history([(v, 'c', 3), (m, 'b', 2), (v, 'a', 9)], true), "abc", "Ceph, after new tags");
     }
 }

@@ -1,32 +1,42 @@
-//! `dfsctl import`: copies a bucket from another S3 server, with its history. It keeps no state of its own: each version here
-//! has its origin, so a comparison of the two listings says what is left.
+//! Copies a bucket from another S3 server, with its history. Each version here has its origin, so a comparison of the two
+//! listings says what is left.
 //!
-//! `listing` and `target` read the listings, `plan` compares the histories of one key, and `pass` does that for a bucket.
-//! `transfer` copies a version, `source` reads settings, `survey` brings tags and locks, and `finish` ends the import.
+//! `page`, `listing` and `target` read the listings. `pass` joins them, `plan` compares the histories of one key, and `history`
+//! acts on that. `transfer` copies a version, and verifies it with `parts` and `digests`. `survey` reads tags, locks and ACLs.
+//! `finish` runs `cross_check`, asks the operator, and applies `access` and `pending`.
 
+mod access;
+mod cross_check;
 mod digests;
 mod finish;
+mod history;
 mod listing;
+mod page;
+mod parts;
 mod pass;
+mod pending;
 mod plan;
 mod report;
 mod source;
 mod survey;
+mod survey_cache;
 mod target;
 mod transfer;
 
-use std::path::PathBuf;
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
 
-use dfs_client::v1::Versioning;
-use dfs_client::{BucketOptions, Client, ErrorCode, Memory, Progress};
-
+use dfs_client::v1::{self, Versioning};
+use dfs_client::{BucketOptions, Client, DfsError, ErrorCode, Memory, Progress};
 use tool_kit::{CliError, Reporter};
 
 use crate::s3_remote::S3Client;
-pub use finish::{FinishOptions, finish_without_source};
+pub use finish::finish_without_source;
 use pass::PassMode;
 pub use report::ImportReport;
 use source::SourceBucket;
+use survey::VersionSurvey;
+use survey_cache::SurveyCache;
 
 pub struct ImportOptions {
     /// The bucket's name at the source.
@@ -40,7 +50,17 @@ pub struct ImportOptions {
     pub page_size: u16,
     /// The source's ETags are not MD5 hashes.
     pub opaque_etags: bool,
+    /// The same for single keys.
+    pub opaque_keys: Vec<String>,
+    /// Go on without versions that cannot be read.
+    pub skip_unreadable: bool,
+    /// Read the tags, locks and ACLs of all versions, and not only of new and changed ones.
+    pub recheck: bool,
+    /// Read ACLs. `finish` then copies their grants to groups, the policy and Block Public Access.
+    pub with_access: bool,
     pub take_over: bool,
+    /// Open a finished import again.
+    pub reopen: bool,
 }
 
 /// Both ends of an import.
@@ -69,27 +89,44 @@ impl<'r> Importer<'r> {
 
     /// Compares the listings, and changes nothing.
     pub async fn dry_run(&self) -> Result<ImportReport, CliError> {
-        self.pass(PassMode::DryRun).await
+        let mut report = self.report();
+        report.dry_run = true;
+        self.pass(PassMode::DryRun, report).await
     }
 
     /// Copies what is missing. The import stays open.
     pub async fn copy(&self) -> Result<ImportReport, CliError> {
         let map = self.map_file().await?;
-        self.open().await?;
-        let report = self.pass(PassMode::Copy).await?;
-        Ok(ImportReport { map: Some(self.write_map(map).await?), ..report })
+        let bucket = self.open().await?;
+        // If the source's key may not read this, `finish` says so.
+        let has_locks = self.source.object_lock().await.is_ok_and(|rule| rule.is_some());
+        let survey = self.survey(&bucket, &map, has_locks).await?;
+        let mut report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        report.map = Some(self.write_map(map).await?);
+        Ok(report)
     }
 
-    /// Makes the bucket if necessary, and opens its import or continues it.
-    async fn open(&self) -> Result<(), CliError> {
+    fn report(&self) -> ImportReport {
+        ImportReport::new(&self.bucket, self.options.skip_unreadable)
+    }
+
+    async fn survey(
+        &self,
+        bucket: &v1::Bucket,
+        map: &Path,
+        has_locks: bool,
+    ) -> Result<VersionSurvey, CliError> {
+        let cache = SurveyCache::open(map, &bucket.bucket_id).await?;
+        let settled_unix_ms = bucket.import.as_ref().map_or(0, |import| import.finished_unix_ms);
+        Ok(VersionSurvey { has_locks, cache, pending: None, settled_unix_ms, not_rechecked: Cell::new(0) })
+    }
+
+    /// Makes the bucket if necessary, and opens its import or continues it. Returns the bucket as it was before.
+    async fn open(&self) -> Result<v1::Bucket, CliError> {
         let Self { client, bucket, .. } = self;
         // The cluster refuses it too, but only once the bucket is made.
-        if client.who_am_i().await?.role() != dfs_client::v1::Role::Admin {
-            return Err(dfs_client::DfsError::new(
-                ErrorCode::PermissionDenied,
-                "only administrators may import",
-            )
-            .into());
+        if client.who_am_i().await?.role() != v1::Role::Admin {
+            return Err(DfsError::new(ErrorCode::PermissionDenied, "only administrators may import").into());
         }
         let found = match client.bucket(bucket).await {
             Err(error) if error.code == ErrorCode::BucketNotFound => {
@@ -97,14 +134,30 @@ impl<'r> Importer<'r> {
             }
             found => found?,
         };
-        client.open_import(bucket, &self.source.url(), self.options.take_over).await?;
+        let url = self.source.url();
+        let finished = found.import.as_ref().filter(|import| import.finished);
+        let refusal = match finished {
+            Some(_) if !self.options.reopen => {
+                Some("is finished: --reopen brings what is missing".to_owned())
+            }
+            Some(import) if import.source != url && !self.options.take_over => Some(format!(
+                "was from {:?}: if only the address has changed, add --take-over",
+                import.source
+            )),
+            _ => None,
+        };
+        if let Some(why) = refusal {
+            let message = format!("the import into bucket {bucket:?} {why}");
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, message).into());
+        }
+        client.open_import(bucket, &url, self.options.take_over || finished.is_some()).await?;
         // Also for a suspended source, whose versions would otherwise replace each other.
         if self.source.has_versions() && found.versioning() != Versioning::On {
             client
                 .set_bucket(bucket, BucketOptions { versioning: Versioning::On, ..Default::default() })
                 .await?;
         }
-        Ok(())
+        Ok(found)
     }
 
     fn path(&self, key: &str) -> String {

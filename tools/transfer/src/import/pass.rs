@@ -6,17 +6,16 @@ use std::time::Instant;
 use dfs_client::ErrorCode;
 use dfs_client::v1::FileInfo;
 use futures::{TryStreamExt as _, stream};
-
-use super::Importer;
-use super::listing::{SourceListing, SourceVersion};
-use super::plan::plan;
-use super::report::ImportReport;
-use super::survey::VersionSurvey;
-use super::target::TargetListing;
-use tool_kit::batch::Failure;
 use tool_kit::{CliError, Exit};
 
-/// After so many keys in a row that found a server unavailable, the pass ends.
+use super::Importer;
+use super::listing::SourceListing;
+use super::page::{ListOperation, SourceVersion};
+use super::report::{ImportReport, KeyState};
+use super::survey::VersionSurvey;
+use super::target::TargetListing;
+
+/// After so many keys in a row that found the cluster unavailable, the pass ends.
 const MAX_OUTAGES: u32 = 64;
 /// Errors of the cluster that every further key would get too.
 const FATAL: [ErrorCode; 4] =
@@ -25,28 +24,33 @@ const FATAL: [ErrorCode; 4] =
 #[derive(Clone, Copy)]
 pub(super) enum PassMode<'s> {
     DryRun,
-    Copy,
-    /// Also looks at what can change on a version that has arrived.
-    Finish(&'s VersionSurvey),
+    Copy(&'s VersionSurvey),
+    /// Takes only the keys that have failed, and skips what holds them up.
+    Salvage(&'s VersionSurvey),
 }
 
 /// Of one key, oldest first.
-struct Histories {
-    key: String,
-    source: Vec<SourceVersion>,
-    here: Vec<FileInfo>,
+pub(super) struct Histories {
+    pub key: String,
+    pub source: Vec<SourceVersion>,
+    pub here: Vec<FileInfo>,
 }
 
 /// A merge join of the two listings.
-struct JoinedListing<'i> {
+pub(super) struct JoinedListing<'i> {
     importer: &'i Importer<'i>,
     source: SourceListing<'i>,
     target: TargetListing<'i>,
     highest_key: String,
 }
 
-impl JoinedListing<'_> {
-    async fn next(mut self) -> Result<Option<(Histories, Self)>, CliError> {
+impl<'i> JoinedListing<'i> {
+    pub fn new(importer: &'i Importer<'i>, operation: ListOperation) -> Self {
+        let source = SourceListing::new(&importer.source, operation, importer.options.page_size);
+        Self { importer, source, target: TargetListing::new(importer, ""), highest_key: String::new() }
+    }
+
+    pub async fn next(mut self) -> Result<Option<(Histories, Self)>, CliError> {
         let (there, here) = (self.source.peek().await?, self.target.peek().await?);
         let Some(key) = there.iter().chain(&here).min().cloned() else { return Ok(None) };
         let source = if there.as_ref() == Some(&key) { self.source.take() } else { Vec::new() };
@@ -63,83 +67,53 @@ impl JoinedListing<'_> {
 }
 
 impl Importer<'_> {
-    pub(super) async fn pass(&self, mode: PassMode<'_>) -> Result<ImportReport, CliError> {
+    /// Adds to `report`.
+    pub(super) async fn pass(
+        &self,
+        mode: PassMode<'_>,
+        report: ImportReport,
+    ) -> Result<ImportReport, CliError> {
         let (began, _bar) = (Instant::now(), self.reporter.follow(&self.progress, Some(0)));
-        let dry_run = matches!(mode, PassMode::DryRun);
-        let report =
-            &RefCell::new(ImportReport { bucket: self.bucket.clone(), dry_run, ..Default::default() });
-        let outages = &Cell::new(0);
-        let listing = JoinedListing {
-            importer: self,
-            source: SourceListing::new(&self.source, self.options.page_size),
-            target: TargetListing::new(self, ""),
-            highest_key: String::new(),
-        };
+        let (report, outages) = (&RefCell::new(report), &Cell::new(0));
+        let salvages = matches!(mode, PassMode::Salvage(_));
         let each = |histories: Histories| async move {
-            let outcome = self.import_key(&histories, mode, report).await;
-            let is_outage = outcome.as_ref().is_err_and(|error| error.exit == Exit::Unavailable);
-            outages.set(if is_outage { outages.get() + 1 } else { 0 });
-            if let Err(error) = outcome {
-                if outages.get() >= MAX_OUTAGES || FATAL.iter().any(|code| code.as_str() == error.code) {
-                    return Err(error);
-                }
-                report.borrow_mut().failed.push(Failure::new(self.path(&histories.key), error));
+            let path = self.path(&histories.key);
+            if salvages && report.borrow().state_of(&path) <= Some(KeyState::Explained) {
+                return Ok(());
             }
+            let outcome = self.import_key(&histories, mode, report).await;
+            self.progress.add_file();
+            let Err(error) = outcome else {
+                outages.set(0);
+                return Ok(());
+            };
+            let (is_unavailable, is_of_source) = (error.exit == Exit::Unavailable, error.code == "s3");
+            outages.set(if is_unavailable && !is_of_source { outages.get() + 1 } else { 0 });
+            let is_down = outages.get() >= MAX_OUTAGES || (is_unavailable && self.source.s3.is_down());
+            // A key that is not salvaged may show an old version as its current one.
+            if is_down || salvages || is_fatal(&error) {
+                return Err(CliError { message: format!("dfs:/{path}: {}", error.message), ..error });
+            }
+            report.borrow_mut().fail(path, KeyState::Failed, error);
             Ok(())
         };
-        stream::try_unfold(listing, JoinedListing::next)
+        let listing = JoinedListing::new(self, self.source.main_listing());
+        let outcome = stream::try_unfold(listing, JoinedListing::next)
             .try_for_each_concurrent(usize::from(self.options.parallel), each)
-            .await?;
-        Ok(ImportReport { seconds: began.elapsed().as_secs_f64(), ..report.take() })
-    }
-
-    async fn import_key(
-        &self,
-        histories: &Histories,
-        mode: PassMode<'_>,
-        report: &RefCell<ImportReport>,
-    ) -> Result<(), CliError> {
-        let Histories { key, source, here } = histories;
-        // A source that lists out of order may still come to it.
-        if source.is_empty() && self.source.has_key(key).await? {
-            return Ok(());
+            .await;
+        let mut report = report.take();
+        if let PassMode::Copy(survey) | PassMode::Salvage(survey) = mode {
+            report.not_rechecked = survey.not_rechecked.get();
+            let flushed = survey.cache.flush().await;
+            outcome.and(flushed)?;
+        } else {
+            outcome?;
         }
-        let mut plan = plan(source, here, !self.source.has_versions());
-        report.borrow_mut().compared(&plan);
-        let mut outcome = plan.conflict.map_or(Ok(()), |why| {
-            Err(CliError::failed(why)
-                .with_hint("to import the key afresh, remove it here with `dfsctl rm --purge`"))
-        });
-        let mut newest = here.last().map_or(0, |info| info.version);
-        for version in plan.missing {
-            if !matches!(mode, PassMode::DryRun) {
-                let imported = match self.transfer(version, newest).await {
-                    Ok(imported) => imported,
-                    // The newer ones wait, because this one could not be put before them later.
-                    Err(error) => {
-                        outcome = Err(of_version(version, error));
-                        break;
-                    }
-                };
-                newest = imported.version;
-                plan.present.push((version, newest));
-                if imported.read_twice {
-                    report.borrow_mut().was_read_twice(self.path(key), newest, version);
-                }
-            }
-            report.borrow_mut().copied(version);
-        }
-        if let PassMode::Finish(survey) = mode {
-            for (version, number) in plan.present.into_iter().filter(|(version, _)| !version.marker) {
-                let surveyed = survey.visit(self, version, number).await;
-                outcome = outcome.and(surveyed.map_err(|error| of_version(version, error)));
-            }
-        }
-        self.progress.add_file();
-        outcome
+        report.seconds += began.elapsed().as_secs_f64();
+        Ok(report)
     }
 }
 
-fn of_version(version: &SourceVersion, error: CliError) -> CliError {
-    CliError { message: format!("version {}: {}", version.id, error.message), ..error }
+pub(super) fn is_fatal(error: &CliError) -> bool {
+    FATAL.iter().any(|code| code.as_str() == error.code)
 }

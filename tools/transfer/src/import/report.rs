@@ -1,12 +1,16 @@
 //! What a run of an import has done, and what needs the operator.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::listing::SourceVersion;
+use super::access::AccessSummary;
+use super::page::SourceVersion;
+use super::pending::LockSummary;
 use super::plan::KeyPlan;
-use super::survey::LockSummary;
+use super::transfer::ImportedVersion;
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, format};
 
@@ -26,9 +30,42 @@ pub struct ImportReport {
     pub failed: BoundedList<Failure>,
     pub only_here: BoundedList<ReportedVersion>,
     pub read_twice: BoundedList<ReportedVersion>,
+    /// Versions that are left out, while newer ones are here.
+    pub skipped: BoundedList<MissingVersion>,
+    /// Versions that are not the source's current one, which is missing. Their keys read as deleted.
+    pub hidden: BoundedList<ReportedVersion>,
+    /// In a dry run: missing versions in an archive's storage class.
+    pub archived: BoundedList<MissingVersion>,
+    /// Versions whose tags and locks an earlier run has read, at a source whose listing may not show a change of them.
+    pub not_rechecked: u64,
     pub locks: Option<LockSummary>,
+    pub access: Option<AccessSummary>,
     pub map: Option<PathBuf>,
     pub seconds: f64,
+    #[serde(skip)]
+    accepts_skipped: bool,
+    /// By a hash of the path, because there may be millions.
+    #[serde(skip)]
+    states: HashMap<u64, KeyState>,
+    #[serde(skip)]
+    hasher: RandomState,
+}
+
+/// Why a key here may differ from the source's.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum KeyState {
+    /// It has versions that were skipped, or that the source lacks.
+    Explained,
+    Failed,
+    /// The source's two listings disagree.
+    Disputed,
+}
+
+#[derive(Serialize)]
+pub struct MissingVersion {
+    path: String,
+    source_version_id: String,
+    reason: String,
 }
 
 #[derive(Serialize)]
@@ -75,26 +112,77 @@ impl<T> BoundedList<T> {
 }
 
 impl ImportReport {
-    pub(super) fn compared(&mut self, plan: &KeyPlan<'_>) {
+    pub(super) fn new(bucket: &str, accepts_skipped: bool) -> Self {
+        Self { bucket: bucket.to_owned(), accepts_skipped, ..Self::default() }
+    }
+
+    pub(super) fn state_of(&self, path: &str) -> Option<KeyState> {
+        self.states.get(&self.hasher.hash_one(path)).copied()
+    }
+
+    fn mark(&mut self, path: &str, state: KeyState) {
+        let known = self.states.entry(self.hasher.hash_one(path)).or_insert(state);
+        *known = state.max(*known);
+    }
+
+    pub(super) fn compared(&mut self, path: &str, plan: &KeyPlan<'_>) {
         self.unchanged += plan.present.len() as u64;
         for info in &plan.only_here {
             let source_version_id = info.origin.as_ref().map(|origin| origin.version_id.clone());
             self.only_here.push(ReportedVersion {
-                path: info.path.clone(),
+                path: path.to_owned(),
                 version: info.version,
+                source_version_id,
+            });
+            self.mark(path, KeyState::Explained);
+        }
+        for version in &plan.gaps {
+            self.skipped.push(missing(path, version, "newer versions have arrived without it".to_owned()));
+        }
+    }
+
+    pub(super) fn would_copy(&mut self, path: &str, version: &SourceVersion) {
+        self.count(version);
+        if version.archived {
+            self.archived.push(missing(path, version, "its storage class is an archive".to_owned()));
+        }
+    }
+
+    pub(super) fn copied(&mut self, path: &str, version: &SourceVersion, copy: &ImportedVersion) {
+        self.count(version);
+        if copy.read_twice {
+            let source_version_id = Some(version.id.clone());
+            self.read_twice.push(ReportedVersion {
+                path: path.to_owned(),
+                version: copy.version,
                 source_version_id,
             });
         }
     }
 
-    pub(super) fn copied(&mut self, version: &SourceVersion) {
+    fn count(&mut self, version: &SourceVersion) {
         self.versions += u64::from(!version.marker);
         self.delete_markers += u64::from(version.marker);
         self.bytes = self.bytes.saturating_add(version.size);
     }
 
-    pub(super) fn was_read_twice(&mut self, path: String, version: u64, source: &SourceVersion) {
-        self.read_twice.push(ReportedVersion { path, version, source_version_id: Some(source.id.clone()) });
+    pub(super) fn skip(&mut self, path: &str, version: &SourceVersion, reason: String) {
+        self.skipped.push(missing(path, version, reason));
+        self.mark(path, KeyState::Explained);
+    }
+
+    pub(super) fn hid(&mut self, path: &str, version: u64) {
+        self.hidden.push(ReportedVersion { path: path.to_owned(), version, source_version_id: None });
+    }
+
+    pub(super) fn fail(&mut self, path: String, state: KeyState, error: CliError) {
+        self.mark(&path, state);
+        self.failed.push(Failure::new(path, error));
+    }
+
+    /// Whether something is missing that the operator has not given up.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.failed.count > 0 || (self.skipped.count > 0 && !self.accepts_skipped)
     }
 
     pub fn text(&self) -> String {
@@ -105,11 +193,22 @@ impl ImportReport {
         );
         let version = |item: &ReportedVersion| format!("dfs:/{}, version {}", item.path, item.version);
         text += &self.read_twice.section("read twice, because the ETag cannot be recomputed", version);
-        text += &self
-            .only_here
-            .section("gone from the source and kept here (`dfsctl rm --version` deletes one)", version);
+        text += &self.only_here.section("not at the source, and kept here", version);
         text +=
             &self.failed.section("keys that failed", |item| format!("dfs:/{}: {}", item.path, item.message));
+        let absent = |item: &MissingVersion| {
+            format!("dfs:/{}, the source's version {}: {}", item.path, item.source_version_id, item.reason)
+        };
+        text += &self.archived.section("archived, and unreadable unless restored at the source", absent);
+        text += &self.skipped.section("skipped", absent);
+        text += &self.hidden.section("hidden, because the current version is missing", version);
+        if self.not_rechecked > 0 {
+            text += &format!(
+                "\ntags and locks as an earlier run read them (--recheck reads them again): {} versions",
+                self.not_rechecked
+            );
+        }
+        text.extend(self.access.iter().map(|access| format!("\n{access}")));
         text.extend(self.locks.iter().map(|locks| format!("\n{locks}")));
         text.extend(self.map.iter().map(|map| format!("\nold and new version ids are in {}", map.display())));
         if self.finished {
@@ -118,13 +217,24 @@ impl ImportReport {
         text
     }
 
-    /// An error if keys have failed, unless the import was finished in spite of them.
+    /// An error if something is missing, unless the operator has given it up.
     pub fn outcome(&self) -> Result<(), CliError> {
-        let Some(first) = self.failed.items.first().filter(|_| !self.finished) else { return Ok(()) };
-        let next =
-            "the same command tries again; `dfsctl import finish --allow-incomplete` does without them";
+        if self.finished || !self.is_incomplete() {
+            return Ok(());
+        }
+        let Some(first) = self.failed.items.first() else {
+            let message = format!("the import is incomplete: {} versions were skipped", self.skipped.count);
+            return Err(CliError::failed(message)
+                .with_hint("--skip-unreadable accepts that. A key that is removed here is imported afresh"));
+        };
+        let next = "the same command tries again; --skip-unreadable does without single versions, and \
+                    `dfsctl import finish --allow-incomplete` without all that fails";
         let hint = first.hint.as_ref().map_or_else(|| next.to_owned(), |hint| format!("{hint}\n  {next}"));
         Err(CliError::failed(format!("the import is incomplete: {} of its keys failed", self.failed.count))
             .with_hint(hint))
     }
+}
+
+fn missing(path: &str, version: &SourceVersion, reason: String) -> MissingVersion {
+    MissingVersion { path: path.to_owned(), source_version_id: version.id.clone(), reason }
 }

@@ -11,7 +11,7 @@ use s3_protocol::dates;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::listing::SourceVersion;
+use super::page::SourceVersion;
 use crate::s3_remote::{S3Call, S3Client, S3Error, S3Response};
 use tool_kit::CliError;
 
@@ -21,6 +21,7 @@ pub(super) struct SourceBucket {
     pub s3: S3Client,
     pub name: String,
     pub versioning: Versioning,
+    pub is_minio: bool,
 }
 
 /// Declares elements of S3's XML, of which any child may be absent.
@@ -43,19 +44,29 @@ elements! {
     AccessControlPolicy { access_control_list: AccessControlList }
     AccessControlList { grant: Vec<Grant> }
     Grant { grantee: Grantee, permission: String }
+    BlockConfiguration {
+        block_public_acls: String, ignore_public_acls: String,
+        block_public_policy: String, restrict_public_buckets: String
+    }
+    ObjectAttributes { object_parts: ObjectParts }
+    ObjectParts { part: Vec<Part> }
+    Part { size: u64 }
     Grantee { #[serde(rename = "URI")] uri: String }
 }
 
 impl SourceBucket {
     pub async fn open(s3: S3Client, name: String) -> Result<Self, CliError> {
-        let source = Self { s3, name, versioning: Versioning::Off };
+        let source = Self { s3, name, versioning: Versioning::Off, is_minio: false };
         let versioning = match source.document::<StatusDocument>(None, "versioning").await?.status.trim() {
             "Enabled" => Versioning::On,
             "Suspended" => Versioning::Suspended,
             "" | "Disabled" => Versioning::Off,
             other => return Err(unreadable("versioning status", other)),
         };
-        Ok(Self { versioning, ..source })
+        let response = source.s3.request(&source.call(None, &[("versioning", "")])).await;
+        let is_minio = response
+            .is_ok_and(|response| response.header("server").is_some_and(|name| name.starts_with("MinIO")));
+        Ok(Self { versioning, is_minio, ..source })
     }
 
     pub fn url(&self) -> String {
@@ -66,23 +77,44 @@ impl SourceBucket {
         self.versioning != Versioning::Off
     }
 
-    /// The content of a version from this byte on.
-    pub async fn get(&self, version: &SourceVersion, offset: u64) -> Result<S3Response, S3Error> {
-        let range = format!("bytes={offset}-");
-        let headers = Vec::from_iter((offset > 0).then_some(("range", range.as_str())));
-        let query = self.query(Some(version), None);
-        self.s3.request(&S3Call { headers: &headers, ..self.call(Some(version), &query) }).await
+    pub async fn get(&self, version: &SourceVersion) -> Result<S3Response, S3Error> {
+        self.s3.request(&self.call(Some(version), &self.query(Some(version), None))).await
     }
 
-    /// None: the source does not say.
-    pub async fn part_size(&self, version: &SourceVersion, number: u32) -> Result<Option<u64>, S3Error> {
+    /// The start of a part, if the source says it, and its length. None: it refuses the number.
+    pub async fn part(
+        &self,
+        version: &SourceVersion,
+        number: u32,
+    ) -> Result<Option<(Option<u64>, u64)>, S3Error> {
         let number = number.to_string();
         let query = self.query(Some(version), Some(("partNumber", &number)));
-        match self.s3.request(&S3Call { method: Method::HEAD, ..self.call(Some(version), &query) }).await {
-            Ok(response) => Ok(response.header("content-length").and_then(|text| text.parse().ok())),
-            Err(error) if error.retryable => Err(error),
-            Err(_) => Ok(None),
-        }
+        let call = S3Call { method: Method::HEAD, ..self.call(Some(version), &query) };
+        let Some(response) = unless_refused(self.s3.request(&call).await)? else { return Ok(None) };
+        let range =
+            response.header("content-range").and_then(|text| text.strip_prefix("bytes ")?.split_once('-'));
+        let start = range.and_then(|(start, _)| start.parse().ok());
+        Ok(response.header("content-length").and_then(|text| text.parse().ok()).map(|length| (start, length)))
+    }
+
+    /// From GetObjectAttributes. Empty if the source does not have that.
+    pub async fn listed_part_sizes(&self, version: &SourceVersion) -> Result<Vec<u64>, S3Error> {
+        let query = self.query(Some(version), Some(("attributes", "")));
+        let headers = [("x-amz-max-parts", "10000"), ("x-amz-object-attributes", "ObjectParts")];
+        let call = S3Call { headers: &headers, ..self.call(Some(version), &query) };
+        let attributes = unless_refused(self.s3.xml::<ObjectAttributes>(&call).await)?.unwrap_or_default();
+        Ok(attributes.object_parts.part.iter().map(|part| part.size).collect())
+    }
+
+    pub async fn public_access_block(&self) -> Result<v1::PublicAccessBlock, S3Error> {
+        let block: BlockConfiguration = self.document(None, "publicAccessBlock").await?;
+        let is_on = |text: &str| text.trim().eq_ignore_ascii_case("true");
+        Ok(v1::PublicAccessBlock {
+            refuse_lists: is_on(&block.block_public_acls),
+            ignore_lists: is_on(&block.ignore_public_acls),
+            refuse_policy: is_on(&block.block_public_policy),
+            restrict_bucket: is_on(&block.restrict_public_buckets),
+        })
     }
 
     /// Of a version, or of the bucket.
@@ -181,6 +213,13 @@ impl SourceBucket {
     ) -> Vec<(&'a str, &'a str)> {
         let id = version.filter(|_| self.has_versions()).map(|version| ("versionId", version.id.as_str()));
         first.into_iter().chain(id).collect()
+    }
+}
+
+fn unless_refused<T>(outcome: Result<T, S3Error>) -> Result<Option<T>, S3Error> {
+    match outcome {
+        Err(error) if error.retryable => Err(error),
+        outcome => Ok(outcome.ok()),
     }
 }
 

@@ -1,204 +1,64 @@
-//! Brings what can change on a version after it was copied: tags, ACLs and locks.
-//!
-//! Nobody can take back a compliance lock. So locks go into a temporary file first, and exactly those are applied whose summary
-//! the operator has accepted, whatever the source says later.
+//! Reads what can change on a version after it was copied: tags, which it brings at once, and locks and ACLs, which wait for
+//! `finish`. Every run does so for the versions that are new or that the listing shows changed.
 
-use std::cell::RefCell;
-use std::fmt;
+use std::cell::Cell;
 
-use dfs_client::v1::{self, LockMode};
-use dfs_client::{ErrorCode, FileRef, Progress};
-use dfs_types::{Clock as _, SystemClock};
-use futures::{TryStreamExt as _, stream};
-use serde::{Deserialize, Serialize};
-use tokio::fs::File;
-use tokio::io::{AsyncBufReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _, BufReader, BufWriter};
-use tokio::sync::Mutex;
+use dfs_client::FileRef;
+use tool_kit::CliError;
 
 use super::Importer;
-use super::listing::SourceVersion;
-use tool_kit::{CliError, blocking, format};
-
-const LOCKS_TOGETHER: usize = 64;
+use super::page::SourceVersion;
+use super::pending::PendingChanges;
+use super::survey_cache::{SurveyCache, SurveyEntry};
 
 pub(super) struct VersionSurvey {
-    has_locks: bool,
-    with_acls: bool,
-    pub summary: RefCell<LockSummary>,
-    /// A line of JSON for each [`PendingLock`].
-    spool: Mutex<BufWriter<File>>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct PendingLock {
-    path: String,
-    version: u64,
-    /// Mode and end.
-    retention: Option<(i32, u64)>,
-    legal_hold: bool,
-}
-
-#[derive(Serialize, Default)]
-pub struct LockSummary {
-    compliance: RetentionSummary,
-    governance: RetentionSummary,
-    legal_holds: u64,
-    /// Retentions that are over. They are not copied.
-    expired: u64,
-    pub default_retention: Option<String>,
-}
-
-#[derive(Serialize, Default)]
-struct RetentionSummary {
-    count: u64,
-    longest_until: Option<String>,
-    longest_path: Option<String>,
-    #[serde(skip)]
-    longest_ms: u64,
-}
-
-impl LockSummary {
-    fn add(&mut self, lock: &PendingLock) {
-        self.legal_holds += u64::from(lock.legal_hold);
-        let Some((mode, until_ms)) = lock.retention else { return };
-        let of_mode =
-            if mode == LockMode::Compliance as i32 { &mut self.compliance } else { &mut self.governance };
-        of_mode.count += 1;
-        if until_ms > of_mode.longest_ms {
-            of_mode.longest_ms = until_ms;
-            of_mode.longest_until = Some(format::time(until_ms));
-            of_mode.longest_path = Some(lock.path.clone());
-        }
-    }
-}
-
-impl fmt::Display for LockSummary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, of_mode) in [
-            ("compliance locks, which nobody can lift", &self.compliance),
-            ("governance locks", &self.governance),
-        ] {
-            write!(f, "{name}: {}", of_mode.count)?;
-            if let (Some(until), Some(path)) = (&of_mode.longest_until, &of_mode.longest_path) {
-                write!(f, ", the longest until {until} on dfs:/{}", format::printable(path))?;
-            }
-            writeln!(f)?;
-        }
-        writeln!(f, "legal holds: {}\nexpired locks, left out: {}", self.legal_holds, self.expired)?;
-        write!(
-            f,
-            "default retention of new versions: {}",
-            self.default_retention.as_deref().unwrap_or("none")
-        )
-    }
+    pub has_locks: bool,
+    pub cache: SurveyCache,
+    /// Only in `finish`.
+    pub pending: Option<PendingChanges>,
+    /// When a reopened import was finished, or 0. The tags and locks of what arrived until then belong to its users.
+    pub settled_unix_ms: u64,
+    /// Versions that were taken from the cache, although their listing would not show a change.
+    pub not_rechecked: Cell<u64>,
 }
 
 impl VersionSurvey {
-    pub async fn new(has_locks: bool, with_acls: bool) -> Result<Self, CliError> {
-        let file = File::from_std(blocking(tempfile::tempfile).await?.map_err(spool_error)?);
-        Ok(Self {
-            has_locks,
-            with_acls,
-            summary: RefCell::default(),
-            spool: Mutex::new(BufWriter::new(file)),
-        })
-    }
-
-    /// `number`: of its copy here.
+    /// `number`: of its copy here. `is_new`: this run has copied it.
     pub async fn visit(
         &self,
         importer: &Importer<'_>,
         version: &SourceVersion,
         number: u64,
+        is_new: bool,
     ) -> Result<(), CliError> {
-        let Importer { client, source, .. } = importer;
-        let file = FileRef::from(importer.path(&version.key)).at_version(number);
-        let info = client.stat(file.clone()).await?;
-        if self.has_locks {
-            self.note_lock(&info, source.lock(version).await?).await?;
+        let Importer { client, source, options, .. } = importer;
+        let path = importer.path(&version.key);
+        let cached = self.cache.get(version, number);
+        let trusted = cached.filter(|_| !options.recheck);
+        let mut entry: SurveyEntry = trusted.unwrap_or_default();
+        // Locks first: they count even if the tags cannot be read.
+        if self.has_locks && entry.lock.is_none() {
+            entry.lock = Some(source.lock(version).await?);
         }
-        let tags = source.tags(Some(version)).await?;
-        if tags != info.tags.into_iter().collect() {
-            client.set_tags(file.clone(), &tags).await?;
+        if let (Some(pending), Some(lock)) = (&self.pending, entry.lock) {
+            pending.add_lock(client, &path, number, lock).await?;
         }
-        if self.with_acls {
+        if trusted.is_none() {
+            let (file, tags) = (FileRef::from(&path).at_version(number), source.tags(Some(version)).await?);
+            let is_plain = is_new && tags.is_empty();
+            if !is_plain && tags != client.stat(file.clone()).await?.tags.into_iter().collect() {
+                client.set_tags(file, &tags).await?;
+            }
+        } else if version.attributes.is_none() {
+            self.not_rechecked.set(self.not_rechecked.get() + 1);
+        }
+        if options.with_access && !entry.is_private {
             let grants = source.group_grants(Some(version)).await?;
-            if !grants.is_empty() {
-                client.set_file_access(file, Some(v1::AccessList { grants, ..Default::default() })).await?;
+            entry.is_private = grants.is_empty();
+            if let Some(pending) = self.pending.as_ref().filter(|_| !entry.is_private) {
+                pending.add_grants(&path, number, &grants).await?;
             }
         }
-        Ok(())
+        if cached == Some(entry) { Ok(()) } else { self.cache.put(version, number, entry).await }
     }
-
-    async fn note_lock(&self, info: &v1::FileInfo, lock: v1::Lock) -> Result<(), CliError> {
-        let now = SystemClock::new().unix_millis();
-        let lasts = |retention: &v1::Retention| retention.until_unix_ms > now;
-        let here = info.lock.and_then(|lock| lock.retention).filter(lasts).unwrap_or_default();
-        // Neither lock is shortened or weakened. Compliance is the higher mode.
-        let stronger =
-            |there: v1::Retention| (there.mode.max(here.mode), there.until_unix_ms.max(here.until_unix_ms));
-        let retention = lock.retention.filter(lasts).map(stronger);
-        self.summary.borrow_mut().expired += u64::from(lock.retention.is_some() && retention.is_none());
-        if retention.is_none() && !lock.legal_hold {
-            return Ok(());
-        }
-        let pending = PendingLock {
-            path: info.path.clone(),
-            version: info.version,
-            retention,
-            legal_hold: lock.legal_hold,
-        };
-        self.summary.borrow_mut().add(&pending);
-        let line = serde_json::to_string(&pending).map_err(spool_error)? + "\n";
-        self.spool.lock().await.write_all(line.as_bytes()).await.map_err(spool_error)
-    }
-
-    pub async fn apply_locks(self, importer: &Importer<'_>) -> Result<(), CliError> {
-        let progress = &Progress::new();
-        let _bar = importer.reporter.follow(progress, Some(0));
-        let mut spool = self.spool.into_inner();
-        spool.flush().await.map_err(spool_error)?;
-        spool.rewind().await.map_err(spool_error)?;
-        let lines = stream::try_unfold(BufReader::new(spool.into_inner()).lines(), |mut lines| async {
-            Ok(lines.next_line().await.map_err(spool_error)?.map(|line| (line, lines)))
-        });
-        let each = |line: String| async move {
-            let lock: PendingLock = serde_json::from_str(&line).map_err(spool_error)?;
-            progress.add_file();
-            lock.apply(importer).await.map_err(|error| CliError {
-                message: format!("locking dfs:/{}: {}", lock.path, error.message),
-                ..error
-            })
-        };
-        lines.try_for_each_concurrent(LOCKS_TOGETHER, each).await
-    }
-}
-
-impl PendingLock {
-    async fn apply(&self, importer: &Importer<'_>) -> Result<(), CliError> {
-        let set =
-            |request| importer.client.set_lock(FileRef::from(&self.path).at_version(self.version), request);
-        if self.legal_hold {
-            set(v1::SetLockRequest { legal_hold: Some(true), ..Default::default() }).await?;
-        }
-        let Some((mode, until_unix_ms)) = self.retention else { return Ok(()) };
-        let retention = Some(v1::Retention { mode, until_unix_ms, ..Default::default() });
-        // A governance lock becomes a compliance lock only with this.
-        let bypass_retention = mode == LockMode::Compliance as i32;
-        match set(v1::SetLockRequest { retention, bypass_retention, ..Default::default() }).await {
-            // It has expired since the survey.
-            Err(error)
-                if error.code == ErrorCode::InvalidArgument
-                    && until_unix_ms <= SystemClock::new().unix_millis() =>
-            {
-                Ok(())
-            }
-            outcome => Ok(outcome.map(drop)?),
-        }
-    }
-}
-
-fn spool_error(error: impl Into<std::io::Error>) -> CliError {
-    CliError::io("keeping the list of locks in a temporary file", error.into())
-        .with_hint("TMPDIR names another folder")
 }

@@ -10,6 +10,7 @@ use tempfile::NamedTempFile;
 
 use super::Importer;
 use super::listing::{MAX_VERSIONS_OF_KEY, too_many_versions};
+use super::plan::PLACEHOLDER_ID;
 use tool_kit::{CliError, blocking};
 
 const MAP_BUFFER_BYTES: usize = 1 << 20;
@@ -81,6 +82,7 @@ impl Importer<'_> {
             {
                 if let Some(v1::FileInfo { origin: Some(origin), version_id, deleted, .. }) =
                     listing.page.pop_front()
+                    && origin.version_id != PLACEHOLDER_ID
                 {
                     let line = json!({
                         "key": key,

@@ -1,0 +1,123 @@
+//! The bucket's policy, ACL and Block Public Access. They are read before the operator is asked, and set afterwards.
+
+use std::fmt;
+
+use dfs_client::v1::{self, AccessSetting, ObjectOwnership, PublicAccessBlock};
+use serde::Serialize;
+use tool_kit::{CliError, format};
+
+use super::Importer;
+
+#[derive(Serialize, Default, Clone)]
+pub struct AccessSummary {
+    /// Versions whose ACL will grant something to everyone or to all users.
+    pub(super) public_versions: u64,
+    pub(super) first_public_path: Option<String>,
+    bucket_grants: usize,
+    policy: bool,
+    /// ACLs that are left out, because Block Public Access would refuse or ignore them.
+    pub(super) blocked: u64,
+}
+
+impl fmt::Display for AccessSummary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "versions that an ACL opens to everyone or to all users: {}", self.public_versions)?;
+        if let Some(path) = &self.first_public_path {
+            write!(f, ", such as dfs:/{}", format::printable(path))?;
+        }
+        writeln!(f, "\nsuch grants on the bucket: {}", self.bucket_grants)?;
+        writeln!(f, "ACLs left out, because public access is blocked there or here: {}", self.blocked)?;
+        write!(f, "bucket policy: {}", if self.policy { "the source's" } else { "none is copied" })
+    }
+}
+
+pub(super) struct BucketAccess {
+    grants: Vec<v1::ListedGrant>,
+    policy: String,
+    block_here: PublicAccessBlock,
+    block_there: PublicAccessBlock,
+    /// No public ACL is set.
+    pub blocks_acls: bool,
+}
+
+impl BucketAccess {
+    pub async fn read(importer: &Importer<'_>) -> Result<Self, CliError> {
+        let Importer { client, source, bucket, .. } = importer;
+        let block_there = source.public_access_block().await?;
+        let block_here =
+            client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?.block.unwrap_or_default();
+        let ownership = client.bucket_access(bucket, AccessSetting::ObjectOwnership).await?.ownership();
+        let mut policy = source.setting("policy").await?;
+        for end in ['"', '/'] {
+            let arn = |bucket: &str| format!("\"arn:aws:s3:::{bucket}{end}");
+            policy = policy.replace(&arn(&source.name), &arn(bucket));
+        }
+        // The source's BlockPublicAcls refuses only new ACLs. Those that it has are in force.
+        let blocks_acls = block_there.ignore_lists
+            || block_here.ignore_lists
+            || block_here.refuse_lists
+            || ownership == ObjectOwnership::BucketOwnerEnforced;
+        Ok(Self { grants: source.group_grants(None).await?, policy, block_here, block_there, blocks_acls })
+    }
+
+    /// Adds the bucket's own settings to the counts of its versions.
+    pub fn summary(&self, of_versions: AccessSummary) -> AccessSummary {
+        AccessSummary {
+            bucket_grants: if self.blocks_acls { 0 } else { self.grants.len() },
+            policy: !self.policy.is_empty(),
+            blocked: of_versions.blocked + u64::from(self.blocks_acls && !self.grants.is_empty()),
+            ..of_versions
+        }
+    }
+
+    /// A policy that the source restricts is restricted here before it is set.
+    pub async fn apply(&self, importer: &Importer<'_>) -> Result<(), CliError> {
+        self.add_block(
+            importer,
+            PublicAccessBlock { refuse_lists: false, refuse_policy: false, ..self.block_there },
+        )
+        .await?;
+        if !self.policy.is_empty() {
+            let policy = self.policy.clone();
+            let request = v1::SetBucketAccessRequest { policy, ..request(importer, AccessSetting::Policy) };
+            importer.client.set_bucket_access(request).await?;
+        }
+        if !self.grants.is_empty() && !self.blocks_acls {
+            let list = Some(v1::AccessList { grants: self.grants.clone(), ..Default::default() });
+            let request = v1::SetBucketAccessRequest { list, ..request(importer, AccessSetting::List) };
+            importer.client.set_bucket_access(request).await?;
+        }
+        Ok(())
+    }
+
+    /// The settings that refuse new ACLs and policies come last, because they would refuse the source's own.
+    pub async fn complete_block(&self, importer: &Importer<'_>) -> Result<(), CliError> {
+        self.add_block(importer, self.block_there).await
+    }
+
+    async fn add_block(&self, importer: &Importer<'_>, more: PublicAccessBlock) -> Result<(), CliError> {
+        let here = self.block_here;
+        let block = PublicAccessBlock {
+            refuse_lists: here.refuse_lists || more.refuse_lists,
+            ignore_lists: here.ignore_lists || more.ignore_lists,
+            refuse_policy: here.refuse_policy || more.refuse_policy,
+            restrict_bucket: here.restrict_bucket || more.restrict_bucket,
+        };
+        if block != here {
+            let request = request(importer, AccessSetting::PublicAccessBlock);
+            importer
+                .client
+                .set_bucket_access(v1::SetBucketAccessRequest { block: Some(block), ..request })
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+fn request(importer: &Importer<'_>, setting: AccessSetting) -> v1::SetBucketAccessRequest {
+    v1::SetBucketAccessRequest {
+        name: importer.bucket.clone(),
+        setting: setting.into(),
+        ..Default::default()
+    }
+}
