@@ -1,4 +1,4 @@
-"""The scenario `import-from-minio`. It prints each report of `dfsctl import`, whose fields the caller checks."""
+"""The scenario `import-from-minio`. `import_fixture.py` has the arguments."""
 
 import datetime
 import itertools
@@ -7,120 +7,29 @@ import os
 import pathlib
 import shlex
 import subprocess
-import sys
-import traceback
-import xml.etree.ElementTree as ElementTree
 
-import boto3
-import botocore.config
-import botocore.exceptions
-from faulty_proxy import FaultyProxy
-
-DFSCTL, MINIO_FILE, GATEWAY_FILE, KEYS = sys.argv[1:]
-MIB = 1 << 20
-NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
-ATTRIBUTES = """ETag LastModified ContentType CacheControl ContentDisposition ContentEncoding Metadata ObjectLockMode
-    ObjectLockRetainUntilDate""".split()
-
-
-def connect(file):
-    variables = dict(word.split("=", 1) for word in shlex.split(pathlib.Path(file).read_text(), True) if "=" in word)
-    return boto3.client(
-        "s3",
-        endpoint_url=variables["AWS_ENDPOINT_URL"],
-        region_name=variables["AWS_REGION"],
-        verify=variables.get("AWS_CA_BUNDLE"),
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=botocore.config.Config(proxies={}),
-    )
-
-
-minio, gateway = connect(MINIO_FILE), connect(GATEWAY_FILE)
-# After an empty PUT with this header, boto3's next request to MinIO stalls.
-minio.meta.events.register("before-sign.s3", lambda request, **_: request.headers.__delitem__("Expect"))
-proxy = FaultyProxy(minio.meta.endpoint_url)
-SOURCE = f"--s3-credentials {shlex.quote(MINIO_FILE)} --s3-endpoint {proxy.url} --page-size 7 --output json"
-
-
-def dfsctl(line, status=0):
-    done = subprocess.run([DFSCTL, *shlex.split(line)], capture_output=True, text=True)
-    assert done.returncode == status, (line, done.returncode, done.stdout, done.stderr)
-    return done
-
-
-def run_import(line, status=0):
-    report = dfsctl(f"import {line} {SOURCE}", status).stdout
-    print(report, end="")
-    return json.loads(report)
-
-
-def refused(code, call, **arguments):
-    try:
-        call(**arguments)
-    except botocore.exceptions.ClientError as error:
-        assert error.response["Error"]["Code"] == code, error
-    else:
-        raise AssertionError(f"not refused: {arguments}")
-
-
-def put(bucket, key, body=None, **more):
-    return minio.put_object(Bucket=bucket, Key=key, Body=os.urandom(50) if body is None else body, **more)
-
-
-def put_parts(s3, bucket, key, sizes):
-    upload = {"Bucket": bucket, "Key": key}
-    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
-    parts = [
-        {"PartNumber": number, "ETag": s3.upload_part(**upload, PartNumber=number, Body=os.urandom(size))["ETag"]}
-        for number, size in sizes.items()
-    ]
-    return s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
-
-
-def set_versioning(bucket, status):
-    minio.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
-
-
-def locked(mode, days):
-    return {"ObjectLockMode": mode, "ObjectLockRetainUntilDate": NOW + datetime.timedelta(days=days)}
-
-
-def listing(s3, bucket):
-    """Versions and markers in the order of the XML, which boto3 does not keep."""
-    kinds, entries = [], []
-
-    def note(http_response, **_):
-        kinds[:] = [element.tag.split("}")[-1] + "s" for element in ElementTree.fromstring(http_response.content)]
-
-    s3.meta.events.register("after-call.s3.ListObjectVersions", note)
-    for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket):
-        entries += [page[kind].pop(0) for kind in kinds if kind in ("Versions", "DeleteMarkers")]
-    return entries
-
-
-def described(s3, bucket, entry):
-    found = {name: entry.get(name) for name in ("Key", "IsLatest", "LastModified", "Size", "ETag")}
-    if "ETag" in entry:
-        version = {"Bucket": bucket, "Key": entry["Key"], "VersionId": entry["VersionId"]}
-        got = s3.get_object(**version)
-        found["headers"] = {name: got.get(name) for name in ATTRIBUTES}
-        found["legal hold"] = got.get("ObjectLockLegalHoldStatus", "OFF")
-        found["content"] = hash(got["Body"].read())
-        found["tags"] = {tag["Key"]: tag["Value"] for tag in s3.get_object_tagging(**version)["TagSet"]}
-    return found
-
-
-def assert_equal(bucket, here=None):
-    here = here or bucket
-    ids = [json.loads(line) for line in pathlib.Path(f"{here}.import-map.jsonl").read_text().splitlines()]
-    for old, new, mapped in zip(listing(minio, bucket), listing(gateway, here), ids, strict=True):
-        both = described(minio, bucket, old), described(gateway, here, new)
-        assert both[0] == both[1], both
-        assert (mapped["source_version_id"], mapped["version_id"]) == (old["VersionId"], new["VersionId"]), mapped
-    assert minio.get_bucket_versioning(Bucket=bucket).get("Status") == (
-        gateway.get_bucket_versioning(Bucket=here).get("Status")
-    )
+from import_fixture import (
+    DFSCTL,
+    FLAGS,
+    GATEWAY_FILE,
+    KEYS,
+    MIB,
+    NOW,
+    assert_equal,
+    connect,
+    dfsctl,
+    gateway,
+    listing,
+    locked,
+    proxy,
+    put,
+    put_parts,
+    refused,
+    run_cases,
+    run_import,
+    set_versioning,
+)
+from import_fixture import source as minio
 
 
 def killed_in(version):
@@ -134,7 +43,7 @@ def killed_in(version):
         return body[:-1]
 
     with proxy.spoiling(fault):
-        process = subprocess.Popen([DFSCTL, *shlex.split(f"import s3://photos --parallel 4 {SOURCE}")])
+        process = subprocess.Popen([DFSCTL, *shlex.split(f"import s3://photos --parallel 4 {FLAGS}")])
         assert process.wait() == -9
     return len(listing(gateway, "photos"))
 
@@ -160,6 +69,8 @@ def history():
     put_parts(minio, "photos", "parts", {1: 100})
     second = put_parts(minio, "photos", "parts", {1: 5 * MIB + 1, 2: 5 * MIB, 3: 7})
     put_parts(minio, "photos", "parts-with-gaps", {2: 5 * MIB, 7: 9})
+    put_parts(minio, "photos", "parts-with-gaps", {1: 5 * MIB + 1, 3: 5 * MIB + 3, 7: 9})
+    put_parts(minio, "photos", "parts-with-gaps", {1: 5 * MIB + 1, 5: 5 * MIB + 3, 7: 9})
     total = len(listing(minio, "photos"))
 
     report = run_import("s3://photos/ --dry-run")
@@ -191,7 +102,7 @@ def history():
     assert gateway.head_object(Bucket="photos", Key="parts", PartNumber=2)["ContentLength"] == 5 * MIB
     refused("NoSuchBucketPolicy", gateway.get_bucket_policy, Bucket="photos")
     gateway.put_object(Bucket="photos", Key="late", Body=b"")
-    assert "is finished" in dfsctl(f"import s3://photos {SOURCE}", 4).stderr
+    assert "is finished" in dfsctl(f"import s3://photos {FLAGS}", 4).stderr
     for key in ["attributes", "lone-marker", "many/0"]:
         written = next(entry["LastModified"] for entry in listing(minio, "photos") if entry["Key"] == key)
         records = dfsctl(f"audit search --path dfs://photos/{key} --output json").stdout
@@ -209,7 +120,7 @@ def without_versioning():
         put("plain", str(number))
     dfsctl("bucket create renamed")
     dfsctl("quota set --bucket renamed --files 3")
-    full = subprocess.run([DFSCTL, *shlex.split(f"import s3://plain dfs://renamed {SOURCE}")], capture_output=True)
+    full = subprocess.run([DFSCTL, *shlex.split(f"import s3://plain dfs://renamed {FLAGS}")], capture_output=True)
     assert b"quota_exceeded" in full.stderr, full
     dfsctl("quota set --bucket renamed --files 100")
     run_import("s3://plain dfs://renamed")
@@ -329,11 +240,4 @@ def key_pair():
     assert not found.stdout, found
 
 
-# One run shows all steps that fail.
-failures = ""
-for step in [history, without_versioning, suspended, false_etags, no_lock_is_shortened, key_pair]:
-    try:
-        step()
-    except Exception:
-        failures += traceback.format_exc()
-sys.exit(failures or None)
+run_cases([history, without_versioning, suspended, false_etags, no_lock_is_shortened, key_pair])

@@ -1,4 +1,4 @@
-//! Moving in from a real MinIO. `chaos/s3/moving_in.py` fills it, runs `dfsctl` and compares both sides with boto3.
+//! Moving in from a real MinIO and a real Ceph. Scripts in `chaos/s3/` fill them, run `dfsctl` and compare both sides with boto3.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 
 use super::{Context, Scenario, amount};
+use crate::ceph::Ceph;
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::minio::Minio;
@@ -15,23 +16,45 @@ pub const IMPORT: Scenario = Scenario {
     name: "import-from-minio",
     about: "An import from MinIO is killed twice. Both version listings end up equal in keys, order, sizes, times, ETags, \
             markers and locks. Damaged content is refused, and an imported key pair signs requests.",
-    run,
+    run: |context| {
+        let server = Minio::start()?;
+        run("moving_in.py", &server.credentials_file(), context)
+    },
 };
 
-fn run(_: &Context) -> Result<()> {
+pub const FAULTS: Scenario = Scenario {
+    name: "import-through-faults",
+    about: "Imports from MinIO through a server that hides keys, refuses, damages, unpacks, throttles and breaks off. No key \
+            shows a stale version, nothing is public before the answer, and `finish` reads only what has changed.",
+    run: |context| {
+        let server = Minio::start()?;
+        run("import_faults.py", &server.credentials_file(), context)
+    },
+};
+
+pub const CEPH: Scenario = Scenario {
+    name: "import-from-ceph",
+    about: "The same from Ceph, which does not encode its markers and does not tell the parts of an object.",
+    run: |context| {
+        let server = Ceph::start()?;
+        run("import_faults.py", &server.credentials_file(), context)
+    },
+};
+
+fn run(script: &str, credentials: &Path, context: &Context) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
-    let minio = Minio::start()?;
     let cluster = Cluster::start(&ClusterOptions::default().patient_members().gateways(1))?;
     let dfsctl = cluster.command::<&str>([]);
     let mut command = Command::new(python);
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3/moving_in.py"));
-    command.arg(std::path::absolute(dfsctl.get_program())?).arg(minio.credentials_file());
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3").join(script));
+    command.arg(std::path::absolute(dfsctl.get_program())?).arg(credentials);
     command.arg(cluster.data_dir().join("s3.env")).arg(amount("CHAOS_IMPORT_KEYS", 30, 3000).to_string());
+    command.arg(context.seed.to_string());
+    command.args(std::env::var("CHAOS_IMPORT_CASES").unwrap_or_default().split_whitespace());
     command.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
     command.envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")));
     command.env("AWS_EC2_METADATA_DISABLED", "true").env("PYTHONDONTWRITEBYTECODE", "1");
-    let reports =
-        checked("moving_in.py", command.current_dir(cluster.scratch()).stdin(Stdio::null()).output()?)?;
+    let reports = checked(script, command.current_dir(cluster.scratch()).stdin(Stdio::null()).output()?)?;
     let shapes = Shapes::documented()?;
     for report in String::from_utf8(reports)?.lines() {
         shapes.check(shapes.of("import")?, &serde_json::from_str(report)?, &[])?;

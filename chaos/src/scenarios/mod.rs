@@ -98,6 +98,7 @@ mod sso;
 mod start_order;
 mod state_goes_back;
 mod store_once;
+mod sync_trees;
 mod sync_watch;
 mod syncs;
 mod traced;
@@ -174,10 +175,13 @@ pub const SCENARIOS: &[Scenario] = &[
     ipfs_strangers::IPFS_STRANGERS,
     ipfs_unpublished::IPFS_UNPUBLISHED,
     folders::SYNC,
+    sync_trees::TREES,
+    sync_trees::EXFAT,
     sync_watch::SYNC_WATCH,
     events::STREAMS,
     events::WEBHOOKS,
     events::FAILOVER,
+    events::PARITY,
     folders::RESTORE,
     restore_gaps::RESTORE_GAPS,
     gateway_operation::GATEWAY_OPERATION,
@@ -285,6 +289,8 @@ pub const SCENARIOS: &[Scenario] = &[
     s3::REAL_CLIENTS,
     s3::MODEL,
     import::IMPORT,
+    import::FAULTS,
+    import::CEPH,
     s3_tools::S3_TOOLS,
     s3_tools::DELTA_LAKE,
     sdk::EXAMPLES,

@@ -1,0 +1,257 @@
+"""Imports from Ceph or MinIO, also through a server with faults. `import_fixture.py` has the arguments."""
+
+import gzip
+import os
+import random
+import re
+
+from faulty_proxy import BreakOff, FlipByte, Gunzip, Headers, Refuse, Rewrite, Throttle
+from import_fixture import (
+    FLAGS,
+    KEYS,
+    MIB,
+    SEED,
+    dfsctl,
+    gateway,
+    listing,
+    locked,
+    proxy,
+    put,
+    put_parts,
+    refused,
+    run_cases,
+    run_import,
+    set_versioning,
+    source,
+)
+
+IS_MINIO = source.list_buckets()["ResponseMetadata"]["HTTPHeaders"].get("server") == "MinIO"
+BLOCKS = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]
+
+
+def create(bucket, versioned=True):
+    source.create_bucket(Bucket=bucket)
+    if versioned:
+        set_versioning(bucket, "Enabled")
+
+
+def read(key, bucket, s3=gateway, **more):
+    return s3.get_object(Bucket=bucket, Key=key, **more)["Body"].read()
+
+
+def histories(bucket):
+    """The content of each key's versions here, oldest first. None is a delete marker."""
+    found = {}
+    for entry in reversed(listing(gateway, bucket)):
+        content = read(entry["Key"], bucket, VersionId=entry["VersionId"]) if "ETag" in entry else None
+        found.setdefault(entry["Key"], []).append(content)
+    return found
+
+
+def paths(report, name):
+    return sorted(item["path"] for item in report[name]["items"])
+
+
+def is_content(request):
+    return request.path.count("/") > 1 and re.fullmatch(r"[^?]*(\?versionId=[^&]*)?", request.target)
+
+
+def replacing(pattern, replacement, match):
+    def rewrite(_request, response):
+        response.body = re.sub(pattern, replacement, response.body)
+        response.headers["content-length"] = str(len(response.body))
+
+    return Rewrite(rewrite, match=match)
+
+
+def odd_keys():
+    """The model is what was written, because boto3 misreads Ceph's markers too."""
+    rng = random.Random(SEED)
+    keys = ["t=10%3A00/a", "t=10%3A00/b", "t=10%3A30/a", "z", "a+b", "a b", " blanks ", "100%", "_low", "é&<"]
+    keys += ["r" + "".join(rng.choices(["%", "%41", "+", " ", "é", "a", "=", "~"], k=4)) for _ in range(6)]
+    for bucket, versioned in [("odd", True), ("odd-plain", False)]:
+        create(bucket, versioned)
+        model = {}
+        for key in keys + (rng.choices(keys, k=12) if versioned else []):
+            content = None if versioned and key in model and rng.random() < 0.4 else rng.randbytes(9)
+            if content is None:
+                source.delete_object(Bucket=bucket, Key=key)
+            else:
+                put(bucket, key, content)
+            model[key] = [*(model.get(key, []) if versioned else []), content]
+        run_import(f"s3://{bucket}", page_size=1)
+        assert histories(bucket) == model
+        assert run_import(f"finish s3://{bucket} --yes", page_size=rng.randint(1, 3))["versions"] == 0
+
+
+def a_listing_that_hides_keys():
+    create("hiding")
+    for key in ["a", "b", "c", "gone"]:
+        put("hiding", key, b"old")
+    source.delete_object(Bucket="hiding", Key="gone")
+    hidden = rb"<Version>(?:(?!</Version>).)*<Key>b</Key>.*?</Version>|<DeleteMarker>.*?</DeleteMarker>"
+    with proxy.faults(replacing(hidden, b"", lambda request: "versions=" in request.target)):
+        run_import("s3://hiding")
+        assert paths(run_import("finish s3://hiding --yes", 1), "failed") == ["/hiding/b", "/hiding/gone"]
+        assert paths(run_import("finish s3://hiding --yes --allow-incomplete"), "hidden") == ["/hiding/gone"]
+    refused("NoSuchKey", gateway.get_object, Bucket="hiding", Key="gone")
+
+
+def reopening():
+    create("again")
+    put("again", "a", b"1")
+    put("again", "both", b"1")
+    run_import("s3://again")
+    run_import("finish s3://again --yes")
+    gateway.put_object(Bucket="again", Key="both", Body=b"here")
+    gateway.put_object_tagging(Bucket="again", Key="a", Tagging={"TagSet": [{"Key": "own", "Value": "1"}]})
+    put("again", "both", b"there")
+    put("again", "late", b"2")
+    assert "--reopen" in dfsctl(f"import s3://again {FLAGS}", 4).stderr
+    assert paths(run_import("s3://again --reopen", 1), "failed") == ["/again/both"]
+    refused("AccessDenied", gateway.put_object, Bucket="again", Key="early", Body=b"")
+    run_import("finish s3://again --yes --allow-incomplete")
+    assert histories("again") == {"a": [b"1"], "both": [b"1", b"here"], "late": [b"2"]}
+    assert gateway.get_object_tagging(Bucket="again", Key="a")["TagSet"]
+
+
+def archived_versions():
+    create("cold")
+    cold = []
+    for key, contents in {"middle": [b"10", b"cold", b"30"], "head": [b"10", b"cold"], "gone": [b"10", b"cold"]}.items():
+        ids = [put("cold", key, content)["VersionId"] for content in contents]
+        cold.append(ids[1])
+    source.delete_object(Bucket="cold", Key="gone")
+    listed = replacing(rb"(<Size>4</Size>.*?<StorageClass>)STANDARD", rb"\1GLACIER", lambda r: "versions=" in r.target)
+    frozen = Refuse(403, code="InvalidObjectState", match=lambda r: is_content(r) and r.target.split("=")[-1] in cold)
+    expected = {"middle": [b"10", b"30"], "head": [b"10", None], "gone": [b"10", None]}
+    with proxy.faults(listed, frozen):
+        assert run_import("s3://cold --dry-run")["archived"]["count"] == 3
+        assert run_import("s3://cold", 1)["failed"]["count"] == 3
+        run_import("finish s3://cold --allow-incomplete", 1)
+        assert histories("cold") == {key: [b"10"] for key in expected}, "nothing is given up before the answer"
+        report = run_import("finish s3://cold --allow-incomplete --yes")
+        assert (report["skipped"]["count"], paths(report, "hidden")) == (3, ["/cold/head"]), report
+        assert histories("cold") == expected
+        assert run_import("s3://cold dfs://skipping --skip-unreadable")["skipped"]["count"] == 3
+        assert histories("skipping") == expected
+    assert paths(run_import("s3://cold dfs://skipping", 1), "skipped") == ["/skipping/gone", "/skipping/middle"]
+    run_import("finish s3://cold dfs://skipping --skip-unreadable --yes")
+    assert histories("skipping") == {**expected, "head": [b"10", b"cold"]}
+
+
+def an_unreadable_overwrite():
+    create("stale", versioned=False)
+    put("stale", "a", b"old")
+    run_import("s3://stale")
+    put("stale", "a", b"newer")
+    with proxy.faults(Refuse(403, match=is_content)):
+        run_import("finish s3://stale --allow-incomplete --yes")
+    refused("NoSuchKey", gateway.get_object, Bucket="stale", Key="a")
+
+
+def wrong_bytes():
+    create("wrong")
+    put("wrong", "a")
+    put("wrong", "b")
+    with proxy.faults(FlipByte(match=is_content), Headers({"x-amz-server-side-encryption": "AES256"})):
+        assert [item["code"] for item in run_import("s3://wrong", 1)["failed"]["items"]] == ["integrity"] * 2
+        assert not histories("wrong")
+        report = run_import("s3://wrong --opaque-key a", 1)
+        assert (paths(report, "read_twice"), paths(report, "failed")) == (["/wrong/a"], ["/wrong/b"]), report
+
+
+def parts():
+    create("parts")
+    uploads = {"even": {1: 5 * MIB, 2: 9}, "uneven": {1: 5 * MIB + 1, 3: 5 * MIB + 3, 7: 9}, "single": {4: 99}}
+    for key, sizes in uploads.items():
+        put_parts(source, "parts", key, sizes)
+    put("parts", "whole")
+    with proxy.faults(FlipByte(match=lambda request: is_content(request) and request.path.endswith("whole"))):
+        report = run_import("s3://parts", 1)
+    assert paths(report, "failed") == ["/parts/whole"], report
+    assert paths(report, "read_twice") == ([] if IS_MINIO else ["/parts/uneven"]), report
+    for key in uploads:
+        assert read(key, "parts") == read(key, "parts", source), key
+        assert len({s3.head_object(Bucket="parts", Key=key)["ETag"] for s3 in (source, gateway)}) == 1, key
+
+
+def a_faulty_server():
+    create("faulty")
+    packed, large = gzip.compress(b"text " * 1000), os.urandom(MIB)
+    put("faulty", "packed", packed, ContentEncoding="gzip")
+    put("faulty", "large", large)
+    put("faulty", "refused", b"1")
+    broken = BreakOff(times=2, match=lambda request: is_content(request) and request.path.endswith("large"))
+    with proxy.faults(Gunzip(), broken, Throttle(seconds=2, retry_after=1, match="packed"), Refuse(500, match="refused")):
+        assert paths(run_import("s3://faulty", 1), "failed") == ["/faulty/refused"]
+    run_import("finish s3://faulty --yes")
+    assert histories("faulty") == {"packed": [packed], "large": [large], "refused": [b"1"]}
+
+
+def public_acls():
+    def is_public(bucket):
+        return "AllUsers" in str(gateway.get_object_acl(Bucket=bucket, Key="open")["Grants"])
+
+    create("acls", versioned=False)
+    put("acls", "private")
+    put("acls", "open", **({} if IS_MINIO else {"ACL": "public-read"}))
+    # MinIO has no ACLs of its own.
+    grant = b"<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee><Permission>READ"
+    faked = replacing(b"</Grantee><Permission>FULL_CONTROL", grant, lambda r: IS_MINIO and "/open?acl" in r.target)
+    block = dict.fromkeys(BLOCKS, True)
+    with proxy.faults(faked):
+        run_import("s3://acls")
+        report = run_import("finish s3://acls --with-access", 1)
+        assert not is_public("acls")
+        assert report["access"]["public_versions"] == 1, report
+        run_import("finish s3://acls --with-access --yes")
+        assert is_public("acls")
+
+        run_import("s3://acls dfs://blocked-here")
+        gateway.put_public_access_block(Bucket="blocked-here", PublicAccessBlockConfiguration=block)
+        assert run_import("finish s3://acls dfs://blocked-here --with-access --yes")["access"]["blocked"] == 1
+        assert not is_public("blocked-here")
+    if not IS_MINIO:
+        source.put_public_access_block(Bucket="acls", PublicAccessBlockConfiguration=block)
+        run_import("s3://acls dfs://blocked-there")
+        assert run_import("finish s3://acls dfs://blocked-there --with-access --yes")["access"]["blocked"] == 1
+        assert not is_public("blocked-there")
+        assert gateway.get_public_access_block(Bucket="blocked-there")["PublicAccessBlockConfiguration"] == block
+
+
+def a_short_stop():
+    source.create_bucket(Bucket="stop", ObjectLockEnabledForBucket=True)
+    for number in range(int(KEYS)):
+        put("stop", f"still/{number}", **(locked("GOVERNANCE", 2) if number == 0 else {}))
+    put("stop", "tagged")
+    put("stop", "held")
+    run_import("s3://stop")
+    tags = [{"Key": "late", "Value": "1"}]
+    source.put_object_tagging(Bucket="stop", Key="tagged", Tagging={"TagSet": tags})
+    source.put_object_legal_hold(Bucket="stop", Key="held", LegalHold={"Status": "ON"})
+    put("stop", "new")
+    before = len(proxy.requests)
+    locks = run_import("finish s3://stop", 1)["locks"]
+    assert not [request.target for request in proxy.requests[before:] if "/still/" in request.path]
+    assert (locks["governance"]["count"], locks["legal_holds"]) == (1, 1), locks
+    assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags
+    assert run_import("finish s3://stop --recheck --yes")["not_rechecked"] == 0
+    assert any("/still/" in request.path for request in proxy.requests[before:])
+    assert gateway.head_object(Bucket="stop", Key="still/0")["ObjectLockMode"] == "GOVERNANCE"
+
+
+run_cases(
+    [
+        odd_keys,
+        a_listing_that_hides_keys,
+        reopening,
+        archived_versions,
+        an_unreadable_overwrite,
+        wrong_bytes,
+        parts,
+        a_faulty_server,
+        public_acls,
+        a_short_stop,
+    ]
+)
