@@ -128,7 +128,7 @@ impl ImportFlags {
             take_over: self.take_over,
             reopen,
         };
-        let (s3, client) = (self.s3.open().await?, context.client().await?);
+        let (s3, client) = (self.s3.open(context.output).await?, context.client().await?);
         context.set_interrupt_message("interrupted: the same command continues the import");
         Importer::connect(s3, client, options, &context.output).await
     }

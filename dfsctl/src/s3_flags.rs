@@ -6,6 +6,7 @@ use std::time::Duration;
 use dfs_transfer::s3_remote::{S3Client, S3Options};
 
 use crate::CliError;
+use crate::output::Output;
 
 #[derive(clap::Args, Clone, Default, Debug)]
 pub(crate) struct S3Flags {
@@ -32,7 +33,7 @@ pub(crate) struct S3Flags {
 }
 
 impl S3Flags {
-    pub fn options(&self) -> S3Options {
+    fn options(&self) -> S3Options {
         S3Options {
             endpoint: self.s3_endpoint.clone(),
             region: self.s3_region.clone(),
@@ -44,7 +45,9 @@ impl S3Flags {
     }
 
     /// Reads the credentials and the CAs. It sends nothing yet.
-    pub async fn open(&self) -> Result<S3Client, CliError> {
-        self.options().open().await
+    pub async fn open(&self, output: Output) -> Result<S3Client, CliError> {
+        let client = self.options().open().await?;
+        client.on_wait(move |text| output.warning(text));
+        Ok(client)
     }
 }

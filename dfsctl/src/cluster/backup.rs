@@ -69,7 +69,7 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliEr
 }
 
 async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) -> Result<(), CliError> {
-    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open()).await?;
+    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open(context.output)).await?;
     context.set_interrupt_message(
         "interrupted; earlier backups are whole, and the same command sends only what is still missing",
     );

@@ -116,7 +116,7 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
 }
 
 async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) -> Result<(), CliError> {
-    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open()).await?;
+    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open(context.output)).await?;
     if args.list {
         return list_snapshots(repository, context.output).await;
     }
