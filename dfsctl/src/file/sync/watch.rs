@@ -39,12 +39,19 @@ pub(super) async fn run(
 
 fn print(output: Output, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
     let (direction, path) = (if direction == Direction::Upload { "upload" } else { "download" }, &file.path);
+    let is_directory = path.ends_with('/');
+    // Programs count these lines as files.
+    if is_directory && output.is_json() {
+        return Ok(());
+    }
     output.result(&ActionLine { direction, file }, || {
         format::printable(&match (file.action, &file.conflict_copy) {
             (Action::Keep, Some(copy)) => {
                 format!("conflict  {path}: a directory has this name, so the file is kept as {copy}")
             }
             (_, Some(copy)) => format!("conflict  {path}: the local file is kept as {copy}"),
+            (Action::Copy, _) if is_directory => format!("mkdir     {path}"),
+            (Action::Attributes, _) if is_directory => format!("chmod     {path}"),
             (Action::Copy, _) => format!("{direction:<9} {path} ({})", format::size(file.size)),
             (Action::Delete, _) => format!("delete    {path}"),
             _ => format!("touch     {path}"),

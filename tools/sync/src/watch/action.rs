@@ -1,18 +1,19 @@
-//! Carries out one task of the merge and reports it. A bucket can have both `a` and `a/b`, and a folder cannot: the directory keeps
-//! the name, and the file becomes a conflict copy.
+//! Carries out one task of the merge and reports it. A bucket can have both `a` and `a/b`, and a folder cannot: a directory with
+//! files keeps the name, and the file becomes a conflict copy. An empty one gives way.
 
 use dfs_client::Condition;
-
-use super::SyncSession;
-use super::merge::parents;
-use crate::local_file::conflict_key;
-use crate::plan::{Direction, Step, Task};
-use crate::transfer::{Action, SyncedFile, Transfers};
 use tool_kit::CliError;
 use tool_kit::batch::Failure;
 
+use super::SyncSession;
+use super::merge::parents;
+use crate::baseline::{BaselineEntry, short_hash};
+use crate::local_file::{self, conflict_key};
+use crate::plan::{Direction, Step, Task};
+use crate::transfer::{Action, SyncedFile, Transfers};
+
 impl SyncSession<'_> {
-    pub(super) async fn act(&self, transfers: Transfers<'_>, task: Task) -> Result<(), CliError> {
+    pub(super) async fn act(&self, transfers: Transfers<'_>, task: Task) -> Result<Action, CliError> {
         let key = task.key.clone();
         match (transfers.direction, task.pair.local, task.pair.remote) {
             // The copies before this delete may have taken long.
@@ -23,6 +24,7 @@ impl SyncSession<'_> {
                 }
             }
             (Direction::Download, None, Some(remote)) => {
+                self.check_name(&key).await?;
                 self.move_local_file_aside(&transfers, &key).await?;
                 let is_directory = self.in_folder(move |folder| {
                     if folder.is_directory(&key) {
@@ -42,8 +44,33 @@ impl SyncSession<'_> {
             }
             _ => {}
         }
+        let key = task.key.clone();
         let file = transfers.run(task).await.map_err(Failure::into_error)?;
+        self.complete_hash(&key).await;
         self.report(transfers.direction, &file)
+    }
+
+    pub(super) async fn check_name(&self, key: &str) -> Result<(), CliError> {
+        if !self.folder.folds_names() && self.folder.file_systems.refusal(key).is_none() {
+            return Ok(());
+        }
+        let key = key.to_owned();
+        self.in_folder(move |folder| folder.check_name(&key))
+            .await?
+            .map_err(|error| CliError::failed(error.to_string()))
+    }
+
+    /// The cluster has no hash of an object that was uploaded in parts. Without one, a new hard link would count as an edit.
+    async fn complete_hash(&self, key: &str) {
+        let Some(entry) = self.baseline.get(key).filter(|entry| entry.hash.is_none()) else { return };
+        let hashed = self.transfers.locally(key, move |root, parts| {
+            let hash = local_file::hash(root, parts, entry.local)?;
+            local_file::open_unchanged(root, parts, entry.local).map(|_| hash)
+        });
+        // A file that has changed meanwhile is merged again.
+        if let Ok(hash) = hashed.await {
+            self.baseline.set(key, Some(BaselineEntry { hash: short_hash(hash.as_bytes()), ..entry }));
+        }
     }
 
     /// If a file stands where `key` needs a directory.
@@ -60,14 +87,14 @@ impl SyncSession<'_> {
         transfers
             .locally(&parent, move |root, parts| root.rename(parts, copy.rsplit('/').next().unwrap_or(&copy)))
             .await?;
-        self.report(Direction::Download, &line)
+        self.report(Direction::Download, &line).map(drop)
     }
 
-    fn report(&self, direction: Direction, file: &SyncedFile) -> Result<(), CliError> {
-        if file.action == Action::Unchanged {
-            return Ok(());
+    fn report(&self, direction: Direction, file: &SyncedFile) -> Result<Action, CliError> {
+        if file.action != Action::Unchanged {
+            (self.on_action)(direction, file)?;
         }
-        (self.on_action)(direction, file)
+        Ok(file.action)
     }
 }
 

@@ -1,42 +1,53 @@
 //! The local side: its lock, its identity, and what is under a key now. Everything here blocks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ffi::OsString;
 use std::fs::{self, File, Metadata, TryLockError};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use dfs_types::{Clock as _, SystemClock};
-
-use super::merge::parents;
-use super::refusal;
-use crate::baseline::{Entries, FileStamp, FolderId};
-use crate::exclude::Exclude;
-use crate::is_excluded;
 use tool_kit::CliError;
 use tool_kit::address::local_parts;
-use tool_kit::batch::Failure;
 use tool_kit::local_tree::LocalTree;
 use tool_kit::safe_write::{Root, is_unfinished};
 
-/// A partial download that was not written for so long was left by a crash.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+use super::directory_merge::LocalDirectory;
+use super::inotify::DirectoryWatches;
+use super::merge::parents;
+use super::refusal;
+use crate::Excludes;
+use crate::baseline::{FileStamp, FolderId};
+use crate::directories::mode_of;
+use crate::file_system::FileSystems;
+use crate::mounts::is_mount;
 
 pub(super) struct WatchedFolder {
     /// Canonical.
     pub path: PathBuf,
     pub root: Arc<Root>,
     pub id: FolderId,
-    pub excludes: Vec<Exclude>,
+    pub excludes: Arc<Excludes>,
+    pub file_systems: FileSystems,
+    pub watches: Arc<DirectoryWatches>,
     device: u64,
+    /// Mount points that were met since the last [`Self::take_mounts`], as `a/mnt/`.
+    mounts: Mutex<BTreeSet<String>>,
+    /// Where names are folded: the entries of the directories that were read since [`Self::forget_spellings`].
+    spellings: Mutex<HashMap<PathBuf, HashSet<OsString>>>,
     _lock: File,
 }
 
 impl WatchedFolder {
     /// The lock is on the directory itself, so it holds for every user, state directory and spelling of the path.
-    pub fn lock(path: &Path, excludes: Vec<Exclude>) -> Result<Self, CliError> {
+    pub fn lock(
+        path: &Path,
+        excludes: Arc<Excludes>,
+        watches: Arc<DirectoryWatches>,
+    ) -> Result<Self, CliError> {
         let failed = |error| CliError::io(format_args!("opening {}", path.display()), error);
         let root = Arc::new(Root::open(path).map_err(failed)?);
         let lock = File::from(root.make(&[]).map_err(failed)?);
@@ -55,7 +66,11 @@ impl WatchedFolder {
             root,
             id,
             excludes,
+            file_systems: FileSystems::probe(path, &BTreeSet::new(), true),
+            watches,
             device: meta.dev(),
+            mounts: Mutex::default(),
+            spellings: Mutex::default(),
             _lock: lock,
         })
     }
@@ -76,7 +91,7 @@ impl WatchedFolder {
         Ok(self.entry(key)?.filter(Metadata::is_file).as_ref().map(FileStamp::of))
     }
 
-    /// The file or directory of this key.
+    /// The file or directory of this key, in exactly this spelling.
     pub fn entry(&self, key: &str) -> io::Result<Option<Metadata>> {
         local_parts(key).map_err(io::Error::other)?;
         let mut found = None;
@@ -87,7 +102,9 @@ impl WatchedFolder {
                 }
                 meta => meta?,
             };
-            if meta.is_dir() && meta.dev() != self.device {
+            if !self.is_spelled(path)? {
+                return Ok(None);
+            } else if meta.is_dir() && self.is_other_file_system(path) {
                 return Err(io::Error::other(format!("{path} is another file system, and is left out")));
             } else if !meta.is_dir() && !meta.is_file() {
                 return Err(io::Error::other(format!("{path} is a link or a special file, and is left out")));
@@ -97,48 +114,84 @@ impl WatchedFolder {
         Ok(found)
     }
 
-    /// The keys at and below `path` that may differ from the baseline, and what could not be read. Empty means the whole folder.
-    pub fn changes(&self, path: &str, baseline: &Entries) -> (BTreeSet<String>, Vec<Failure>) {
-        let prefix = if path.is_empty() { String::new() } else { format!("{path}/") };
-        let known = baseline.range(prefix.clone()..).map(|(key, _)| key);
-        let mut keys: BTreeSet<String> = known.take_while(|key| key.starts_with(&prefix)).cloned().collect();
-        let synced = |key: &str| baseline.get(key).map(|entry| entry.local);
-        if !path.is_empty() {
-            if !self.stamp(path).is_ok_and(|stamp| stamp == synced(path)) && !self.excludes_directory(path) {
-                keys.insert(path.to_owned());
-            }
-            if !self.is_directory(path) || self.excludes_directory(path) {
-                return (keys, Vec::new());
+    /// `path` has no slash at its end.
+    pub fn directory(&self, path: &str) -> io::Result<LocalDirectory> {
+        let Some(meta) = self.entry(path)? else {
+            let is_blocked = parents(path).any(|parent| matches!(self.stamp(parent), Ok(Some(_))));
+            return Ok(if is_blocked { LocalDirectory::Blocked } else { LocalDirectory::Missing });
+        };
+        if !meta.is_dir() {
+            return Ok(LocalDirectory::Blocked);
+        }
+        let is_synced = |entry: &fs::DirEntry| {
+            let (name, Ok(kind)) = (entry.file_name(), entry.file_type()) else { return false };
+            let Some(key) = name.to_str().map(|name| format!("{path}/{name}")) else { return false };
+            (kind.is_dir() || kind.is_file())
+                && !is_unfinished(&key)
+                && !self.excludes.matches(&key, kind.is_dir())
+        };
+        let first = fs::read_dir(self.path.join(path))?.find(|entry| entry.as_ref().map_or(true, is_synced));
+        Ok(LocalDirectory::Present { mode: mode_of(&meta), is_empty: first.transpose()?.is_none() })
+    }
+
+    /// Fails if the file system would refuse this name, or take it for that of another file or directory.
+    pub fn check_name(&self, key: &str) -> io::Result<()> {
+        if let Some(why) = self.file_systems.refusal(key) {
+            return Err(io::Error::other(why));
+        }
+        for path in parents(key).chain([key]).filter(|_| self.folds_names()) {
+            if self.path.join(path).symlink_metadata().is_ok() && !self.is_spelled(path)? {
+                return Err(io::Error::other(format!(
+                    "this file system cannot tell {path} from a name that is there already: rename one of them"
+                )));
             }
         }
-        let mounts = std::cell::RefCell::new(Vec::new());
-        let tree = LocalTree::walk(&self.path.join(path), |rest, is_directory| {
-            let key = format!("{prefix}{rest}");
-            if self.excludes.iter().any(|exclude| exclude.matches(&key, is_directory)) {
-                return true;
-            }
-            let is_mount = is_directory
-                && self.path.join(&key).symlink_metadata().is_ok_and(|meta| meta.dev() != self.device);
-            mounts.borrow_mut().extend(is_mount.then_some(key));
-            is_mount
-        });
-        keys.extend(mounts.take());
-        for file in tree.files {
-            let (key, stamp) = (format!("{prefix}{}", file.key), FileStamp::of(&file.meta));
-            if is_unfinished(&key) {
-                if age(&stamp) > ABANDONED_AFTER {
-                    // If it fails, the next scan tries again.
-                    let _ = self.root.remove(&key.split('/').collect::<Vec<_>>());
-                }
-            } else if synced(&key) == Some(stamp) {
-                keys.remove(&key);
-            } else {
-                keys.insert(key);
-            }
+        Ok(())
+    }
+
+    /// Whether `a` and `A`, or two Unicode forms of a name, are one file.
+    pub fn folds_names(&self) -> bool {
+        let system = self.file_systems.of("");
+        system.folds_case || system.normalizes
+    }
+
+    pub fn keeps_modes(&self) -> bool {
+        self.file_systems.of("").keeps_modes
+    }
+
+    /// For an entry that exists. `stat` finds it under any spelling, and only its directory tells the true one.
+    fn is_spelled(&self, key: &str) -> io::Result<bool> {
+        if !self.folds_names() {
+            return Ok(true);
         }
-        let failures = tree.skipped.into_iter().map(|entry| entry.failure);
-        // What vanished during the walk has an event of its own.
-        (keys, failures.filter(|failure| failure.exit != tool_kit::Exit::NotFound).collect())
+        let path = self.path.join(key);
+        let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(true) };
+        let mut spellings = self.spellings.lock().unwrap_or_else(PoisonError::into_inner);
+        if spellings.get(parent).is_some_and(|names| names.contains(name)) {
+            return Ok(true);
+        }
+        let names = fs::read_dir(parent)?.map(|entry| entry.map(|entry| entry.file_name()));
+        let names = names.collect::<io::Result<HashSet<OsString>>>()?;
+        let is_spelled = names.contains(name);
+        spellings.insert(parent.to_owned(), names);
+        Ok(is_spelled)
+    }
+
+    pub fn forget_spellings(&self) {
+        self.spellings.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
+    /// Notes the directory if it is a mount point. A bind mount of the folder's own file system is synced.
+    pub fn is_other_file_system(&self, key: &str) -> bool {
+        let path = self.path.join(key);
+        if is_mount(&path) {
+            self.mounts.lock().unwrap_or_else(PoisonError::into_inner).insert(format!("{key}/"));
+        }
+        path.symlink_metadata().is_ok_and(|meta| meta.dev() != self.device)
+    }
+
+    pub fn take_mounts(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.mounts.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub fn is_directory(&self, key: &str) -> bool {
@@ -161,12 +214,6 @@ impl WatchedFolder {
                 .try_for_each(|depth| self.root.remove_directory(&parts[..depth]));
         }
     }
-
-    fn excludes_directory(&self, key: &str) -> bool {
-        is_excluded(&self.excludes, key)
-            || (self.excludes.iter().any(|exclude| exclude.matches(key, true))
-                && self.path.join(key).is_dir())
-    }
 }
 
 /// How far from now the file's last change is.
@@ -178,29 +225,12 @@ pub(super) fn age(stamp: &FileStamp) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::baseline::BaselineEntry;
-
-    #[test]
-    fn a_hint_finds_only_the_changes_below_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let folder = WatchedFolder::lock(dir.path(), vec![Exclude::parse("/d/build/").unwrap()]).unwrap();
-        fs::create_dir_all(dir.path().join("d/build")).unwrap();
-        for key in ["d/same", "d/new", "d/build/x", "d2"] {
-            fs::write(dir.path().join(key), key).unwrap();
-        }
-        let entry = BaselineEntry { version: 1, local: folder.stamp("d/same").unwrap().unwrap(), hash: None };
-        let baseline = Entries::from(["d/same", "d/gone", "e"].map(|key| (key.to_owned(), entry)));
-        for (hint, keys) in
-            [("d", "d/gone d/new"), ("d/same", ""), ("d/build", ""), ("", "d/gone d/new d2 e")]
-        {
-            assert_eq!(Vec::from_iter(folder.changes(hint, &baseline).0).join(" "), keys, "{hint:?}");
-        }
-    }
 
     #[test]
     fn what_a_link_hides_is_not_taken_for_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = WatchedFolder::lock(dir.path(), Vec::new()).unwrap();
+        let folder =
+            WatchedFolder::lock(dir.path(), Arc::default(), Arc::new(DirectoryWatches::new())).unwrap();
         std::os::unix::fs::symlink("nowhere", dir.path().join("link")).unwrap();
         assert!(["link", "link/a", "../a"].iter().all(|key| folder.stamp(key).is_err()));
         assert_eq!(folder.stamp("none/a").unwrap(), None);

@@ -43,6 +43,12 @@ impl MergePlan {
         Self { phases: [early, copies, late], gone }
     }
 
+    /// For a folder in which `a` and `A` are one name: the old spelling must go before the new one can come.
+    pub fn delete_locally_first(&mut self) {
+        let [early, _, late] = &mut self.phases;
+        early.extend(late.extract_if(.., |(direction, _)| *direction == Download));
+    }
+
     /// If the plan passes on deletes from a side that has lost over half of `peak` files: their direction, and how many are
     /// lost. That side's new files count against it, so a directory can be renamed.
     pub fn mass_delete(&self, baseline: &Entries, peak: usize) -> Option<(Direction, usize)> {
@@ -60,6 +66,11 @@ impl MergePlan {
 /// `a` and `a/b` for `a/b/c`.
 pub(super) fn parents(key: &str) -> impl Iterator<Item = &str> {
     key.match_indices('/').map(|(slash, _)| &key[..slash])
+}
+
+/// `a/` and `a/b/` for `a/b/c`, and also for `a/b/`.
+pub(super) fn directories_of(key: &str) -> impl Iterator<Item = &str> {
+    key.match_indices('/').map(|(slash, _)| &key[..=slash])
 }
 
 fn decide(pair: &Pair, entry: Option<&BaselineEntry>, deletes: bool) -> Option<(Direction, Step)> {

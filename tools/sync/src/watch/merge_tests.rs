@@ -127,6 +127,18 @@ fn only_deletes_that_free_a_name_come_before_copies() {
 }
 
 #[test]
+fn where_case_is_folded_the_old_spelling_goes_first() {
+    let mut model = Model::synced(&["readme", "x"]);
+    let file = model.bucket.remove("readme").unwrap();
+    model.bucket.insert("README".to_owned(), file);
+    model.folders[0].remove("x");
+    let mut plan = model.plan(0, true);
+    plan.delete_locally_first();
+    let keys = plan.phases.map(|tasks| tasks.into_iter().map(|(_, task)| task.key).collect::<String>());
+    assert_eq!(keys, ["readme", "README", "x"]);
+}
+
+#[test]
 fn deletes_one_by_one_are_refused_beyond_half() {
     let mut model = Model::synced(&["a", "b", "c", "d", "e", "f"]);
     for refusal in [None, None, None, Some((Download, 4))] {

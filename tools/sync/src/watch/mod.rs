@@ -1,56 +1,68 @@
 //! `dfsctl sync --watch`: keeps a folder and a prefix equal in both directions.
 //!
-//! [`hints`] say where to look. A [`pass`] reads those keys in the [`folder`] and in the cluster, [`merge`] decides, and [`action`]
-//! hands each task to the transfers of the one-way sync. What fails waits in [`retries`].
+//! `hints` from `inotify` and the change feed say where to look. A `pass` reads those keys in the `folder` (`scan`) and in the
+//! cluster, `merge` decides, and `action` hands each task to the transfers of the one-way sync. `directory_merge` and `directories`
+//! do the same for directories. What fails waits in `retries`, and so does a file that `pacing` holds back.
 //!
 //! Only a baseline entry lets a file be deleted or overwritten. So when a side may have lost files that no user deleted, entries
-//! are dropped, and the merge keeps everything.
+//! are dropped (`checkpoint`), and the merge keeps everything.
 
 mod action;
+mod checkpoint;
+mod directories;
+mod directory_merge;
 mod folder;
 mod hints;
+mod inotify;
 mod merge;
 #[cfg(test)]
 mod merge_tests;
+mod pacing;
 mod pass;
 mod retries;
+mod scan;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use dfs_client::{Client, Progress, Watcher};
-use dfs_types::ids::hex;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_client::{Client, Progress};
 use tokio_util::task::AbortOnDropHandle;
-
-use self::folder::WatchedFolder;
-use self::hints::HintQueue;
-use self::pass::RemoteListing;
-use self::retries::RetryQueue;
-use super::baseline::{Baseline, Checkpoint, Entries, file_for};
-use super::plan::Direction;
-use super::transfer::{SyncedFile, Transfers};
-use super::{Exclude, is_excluded, list};
 use tool_kit::address::Address;
-use tool_kit::not_found::of_bucket;
 use tool_kit::resume::notes_folder;
 use tool_kit::{CliError, Exit, Reporter, blocking, format};
+
+use self::checkpoint::{is_gap, load_baseline};
+use self::folder::WatchedFolder;
+use self::hints::HintQueue;
+use self::inotify::DirectoryWatches;
+use self::pacing::UploadPacing;
+use self::retries::RetryQueue;
+use crate::baseline::Baseline;
+use crate::plan::Direction;
+use crate::sides::RemoteTree;
+use crate::transfer::{SyncedFile, Transfers};
+use crate::{Excludes, is_excluded, mounts};
 
 /// How often retries and the folder's presence are looked at without a hint.
 const TICK: Duration = Duration::from_secs(1);
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The baseline's cursor must not expire while nothing changes below the prefix.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+/// inotify misses writes through mmap, through other hard links, and from other machines.
+const RESCAN: Duration = Duration::from_secs(300);
+const RESCAN_WITHOUT_INOTIFY: Duration = Duration::from_secs(10);
 
 pub struct WatchOptions {
-    pub excludes: Vec<Exclude>,
+    pub excludes: Excludes,
     pub delete: bool,
     pub force: bool,
+    /// Mounts inside the folder that are missing at the start are gone for good.
+    pub forget_mounts: bool,
 }
 
-/// Is told each change that was made. An error counts as one of that file.
+/// Is told each change that was made. The path of a directory ends with a slash. An error counts as one of that file.
 pub type ActionHandler = dyn Fn(Direction, &SyncedFile) -> Result<(), CliError> + Send + Sync;
 
 struct SyncSession<'a> {
@@ -60,6 +72,7 @@ struct SyncSession<'a> {
     baseline: Arc<Baseline>,
     hints: Arc<HintQueue>,
     retries: RetryQueue,
+    pacing: UploadPacing,
     deletes: bool,
     force: bool,
     /// When a pass last deleted, and how many files there were before that run of deletes.
@@ -68,6 +81,9 @@ struct SyncSession<'a> {
     skipped: BTreeSet<String>,
     clash_lock: tokio::sync::Mutex<()>,
     is_offline: bool,
+    has_merged: bool,
+    /// inotify has failed, and that was reported.
+    is_polling: bool,
     reporter: &'a dyn Reporter,
     on_action: &'a ActionHandler,
 }
@@ -87,12 +103,15 @@ pub async fn run(
             (client.clone(), local.to_owned(), remote.clone(), Arc::clone(&hints));
         let reporter = Arc::clone(&reporter);
         move || -> Result<_, CliError> {
-            let folder = Arc::new(WatchedFolder::lock(&local, options.excludes)?);
+            let excludes = Arc::new(options.excludes);
+            let watches = DirectoryWatches::start(hints, Arc::clone(&excludes));
+            let folder = Arc::new(WatchedFolder::lock(&local, excludes, watches)?);
             let baseline = Arc::new(load_baseline(&client, &folder, &remote, &reporter)?);
-            Ok((hints.follow_folder(Arc::clone(&folder), reporter), folder, baseline))
+            mounts::check(&baseline, &folder.path, &folder.excludes, options.forget_mounts)?;
+            Ok((folder, baseline))
         }
     };
-    let (_inotify, folder, baseline) = blocking(open).await??;
+    let (folder, baseline) = blocking(open).await??;
     if !options.delete {
         reporter.note("without --delete, a file that is deleted on one side is copied back from the other");
     }
@@ -105,6 +124,7 @@ pub async fn run(
         remote,
         remote_keys: BTreeMap::new(),
         baseline: &baseline,
+        file_systems: &folder.file_systems,
         notes: notes_folder(&*reporter),
         progress: &progress,
         dry_run: false,
@@ -116,12 +136,15 @@ pub async fn run(
         baseline: Arc::clone(&baseline),
         hints,
         retries: RetryQueue::default(),
+        pacing: UploadPacing::default(),
         deletes: options.delete,
         force: options.force,
         last_delete: None,
         skipped: BTreeSet::new(),
         clash_lock: tokio::sync::Mutex::new(()),
         is_offline: false,
+        has_merged: false,
+        is_polling: false,
         reporter: &*reporter,
         on_action,
     };
@@ -140,43 +163,6 @@ pub async fn run(
     }
 }
 
-/// Blocks.
-fn load_baseline(
-    client: &Client,
-    folder: &WatchedFolder,
-    remote: &Address,
-    reporter: &Arc<dyn Reporter>,
-) -> Result<Baseline, CliError> {
-    let file = file_for(client, &folder.path, remote).map(|file| file.with_extension("watch.jsonl"));
-    let file =
-        file.ok_or_else(|| CliError::usage("--watch needs a state directory: set HOME or XDG_STATE_HOME"))?;
-    let shown = folder.path.display();
-    // Each save would be a change to sync, and the directory has login sessions in it.
-    if let Ok(inside) = file.strip_prefix(&folder.path)
-        && !is_excluded(&folder.excludes, &inside.to_string_lossy())
-    {
-        let state = inside.ancestors().nth(2).unwrap_or(inside).display();
-        return Err(CliError::usage(format!("dfsctl's state directory is inside {shown}"))
-            .with_hint(format!("add --exclude '/{state}/'")));
-    }
-    let baseline = Baseline::load(Some(file.clone()), &folder.path, Arc::clone(reporter), true, false);
-    if baseline.checkpoint().is_none_or(|last| last.folder != folder.id) && !baseline.read(Entries::is_empty)
-    {
-        if std::fs::read_dir(&folder.path).is_ok_and(|mut entries| entries.next().is_none()) {
-            let message =
-                format!("{shown} is empty and not the directory that was synced, so nothing was changed");
-            return Err(refusal("folder_gone", message).with_hint(format!(
-                "is it mounted? To fill it from the cluster, remove {}",
-                file.display()
-            )));
-        }
-        reporter.warning(&format!("{shown} is not the directory that was synced: merging without deleting"));
-        baseline.retain(|_, _| false);
-    }
-    baseline.retain(|key, _| !is_excluded(&folder.excludes, key));
-    Ok(baseline)
-}
-
 impl SyncSession<'_> {
     /// Merges everything, and then what the hints name. Returns when the prefix must be listed again.
     async fn follow(&mut self) -> Result<(), CliError> {
@@ -185,14 +171,12 @@ impl SyncSession<'_> {
         let Transfers { local, remote, .. } = self.transfers;
         let _feed =
             AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.hints).follow_feed(feed, remote.prefix())));
-        let keys = self.baseline.read(|entries| {
-            let differs = |key: &&String| {
-                entries.get(*key).map(|entry| entry.version) != listing.get(*key).map(|file| file.version)
-            };
-            entries.keys().chain(listing.keys()).filter(differs).cloned().collect()
-        });
+        let keys = self.remote_changes(&listing);
         self.pass(BTreeSet::from([String::new()]), keys, Some(&listing)).await?;
         drop(listing);
+        if !std::mem::replace(&mut self.has_merged, true) {
+            self.folder.excludes.warn_unused(self.reporter);
+        }
         self.reporter
             .note(&format::printable(&format!("watching {} and {remote}; Ctrl-C stops", local.display())));
         let (mut scanned, mut checked) = (Instant::now(), Instant::now());
@@ -206,12 +190,11 @@ impl SyncSession<'_> {
                 self.save().await?;
                 checked = Instant::now();
             }
-            let rescans = scanned.elapsed() > self.hints.rescan_interval();
+            let rescans = scanned.elapsed() > self.rescan_interval();
             hints.local.extend(rescans.then(String::new));
             // Our own writes come back with the version that the baseline has.
             hints.remote.retain(|(key, version)| {
-                *version != self.baseline.get(key).map(|entry| entry.version)
-                    && !is_excluded(&self.folder.excludes, key)
+                *version != self.synced_version(key) && !is_excluded(&self.folder.excludes, key)
             });
             self.pass(hints.local, hints.remote.into_iter().map(|(key, _)| key).collect(), None).await?;
             if rescans {
@@ -220,45 +203,37 @@ impl SyncSession<'_> {
         }
     }
 
-    /// The files of the prefix, and the feed from before they were listed. Drops the entries that cannot be trusted any more.
-    async fn list_remote(&self) -> Result<(Watcher, RemoteListing), CliError> {
-        let Transfers { client, remote, .. } = self.transfers;
-        let mut feed = client.watch(&remote.bucket, &remote.prefix(), None);
-        let start = feed.next().await.map_err(|error| of_bucket(error, &remote.bucket))?;
-        let listing: RemoteListing =
-            list(client, remote, &self.folder.excludes).await?.into_iter().flatten().collect();
-        let bucket_id = hex(&start.bucket_id);
-        match self.check_sides().await {
-            Err(error) if is_gap(&error) => {
-                self.reporter.warning(&format!("the changes of {remote} since the last sync are unknown: merging without deleting local files"));
-                let is_same_bucket =
-                    self.baseline.checkpoint().is_some_and(|last| last.bucket_id == bucket_id);
-                self.baseline.retain(|key, entry| {
-                    is_same_bucket && listing.get(key).is_some_and(|file| file.version == entry.version)
-                });
-            }
-            checked => checked?,
+    fn synced_version(&self, key: &str) -> Option<u64> {
+        if key.ends_with('/') {
+            self.baseline.directory(key).map(|entry| entry.version)
+        } else {
+            self.baseline.get(key).map(|entry| entry.version)
         }
-        self.baseline.set_checkpoint(Checkpoint { folder: self.folder.id, bucket_id, cursor: start.cursor });
-        self.save().await?;
-        Ok((feed, listing))
     }
 
-    /// Fails unless the folder is still there and the bucket's history is unbroken since the checkpoint, which it advances. A
-    /// recovery of the cluster and a new bucket of the same name both expire the cursor.
-    async fn check_sides(&self) -> Result<(), CliError> {
-        self.in_folder(WatchedFolder::check_present).await??;
-        let Some(last) = self.baseline.checkpoint() else { return Ok(()) };
-        let Transfers { client, remote, .. } = self.transfers;
-        let read =
-            async |after| client.watch(&remote.bucket, &remote.prefix(), after).with_limit(1).next().await;
-        // In this order, the old cursor vouches for the new one.
-        let cursor = read(None).await?.cursor;
-        if hex(&read(Some(last.cursor)).await?.bucket_id) != last.bucket_id {
-            return Err(DfsError::new(ErrorCode::CursorExpired, "the bucket was made again").into());
+    /// The keys whose version is not that of the baseline.
+    fn remote_changes(&self, listing: &RemoteTree) -> BTreeSet<String> {
+        let files = listing.files.iter().map(|(key, file)| (key, file.version));
+        let listed = files.chain(listing.markers.iter().map(|(key, version)| (key, *version)));
+        let changed =
+            listed.filter(|(key, version)| !key.is_empty() && self.synced_version(key) != Some(*version));
+        let mut keys: BTreeSet<String> = changed.map(|(key, _)| key.clone()).collect();
+        keys.extend(self.baseline.directories().into_keys().filter(|key| !listing.markers.contains_key(key)));
+        self.baseline.read(|entries| {
+            keys.extend(entries.keys().filter(|key| !listing.files.contains_key(*key)).cloned())
+        });
+        keys
+    }
+
+    fn rescan_interval(&mut self) -> Duration {
+        let Some(error) = self.folder.watches.failure() else { return RESCAN };
+        if !std::mem::replace(&mut self.is_polling, true) {
+            let seconds = RESCAN_WITHOUT_INOTIFY.as_secs();
+            self.reporter.warning(&format!(
+                "scanning every {seconds} s, because inotify failed (`sysctl fs.inotify` shows its limits): {error}"
+            ));
         }
-        self.baseline.set_checkpoint(Checkpoint { cursor, ..last });
-        Ok(())
+        RESCAN_WITHOUT_INOTIFY
     }
 
     async fn save(&self) -> Result<(), CliError> {
@@ -273,10 +248,6 @@ impl SyncSession<'_> {
         let folder = Arc::clone(&self.folder);
         blocking(move || work(&folder)).await
     }
-}
-
-fn is_gap(error: &CliError) -> bool {
-    error.code == ErrorCode::CursorExpired.as_str()
 }
 
 fn refusal(code: &'static str, message: String) -> CliError {

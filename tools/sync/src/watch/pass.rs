@@ -6,29 +6,29 @@ use std::time::{Duration, Instant};
 
 use dfs_types::ErrorCode;
 use futures::StreamExt as _;
-
-use super::folder::age;
-use super::merge::{MergePlan, parents};
-use super::{SyncSession, refusal};
-use crate::baseline::{BaselineEntry, Entries, short_hash};
-use crate::local_file;
-use crate::plan::{Direction, Pair, RemoteFile, Task};
-use crate::transfer::Transfers;
 use tool_kit::address::local_parts;
 use tool_kit::batch::{Failure, LARGE_BYTES, run_all};
 use tool_kit::error::BROKEN_PIPE;
 use tool_kit::{CliError, Exit, format};
 
+use super::checkpoint::forget_markers;
+use super::directory_merge::Stage;
+use super::folder::age;
+use super::merge::{MergePlan, parents};
+use super::pacing::MIN_REST;
+use super::{SyncSession, refusal};
+use crate::baseline::{BaselineEntry, Entries, short_hash};
+use crate::local_file;
+use crate::plan::{Direction, Pair, RemoteFile, Task};
+use crate::sides::RemoteTree;
+use crate::transfer::{Action, Transfers};
+
 const CONCURRENT_READS: usize = 32;
 /// After so many tasks the baseline is saved, and both sides are checked again.
 const BATCH: usize = 256;
-/// A file that changed more recently is probably still being written.
-const MIN_AGE: Duration = Duration::from_millis(200);
 /// Deletes count together until none has come for so long. `rm -r` of a large tree spans many passes.
 const DELETE_WINDOW: Duration = Duration::from_secs(60);
 const MAX_SKIP_WARNINGS: usize = 1000;
-
-pub(super) type RemoteListing = BTreeMap<String, RemoteFile>;
 
 impl SyncSession<'_> {
     /// Merges `keys`, and what has changed below the local `paths`. Without a `listing`, the cluster is asked for each key.
@@ -36,35 +36,64 @@ impl SyncSession<'_> {
         &mut self,
         paths: BTreeSet<String>,
         mut keys: BTreeSet<String>,
-        listing: Option<&RemoteListing>,
+        listing: Option<&RemoteTree>,
     ) -> Result<(), CliError> {
+        self.pacing.expire(Instant::now());
         keys.extend(self.scan(paths).await?);
+        self.record_mounts();
         keys.extend(self.retries.due(Instant::now()));
         if keys.is_empty() {
             return Ok(());
         }
+        let mut directories = self.read_directories(&mut keys, listing).await?;
         let pairs = self.read_pairs(keys, listing).await?;
-        // Only now is it known that a missing file was deleted, and did not go with its folder or bucket.
+        self.record_mounts();
+        // Only now is it known that a missing file was deleted, and did not go with its folder, mount or bucket.
         self.check_sides().await?;
         let mut settled: BTreeSet<String> = pairs.keys().cloned().collect();
-        let plan = self.baseline.read(|entries| MergePlan::of(pairs, entries, self.deletes));
+        let mut plan = self.baseline.read(|entries| MergePlan::of(pairs, entries, self.deletes));
         self.guard_deletes(&plan)?;
         plan.gone.iter().for_each(|key| self.baseline.set(key, None));
         plan.phases.iter().flatten().for_each(|(_, task)| _ = settled.remove(&task.key));
         settled.iter().for_each(|key| self.retries.done(key));
-        for mut tasks in plan.phases {
-            tasks.retain(|(_, task)| {
-                let is_fresh = task.pair.local.is_some_and(|stamp| age(&stamp) < MIN_AGE);
-                !(is_fresh && self.retries.postpone(&task.key, Instant::now()))
-            });
-            let mut tasks = tasks.into_iter();
-            while !tasks.as_slice().is_empty() {
-                self.run_batch(tasks.by_ref().take(BATCH).collect()).await?;
-                self.save().await?;
-                self.check_sides().await?;
-            }
+        if self.folder.folds_names() {
+            plan.delete_locally_first();
         }
+        directories.expect_files(&plan);
+        let [early, copies, late] = plan.phases;
+        self.run_phase(early).await?;
+        self.merge_directories(&mut directories, Stage::BeforeFiles).await?;
+        self.run_phase(copies).await?;
+        self.run_phase(late).await?;
+        self.merge_directories(&mut directories, Stage::AfterFiles).await?;
         self.save().await
+    }
+
+    async fn run_phase(&mut self, mut tasks: Vec<(Direction, Task)>) -> Result<(), CliError> {
+        tasks.retain(|(direction, task)| {
+            let is_fresh = task.pair.local.is_some_and(|stamp| match direction {
+                Direction::Upload => age(&stamp) < self.pacing.rest(&task.key, stamp.size),
+                Direction::Download => age(&stamp) < MIN_REST,
+            });
+            !(is_fresh && self.retries.postpone(&task.key, Instant::now()))
+        });
+        let mut tasks = tasks.into_iter();
+        while !tasks.as_slice().is_empty() {
+            self.run_batch(tasks.by_ref().take(BATCH).collect()).await?;
+            self.save().await?;
+            self.check_sides().await?;
+        }
+        Ok(())
+    }
+
+    /// A new mount hides what was synced there, and no user has deleted that.
+    fn record_mounts(&self) {
+        for mount in self.folder.take_mounts().difference(&self.baseline.mounts()) {
+            self.baseline.retain(|key, _| !key.starts_with(mount.as_str()));
+            forget_markers(&self.baseline, |key, _| key.starts_with(mount.as_str()));
+            self.baseline.set_mount(mount, true);
+            self.hints.add_local(mount.trim_end_matches('/'));
+        }
     }
 
     async fn scan(&mut self, paths: BTreeSet<String>) -> Result<BTreeSet<String>, CliError> {
@@ -73,8 +102,11 @@ impl SyncSession<'_> {
             let is_covered =
                 |path: &str| !path.is_empty() && parents(path).chain([""]).any(|above| paths.contains(above));
             let topmost = paths.iter().filter(|path| !is_covered(path));
-            let scans: Vec<_> =
-                topmost.map(|path| baseline.read(|entries| folder.changes(path, entries))).collect();
+            let markers = if paths.is_empty() { BTreeMap::new() } else { baseline.directories() };
+            folder.forget_spellings();
+            let scans: Vec<_> = topmost
+                .map(|path| baseline.read(|entries| folder.changes(path, entries, &markers)))
+                .collect();
             folder.check_present().map(|()| scans)
         });
         let (keys, skipped): (Vec<_>, Vec<_>) = scans.await??.into_iter().unzip();
@@ -89,7 +121,7 @@ impl SyncSession<'_> {
     async fn read_pairs(
         &mut self,
         keys: BTreeSet<String>,
-        listing: Option<&RemoteListing>,
+        listing: Option<&RemoteTree>,
     ) -> Result<BTreeMap<String, Pair>, CliError> {
         let (mut pairs, mut failures, session) = (BTreeMap::new(), Vec::new(), &*self);
         let mut reads = futures::stream::iter(keys)
@@ -107,9 +139,9 @@ impl SyncSession<'_> {
         Ok(pairs)
     }
 
-    async fn read_pair(&self, key: &str, listing: Option<&RemoteListing>) -> Result<Pair, CliError> {
+    async fn read_pair(&self, key: &str, listing: Option<&RemoteTree>) -> Result<Pair, CliError> {
         let remote = match listing {
-            Some(listing) => listing.get(key).copied(),
+            Some(listing) => listing.files.get(key).copied(),
             None => match self.transfers.client.stat(self.transfers.remote.join(key).path()).await {
                 Ok(info) => (!info.deleted).then_some(RemoteFile { version: info.version, size: info.size }),
                 Err(error) if error.code == ErrorCode::NotFound => None,
@@ -123,9 +155,9 @@ impl SyncSession<'_> {
             Err(_) if remote.is_none() && local_parts(key).is_err() => None,
             Err(error) => return Err(CliError::failed(error.to_string())),
         };
-        // A file that was only touched is no side of a conflict.
-        if let (Some(local), Some(remote), Some(entry)) = (local, remote, self.baseline.get(key))
-            && (local != entry.local && remote.version != entry.version)
+        // A file that was only touched or got a hard link is no side of a conflict, and does not beat a delete.
+        if let (Some(local), Some(entry)) = (local, self.baseline.get(key))
+            && (local != entry.local && remote.is_none_or(|remote| remote.version != entry.version))
             && (local.size == entry.local.size && entry.hash.is_some())
         {
             let hash =
@@ -165,19 +197,34 @@ impl SyncSession<'_> {
         }
         let session = &*self;
         let act = |(direction, task): (Direction, Task)| async move {
-            let key = task.key.clone();
+            let (key, size) = (task.key.clone(), task.bytes);
             match session.act(Transfers { direction, ..session.transfers.clone() }, task).await {
-                Ok(()) => Ok(key),
+                Ok(action) => {
+                    Ok((key, (direction == Direction::Upload && action == Action::Copy).then_some(size)))
+                }
                 Err(error) => Err(Failure::new(key, error)),
             }
         };
         let report = run_all(tasks, |(_, task)| task.bytes, act).await;
-        report.files.iter().for_each(|key| self.retries.done(key));
+        for (key, uploaded) in report.files {
+            self.retries.done(&key);
+            if let Some(size) = uploaded {
+                self.pacing.uploaded(&key, size, Instant::now());
+            }
+        }
         self.retry(report.failed)
     }
 
+    /// Without the cluster the pass ends.
+    pub(super) fn retry_reads(&mut self, mut failures: Vec<Failure>) -> Result<(), CliError> {
+        match failures.iter().position(|failure| failure.exit == Exit::Unavailable) {
+            Some(index) => Err(failures.swap_remove(index).into_error()),
+            None => self.retry(failures),
+        }
+    }
+
     /// The paths of these failures are keys.
-    fn retry(&mut self, failures: Vec<Failure>) -> Result<(), CliError> {
+    pub(super) fn retry(&mut self, failures: Vec<Failure>) -> Result<(), CliError> {
         for failure in failures {
             if failure.code == BROKEN_PIPE {
                 return Err(failure.into_error());

@@ -23,6 +23,16 @@ impl RetryQueue {
         self.0.iter().filter(|(_, retry)| retry.due <= now).map(|(key, _)| key.clone()).collect()
     }
 
+    pub fn contains(&self, key: &str) -> bool {
+        self.0.contains_key(key)
+    }
+
+    /// Whether a key inside this `directory/` waits.
+    pub fn has_below(&self, directory: &str) -> bool {
+        let mut after = self.0.range(directory.to_owned()..).map(|(key, _)| key.as_str());
+        after.find(|key| *key != directory).is_some_and(|key| key.starts_with(directory))
+    }
+
     pub fn done(&mut self, key: &str) {
         self.0.remove(key);
     }
