@@ -178,6 +178,8 @@ pub const SCENARIOS: &[Scenario] = &[
     sync_trees::TREES,
     sync_trees::EXFAT,
     sync_watch::SYNC_WATCH,
+    sync_watch::FOLDERS,
+    sync_watch::MOUNTS,
     events::STREAMS,
     events::WEBHOOKS,
     events::FAILOVER,

@@ -1,17 +1,18 @@
-//! Two folders under `dfsctl sync --watch` with one prefix between them.
+//! Two folders under `dfsctl sync --watch` with one prefix between them. More cases are in `chaos/sync/watch.py`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Child;
+use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::{Context, Scenario, amount};
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::{Cluster, ClusterOptions, checked};
+use crate::faults::needs;
 use crate::{content, wait};
 
 pub const SYNC_WATCH: Scenario = Scenario {
@@ -19,6 +20,30 @@ pub const SYNC_WATCH: Scenario = Scenario {
     about: "Two folders under dfsctl sync --watch converge and lose no content, with random edits, deletes and kill -9. An \
             outage, a new bucket and a missing folder delete nothing.",
     run,
+};
+
+pub const FOLDERS: Scenario = Scenario {
+    name: "sync-watch-folders",
+    about: "dfsctl sync --watch keeps empty and private directories, a git repository and metadata, paces a log, and is not \
+            misled by hard links or an overflow of inotify.",
+    run: |context| {
+        needs::program(&["git"], "git")?;
+        run_cases(context, "folders")
+    },
+};
+
+pub const MOUNTS: Scenario = Scenario {
+    name: "sync-watch-mounts",
+    about: "dfsctl sync --watch renames by case and keeps modes with a folder on exFAT, and stops for a missing mount.",
+    run: |context| {
+        needs::root()?;
+        if !["/dev/fuse", "/dev/loop-control"].iter().all(|device| Path::new(device).exists()) {
+            return needs::missing("exFAT needs FUSE and a loop device");
+        }
+        needs::file(&["/usr/sbin/mkfs.exfat", "/sbin/mkfs.exfat"], "exfatprogs")?;
+        needs::file(&["/usr/sbin/mount.exfat-fuse", "/sbin/mount.exfat-fuse"], "exfat-fuse")?;
+        run_cases(context, "mounts")
+    },
 };
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -94,6 +119,25 @@ fn run(context: &Context) -> Result<()> {
     outage(&a, &b).context("an outage")?;
     random_edits(&mut a, &mut b, context.seed).context("random edits")?;
     lost_sides(&mut a, &mut b).context("lost sides")
+}
+
+/// `CHAOS_CASES` names other cases than those of the group.
+fn run_cases(context: &Context, group: &str) -> Result<()> {
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
+    let dfsctl = cluster.command::<&str>([]);
+    let mut command = Command::new(python);
+    command
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("sync/watch.py"))
+        .args(std::env::var("CHAOS_CASES").unwrap_or_else(|_| group.to_owned()).split_whitespace())
+        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
+        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
+        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
+        .env("SEED", context.seed.to_string())
+        .current_dir(cluster.scratch());
+    print!("{}", String::from_utf8(checked("watch.py", command.output()?)?)?);
+    Ok(())
 }
 
 fn tree(root: &Path) -> Result<Tree> {
