@@ -17,6 +17,7 @@ import sys
 import tempfile
 import time
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 
 import boto3
 import botocore.config
@@ -300,8 +301,9 @@ def prune_deletes_nothing_on_a_guess(repository):
         with proxy.faults(rule):
             repository.back_up(f"--keep-last {keep}", status)
         assert rule.hits and not sent("DELETE"), (vars(rule), sent("DELETE"))
-    for rule, status in [(Refuse(403, match=oldest, methods=DELETE), 5), (Refuse(404, match=oldest, methods=DELETE), 1)]:
-        with proxy.faults(rule):
+    # A snapshot that stays keeps its chunks, also if the server says that it is gone.
+    for response, status in [(403, 5), (404, 1)]:
+        with proxy.faults(Refuse(response, match=oldest, methods=DELETE)):
             repository.back_up("--keep-last 1", status, pruned_chunks=0)
     with proxy.faults(Refuse(403, match="/chunks/", methods=DELETE, times=1)):
         repository.back_up("--keep-last 1", 5, pruned_chunks=1, failed_deletes=1)
@@ -312,8 +314,9 @@ def prune_deletes_nothing_on_a_guess(repository):
 def listings_have_several_pages(repository):
     repository.add_garbage()
     # These put the end of the first page among our chunks.
-    for number in range(950):
-        s3.put_object(Bucket=BUCKET, Key=f"{repository.prefix}chunks/0 foreign%2F+&{number}", Body=b"x")
+    foreign = [f"{repository.prefix}chunks/0 foreign%2F+&{number}" for number in range(950)]
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket=BUCKET, Key=key, Body=b"x"), foreign))
     repository.back_up("--keep-last 1", sent_chunks=0, pruned_chunks=1)
     assert any("continuation-token" in request.target for request in proxy.requests)
     assert len(repository.objects("chunks/")) == 950 + CHUNKS
