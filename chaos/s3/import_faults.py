@@ -58,8 +58,7 @@ def is_content(request):
 
 def replacing(pattern, replacement, match):
     def rewrite(_request, response):
-        response.body = re.sub(pattern, replacement, response.body)
-        response.headers["content-length"] = str(len(response.body))
+        response.replace_body(re.sub(pattern, replacement, response.body))
 
     return Rewrite(rewrite, match=match)
 
@@ -118,7 +117,8 @@ def reopening():
 def archived_versions():
     create("cold")
     cold = []
-    for key, contents in {"middle": [b"10", b"cold", b"30"], "head": [b"10", b"cold"], "gone": [b"10", b"cold"]}.items():
+    written = {"middle": [b"10", b"cold", b"30"], "head": [b"10", b"cold"], "gone": [b"10", b"cold"]}
+    for key, contents in written.items():
         ids = [put("cold", key, content)["VersionId"] for content in contents]
         cold.append(ids[1])
     source.delete_object(Bucket="cold", Key="gone")
@@ -183,7 +183,7 @@ def a_faulty_server():
     put("faulty", "large", large)
     put("faulty", "refused", b"1")
     broken = BreakOff(times=2, match=lambda request: is_content(request) and request.path.endswith("large"))
-    with proxy.faults(Gunzip(), broken, Throttle(seconds=2, retry_after=1, match="packed"), Refuse(500, match="refused")):
+    with proxy.faults(Gunzip(), broken, Throttle(seconds=2, match="packed"), Refuse(500, match="refused")):
         assert paths(run_import("s3://faulty", 1), "failed") == ["/faulty/refused"]
     run_import("finish s3://faulty --yes")
     assert histories("faulty") == {"packed": [packed], "large": [large], "refused": [b"1"]}
