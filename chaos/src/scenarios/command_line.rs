@@ -173,6 +173,7 @@ const NOT_SHOWN: &[&str] = &[
     "cluster restore --list",
     "cluster backup --content",
     "mirror",
+    "fail-back",
     "import",
     "import finish",
     "node remove",

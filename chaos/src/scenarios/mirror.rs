@@ -1,12 +1,15 @@
 //! `dfsctl mirror` between two real clusters.
 
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::{Context, Scenario};
-use crate::cluster::{Cluster, ClusterOptions};
+use super::{Context, Scenario, amount};
+use crate::cluster::{Cluster, ClusterOptions, checked};
+use crate::faults::needs;
 use crate::membership::{PATIENCE, replace_all_members};
 use crate::shapes::Shapes;
 use crate::wait::until;
@@ -18,6 +21,31 @@ pub const MIRROR: Scenario = Scenario {
             Files written there stay, and a source that is restored or empty takes nothing away.",
     run: mirror,
 };
+
+pub const FAIL_BACK: Scenario = Scenario {
+    name: "mirror-fail-back",
+    about: "Site and standby change, also at random, and a fail-back loses nothing. A mirror stops if its source was restored, \
+            rolled back, emptied or made anew, and its health says so.",
+    run: fail_back,
+};
+
+fn fail_back(context: &Context) -> Result<()> {
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let options = ClusterOptions::default().metadata(1);
+    let (site, standby) = (Cluster::start(&options)?, Cluster::start(&options)?);
+    let dfsctl = site.command::<&str>([]);
+    let mut command = Command::new(python);
+    command
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("mirror/fail_back.py"))
+        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .envs([("SITE", site.data_dir()), ("STANDBY", standby.data_dir())])
+        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("ROUNDS", amount("CHAOS_FAIL_BACK_ROUNDS", 4, 100).to_string())
+        .env("SEED", context.seed.to_string());
+    print!("{}", String::from_utf8(checked("fail_back.py", command.output()?)?)?);
+    Ok(())
+}
 
 const FILM: &str = "dfs://photos/film é";
 /// More than a page of a listing.
@@ -105,7 +133,11 @@ fn mirror(context: &Context) -> Result<()> {
     source.dfsctl(["cluster", "end-recovery"])?;
     source.dfsctl(["bucket", "rm", "photos"])?;
     source.dfsctl(["bucket", "create", "photos"])?;
-    pass("photos --delete", 0, &[("deleted", 0)])?;
+    pass("photos --delete", 4, &[("deleted", 0), ("stopped", 1)])?;
+    let from = format!("--from={}", standby.data_dir().join("dfsctl.toml").display());
+    shapes.check(shapes.of("fail-back")?, &source.json(["fail-back", "photos", &from])?, &[])?;
+    pass("photos --delete", 0, &[("copied", 0), ("deleted", 0)])?;
+    has(source, "dfs://photos/moved", &film)?;
     has(standby, "dfs://photos/moved", &film)?;
     has(standby, "dfs://photos/own", b"own")
 }

@@ -269,6 +269,7 @@ pub const SCENARIOS: &[Scenario] = &[
     backup_faults::THROTTLED,
     backup_faults::CEPH,
     mirror::MIRROR,
+    mirror::FAIL_BACK,
     released::DATA,
     released::INTERFACE,
     released::MULTIPART,

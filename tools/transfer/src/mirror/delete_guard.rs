@@ -12,9 +12,9 @@ use super::files::{CONCURRENT_FILES, Side};
 const QUIET_MS: u64 = 60_000;
 const MIN_DELETES: u64 = 3;
 
-/// Whether `lost` of `all` files are too many: all of them, or over half and at least three.
-pub(super) fn is_mass_delete(lost: u64, all: u64) -> bool {
-    lost > 0 && (lost >= all || (lost >= MIN_DELETES && lost * 2 > all))
+/// Whether `lost` of `all` files are too many: over half and at least three, or all of them with nothing `added`.
+pub(super) fn is_mass_delete(lost: u64, all: u64, added: u64) -> bool {
+    lost > 0 && (lost >= all + added || (lost >= MIN_DELETES && lost * 2 > all))
 }
 
 /// What earlier passes have deleted, less what they have added. So a slow `rm -r` does not get through in slices.
@@ -87,8 +87,9 @@ mod tests {
             (3, 6, false),
             (51, 100, true),
         ] {
-            assert_eq!(is_mass_delete(lost, all), too_many, "{lost} of {all}");
+            assert_eq!(is_mass_delete(lost, all, 0), too_many, "{lost} of {all}");
         }
+        assert!(!is_mass_delete(1, 1, 1) && is_mass_delete(3, 3, 9));
     }
 
     #[test]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use dfs_client::v1::{self, FileInfo};
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
-use tool_kit::CliError;
 use tool_kit::address::Address;
 use tool_kit::batch::files;
+use tool_kit::{CliError, Exit};
 
 use super::checkpoint::Verified;
 use super::delete_guard::{count_renamed, is_mass_delete};
@@ -121,10 +121,13 @@ impl Comparison<'_> {
 
     async fn compare(&self, path: String, (file, copy): FilePair) -> Result<Change, CliError> {
         let mut action = self.rules.action(file.as_ref(), copy.as_ref());
-        if let (None | Some(Action::SetTags), Some(file), Some(copy)) = (action, &file, &copy)
-            && !is_copy_of((self.source, file), (self.destination, copy)).await?
-        {
-            action = Some(Action::Copy);
+        if let (None | Some(Action::SetTags), Some(file), Some(copy)) = (action, &file, &copy) {
+            match is_copy_of((self.source, file), (self.destination, copy)).await {
+                Ok(false) => action = Some(Action::Copy),
+                // A file that has gone since the listing is for the next pass.
+                Err(error) if error.exit != Exit::NotFound => return Err(error),
+                _ => {}
+            }
         }
         let destroys_only_copy = match (action, &copy) {
             (Some(Action::Copy | Action::Delete), Some(copy)) => !self.may_destroy(copy).await?,
@@ -209,8 +212,8 @@ impl Comparison<'_> {
         }
         let all = survey.copies + deleted_before;
         let mut lost = survey.deletes + deleted_before;
-        lost += self.further_deletes(lost, all).await?;
-        if is_mass_delete(lost, all) {
+        lost += self.further_deletes(lost, all, survey.added).await?;
+        if is_mass_delete(lost, all, survey.added) {
             let gone = survey.changes.iter().filter(|change| change.action == Some(Action::Delete));
             let added = survey.changes.iter().filter(|change| change.action == Some(Action::Copy));
             let renamed = count_renamed(
@@ -219,7 +222,7 @@ impl Comparison<'_> {
             );
             lost = lost.saturating_sub(renamed.await?);
         }
-        if is_mass_delete(lost, all) {
+        if is_mass_delete(lost, all, survey.added) {
             let message = format!(
                 "the source was emptied, or has lost most of its files: --delete would take {} of the destination's {all} copies. \
                  The mirror stops. `dfsctl fail-back --undelete` brings them back; one pass with --force deletes them",
@@ -231,10 +234,10 @@ impl Comparison<'_> {
     }
 
     /// What the source deletes from now on, until it pauses or they are too many. A pass can fall into the start of an `rm -r`.
-    async fn further_deletes(&self, lost: u64, all: u64) -> Result<u64, CliError> {
+    async fn further_deletes(&self, lost: u64, all: u64, added: u64) -> Result<u64, CliError> {
         let (mut further, mut cursor) = (0, self.source.position(self.folder).await?);
         for _ in 0..SETTLE_ROUNDS {
-            if is_mass_delete(lost + further, all) {
+            if is_mass_delete(lost + further, all, added) {
                 break;
             }
             tokio::time::sleep(SETTLE_PAUSE).await;

@@ -14,7 +14,7 @@ use dfs_client::Client;
 use dfs_client::v1::FileInfo;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
-use tool_kit::{CliError, Exit, Reporter};
+use tool_kit::{CliError, Exit, Reporter, format};
 
 use self::merge::{Merge, Step};
 pub use self::report::{FailBackConflict, FailBackReport};
@@ -109,11 +109,11 @@ impl FailBack<'_> {
             )));
         }
         let mut lost = deletes.len() as u64;
-        if !self.options.force && is_mass_delete(lost, listed.site_files) {
+        if !self.options.force && is_mass_delete(lost, listed.site_files, listed.sent.len() as u64) {
             // What was sent is known by its version at the site, except in a dry run.
             let added = if self.options.dry_run { standby } else { site };
             lost -= count_renamed((site, deletes.clone()), (added, listed.sent.iter().collect())).await?;
-            if is_mass_delete(lost, listed.site_files) {
+            if is_mass_delete(lost, listed.site_files, listed.sent.len() as u64) {
                 let message = format!(
                     "the standby has deleted {lost} of the site's {} files, and none was deleted here. --force deletes them; \
                      `dfsctl mirror` copies them to the standby again",
@@ -127,7 +127,11 @@ impl FailBack<'_> {
         let mut outcomes = std::pin::pin!(outcomes.buffer_unordered(CONCURRENT_FILES));
         while let Some((file, outcome)) = outcomes.next().await {
             match outcome {
-                Ok(()) => report.deleted += 1,
+                Ok(()) => {
+                    report.deleted += 1;
+                    let verb = if self.options.dry_run { "would delete" } else { "deleted" };
+                    self.reporter.note(&format::printable(&format!("{verb} dfs:/{}", file.path)));
+                }
                 Err(error) if error.exit == Exit::Unavailable => return Err(error),
                 Err(error) => report.fail(&file.path, error),
             }

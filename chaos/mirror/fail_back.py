@@ -1,0 +1,244 @@
+"""Fail-backs, and mirrors whose source goes back. Arguments name single cases. SEED and ROUNDS steer `at_random`."""
+
+import os
+import random
+import socket
+import subprocess
+import sys
+import tempfile
+import traceback
+import urllib.error
+import urllib.request
+
+from sites import fail_back, forget_checkpoints, mirror, mirrored, site, standby, until
+
+SIX = {name: f"first {name}" for name in "abcdef"}
+
+
+def stops(bucket, code, words, *flags):
+    before = standby.files(bucket)
+    report = mirror(bucket, *flags, exits=(0, 4))
+    assert standby.files(bucket) == before, f"the standby has changed: {report}"
+    assert [failure["code"] for failure in report["failed"]] == [code], report
+    assert words in report["failed"][0]["message"] and report["synced_as_of"] is None, report
+
+
+def settles(bucket, files):
+    """The site has these files, and the mirror goes on without --overwrite."""
+    assert site.files(bucket) == files, site.files(bucket)
+    mirror(bucket, "--delete")
+    assert standby.files(bucket) == files, standby.files(bucket)
+    fail_back(bucket, copied=0, deleted=0, conflicts=0, unchanged=len(files))
+
+
+def stale_copy():
+    mirrored("stale", {"ledger": "old"})
+    site.put("stale", {"ledger": "new"})
+    back = standby.attempt("mirror", "stale", "--to", site.config, "--overwrite")
+    assert (site.files("stale"), back.returncode) == ({"ledger": "new"}, 4), back
+    fail_back("stale", copied=0, changed_at_site=1)
+    settles("stale", {"ledger": "new"})
+
+
+def both_sides_without_a_checkpoint():
+    mirrored("both", {**SIX, "g": "first g", "h": "first h"})
+    forget_checkpoints()
+    site.put("both", {"a": "site a", "b": "site b", "e": "site e", "new": "site new"})
+    standby.put("both", {"b": "standby b", "c": "standby c", "own": "standby own"})
+    standby.run("rm", "dfs://both/d", "dfs://both/e")
+    standby.run("mv", "dfs://both/f", "dfs://both/moved")
+    standby.run("tag", "dfs://both/g", "seen=yes")
+    before, expected = site.files("both"), {"exits": (4,), "copied": 4, "deleted": 2, "tagged": 1, "conflicts": 2}
+    fail_back("both", "--dry-run", **expected)
+    assert site.files("both") == before
+    kept = {one["path"]: one["kept_as"] for one in fail_back("both", **expected)["conflicted"]}
+    assert kept["dfs://both/e"] is None and site.run("stat", "dfs://both/g")["tags"] == {"seen": "yes"}
+    after = {"a": "site a", "b": "standby b", "c": "standby c", "e": "site e", "g": "first g", "h": "first h"}
+    after |= {"moved": "first f", "new": "site new", "own": "standby own"}
+    settles("both", after | {kept["dfs://both/b"].rsplit("/", 1)[1]: "site b"})
+
+
+def purged_at_the_standby():
+    for bucket, has_checkpoint in [("purged", True), ("purged-unknown", False)]:
+        mirrored(bucket, SIX)
+        standby.run("rm", "--purge", "--yes", f"dfs://{bucket}/a")
+        if has_checkpoint:
+            fail_back(bucket, deleted=1)
+        else:
+            forget_checkpoints()
+            fail_back(bucket, exits=(4,), deleted=0, conflicts=1)
+        assert ("a" in site.files(bucket)) != has_checkpoint
+
+
+def emptied_site():
+    mirrored("emptied", SIX)
+    site.run("rm", "-r", "--yes", "dfs://emptied/")
+    stops("emptied", "too_many_deletes", "emptied", "--delete")
+    fail_back("emptied", copied=0, deleted_at_site=6)
+    fail_back("emptied", "--undelete", copied=6)
+    settles("emptied", SIX)
+    site.run("rm", "-r", "--yes", "dfs://emptied/")
+    mirror("emptied", "--delete", "--force", deleted=6)
+
+
+def emptied_standby():
+    mirrored("wiped", SIX)
+    standby.run("rm", "-r", "--yes", "dfs://wiped/")
+    fail_back("wiped", exits=(4,), deleted=0)
+    assert site.files("wiped") == SIX
+
+
+def renames_are_no_loss():
+    mirrored("renamed", {name: SIX[name] for name in "abc"}, "--versioning", "on")
+    for name in "abc":
+        site.run("mv", f"dfs://renamed/{name}", f"dfs://renamed/{name}2")
+    mirror("renamed", "--delete", copied=3, deleted=3)
+
+
+def made_anew():
+    mirrored("anew", SIX)
+    site.run("rm", "-r", "--purge", "--yes", "dfs://anew/")
+    until("the bucket to go", lambda: site.attempt("bucket", "rm", "anew").returncode == 0)
+    site.run("bucket", "create", "anew")
+    site.put("anew", {"new": "new"})
+    stops("anew", "source_diverged", "made anew", "--delete")
+    fail_back("anew", copied=6)
+    settles("anew", SIX | {"new": "new"})
+
+
+def went_back(bucket, save, go_back):
+    mirrored(bucket, SIX, "--keep", "0s")
+    with tempfile.TemporaryDirectory() as folder:
+        save(folder)
+        site.put(bucket, {"a": "later a", "late": "late"})
+        mirror(bucket, copied=2)
+        go_back(folder)
+    # They may get the version numbers that were lost.
+    site.put(bucket, {"x": "after x", "y": "last"})
+    for flags in [["--delete"], [], ["--overwrite"]]:
+        stops(bucket, "source_diverged", "restored or rolled back", *flags)
+        forget_checkpoints()
+    fail_back(bucket, copied=2, deleted=0, conflicts=0)
+    settles(bucket, SIX | {"a": "later a", "late": "late", "x": "after x", "y": "last"})
+    # Files from before that still follow, although the site keeps no old versions.
+    site.put(bucket, {"b": "second b"})
+    site.run("rm", f"dfs://{bucket}/c")
+    mirror(bucket, "--delete", copied=1, deleted=1)
+
+
+def rolled_back():
+    went_back("rolled-back", site.snapshot, site.roll_back)
+
+
+def restored():
+    went_back(
+        "restored",
+        lambda folder: site.run("cluster", "backup", f"{folder}/backup"),
+        lambda folder: site.restore(f"{folder}/backup"),
+    )
+
+
+def monitored():
+    mirrored("watched", SIX)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def get(path):
+        assert follower.poll() is None, "the mirror has ended"
+        try:
+            with opener.open(f"http://{address}{path}") as response:
+                return response.status, response.read().decode()
+        except urllib.error.HTTPError as error:
+            return error.code, error.read().decode()
+        except urllib.error.URLError:
+            return 0, ""
+
+    flags = ["--delete", "--follow", "--interval=200ms", "--metrics-listen", address]
+    command = site.command("mirror", "watched", "--to", standby.config, *flags)
+    follower = subprocess.Popen(command, stdout=subprocess.DEVNULL)
+    try:
+        until("a clean pass", lambda: get("/ready")[0] == 200)
+        site.run("rm", "-r", "--yes", "dfs://watched/")
+        until("the stop", lambda: "stopped" in get("/ready")[1])
+        assert (get("/ready")[0], get("/health")[0]) == (503, 200)
+        assert 'fs_mirror_stopped{node="mirror"} 1' in get("/metrics")[1]
+    finally:
+        follower.kill()
+        follower.wait()
+    assert standby.files("watched") == SIX
+
+
+def change_at_random(rng, cluster, bucket, files, label, count):
+    """Keeps `files` equal to what the cluster has. Each content is written once, and all have the same size."""
+    for step in range(count):
+        key, other = rng.sample("abcdefghij", 2)
+        path, kind = f"dfs://{bucket}/{key}", rng.choice(["put", "put", "rm", "purge", "mv", "cp"])
+        if kind == "put" or key not in files:
+            files[key] = f"{label} {step}".ljust(20)
+            cluster.put(bucket, {key: files[key]})
+        elif kind in ("rm", "purge"):
+            cluster.run("rm", *(["--purge", "--yes"] if kind == "purge" else []), path)
+            del files[key]
+        else:
+            cluster.run(kind, path, f"dfs://{bucket}/{other}")
+            files[other] = files.pop(key) if kind == "mv" else files[key]
+
+
+def one_random_round(rng, bucket):
+    options = rng.choice([[], ["--versioning", "on"], ["--keep", "0s"]])
+    base = {key: f"first {key}".ljust(20) for key in ["s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8", *"abcdefgh"]}
+    mirrored(bucket, base, *options)
+    change_at_random(rng, site, bucket, base, "before", 3)
+    mirror(bucket, "--delete")
+    if not (has_checkpoint := rng.random() < 0.5):
+        forget_checkpoints()
+    at_site, at_standby = dict(base), dict(base)
+    for turn in range(2):
+        change_at_random(rng, site, bucket, at_site, f"site {turn}", rng.randrange(4))
+        change_at_random(rng, standby, bucket, at_standby, f"standby {turn}", 3)
+    report = fail_back(bucket, exits=(0, 4), failures=0)
+    merged = site.files(bucket)
+    story = f"{options} {has_checkpoint=}\n{base=}\n{at_site=}\n{at_standby=}\n{merged=}\n{report}"
+    for key in {*base, *at_site, *at_standby}:
+        was, ours, theirs = base.get(key), at_site.get(key), at_standby.get(key)
+        kept = [content for name, content in merged.items() if name.split(".")[0] == key]
+        assert ours in (was, None) or ours in kept, f"the site's {key} is lost: {story}"
+        assert theirs in (was, None) or merged.get(key) == theirs, f"the standby's {key} is lost: {story}"
+        assert not (was and ours == theirs == was) or merged.get(key) == was, f"{key} has changed: {story}"
+        if not any(one["path"] == f"dfs://{bucket}/{key}" for one in report["conflicted"]):
+            # A side may have written the same content again, or made a file and deleted it.
+            assert merged.get(key) in (ours, theirs) and len(kept) <= 1, f"{key} is from neither side: {story}"
+    settles(bucket, merged)
+
+
+def at_random():
+    seed = int(os.environ.get("SEED", "1"))
+    for number in range(int(os.environ.get("ROUNDS", "4"))):
+        one_random_round(random.Random(f"{seed} {number}"), f"random-{number}")
+
+
+CASES = [
+    stale_copy,
+    both_sides_without_a_checkpoint,
+    purged_at_the_standby,
+    emptied_site,
+    emptied_standby,
+    renames_are_no_loss,
+    made_anew,
+    monitored,
+    at_random,
+    rolled_back,
+    restored,
+]
+
+if __name__ == "__main__":
+    by_name, failed = {case.__name__: case for case in CASES}, []
+    for name in sys.argv[1:] or by_name:
+        try:
+            by_name[name]()
+            print(f"ok {name}", flush=True)
+        except Exception:
+            failed.append(name)
+            print(f"FAILED {name}\n{traceback.format_exc()}", file=sys.stderr, flush=True)
+    sys.exit(f"failed: {' '.join(failed)}" if failed else 0)
