@@ -61,7 +61,7 @@ def both_sides_without_a_checkpoint():
 def purged_at_the_standby():
     for bucket, has_checkpoint in [("purged", True), ("purged-unknown", False)]:
         mirrored(bucket, SIX)
-        standby.run("rm", "--purge", "--yes", f"dfs://{bucket}/a")
+        standby.run("rm", "--purge", "--force", f"dfs://{bucket}/a")
         if has_checkpoint:
             fail_back(bucket, deleted=1)
         else:
@@ -72,18 +72,18 @@ def purged_at_the_standby():
 
 def emptied_site():
     mirrored("emptied", SIX)
-    site.run("rm", "-r", "--yes", "dfs://emptied/")
+    site.run("rm", "-r", "--force", "dfs://emptied/")
     stops("emptied", "too_many_deletes", "emptied", "--delete")
     fail_back("emptied", copied=0, deleted_at_site=6)
     fail_back("emptied", "--undelete", copied=6)
     settles("emptied", SIX)
-    site.run("rm", "-r", "--yes", "dfs://emptied/")
+    site.run("rm", "-r", "--force", "dfs://emptied/")
     mirror("emptied", "--delete", "--force", deleted=6)
 
 
 def emptied_standby():
     mirrored("wiped", SIX)
-    standby.run("rm", "-r", "--yes", "dfs://wiped/")
+    standby.run("rm", "-r", "--force", "dfs://wiped/")
     fail_back("wiped", exits=(4,), deleted=0)
     assert site.files("wiped") == SIX
 
@@ -97,7 +97,7 @@ def renames_are_no_loss():
 
 def made_anew():
     mirrored("anew", SIX)
-    site.run("rm", "-r", "--purge", "--yes", "dfs://anew/")
+    site.run("rm", "-r", "--purge", "--force", "dfs://anew/")
     until("the bucket to go", lambda: site.attempt("bucket", "rm", "anew").returncode == 0)
     site.run("bucket", "create", "anew")
     site.put("anew", {"new": "new"})
@@ -107,7 +107,7 @@ def made_anew():
 
 
 def went_back(bucket, save, go_back):
-    mirrored(bucket, SIX, "--keep", "0s")
+    mirrored(bucket, SIX, "--keep", "0")
     with tempfile.TemporaryDirectory() as folder:
         save(folder)
         site.put(bucket, {"a": "later a", "late": "late"})
@@ -159,7 +159,7 @@ def monitored():
     follower = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     try:
         until("a clean pass", lambda: get("/ready")[0] == 200)
-        site.run("rm", "-r", "--yes", "dfs://watched/")
+        site.run("rm", "-r", "--force", "dfs://watched/")
         until("the stop", lambda: "stopped" in get("/ready")[1])
         assert (get("/ready")[0], get("/health")[0]) == (503, 200)
         assert 'fs_mirror_stopped{node="mirror"} 1' in get("/metrics")[1]
@@ -170,32 +170,35 @@ def monitored():
 
 
 def change_at_random(rng, cluster, bucket, files, label, count):
-    """Keeps `files` equal to what the cluster has. Each content is written once, and all have the same size."""
+    """Keeps `files` equal to what the cluster has. All contents have the same size. Returns the keys it used."""
+    touched = set()
     for step in range(count):
         key, other = rng.sample("abcdefghij", 2)
         path, kind = f"dfs://{bucket}/{key}", rng.choice(["put", "put", "rm", "purge", "mv", "cp"])
+        touched |= {key, other} if kind in ("mv", "cp") else {key}
         if kind == "put" or key not in files:
             files[key] = f"{label} {step}".ljust(20)
             cluster.put(bucket, {key: files[key]})
         elif kind in ("rm", "purge"):
-            cluster.run("rm", *(["--purge", "--yes"] if kind == "purge" else []), path)
+            cluster.run("rm", *(["--purge", "--force"] if kind == "purge" else []), path)
             del files[key]
         else:
             cluster.run(kind, path, f"dfs://{bucket}/{other}")
             files[other] = files.pop(key) if kind == "mv" else files[key]
+    return touched
 
 
 def one_random_round(rng, bucket):
-    options = rng.choice([[], ["--versioning", "on"], ["--keep", "0s"]])
+    options = rng.choice([[], ["--versioning", "on"], ["--keep", "0"]])
     base = {key: f"first {key}".ljust(20) for key in ["s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8", *"abcdefgh"]}
     mirrored(bucket, base, *options)
     change_at_random(rng, site, bucket, base, "before", 3)
     mirror(bucket, "--delete")
     if not (has_checkpoint := rng.random() < 0.5):
         forget_checkpoints()
-    at_site, at_standby = dict(base), dict(base)
+    at_site, at_standby, touched = dict(base), dict(base), set()
     for turn in range(2):
-        change_at_random(rng, site, bucket, at_site, f"site {turn}", rng.randrange(4))
+        touched |= change_at_random(rng, site, bucket, at_site, f"site {turn}", rng.randrange(4))
         change_at_random(rng, standby, bucket, at_standby, f"standby {turn}", 3)
     report = fail_back(bucket, exits=(0, 4), failures=0)
     merged = site.files(bucket)
@@ -206,6 +209,8 @@ def one_random_round(rng, bucket):
         assert ours in (was, None) or ours in kept, f"the site's {key} is lost: {story}"
         assert theirs in (was, None) or merged.get(key) == theirs, f"the standby's {key} is lost: {story}"
         assert not (was and ours == theirs == was) or merged.get(key) == was, f"{key} has changed: {story}"
+        if has_checkpoint and key not in touched:
+            assert kept == ([theirs] if theirs else []), f"{key} has not followed the standby: {story}"
         if not any(one["path"] == f"dfs://{bucket}/{key}" for one in report["conflicted"]):
             # A side may have written the same content again, or made a file and deleted it.
             assert merged.get(key) in (ours, theirs) and len(kept) <= 1, f"{key} is from neither side: {story}"

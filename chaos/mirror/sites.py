@@ -53,7 +53,7 @@ class Cluster:
         return self.run("dev", "--data-dir", str(self.dir), *args)
 
     def disks(self):
-        return {server["id"]: Path(server["data_dir"]) for server in self.dev("status")["processes"]}
+        return {server["id"]: Path(server["data_dir"]) for server in self.dev("status")["servers"]}
 
     def wait(self):
         until("the cluster", lambda: self.attempt("bucket", "ls").returncode == 0)

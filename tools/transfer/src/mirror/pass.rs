@@ -55,7 +55,6 @@ impl Pass<'_> {
             verified: stored.verified.as_ref(),
             force,
         };
-        let position = source.position(folder).await?;
         let survey = comparison.survey().await?;
         if !force
             && let Err(error) = comparison.check(&survey, stored.accepts_earlier_copies, recent.files()).await
@@ -65,7 +64,7 @@ impl Pass<'_> {
         }
         let mut checkpoint = stored.clone();
         checkpoint.accepts_earlier_copies |= force;
-        checkpoint.verified = comparison.verify(&survey, position).await?;
+        checkpoint.verified = comparison.verify(&survey).await?;
 
         let failures = report.failures;
         if !dry_run {
@@ -85,7 +84,7 @@ impl Pass<'_> {
         let Some(target) = target.filter(|_| !dry_run) else { return Ok(()) };
         if report.failures == failures {
             checkpoint.synced = Some(Synced {
-                source_position: position,
+                source_position: survey.position,
                 newest_unix_ms: survey.newest_unix_ms,
                 destination_bucket: hex(&target.bucket_id),
                 destination_position: destination.position(folder).await?,

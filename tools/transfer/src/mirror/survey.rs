@@ -52,6 +52,8 @@ pub(super) struct Survey {
     /// The keys that need something, unless there are more than fit.
     pub changes: Vec<Change>,
     pub overflowed: bool,
+    /// Of the source, before it was listed.
+    pub position: u64,
     pub unchanged: u64,
     pub added: u64,
     pub deletes: u64,
@@ -137,7 +139,8 @@ impl Comparison<'_> {
     }
 
     pub async fn survey(&self) -> Result<Survey, CliError> {
-        let (mut survey, mut changes) = (Survey::default(), self.changes());
+        let mut survey = Survey { position: self.source.position(self.folder).await?, ..Survey::default() };
+        let mut changes = self.changes();
         while let Some(change) = changes.try_next().await? {
             self.count(&mut survey, &change);
             if change.action.is_none() {
@@ -212,7 +215,7 @@ impl Comparison<'_> {
         }
         let all = survey.copies + deleted_before;
         let mut lost = survey.deletes + deleted_before;
-        lost += self.further_deletes(lost, all, survey.added).await?;
+        lost += self.further_deletes(survey, lost, all).await?;
         if is_mass_delete(lost, all, survey.added) {
             let gone = survey.changes.iter().filter(|change| change.action == Some(Action::Delete));
             let added = survey.changes.iter().filter(|change| change.action == Some(Action::Copy));
@@ -233,11 +236,12 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// What the source deletes from now on, until it pauses or they are too many. A pass can fall into the start of an `rm -r`.
-    async fn further_deletes(&self, lost: u64, all: u64, added: u64) -> Result<u64, CliError> {
-        let (mut further, mut cursor) = (0, self.source.position(self.folder).await?);
+    /// What the source deletes since the survey began, until it pauses or they are too many. A pass can fall into the start of an
+    /// `rm -r`. Those that the listing has seen too count twice, in this pass only.
+    async fn further_deletes(&self, survey: &Survey, lost: u64, all: u64) -> Result<u64, CliError> {
+        let (mut further, mut cursor) = (0, survey.position);
         for _ in 0..SETTLE_ROUNDS {
-            if is_mass_delete(lost + further, all, added) {
+            if is_mass_delete(lost + further, all, survey.added) {
                 break;
             }
             tokio::time::sleep(SETTLE_PAUSE).await;
@@ -250,8 +254,8 @@ impl Comparison<'_> {
         Ok(further)
     }
 
-    /// What a survey that began at `position`, and passed the check, has proved.
-    pub async fn verify(&self, survey: &Survey, position: u64) -> Result<Option<Verified>, CliError> {
+    /// What a survey that has passed the check proves.
+    pub async fn verify(&self, survey: &Survey) -> Result<Option<Verified>, CliError> {
         let history = self.history();
         if let Some(verified) = self.verified
             && !self.force
@@ -266,6 +270,6 @@ impl Comparison<'_> {
             Some(oldest) if !history.continues(oldest.saturating_sub(1)).await? => survey.orphans.clone(),
             _ => BTreeSet::new(),
         };
-        Ok(Some(Verified { position, unproven }))
+        Ok(Some(Verified { position: survey.position, unproven }))
     }
 }

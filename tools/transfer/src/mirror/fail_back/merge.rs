@@ -119,8 +119,7 @@ impl<'a> Merge<'a> {
             (_, Some(base)) if self.is_behind(file, base).await? => true,
             // A mirror in the other direction wrote the site's file.
             (Some(original), _) => self.standby.had(original, (site, file), None).await?,
-            (None, Some(_)) => false,
-            (None, None) => self.was_mirrored(file, self.standby_changes.of(&file.path).put),
+            (None, _) => self.was_mirrored(file, self.standby_changes.of(&file.path).put),
         };
         Ok(if is_superseded { Step::Send } else { Step::KeepBoth })
     }
@@ -135,10 +134,10 @@ impl<'a> Merge<'a> {
                 file.updated_unix_ms.max(at_site.put_unix_ms) <= deleted_ms
                     && self.is_behind(file, &base).await?
             }
-            None => self.was_mirrored(file, at_standby.deleted),
+            None => false,
         };
         let has_trace = !versions.is_empty() || at_standby.deleted > 0;
-        Ok(if is_deleted {
+        Ok(if is_deleted || self.was_mirrored(file, at_standby.deleted) {
             Absence::Deleted
         } else if has_trace && at_site.deleted == 0 {
             Absence::DeletedAnother
