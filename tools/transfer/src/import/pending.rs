@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use tokio::fs::File;
 use tokio::io::{AsyncBufReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::sync::Mutex;
+use tool_kit::{CliError, blocking, format};
 
 use super::Importer;
 use super::access::AccessSummary;
-use tool_kit::{CliError, blocking, format};
 
 const CHANGES_TOGETHER: usize = 64;
 

@@ -5,14 +5,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 use serde::Serialize;
+use tool_kit::batch::Failure;
+use tool_kit::{CliError, format};
 
 use super::access::AccessSummary;
 use super::page::SourceVersion;
 use super::pending::LockSummary;
 use super::plan::KeyPlan;
 use super::transfer::ImportedVersion;
-use tool_kit::batch::Failure;
-use tool_kit::{CliError, format};
 
 const MAX_LISTED: usize = 100_000;
 const MAX_PRINTED: usize = 20;

@@ -10,10 +10,10 @@ use http::{Method, StatusCode};
 use s3_protocol::dates;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tool_kit::CliError;
 
 use super::page::SourceVersion;
 use crate::s3_remote::{S3Call, S3Client, S3Error, S3Response};
-use tool_kit::CliError;
 
 const MAX_SETTING_BYTES: usize = 1 << 20;
 

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use dfs_client::{ErrorCode, v1};
 use serde_json::json;
 use tempfile::NamedTempFile;
+use tool_kit::{CliError, blocking};
 
 use super::Importer;
 use super::listing::{MAX_VERSIONS_OF_KEY, too_many_versions};
 use super::plan::PLACEHOLDER_ID;
-use tool_kit::{CliError, blocking};
 
 const MAP_BUFFER_BYTES: usize = 1 << 20;
 

@@ -5,13 +5,13 @@ use dfs_client::{DfsError, ErrorCode, PutOptions, Tags, Writer, v1};
 use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use s3_protocol::stored_headers::{self, MAX_PART_LIST_BYTES, PART_SIZES};
 use s3_protocol::{dates, etag};
+use tool_kit::{CliError, blocking};
 
 use super::Importer;
 use super::digests::ContentDigests;
 use super::page::{NULL_ID, SourceVersion};
 use super::source::SourceBucket;
 use crate::s3_remote::S3Response;
-use tool_kit::{CliError, blocking};
 
 pub(super) struct ImportedVersion {
     pub version: u64,
@@ -36,7 +36,9 @@ impl Importer<'_> {
         }
         let layouts = self.source.part_layouts(version).await?;
         let download = Download::open(&self.source, version).await?;
-        let mut options = self.attributes(version, &download.response).await?;
+        let (content_type, mut user_metadata) = stored_headers::of_object(&download.response.headers);
+        // The survey asks for the tags of every version, so none is lost where this header is missing.
+        let has_tags = download.response.header("x-amz-tagging-count").is_some_and(|count| count != "0");
         let is_opaque = !layouts.is_certain
             || self.options.opaque_etags
             || self.options.opaque_keys.contains(&version.key)
@@ -62,30 +64,19 @@ impl Importer<'_> {
         if let Some(index) = matching.or(layouts.is_certain.then_some(0)) {
             let sizes = stored_headers::part_sizes(&layouts.candidates[index]);
             if (1..=MAX_PART_LIST_BYTES).contains(&sizes.len()) {
-                options.user_metadata.insert(PART_SIZES.to_owned(), sizes);
+                user_metadata.insert(PART_SIZES.to_owned(), sizes);
             }
         }
-        let options = PutOptions { origin, if_version, etag: version.etag.clone().or(computed), ..options };
+        // Not before the content is read: a throttled client may allow only one request at a time.
+        let tags = if has_tags { self.source.tags(Some(version)).await? } else { Tags::new() };
+        let etag = version.etag.clone().or(computed);
+        let options =
+            PutOptions { origin, if_version, etag, content_type, user_metadata, tags, ..Default::default() };
         let committed = match sink {
             ContentSink::Chunks(writer) => writer.commit_in_full(Some(hash), &options).await?,
             ContentSink::Inline(content) => self.client.put_small(&path.parse()?, content, &options).await?,
         };
         Ok(ImportedVersion { version: committed.version, read_twice })
-    }
-
-    /// Headers, metadata and tags, as a gateway would keep them.
-    async fn attributes(
-        &self,
-        version: &SourceVersion,
-        response: &S3Response,
-    ) -> Result<PutOptions, CliError> {
-        let (content_type, user_metadata) = stored_headers::of_object(&response.headers);
-        // The survey asks for the tags of every version, so none is lost where this header is missing.
-        let tags = match response.header("x-amz-tagging-count") {
-            None | Some("0") => Tags::new(),
-            Some(_) => self.source.tags(Some(version)).await?,
-        };
-        Ok(PutOptions { content_type, user_metadata, tags, ..Default::default() })
     }
 
     /// Reads all content, in the chunks of any other put so that equal files share them.
