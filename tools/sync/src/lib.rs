@@ -1,7 +1,7 @@
 //! The engine of `dfsctl sync`: makes a directory in the cluster equal to a local one, or the other way round.
 //!
 //! - `one_way` reads both `sides`. `plan` and `directory_plan` decide from them and the `baseline`, without I/O.
-//! - `transfer`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
+//! - `transfer`, `upload`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
 //! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
 //! - `attributes`: times and modes as user metadata. `exclude`: the patterns of `--exclude`.
 //! - `file_system`, `names` and `mounts`: what the local side can hold, and whether all of it is there.
@@ -21,6 +21,7 @@ mod one_way;
 mod plan;
 mod sides;
 mod transfer;
+mod upload;
 pub mod watch;
 
 pub use exclude::{Exclude, Excludes};

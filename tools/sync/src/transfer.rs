@@ -2,29 +2,24 @@
 //! through [`Root`], after a look whether the file is still as it was scanned.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, PutOptions, ReadRange, Source, v1};
-use dfs_types::{ErrorCode, media_types};
+use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
 use serde::Serialize;
 
-use super::attributes::{Attributes, outlives_content};
+use super::attributes::Attributes;
 use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
 use super::file_system::FileSystems;
 use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
 use tool_kit::address::{Address, local_parts};
-use tool_kit::batch::{Failure, LARGE_BYTES, share_memory};
+use tool_kit::batch::{Failure, share_memory};
 use tool_kit::download::receive;
-use tool_kit::resume::resume_file;
 use tool_kit::safe_write::Root;
 use tool_kit::{CliError, blocking};
-
-const CONTENT_ENCODING: &str = ":content-encoding";
-const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -71,13 +66,16 @@ pub(crate) struct Transfers<'a> {
 impl Transfers<'_> {
     pub async fn run(&self, task: Task) -> Result<SyncedFile, Failure> {
         let path = self.destination(&task.key);
-        let racy = task.pair.local.filter(|stamp| self.file_systems.of(&task.key).may_hide_edit(stamp));
+        let system = self.file_systems.of(&task.key);
+        let was_fresh = task.pair.local.filter(|stamp| system.may_hide_edit(stamp));
         let done = match task.step {
             Step::Update { trusts_time, keeps_edit } => self.update(&task, trusts_time, keeps_edit).await,
             Step::Delete => self.delete(&task).await.map(|()| (Action::Delete, None)),
             Step::Keep => Ok((Action::Keep, None)),
         };
-        if let Some(entry) = self.baseline.get(&task.key).filter(|entry| Some(entry.local) == racy) {
+        let is_fresh =
+            |entry: &BaselineEntry| Some(entry.local) == was_fresh || system.may_hide_edit(&entry.local);
+        if let Some(entry) = self.baseline.get(&task.key).filter(is_fresh) {
             self.baseline.set(&task.key, Some(BaselineEntry { local: entry.local.unverified(), ..entry }));
         }
         self.progress.add_file();
@@ -192,74 +190,6 @@ impl Transfers<'_> {
         Ok(if differs { Action::Attributes } else { Action::Unchanged })
     }
 
-    async fn upload(
-        &self,
-        key: &str,
-        scanned: Option<FileStamp>,
-        old: Option<RemoteFile>,
-        copy: Option<&str>,
-    ) -> Result<BaselineEntry, CliError> {
-        // It may have changed since the scan, or be a link by now.
-        let local =
-            self.locally(key, |root, parts| Ok(FileStamp::of(&root.open_file(parts)?.metadata()?))).await?;
-        let mut options = self.inherited(key, old.map(|old| old.version)).await?;
-        options.user_metadata.extend(Attributes::metadata(&local, self.file_systems.of(key).keeps_modes));
-        if options.content_type.is_empty() {
-            options.content_type = media_types::by_name(key).unwrap_or_default().to_owned();
-        }
-        // Browsers could not read plain content under this header.
-        if let Some(encoding) = options.user_metadata.remove(CONTENT_ENCODING)
-            && encoding == "gzip"
-            && self.locally(key, is_gzip).await?
-        {
-            options.user_metadata.insert(CONTENT_ENCODING.to_owned(), encoding);
-        }
-        let (source, target) = (self.local.join(key), self.remote.join(key));
-        if let (Some(copy), Some(old)) = (copy, old) {
-            let free = Condition { if_to_version: Some(0), ..Condition::default() };
-            self.client.copy(self.remote_file(key, old), &self.remote.join(copy).path(), free).await?;
-        }
-        let client = share_memory(self.client, local.size);
-        let notes = self.notes.as_deref().filter(|_| local.size > LARGE_BYTES);
-        let options = PutOptions {
-            progress: Some(self.progress.clone()),
-            resume_file: notes.and_then(|folder| resume_file(folder, &client, &source, &target)),
-            ..options
-        };
-        let version = client.put(&target.path(), Source::file(source), options).await?.version;
-        // Without the hash, a touched file can become a needless conflict copy. That is no reason to fail.
-        let stored = if self.is_two_way { self.client.stat(target.path()).await.ok() } else { None };
-        let hash =
-            stored.filter(|info| info.version == version).and_then(|info| short_hash(&info.content_hash));
-        // A file that is being written can change again within one tick of the file system's clock.
-        let local = if scanned == Some(local) { local } else { local.unverified() };
-        Ok(BaselineEntry { version, local, hash })
-    }
-
-    /// The options of a put that replaces the version `old`, with what it keeps of that one.
-    pub async fn inherited(&self, key: &str, old: Option<u64>) -> Result<PutOptions, CliError> {
-        let mut options = PutOptions { if_version: Some(old.unwrap_or(0)), ..PutOptions::default() };
-        if old.is_none() {
-            return Ok(options);
-        }
-        // If this is another version by now, the put fails.
-        match self.client.stat(self.remote.join(key).path()).await {
-            Ok(info) => {
-                options.user_metadata =
-                    info.user_metadata.into_iter().filter(|(name, _)| outlives_content(name)).collect();
-                options.tags = info.tags.into_iter().collect();
-                // This is what S3 tools send when they know no type.
-                if !info.content_type.ends_with("/octet-stream") {
-                    options.content_type = info.content_type;
-                }
-            }
-            // A user may be allowed to write and not to read.
-            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::NotFound) => {}
-            Err(error) => return Err(error.into()),
-        }
-        Ok(options)
-    }
-
     /// Those that the local file can have.
     fn attributes(&self, key: &str, info: &v1::FileInfo) -> Attributes {
         let all = Attributes::of(info);
@@ -324,7 +254,7 @@ impl Transfers<'_> {
         Ok(())
     }
 
-    fn remote_file(&self, key: &str, file: RemoteFile) -> FileRef {
+    pub fn remote_file(&self, key: &str, file: RemoteFile) -> FileRef {
         let key = self.remote_keys.get(key).map_or(key, String::as_str);
         FileRef::from(self.remote.join(key).path()).at_version(file.version)
     }
@@ -344,10 +274,4 @@ impl Transfers<'_> {
         })
         .await?
     }
-}
-
-fn is_gzip(root: &Root, parts: &[&str]) -> io::Result<bool> {
-    let mut start = Vec::new();
-    root.open_file(parts)?.take(2).read_to_end(&mut start)?;
-    Ok(start == GZIP_MAGIC)
 }
