@@ -2,6 +2,7 @@
 
 import collections
 import http.server
+import json
 import os
 import socket
 import threading
@@ -17,7 +18,10 @@ class WebhookHandler(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         payload = self.rfile.read(int(self.headers["content-length"]))
-        body = Webhook(os.environ["WEBHOOK_SECRET"]).verify(payload, dict(self.headers))
+        if self.path == "/minio":
+            body = json.loads(payload)
+        else:
+            body = Webhook(os.environ["WEBHOOK_SECRET"]).verify(payload, dict(self.headers))
         outcome = self.server.faults.pop(0) if self.server.faults else self.server.status
         self.server.deliveries.append(Delivery(self.path, self.headers, body, outcome))
         if outcome == "hang":

@@ -11,6 +11,7 @@ use anyhow::Result;
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
+use crate::minio::Minio;
 
 pub const STREAMS: Scenario = Scenario {
     name: "events-streams",
@@ -34,19 +35,42 @@ pub const FAILOVER: Scenario = Scenario {
     run: |context| run_script(context, "failover.py", ClusterOptions::default().gateways(2)),
 };
 
+pub const PARITY: Scenario = Scenario {
+    name: "events-parity",
+    about: "The same S3 operations give the events of a real MinIO, and Powertools accepts them in the form of AWS.",
+    run: |context| {
+        run_script(context, PARITY_SCRIPT, ClusterOptions::default().patient_members().gateways(1))
+    },
+};
+
+/// It also needs MinIO and Powertools.
+const PARITY_SCRIPT: &str = "parity.py";
 const WEBHOOK_SECRET: &str = "whsec_b25seSBmb3IgdGhlIHNjZW5hcmlvcyBvZiBldmVudHM=";
 
 fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Result<()> {
-    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let compares = script == PARITY_SCRIPT;
+    let requirements = if compares { "chaos/events/requirements.txt" } else { "chaos/s3/requirements.txt" };
+    let python = needs::installed("venv.sh", requirements)?;
     let programs = needs::installed("programs.sh", "chaos/s3/programs.txt")?;
     // The servers must know the receiver's address before the script runs, so the script gets the socket as its standard input.
     let receiver = TcpListener::bind("127.0.0.1:0")?;
     let mut targets = tempfile::NamedTempFile::new()?;
-    for (name, more) in [("single", "groups = ['editors']\nauth_token = 'token'"), ("batched", "batch = 500")]
-    {
+    for (name, more) in [
+        ("single", "groups = ['editors']\nauth_token = 'token'"),
+        ("batched", "batch = 500"),
+        ("aws", "format = 'aws'"),
+    ] {
         let url = format!("http://{}/{name}", receiver.local_addr()?);
         writeln!(targets, "[{name}]\nurl = '{url}'\nsecret = '{WEBHOOK_SECRET}'\n{more}")?;
     }
+    let url = format!("http://{}/minio", receiver.local_addr()?);
+    let settings = [
+        ("MINIO_NOTIFY_WEBHOOK_ENABLE_hook", "on"),
+        ("MINIO_NOTIFY_WEBHOOK_ENDPOINT_hook", url.as_str()),
+        // Otherwise its events have no order.
+        ("MINIO_API_SYNC_EVENTS", "on"),
+    ];
+    let minio = compares.then(|| Minio::start_with(&settings)).transpose()?;
     let cluster = Cluster::start(&options.set("DFS_NOTIFICATION_TARGETS_FILE", targets.path().display()))?;
     let dfsctl = cluster.command::<&str>([]);
     let mut command = Command::new(python);
@@ -56,6 +80,7 @@ fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Resul
         .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
         .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
         .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
+        .envs(minio.as_ref().map(|minio| ("MINIO_CREDENTIALS", minio.credentials_file())))
         .env("MC", programs.join("mc"))
         .env("WEBHOOK_SECRET", WEBHOOK_SECRET)
         .env("CHANGES", amount("CHAOS_CHANGES", 1200, 100_000).to_string())

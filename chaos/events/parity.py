@@ -1,0 +1,176 @@
+"""The scenario `events-parity`. Arguments, or the words of CASES, name the cases to run; the default is all."""
+
+import os
+import random
+import sys
+import traceback
+import urllib.parse
+
+import boto3
+import botocore.config
+import operations
+import urllib3
+from aws_lambda_powertools.utilities.parser.models import S3Model
+from clients import ADDRESSES, CLUSTER, DATA_DIR, dfsctl, s3_variables, until
+from receiver import WebhookReceiver
+
+SEED = os.environ.get("SEED", "1")
+USUAL = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]
+ATTRIBUTES = [f"s3:ObjectCreated:{name}" for name in ("PutTagging", "DeleteTagging", "PutRetention", "PutLegalHold")]
+END = "end"
+receiver = WebhookReceiver()
+http = urllib3.PoolManager(ca_certs=CLUSTER["ca"])
+
+
+def client(file, endpoint=None):
+    variables = s3_variables(file)
+    return boto3.client(
+        "s3",
+        endpoint_url=endpoint or variables["AWS_ENDPOINT_URL"],
+        region_name="us-east-1",
+        verify=CLUSTER["ca"],
+        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
+        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
+        config=botocore.config.Config(proxies={}, signature_version="s3v4"),
+    )
+
+
+ours = client(DATA_DIR / "s3.env", f"https://{ADDRESSES['g1']['s3']}")
+minio = client(os.environ["MINIO_CREDENTIALS"])
+
+
+def notify(s3, bucket, **events_by_target):
+    s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=bucket == "attributes")
+    rules = [
+        {"Id": target, "QueueArn": f"arn:minio:sqs::{target}:webhook", "Events": events}
+        for target, events in events_by_target.items()
+    ]
+    s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={"QueueConfigurations": rules})
+
+
+def messages(path, bucket):
+    """Each once, when the one about the key END has come."""
+
+    def arrived():
+        bodies = {repr(one.body): one.body for one in list(receiver.deliveries) if one.path == path}.values()
+        found = [body for body in bodies if body["Records"][0]["s3"]["bucket"]["name"] == bucket]
+        return found if found and found[-1]["Records"][0]["s3"]["object"]["key"] == END else None
+
+    return until(f"the events of {bucket} at {path}", arrived)
+
+
+def named(path, bucket):
+    records = (body["Records"][0] for body in messages(path, bucket)[:-1])
+    return [(record["eventName"], record["s3"]["object"].get("versionId")) for record in records]
+
+
+def fields(value, path=""):
+    if not isinstance(value, dict):
+        return {path}
+    return {field for name, inner in value.items() for field in fields(inner, f"{path}/{name}")}
+
+
+def comparable(bodies):
+    """Without what differs from server to server, and without the differences that docs/guides/events.md lists."""
+    numbers = {}
+    for body in bodies:
+        (record,) = body["Records"]
+        file, is_created = dict(record["s3"]["object"]), "Created:" in record["eventName"]
+        assert file.pop("sequencer")
+        file["key"] = urllib.parse.unquote_plus(file["key"])
+        if is_created:
+            file.setdefault("size", 0)
+            kept = file.get("userMetadata", {}).items()
+            file["userMetadata"] = {name: value for name, value in kept if "object-lock" not in name}
+        # Whether an object without an id of its own is called "null" depends on when its event is sent.
+        if (version := file.pop("versionId", None)) and not (is_created and version == "null"):
+            file["versionId"] = version if version == "null" else numbers.setdefault(version, len(numbers))
+        others = fields(record | {"s3": record["s3"] | {"object": None}})
+        yield {
+            "names": (body["EventName"], record["eventName"], body["Key"]),
+            "object": file,
+            "fields": sorted(one for one in others if "x-minio-" not in one and "content-length" not in one),
+            "address": record["requestParameters"].get("sourceIPAddress"),
+            "agent": record.get("source", {}).get("userAgent", "")[:6],
+        }
+
+
+def compare(bucket):
+    notify(minio, bucket, hook=USUAL)
+    named_too = ATTRIBUTES if bucket == "attributes" else []
+    notify(ours, bucket, single=USUAL + named_too, aws=[*USUAL, "s3:ObjectTagging:*"])
+    for s3 in (minio, ours):
+        operations.CASES[bucket](s3, http, bucket, random.Random(SEED))
+        s3.put_object(Bucket=bucket, Key=END, ContentType="text/plain")
+    # DeleteObjects deletes its keys in no order.
+    wanted, found = (
+        sorted(comparable(messages(path, bucket)), key=lambda one: one["names"][2]) for path in ("/minio", "/single")
+    )
+    here, there = ([(*one["names"][1:], one["object"].get("versionId")) for one in side] for side in (found, wanted))
+    assert here == there, f"\nhere:  {here}\nMinIO: {there}"
+    for one, other in zip(found, wanted, strict=True):
+        assert one == other, f"\nhere:  {one}\nMinIO: {other}"
+    bodies = messages("/aws", bucket)
+    for body in bodies:
+        (record,) = S3Model.model_validate(body).Records
+        assert list(body) == ["Records"] and str(record.requestParameters.sourceIPAddress) == "127.0.0.1/32", body
+        assert set(body["Records"][0]["s3"]["object"]) <= {"key", "size", "eTag", "versionId", "sequencer"}, body
+    if not named_too:
+        names = sorted(f"s3:{body['Records'][0]['eventName']}" for body in bodies)
+        assert names == sorted(name for name, _, _ in there), names
+
+
+def markers(bucket):
+    """MinIO stacks no delete markers, and announces their removal as their creation."""
+    notify(ours, bucket, single=USUAL)
+    ours.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    file = {"Bucket": bucket, "Key": "file"}
+    first, version = ours.delete_object(**file)["VersionId"], ours.put_object(**file)["VersionId"]
+    lower, upper = (ours.delete_object(**file)["VersionId"] for _ in range(2))
+    for marker in (first, upper, lower):
+        ours.delete_object(**file, VersionId=marker)
+    ours.put_object(Bucket=bucket, Key=END)
+    made, removed = "s3:ObjectRemoved:DeleteMarkerCreated", "s3:ObjectRemoved:Delete"
+    wanted = [(made, first), ("s3:ObjectCreated:Put", version), (made, lower), (made, upper)]
+    found = named("/single", bucket)
+    assert found == wanted + [(removed, marker) for marker in (first, upper, lower)], found
+
+
+def rules(bucket):
+    every_name = ours.meta.service_model.shape_for("Event").enum
+    notify(ours, bucket, single=["s3:ObjectCreated:Put"], aws=every_name)
+    operations.post_form(ours, http, bucket, "form")
+    ours.put_object_acl(Bucket=bucket, Key="form", ACL="private")
+    dfsctl(f"mv dfs://{bucket}/form dfs://{bucket}/moved")
+    request_id = ours.put_object(Bucket=bucket, Key=END)["ResponseMetadata"]["RequestId"]
+    assert named("/single", bucket) == []
+    records = [S3Model.model_validate(body).Records[0] for body in messages("/aws", bucket)]
+    wanted = ["Created:Post", "Acl:Put", "Removed:Delete", "Created:Copy", "Created:Put"]
+    assert [record.eventName for record in records] == [f"Object{name}" for name in wanted], records
+    assert records[-1].responseElements.x_amz_request_id == request_id
+
+
+def late(bucket):
+    """The version is purged before its event is sent."""
+    notify(ours, bucket, single=USUAL)
+    receiver.status = 500
+    try:
+        ours.put_object(Bucket=bucket, Key="first")
+        ours.put_object(Bucket=bucket, Key="gone", Body=b"x" * 200_000, **operations.DESCRIBED)
+        dfsctl(f"rm --purge --force dfs://{bucket}/gone")
+        ours.put_object(Bucket=bucket, Key=END)
+    finally:
+        receiver.status = 200
+    file = messages("/single", bucket)[1]["Records"][0]["s3"]["object"]
+    assert (file["contentType"], file["userMetadata"]["X-Amz-Meta-Colour"]) == ("image/png", "red"), file
+
+
+CASES = dict.fromkeys(operations.CASES, compare) | {case.__name__: case for case in (markers, rules, late)}
+failed = []
+for name in sys.argv[1:] or os.environ.get("CASES", "").split() or CASES:
+    try:
+        CASES[name](name)
+    except Exception:
+        failed.append(name)
+        print(f"--- {name}\n{traceback.format_exc()}", file=sys.stderr)
+sys.exit(f"failed with seed {SEED}: {failed}" if failed else 0)
