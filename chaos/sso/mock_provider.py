@@ -219,16 +219,20 @@ class Google(StrictProvider):
 class Dex(StrictProvider):
     """Gives anybody a device code, and compares the secret of the form only when the user approves it."""
 
+    device_clients = {"dfs": ("basic", "post"), "public": ("none",)}
+
     def __init__(self, *args):
         super().__init__(*args)
         self.document["device_authorization_endpoint"] = f"{self.issuer}/device/code"
+        self.document["jwks_uri"], self.responses["keys"] = f"{self.issuer}/keys", self.responses["jwks"]
 
     def authorize_device(self, headers, form):
         return self.device_code(form)
 
     def approve(self, code, sub, **claims):
         login = self.logins[code]
-        is_good = "redirect_uri" in login or login.get("client_secret") == self.secret_of(login["client_id"])
+        secret = None if login["client_id"] == "public" else self.secret_of(login["client_id"])
+        is_good = "redirect_uri" in login or login.get("client_secret") == secret
         assert is_good, "the browser shows: Invalid client credentials."
         super().approve(code, sub, **claims)
 

@@ -130,6 +130,13 @@ async fn begin_device_flow(
     login: &mut v1::PendingOidcLogin,
 ) -> Result<v1::BeginOidcResponse, DfsError> {
     require_device_flow(provider)?;
+    // Anybody can begin a login and enter its code, so only the operator may decide to send Dex a secret.
+    if discovery.is_dex() && provider.device_client.chooses_auth() {
+        return Err(unusable(
+            "Dex up to 2.45 shows the client's secret to whoever enters a device code, so it was not sent. An operator can set \
+             device_client_id to a public client, or client_auth = \"post\" for a Dex that keeps the secret",
+        ));
+    }
     let grant = authorize_device(provider, discovery, fields, login).await?;
     let code = |name: &str| {
         let code = grant[name].as_str().filter(|code| (1..=MAX_DEVICE_CODE_BYTES).contains(&code.len()));
@@ -139,6 +146,8 @@ async fn begin_device_flow(
     // Google keeps the name of a draft of RFC 8628, and so do Entra's endpoints of version 1, whose numbers are strings.
     let is_draft = grant["verification_uri"].is_null() && !grant["verification_url"].is_null();
     let url = provider.http.url_in(&grant, if is_draft { "verification_url" } else { "verification_uri" })?;
+    // Their device flows have no `max_age`, so to have asked for it proves nothing.
+    login.reauthenticate &= !(is_draft || discovery.is_dex());
     let duration_ms = |name: &str| {
         let in_text = grant[name].as_str().and_then(|text| text.parse::<u32>().ok());
         millis(&grant[name]).or(in_text.map(|seconds| u64::from(seconds) * 1000))

@@ -71,7 +71,8 @@ pub(super) fn fresh_ms(
         Some(at @ 1..) if at <= now_ms + TOKEN_LEEWAY_MS => {
             FRESH_MS.saturating_sub(now_ms.saturating_sub(at))
         }
-        None | Some(0) if settings.keys_without_auth_time => FRESH_MS,
+        None | Some(0) if settings.keys_without_auth_time == Some(true) => FRESH_MS,
+        _ if settings.keys_without_auth_time == Some(false) => 0,
         // Glewlwyd sends this in place of the time.
         Some(0) if login.reauthenticate => FRESH_MS,
         // In the code flow, a missing time means that `max_age` was taken out of the URL.

@@ -48,6 +48,11 @@ impl OAuthClient {
         Ok(Self { id: id.to_owned(), secret, auth, accepted: Default::default() })
     }
 
+    /// Whether it has a secret, and the operator has not said how to send it.
+    pub fn chooses_auth(&self) -> bool {
+        self.secret.is_some() && self.auth == ClientAuth::Auto
+    }
+
     /// Posts a form to the endpoint that the discovery document names for this request.
     pub async fn post(
         &self,
@@ -70,8 +75,9 @@ impl OAuthClient {
         for step in 0..methods.len() {
             let index = (start + step) % methods.len();
             let (authorization, form) = self.authenticated(methods[index], fields);
-            let error = match http.post(url, authorization.as_deref(), &form, begins).await? {
-                Err(error) if !error.is_pending() => self.redacted(error, fields),
+            let outcome = http.post(url, authorization.as_deref(), &form, begins).await?;
+            let error = match outcome.map_err(|error| self.redacted(error, fields)) {
+                Err(error) if !error.is_pending() => error,
                 outcome => {
                     accepted.store(index, Ordering::Relaxed);
                     return Ok(outcome);
@@ -104,18 +110,22 @@ impl OAuthClient {
         if method == AuthMethod::Post {
             fields.push(("client_secret", secret));
         }
-        let basic = matches!(method, AuthMethod::Basic | AuthMethod::BasicAndId).then(|| {
-            let pair = [id, secret].map(|part| percent::encode(part, true)).join(":");
-            format!("Basic {}", STANDARD.encode(pair))
-        });
+        let basic = matches!(method, AuthMethod::Basic | AuthMethod::BasicAndId)
+            .then(|| format!("Basic {}", self.basic_credentials(secret)));
         (basic, encode_form(&fields))
+    }
+
+    fn basic_credentials(&self, secret: &str) -> String {
+        STANDARD.encode([self.id.as_str(), secret].map(|part| percent::encode(part, true)).join(":"))
     }
 
     /// Anonymous callers and the audit log get to see the description, and a provider may quote the request in it.
     fn redacted(&self, mut error: OAuthError, fields: &[(&str, &str)]) -> OAuthError {
         let codes = fields.iter().filter(|(name, _)| ["code", "device_code", "code_verifier"].contains(name));
-        let secrets =
-            codes.map(|(_, value)| *value).chain(self.secret.as_ref().map(|secret| secret.as_str()));
+        let secret = self.secret.as_ref().map(|secret| secret.as_str());
+        let basic = secret.map(|secret| self.basic_credentials(secret));
+        // The codes come last: a caller could choose one that overlaps the secret, and so keep the rest of it from matching.
+        let secrets = basic.as_deref().into_iter().chain(secret).chain(codes.map(|(_, value)| *value));
         // A shorter one would also match words.
         for secret in secrets.filter(|secret| secret.len() >= 8) {
             error.description =
@@ -130,12 +140,9 @@ fn methods(auth: ClientAuth, request: OAuthRequest, document: &Value) -> Vec<Aut
     use AuthMethod::{Basic, BasicAndId, Post, Public};
     let listed = document["token_endpoint_auth_methods_supported"].as_array();
     let is_listed = |name: &str| listed.is_some_and(|all| all.iter().any(|method| method == name));
-    // Dex accepts any request for a device code, and fails in the browser if the secret was not in the form. Its older releases
-    // list only Basic, and are known by the path.
-    let endpoint = document["device_authorization_endpoint"].as_str().unwrap_or_default();
+    // A provider may accept any request for a device code, and fail only in the browser if the secret was not in the form.
     let form_first = (listed.is_some() && !is_listed("client_secret_basic"))
-        || (request == OAuthRequest::AuthorizeDevice
-            && (is_listed("client_secret_post") || endpoint.ends_with("/device/code")));
+        || (request == OAuthRequest::AuthorizeDevice && is_listed("client_secret_post"));
     let mut methods = match auth {
         ClientAuth::Basic => return vec![Basic],
         ClientAuth::Post => return vec![Post],
@@ -169,7 +176,6 @@ mod tests {
         for (document, request, first) in [
             (json!({}), RedeemCode, BasicAndId),
             (json!({}), AuthorizeDevice, BasicAndId),
-            (json!({ "device_authorization_endpoint": "https://a/dex/device/code" }), AuthorizeDevice, Post),
             (listing(&["client_secret_post"]), RedeemCode, Post),
             (both.clone(), AuthorizeDevice, Post),
             (both.clone(), PollDevice, BasicAndId),
@@ -178,5 +184,19 @@ mod tests {
         }
         assert!(!methods(ClientAuth::Auto, RedeemCode, &both).contains(&Public));
         assert_eq!(methods(ClientAuth::Basic, AuthorizeDevice, &both), [Basic]);
+    }
+
+    #[test]
+    fn a_quoted_request_shows_no_secret() {
+        let secret = Some(Zeroizing::new("hunter2/hunter3".to_owned()));
+        let client = OAuthClient { secret, ..OAuthClient::new("dfs", None, ClientAuth::Auto).unwrap() };
+        let fields = [("code", "client_secret=h")];
+        for (method, shown) in
+            [(Basic, "Basic *** code=***"), (Post, " code=***&client_id=dfs&client_secret=***")]
+        {
+            let (header, form) = client.authenticated(method, &fields);
+            let quote = OAuthError::outage(format!("{} {form}", header.unwrap_or_default()));
+            assert_eq!(client.redacted(quote, &fields).description, shown);
+        }
     }
 }

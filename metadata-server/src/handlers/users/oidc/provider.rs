@@ -91,6 +91,15 @@ pub(super) struct Discovery {
     fetched: MonotonicMillis,
 }
 
+impl Discovery {
+    /// Dex does not name itself, but its paths are fixed.
+    pub fn is_dex(&self) -> bool {
+        let issuer = self.document["issuer"].as_str().unwrap_or_default().trim_end_matches('/');
+        self.document["jwks_uri"] == format!("{issuer}/keys")
+            && self.document["device_authorization_endpoint"] == format!("{issuer}/device/code")
+    }
+}
+
 #[derive(Default)]
 struct FetchBackoff {
     until: MonotonicMillis,

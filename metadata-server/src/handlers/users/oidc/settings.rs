@@ -48,8 +48,9 @@ pub(super) struct ProviderSettings {
     pub session_lifetime_ms: u64,
     pub device_flow: bool,
     pub device_flow_for_admins: bool,
-    /// A login whose token does not say when the user authenticated counts as recent.
-    pub keys_without_auth_time: bool,
+    /// A login whose token does not say when the user authenticated counts as recent. None: only if it has asked the provider to
+    /// authenticate the user again, in a way that the user cannot have changed.
+    pub keys_without_auth_time: Option<bool>,
     /// Empty: no STS.
     pub sts_audiences: Vec<String>,
     /// Subject -> local user.
@@ -77,7 +78,7 @@ impl Default for ProviderSettings {
             session_lifetime_ms: 12 * 3_600_000,
             device_flow: true,
             device_flow_for_admins: false,
-            keys_without_auth_time: false,
+            keys_without_auth_time: None,
             sts_audiences: Vec::new(),
             workloads: BTreeMap::new(),
         }
