@@ -1,5 +1,6 @@
 """Logins at strict mocks of real providers, and STS as boto3 uses it by default. Arguments name single cases."""
 
+import json
 import os
 import secrets
 import sys
@@ -9,6 +10,9 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import boto3
 import mock_provider as mock
 import urllib3
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.config import Config
 from harness import (
     ROLE,
     DeviceLogin,
@@ -31,12 +35,15 @@ def device_client(name):
 server = mock.serve()
 plain = mock.StrictProvider(server, "plain", 'sts_audiences = ["dfs"]')
 lenient = mock.StrictProvider(server, "lenient", "keys_without_auth_time = true")
+strict = mock.StrictProvider(server, "strict", "keys_without_auth_time = false")
 released = mock.BasicWithClientId(server, "released")
 okta = mock.Okta(server, "okta", 'device_client_id = "native"\nclient_auth = "basic"')
 okta_auto = mock.Okta(server, "okta-auto", device_client("dfs-native"))
 okta_wrong = mock.Okta(server, "okta-wrong")
 google = mock.Google(server, "google", device_client("tv") + 'name_claim = "email"\ngroups_claim = "hd"')
-dex, old_dex = mock.Dex(server, "dex"), mock.OldDex(server, "old-dex")
+dex, dex_auto = mock.Dex(server, "dex", 'device_client_id = "public"'), mock.Dex(server, "dex-auto")
+dex_post = mock.Dex(server, "dex-post", 'client_auth = "post"')
+old_dex = mock.OldDex(server, "old-dex", 'client_auth = "post"')
 keycloak = mock.Keycloak(server, "keycloak")
 entra, entra_auto = mock.Entra(server, "entra", 'device_client_id = "dfs"'), mock.Entra(server, "entra-auto")
 
@@ -49,14 +56,14 @@ def by_code(provider, sub, callback=(), **claims):
     return finish(begun, f"{provider.redirect_uri}?{urlencode(fields)}")["name"]
 
 
-def by_device(provider, sub, **claims):
+def by_device(provider, sub, flags="", **claims):
     """The user approves after the first poll. The session is that of the machine `sub`."""
     polls = len(provider.calls["token"])
 
     def has_polled():
         assert len(provider.calls["token"]) > polls
 
-    with DeviceLogin(provider.name, sub) as login:
+    with DeviceLogin(provider.name, sub, flags) as login:
         until(has_polled)
         provider.approve(login.code, sub, **claims)
         return login.user()["name"]
@@ -84,8 +91,16 @@ def google_has_a_client_for_devices():
 
 
 def dex_reads_the_secret_from_the_form():
-    both_flows(dex)
+    both_flows(dex_post)
     both_flows(old_dex)
+
+
+def dex_gets_no_secret_to_show_unless_the_operator_says_so():
+    both_flows(dex)
+    assert not any("client_secret" in form for _, form in dex.calls["device/code"])
+    refused("device_client_id", by_device, dex_auto, "eve")
+    assert not dex_auto.calls["device/code"]
+    assert by_code(dex_auto, "dana") == "dana"
 
 
 def keycloak_needs_pkce_for_devices():
@@ -113,6 +128,15 @@ def keys_need_auth_time_or_the_setting():
     refused("--reauthenticate", dfsctl, "apikey create other --key-file other.key", "len")
 
 
+def asking_again_counts_only_where_it_can_work():
+    by_device(plain, "ria", "--reauthenticate")
+    assert dfsctl("apikey create laptop --key-file ria.key", "ria")["expires_at"]
+    for provider in (strict, google, dex):
+        name = f"{provider.name}-again"
+        by_device(provider, name, "--reauthenticate", email=name, email_verified=True, hd="staff")
+        refused("keys_without_auth_time", dfsctl, "apikey create laptop --key-file again.key", name)
+
+
 def descriptions_are_shown_without_secrets():
     error = {"error": "access_denied", "error_description": "Ask for\r\nthe app\x1b."}
     plain.faults["token"] = [error]
@@ -120,6 +144,8 @@ def descriptions_are_shown_without_secrets():
     refused("access_denied: Ask for the app.", by_code, plain, "eve", error)
     plain.faults["token"] = [error | {"error_description": f"Not {plain.secret_of('dfs')}."}]
     refused("Not ***.", by_code, plain, "eve")
+    plain.faults["device_authorization"] = [(429, {"error_description": f"Not {plain.secret_of('dfs')}."})]
+    refused("Not ***.", by_device, plain, "eve")
     refused("Client authentication failed", by_device, okta_wrong, "eve")
     okta_wrong.secret_of = lambda _: "another"
     refused("Client authentication failed", by_code, okta_wrong, "eve")
@@ -168,6 +194,8 @@ def boto3_presigns_with_temporary_credentials():
     form = s3.generate_presigned_post(**place)
     assert web().request("POST", form["url"], fields=form["fields"] | {"file": ("a", b"posted")}).status == 204
     assert web().request("GET", get).data == b"posted"
+    in_headers = session.client("s3", config=Config(signature_version="s3"))
+    assert in_headers.get_object(**place)["Body"].read() == b"posted"
     keys = session.get_credentials()
     without_token = boto3.Session(keys.access_key, keys.secret_key, region_name="us-east-1").client("s3")
     assert web().request("GET", without_token.generate_presigned_url("get_object", place)).status == 403
@@ -196,21 +224,59 @@ def callers_learn_their_identity():
     refused("AccessDenied", sts.get_caller_identity)
 
 
+def a_signature_for_sts_opens_nothing_in_s3():
+    session, _ = assume("sid")
+    s3 = session.client("s3")
+    s3.create_bucket(Bucket="sids")
+    s3.put_object(Bucket="sids", Key="a", Body=b"kept")
+
+    def send(service, method, path, signed=b"", sent=b""):
+        call = AWSRequest(method, os.environ["AWS_ENDPOINT_URL"] + path, data=signed)
+        S3SigV4Auth(session.get_credentials(), service, "us-east-1").add_auth(call)
+        return web().request(method, call.url, body=sent or None, headers=dict(call.headers)).status
+
+    for method, path in (("GET", "/"), ("GET", "/sids"), ("GET", "/sids/a")):
+        assert (send("s3", method, path), send("sts", method, path)) == (200, 400), path
+    assert (send("sts", "PUT", "/sids/a"), send("sts", "DELETE", "/sids/a")) == (400, 400)
+    assert s3.get_object(Bucket="sids", Key="a")["Body"].read() == b"kept"
+    identity = "/?Action=GetCallerIdentity"
+    assert (send("sts", "POST", identity), send("sts", "POST", identity, b"a=1", b"a=2")) == (200, 403)
+
+
+def a_policy_takes_the_arn_of_a_caller():
+    by_device(lenient, "pia+s3")
+    key = dfsctl("s3key create laptop --env", "pia+s3")
+    pia, owner = boto3.Session(key["access_key"], key["secret_key"]), assume("owen")[0].client("s3")
+    place = {"Bucket": "owens", "Key": "a"}
+    owner.create_bucket(Bucket="owens")
+    owner.put_object(Body=b"shared", **place)
+    refused("GetObject", pia.client("s3").get_object, **place)
+    users = [pia.client("sts").get_caller_identity()["Arn"], "arn:aws:iam::000000000000:user/elsewhere"]
+    rule = {"Effect": "Allow", "Principal": {"AWS": users}, "Action": "s3:GetObject"}
+    policy = {"Statement": [rule | {"Resource": "arn:aws:s3:::owens/*"}]}
+    owner.put_bucket_policy(Bucket="owens", Policy=json.dumps(policy))
+    assert pia.client("s3").get_object(**place)["Body"].read() == b"shared"
+
+
 CASES = {
     case.__name__: case
     for case in (
         okta_takes_one_credential,
         google_has_a_client_for_devices,
         dex_reads_the_secret_from_the_form,
+        dex_gets_no_secret_to_show_unless_the_operator_says_so,
         keycloak_needs_pkce_for_devices,
         entra_is_public_for_devices,
         what_release_0_9_sent_is_still_sent,
         keys_need_auth_time_or_the_setting,
+        asking_again_counts_only_where_it_can_work,
         descriptions_are_shown_without_secrets,
         names_may_have_a_plus,
         a_device_login_outlasts_an_outage,
         boto3_presigns_with_temporary_credentials,
         callers_learn_their_identity,
+        a_signature_for_sts_opens_nothing_in_s3,
+        a_policy_takes_the_arn_of_a_caller,
     )
 }
 

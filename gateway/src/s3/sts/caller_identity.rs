@@ -12,16 +12,19 @@ use super::{ACCOUNT, assumed_role_arn, error_document, failure, write_request_id
 use crate::Gateway;
 use crate::s3::error::S3Error;
 use crate::s3::xml::Writer;
-use crate::signed::question;
+use crate::signed::{BodySignature, question};
 
 pub(super) const ACTION: &str = "GetCallerIdentity";
 
 pub(super) async fn get(gateway: &Gateway, mut head: Parts, body: &[u8]) -> Response {
     // Clients sign the hash of the body, but send it only to S3.
-    let hash =
-        HeaderValue::from_str(&hex(digest(&SHA256, body).as_ref())).expect("hex digits fit into a header");
-    head.headers.entry("x-amz-content-sha256").or_insert(hash);
+    let hash = digest(&SHA256, body);
+    let header = HeaderValue::from_str(&hex(hash.as_ref())).expect("hex digits fit into a header");
+    head.headers.entry("x-amz-content-sha256").or_insert(header);
     let request = match question(gateway, &head) {
+        Ok((_, BodySignature::Hash(signed))) if signed.as_slice() != hash.as_ref() => {
+            return refused(AdmitRefusal::WrongSignature);
+        }
         Ok((request, _)) => request,
         Err(fault) => {
             return error_document(

@@ -111,11 +111,15 @@ fn principals(kv: &dyn KvRead, denies: bool, read: &Principal) -> Result<Vec<Byt
 /// The id of a user: by itself, or by name in `arn:aws:iam:::user/NAME`.
 fn user(kv: &dyn KvRead, denies: bool, text: &str) -> Result<Bytes, DfsError> {
     let missing = || refused(format!("there is no user {text:?}: write a user as arn:aws:iam:::user/NAME"));
-    // `GetCallerIdentity` gives the second form.
-    let prefixes = ["arn:aws:iam:::user/", "arn:aws:iam::000000000000:user/"];
-    if let Some(name) = prefixes.into_iter().find_map(|prefix| text.strip_prefix(prefix)) {
+    if let Some(name) = text.strip_prefix("arn:aws:iam:::user/") {
         let row = query::principal_by_name(kv, name)?.filter(|row| !row.group);
         return Ok(row.ok_or_else(missing)?.principal_id);
+    }
+    // As `GetCallerIdentity` writes it. Emulators of AWS have this account too, so an unknown name is one of another cloud.
+    if let Some(name) = text.strip_prefix("arn:aws:iam::000000000000:user/")
+        && let Some(row) = query::principal_by_name(kv, name)?.filter(|row| !row.group)
+    {
+        return Ok(row.principal_id);
     }
     if text.starts_with("arn:aws:") {
         // A user of Amazon's cloud, who never comes to this cluster. To allow such a user something changes nothing. To forbid
@@ -276,6 +280,7 @@ mod tests {
         assert!(!usual.denies && usual.conditions.is_empty());
         for principal in [
             r#"{"AWS": "arn:aws:iam:::user/bob"}"#.to_owned(),
+            r#"{"AWS": "arn:aws:iam::000000000000:user/bob"}"#.to_owned(),
             format!(r#"{{"CanonicalUser": ["{}"]}}"#, "b0".repeat(16)),
         ] {
             assert_eq!(with("Principal", &principal).unwrap().principals, [BOB.to_vec()], "{principal}");
@@ -305,7 +310,10 @@ mod tests {
         ] {
             assert!(with("Action", actions).is_ok(), "{actions}");
         }
-        assert!(with("Principal", r#"{"AWS": "arn:aws:iam::123456789012:root"}"#).is_ok(), "nobody");
+        for nobody in ["123456789012:root", "123456789012:user/bob", "000000000000:user/eve"] {
+            let allowed = with("Principal", &format!(r#"{{"AWS": "arn:aws:iam::{nobody}"}}"#)).unwrap();
+            assert_eq!(allowed.principals, [vec![0_u8; 16]], "{nobody}");
+        }
         assert!(with("Resource", r#"["arn:aws:s3:::*", "arn:aws:s3:::*/*"]"#).is_ok());
     }
 
@@ -350,6 +358,8 @@ mod tests {
         assert!(read_in(&text(r#""*""#, "{}")).is_ok());
         let elsewhere = r#"{"AWS": "arn:aws:iam::123456789012:user/bob"}"#;
         assert!(read_in(&text(elsewhere, "{}")).is_err(), "he could be here too");
+        let here = |name: &str| text(&format!(r#"{{"AWS": "arn:aws:iam::000000000000:user/{name}"}}"#), "{}");
+        assert!(read_in(&here("bob")).is_ok() && read_in(&here("eve")).is_err());
         let copies = r#"{"StringLike": {"s3:x-amz-copy-source": "secret/*"}}"#;
         assert!(read_in(&text(r#""*""#, copies)).is_err(), "dfsctl could still copy it");
     }

@@ -376,6 +376,23 @@ mod tests {
     }
 
     #[test]
+    fn version_2_needs_the_session_token_of_its_key() {
+        let world = World::new();
+        let key =
+            TemporaryKey { identity: KEY, position: 0, expires_ms: 9, expires_unix_ms: NOW_MS + 9, nonce: 0 };
+        let secret = world.keyring.s3_secret(&KEY, &world.key.wrapped_secret).unwrap();
+        let header = |key: TemporaryKey| format!("x-amz-security-token:{}\n", key.session_token(&secret));
+        let refusals = [header(key), header(TemporaryKey { nonce: 1, ..key }), String::new()].map(|header| {
+            let text = format!("GET\n\n\n{}\n{header}/photos/a", NOW_MS / 1000 + 60);
+            let mut shown =
+                v1::SignatureV2 { access_key: key.access_key(), text: text.into(), ..Default::default() };
+            shown.signature = sigv2::signature(&shown, &key.secret_key(&secret)).as_ref().to_vec().into();
+            world.decide(Shown::V2(shown)).err()
+        });
+        assert_eq!(refusals, [None, Some(AdmitRefusal::UnknownKey), Some(AdmitRefusal::UnknownKey)]);
+    }
+
+    #[test]
     fn who_has_signed_nothing_is_a_stranger() {
         let mut world = World::new();
         let request =
