@@ -9,6 +9,8 @@ use tokio::time::timeout;
 
 /// More than any caller sends at once, so that nothing waits until a server throttles.
 const MAX_LIMIT: usize = 4096;
+/// At a small limit, shorter rounds would have every third request throttled.
+const MIN_ROUND: usize = 8;
 /// One more request may start if none has for so long. A caller's buffered stream can hold every permit in futures that it
 /// does not poll while it waits for another request.
 const STARVATION: Duration = Duration::from_secs(10);
@@ -87,7 +89,7 @@ impl Permit {
     pub fn succeeded(&self) {
         let mut state = self.limiter.state();
         state.successes += 1;
-        if state.successes >= state.limit && state.limit < MAX_LIMIT {
+        if state.successes >= state.limit.max(MIN_ROUND) && state.limit < MAX_LIMIT {
             state.successes = 0;
             state.limit += 1;
             self.limiter.add_permit(&mut state);
@@ -119,7 +121,7 @@ mod tests {
         take(&limiter, 8).iter().for_each(Permit::throttled);
         let round = take(&limiter, 8);
         assert_eq!(round.len(), 4);
-        round.iter().for_each(Permit::succeeded);
+        round.iter().cycle().take(MIN_ROUND).for_each(Permit::succeeded);
         drop(round);
         assert_eq!(take(&limiter, 8).len(), 5);
         for left in [2, 1, 1] {
