@@ -41,6 +41,16 @@ pub const CEPH: Scenario = Scenario {
     },
 };
 
+pub const CLIENT: Scenario = Scenario {
+    name: "remote-s3-client",
+    about: "The client for other S3 servers obeys Retry-After, sends fewer requests when throttled, outlasts an outage and its \
+            credentials, resumes bodies and uses HTTP_PROXY. A wrong endpoint fails quickly.",
+    run: |context| {
+        let server = Minio::start()?;
+        run("remote_client.py", &server.credentials_file(), context)
+    },
+};
+
 fn run(script: &str, credentials: &Path, context: &Context) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&ClusterOptions::default().patient_members().gateways(1))?;

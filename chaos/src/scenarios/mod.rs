@@ -294,6 +294,7 @@ pub const SCENARIOS: &[Scenario] = &[
     import::IMPORT,
     import::FAULTS,
     import::CEPH,
+    import::CLIENT,
     s3_tools::S3_TOOLS,
     s3_tools::DELTA_LAKE,
     sdk::EXAMPLES,
