@@ -176,6 +176,16 @@ def parts():
         assert len({s3.head_object(Bucket="parts", Key=key)["ETag"] for s3 in (source, gateway)}) == 1, key
 
 
+def another_time_than_listed():
+    """Ceph sends that of an object's last tag or ACL."""
+    create("touched", versioned=False)
+    put("touched", "a", b"1")
+    set_versioning("touched", "Enabled")
+    with proxy.faults(Headers({"last-modified": "Fri, 01 Jan 2100 00:00:00 GMT"})):
+        run_import("s3://touched")
+    assert histories("touched") == {"a": [b"1"]}
+
+
 def a_faulty_server():
     create("faulty")
     packed, large = gzip.compress(b"text " * 1000), os.urandom(MIB)
@@ -232,11 +242,16 @@ def a_short_stop():
     source.put_object_legal_hold(Bucket="stop", Key="held", LegalHold={"Status": "ON"})
     put("stop", "new")
     before = len(proxy.requests)
-    locks = run_import("finish s3://stop", 1)["locks"]
+    report = run_import("finish s3://stop", 1)
     assert not [request.target for request in proxy.requests[before:] if "/still/" in request.path]
-    assert (locks["governance"]["count"], locks["legal_holds"]) == (1, 1), locks
+    assert report["locks"]["governance"]["count"] == 1, report
+    # Only MinIO's listing shows the two changes.
+    expected = (1, 0) if IS_MINIO else (0, int(KEYS) + 2)
+    assert (report["locks"]["legal_holds"], report["not_rechecked"]) == expected, report
+    assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == (tags if IS_MINIO else [])
+    report = run_import("finish s3://stop --recheck --yes")
+    assert (report["locks"]["legal_holds"], report["not_rechecked"]) == (1, 0), report
     assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags
-    assert run_import("finish s3://stop --recheck --yes")["not_rechecked"] == 0
     assert any("/still/" in request.path for request in proxy.requests[before:])
     assert gateway.head_object(Bucket="stop", Key="still/0")["ObjectLockMode"] == "GOVERNANCE"
 
@@ -250,6 +265,7 @@ run_cases(
         an_unreadable_overwrite,
         wrong_bytes,
         parts,
+        another_time_than_listed,
         a_faulty_server,
         public_acls,
         a_short_stop,

@@ -76,6 +76,12 @@ impl Importer<'_> {
             return Ok(report);
         }
         self.warn_of_settings_left().await;
+        if report.not_rechecked > 0 {
+            self.reporter.warning(
+                "this source's listing does not show new tags, retentions or legal holds: if versions got any since an \
+                 earlier run copied them, pass --recheck",
+            );
+        }
         confirm(&report).await?;
         if has_failed_keys {
             report = self.pass(PassMode::Salvage(&survey), report).await?;

@@ -31,7 +31,7 @@ pub(super) struct SourceVersion {
     pub marker: bool,
     pub latest: bool,
     pub archived: bool,
-    /// Its place in the listing is right, whatever its time. Ceph lists so, and gives a version a new time with new tags.
+    /// Its place in the listing is right, whatever its time. Ceph lists so, and may give an object a new time with new tags.
     pub in_order: bool,
     /// A text that changes with its tags and locks. Only MinIO lists these.
     pub attributes: Option<String>,

@@ -76,7 +76,7 @@ pub(super) fn plan<'h>(source: &'h [SourceVersion], here: &'h [FileInfo], replac
 
 fn is_copy(info: &FileInfo, source: &[SourceVersion], index: usize) -> bool {
     let of = &source[index];
-    // Ceph gives a version a new time with new tags. Only `null` can be another write, and not below all later versions.
+    // New tags can give an object a new time. Only `null` can be another write, and not below all later versions.
     let is_same_write = info.last_modified_ms() == of.unix_ms
         || of.id != NULL_ID
         || (of.in_order && index == 0 && source.len() > 1);

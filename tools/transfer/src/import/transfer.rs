@@ -138,8 +138,10 @@ impl<'s> Download<'s> {
             })?;
         let length = response.header("content-length").and_then(|text| text.parse::<u64>().ok());
         let modified = response.header("last-modified").and_then(dates::read_http);
-        let is_replaced =
-            version.id == NULL_ID && modified.is_some_and(|time| time.abs_diff(version.unix_ms) > 1000);
+        // Ceph 16 sends the time of the last tag or ACL, also where it lists that of the write.
+        let is_same = version.etag.is_some() && response.header("etag").and_then(etag::read) == version.etag;
+        let is_later = modified.is_some_and(|time| time.abs_diff(version.unix_ms) > 1000);
+        let is_replaced = version.id == NULL_ID && is_later && !is_same;
         if is_replaced || length.is_some_and(|length| length != version.size) {
             return Err(changed());
         }
