@@ -9,8 +9,8 @@ impl Client {
     /// lifecycle rules wait. `source` is a label. Calling it again changes nothing.
     ///
     /// # Errors
-    /// `failed_precondition` if the bucket is not empty, if its import is finished, or if that has another credential or
-    /// source and `take_over` is not set.
+    /// `failed_precondition` if the bucket is not empty, or if its import is finished or has another credential or source
+    /// and `take_over` is not set. A finished import is reopened only from feature level 10 on.
     pub async fn open_import(
         &self,
         bucket: &str,
@@ -26,7 +26,7 @@ impl Client {
         self.change(build).await
     }
 
-    /// Admin: ends the import of a bucket. This cannot be undone.
+    /// Admin: ends the import of a bucket.
     pub async fn finish_import(&self, bucket: &str) -> Result<v1::CommitPosition> {
         self.change(|mutation| v1::FinishImportRequest {
             mutation: Some(mutation),

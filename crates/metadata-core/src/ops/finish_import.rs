@@ -1,4 +1,4 @@
-//! FinishImport: opens an imported bucket to its users and to its lifecycle rules. No version gets an origin there again.
+//! FinishImport: opens an imported bucket to its users and to its lifecycle rules. No version gets an origin until it is reopened.
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;

@@ -10,7 +10,7 @@ use super::lifecycle_tests::{expire, pass};
 use crate::authz::{Action, Viewer};
 use crate::query;
 use crate::rules::clocks::DAY_MS;
-use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
+use crate::rules::features::{RELEASE_0_8, RELEASE_0_9, RELEASE_0_10};
 use crate::rules::usage::Account;
 use crate::testing::*;
 
@@ -154,7 +154,19 @@ fn only_the_key_of_the_import_writes_until_it_is_finished() {
 }
 
 #[test]
-fn a_finished_import_is_final() {
+fn a_finished_import_is_reopened_by_taking_it_over() {
+    let mut case = Case::at_level(RELEASE_0_10);
+    case.run(open("minio", false)).unwrap();
+    case.run(finish()).unwrap();
+    assert_eq!(case.run(open("minio", false)), Err(FailedPrecondition));
+    case.run(open("minio", true)).unwrap();
+    case.import("a", LONG_AGO, 0).unwrap();
+    case.world.fails(case.ann, put_inline(&case.photos, "b", b"one"), PermissionDenied);
+    case.run(finish()).unwrap();
+}
+
+#[test]
+fn a_finished_import_is_final_below_level_10() {
     let mut case = Case::importing();
     case.run(finish()).unwrap();
     assert_eq!(case.run(open("minio", true)), Err(FailedPrecondition));

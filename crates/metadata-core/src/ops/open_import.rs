@@ -1,5 +1,5 @@
 //! OpenImport: reserves an empty bucket for the caller's credential, which may then write versions with an origin
-//! (`rules/imports.rs`). Repeating it changes nothing.
+//! (`rules/imports.rs`). Repeating it changes nothing. `take_over` also reopens a finished import.
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
@@ -11,6 +11,7 @@ use crate::rows;
 use crate::rows::buckets::Buckets;
 use crate::rows::heads::Heads;
 use crate::rules::buckets;
+use crate::rules::features::RELEASE_0_10;
 use crate::rules::forms::{self, Check};
 
 const MAX_SOURCE_BYTES: usize = 1024;
@@ -31,9 +32,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
             return refuse(ErrorCode::FailedPrecondition, message);
         }
         None => ctx.unix_ms,
-        Some(import) if import.finished => {
-            let message =
-                format!("the import into bucket {:?} is finished, and cannot be opened again", c.name);
+        Some(import) if import.finished && !(c.take_over && ctx.feature_level()? >= RELEASE_0_10) => {
+            let message = format!(
+                "the import into bucket {:?} is finished: from feature level {RELEASE_0_10} on, --reopen opens it again",
+                c.name
+            );
             return refuse(ErrorCode::FailedPrecondition, message);
         }
         Some(import) if c.take_over => import.opened_unix_ms,
@@ -54,7 +57,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
         Some(_) => return Ok(v1::CommandResult::default()),
     };
     let source = c.source.clone();
-    bucket.import = Some(v1::BucketImport { credential_id, source, opened_unix_ms, ..Default::default() });
+    // It tells the importer which versions have been in their users' hands.
+    let finished_unix_ms = bucket.import.as_ref().map_or(0, |import| import.finished_unix_ms);
+    bucket.import =
+        Some(v1::BucketImport { credential_id, source, opened_unix_ms, finished_unix_ms, finished: false });
     bucket.position = ctx.position;
     ctx.put::<Buckets>(&id, &bucket);
     Ok(v1::CommandResult::default())
