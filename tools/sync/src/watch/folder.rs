@@ -16,6 +16,7 @@ use tool_kit::local_tree::LocalTree;
 use tool_kit::safe_write::{Root, is_unfinished};
 
 use super::directory_merge::LocalDirectory;
+use super::hints::HintQueue;
 use super::inotify::DirectoryWatches;
 use super::merge::parents;
 use super::refusal;
@@ -32,7 +33,7 @@ pub(super) struct WatchedFolder {
     pub id: FolderId,
     pub excludes: Arc<Excludes>,
     pub file_systems: FileSystems,
-    pub watches: Arc<DirectoryWatches>,
+    pub watches: DirectoryWatches,
     device: u64,
     /// Mount points that were met since the last [`Self::take_mounts`], as `a/mnt/`.
     mounts: Mutex<BTreeSet<String>>,
@@ -43,11 +44,7 @@ pub(super) struct WatchedFolder {
 
 impl WatchedFolder {
     /// The lock is on the directory itself, so it holds for every user, state directory and spelling of the path.
-    pub fn lock(
-        path: &Path,
-        excludes: Arc<Excludes>,
-        watches: Arc<DirectoryWatches>,
-    ) -> Result<Self, CliError> {
+    pub fn lock(path: &Path, excludes: Arc<Excludes>, hints: Arc<HintQueue>) -> Result<Self, CliError> {
         let failed = |error| CliError::io(format_args!("opening {}", path.display()), error);
         let root = Arc::new(Root::open(path).map_err(failed)?);
         let lock = File::from(root.make(&[]).map_err(failed)?);
@@ -61,8 +58,12 @@ impl WatchedFolder {
         let meta = lock.metadata().map_err(failed)?;
         let created = meta.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let id = FolderId { inode: meta.ino(), created_ns: created.map(|time| time.as_nanos()) };
+        let canonical = path.canonicalize().map_err(failed)?;
+        let watches = DirectoryWatches::start(canonical.clone(), Arc::clone(&excludes), move |key| {
+            hints.add_local(key)
+        });
         Ok(Self {
-            path: path.canonicalize().map_err(failed)?,
+            path: canonical,
             root,
             id,
             excludes,
@@ -229,8 +230,7 @@ mod tests {
     #[test]
     fn what_a_link_hides_is_not_taken_for_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let folder =
-            WatchedFolder::lock(dir.path(), Arc::default(), Arc::new(DirectoryWatches::new())).unwrap();
+        let folder = WatchedFolder::lock(dir.path(), Arc::default(), Arc::default()).unwrap();
         std::os::unix::fs::symlink("nowhere", dir.path().join("link")).unwrap();
         assert!(["link", "link/a", "../a"].iter().all(|key| folder.stamp(key).is_err()));
         assert_eq!(folder.stamp("none/a").unwrap(), None);

@@ -36,7 +36,6 @@ use tool_kit::{CliError, Exit, Reporter, blocking, format};
 use self::checkpoint::{is_gap, load_baseline};
 use self::folder::WatchedFolder;
 use self::hints::HintQueue;
-use self::inotify::DirectoryWatches;
 use self::pacing::UploadPacing;
 use self::retries::RetryQueue;
 use crate::baseline::Baseline;
@@ -103,9 +102,7 @@ pub async fn run(
             (client.clone(), local.to_owned(), remote.clone(), Arc::clone(&hints));
         let reporter = Arc::clone(&reporter);
         move || -> Result<_, CliError> {
-            let excludes = Arc::new(options.excludes);
-            let watches = DirectoryWatches::start(hints, Arc::clone(&excludes));
-            let folder = Arc::new(WatchedFolder::lock(&local, excludes, watches)?);
+            let folder = Arc::new(WatchedFolder::lock(&local, Arc::new(options.excludes), hints)?);
             let baseline = Arc::new(load_baseline(&client, &folder, &remote, &reporter)?);
             mounts::check(&baseline, &folder.path, &folder.excludes, options.forget_mounts)?;
             Ok((folder, baseline))

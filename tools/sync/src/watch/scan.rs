@@ -91,8 +91,9 @@ impl WatchedFolder {
 
     /// Other file systems go into `keys`, so that a warning names them.
     fn walk(&self, path: &str, prefix: &str, keys: &mut BTreeSet<String>) -> LocalTree {
-        let (start, keys) = (self.path.join(path), RefCell::new(keys));
-        self.watches.add(&start, path);
+        let start = if path.is_empty() { self.path.clone() } else { self.path.join(path) };
+        let keys = RefCell::new(keys);
+        self.watches.add(&start);
         LocalTree::walk(&start, |rest, is_directory| {
             let key = format!("{prefix}{rest}");
             if self.excludes.matches(&key, is_directory) {
@@ -101,7 +102,7 @@ impl WatchedFolder {
                 keys.borrow_mut().insert(key);
                 return true;
             } else if is_directory {
-                self.watches.add(&self.path.join(&key), &key);
+                self.watches.add(&self.path.join(&key));
             }
             false
         })
@@ -118,7 +119,6 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
     use std::sync::Arc;
 
-    use super::super::inotify::DirectoryWatches;
     use super::*;
     use crate::Excludes;
     use crate::baseline::BaselineEntry;
@@ -127,7 +127,7 @@ mod tests {
     fn a_hint_finds_only_the_changes_below_it() {
         let dir = tempfile::tempdir().unwrap();
         let excludes = Arc::new(Excludes::of(&["/d/build/"]).unwrap());
-        let folder = WatchedFolder::lock(dir.path(), excludes, Arc::new(DirectoryWatches::new())).unwrap();
+        let folder = WatchedFolder::lock(dir.path(), excludes, Arc::default()).unwrap();
         for (key, mode) in
             [("d", 0o755), ("d/build", 0o755), ("empty", 0o755), ("kept", 0o755), ("own", 0o700)]
         {
