@@ -128,6 +128,7 @@ const SHOWN: &[&str] = &[
     "origin",
     "import_source",
     "take_over",
+    "reopen",
     "imported_access_key",
     "key_prefix",
     "bypass_retention",

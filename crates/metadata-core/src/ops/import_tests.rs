@@ -92,7 +92,17 @@ fn origin(unix_ms: u64) -> Option<v1::Origin> {
 }
 
 fn open(source: &str, take_over: bool) -> Kind {
-    Kind::OpenImport(v1::OpenImport { name: "photos".into(), source: source.into(), take_over })
+    Kind::OpenImport(v1::OpenImport {
+        name: "photos".into(),
+        source: source.into(),
+        take_over,
+        reopen: false,
+    })
+}
+
+fn reopen(source: &str, take_over: bool) -> Kind {
+    let Kind::OpenImport(c) = open(source, take_over) else { unreachable!() };
+    Kind::OpenImport(v1::OpenImport { reopen: true, ..c })
 }
 
 fn finish() -> Kind {
@@ -154,12 +164,13 @@ fn only_the_key_of_the_import_writes_until_it_is_finished() {
 }
 
 #[test]
-fn a_finished_import_is_reopened_by_taking_it_over() {
+fn a_finished_import_is_reopened_only_on_request() {
     let mut case = Case::at_level(RELEASE_0_10);
     case.run(open("minio", false)).unwrap();
     case.run(finish()).unwrap();
-    assert_eq!(case.run(open("minio", false)), Err(FailedPrecondition));
-    case.run(open("minio", true)).unwrap();
+    assert_eq!(case.run(open("minio", true)), Err(FailedPrecondition));
+    assert_eq!(case.run(reopen("ceph", false)), Err(FailedPrecondition));
+    case.run(reopen("minio", false)).unwrap();
     case.import("a", LONG_AGO, 0).unwrap();
     case.world.fails(case.ann, put_inline(&case.photos, "b", b"one"), PermissionDenied);
     case.run(finish()).unwrap();
@@ -169,6 +180,7 @@ fn a_finished_import_is_reopened_by_taking_it_over() {
 fn a_finished_import_is_final_below_level_10() {
     let mut case = Case::importing();
     case.run(finish()).unwrap();
+    assert_eq!(case.run(reopen("minio", true)), Err(FailedPrecondition));
     assert_eq!(case.run(open("minio", true)), Err(FailedPrecondition));
     assert_eq!(case.import("a", LONG_AGO, 0), Err(FailedPrecondition));
 }

@@ -1,5 +1,6 @@
 //! OpenImport: reserves an empty bucket for the caller's credential, which may then write versions with an origin
-//! (`rules/imports.rs`). Repeating it changes nothing. `take_over` also reopens a finished import.
+//! (`rules/imports.rs`). Repeating it changes nothing. Only `reopen` opens a finished one: a job that repeats itself with
+//! `take_over` must not lock the users out.
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
@@ -32,7 +33,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
             return refuse(ErrorCode::FailedPrecondition, message);
         }
         None => ctx.unix_ms,
-        Some(import) if import.finished && !(c.take_over && ctx.feature_level()? >= RELEASE_0_10) => {
+        Some(import) if import.finished && !(c.reopen && ctx.feature_level()? >= RELEASE_0_10) => {
             let message = format!(
                 "the import into bucket {:?} is finished: from feature level {RELEASE_0_10} on, --reopen opens it again",
                 c.name
@@ -47,6 +48,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
             );
             return refuse(ErrorCode::FailedPrecondition, message);
         }
+        Some(import) if import.finished => import.opened_unix_ms,
         Some(import) if import.credential_id != credential_id => {
             let message = format!(
                 "the import into bucket {:?} belongs to another API key or session: continue with --take-over",

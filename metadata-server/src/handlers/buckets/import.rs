@@ -19,6 +19,7 @@ impl Session {
             name: name.to_string(),
             source: request.import_source,
             take_over: request.take_over,
+            reopen: request.reopen,
         };
         let result = self.propose(&request.mutation, Kind::OpenImport(open)).await?;
         Ok(v1::CommitPosition { position: result.position })

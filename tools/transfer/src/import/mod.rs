@@ -135,22 +135,11 @@ impl<'r> Importer<'r> {
             found => found?,
         };
         let url = self.source.url();
-        let finished = found.import.as_ref().filter(|import| import.finished);
-        let refusal = match finished {
-            Some(_) if !self.options.reopen => {
-                Some("is finished: --reopen brings what is missing".to_owned())
-            }
-            Some(import) if import.source != url && !self.options.take_over => Some(format!(
-                "was from {:?}: if only the address has changed, add --take-over",
-                import.source
-            )),
-            _ => None,
-        };
-        if let Some(why) = refusal {
-            let message = format!("the import into bucket {bucket:?} {why}");
-            return Err(DfsError::new(ErrorCode::FailedPrecondition, message).into());
+        if self.options.reopen {
+            client.reopen_import(bucket, &url, self.options.take_over).await?;
+        } else {
+            client.open_import(bucket, &url, self.options.take_over).await?;
         }
-        client.open_import(bucket, &url, self.options.take_over || finished.is_some()).await?;
         // Also for a suspended source, whose versions would otherwise replace each other.
         if self.source.has_versions() && found.versioning() != Versioning::On {
             client
