@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shlex
 import shutil
 import signal
@@ -76,6 +77,14 @@ def until(read, wanted):
         time.sleep(0.1)
 
 
+@contextlib.contextmanager
+def paused(process):
+    """What happens meanwhile reaches the process at once."""
+    process.send_signal(signal.SIGSTOP)
+    yield
+    process.send_signal(signal.SIGCONT)
+
+
 def write(path, text="text", mode=None):
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
@@ -104,8 +113,11 @@ class Setting:
         S3.create_bucket(Bucket=self.bucket)
         S3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
 
-    def start(self, folder, *flags):
-        command = [DFSCTL, "sync", "--watch", "--delete", "--output", "json", *flags, folder, f"dfs://{self.bucket}/"]
+    def start(self, folder, *flags, prefix=""):
+        address = f"dfs://{self.bucket}/{prefix}"
+        command = [DFSCTL, "sync", "--watch", "--delete", "--output", "json", *flags, folder, address]
+        # Root is to obey modes, as other users do.
+        command = (["setpriv", "--bounding-set=-dac_override"] if os.geteuid() == 0 else []) + command
         variables = os.environ | {"XDG_STATE_HOME": str(self.home / "state")}
         with open(f"{folder}.out", "a") as out, open(f"{folder}.err", "a") as err:
             process = subprocess.Popen(command, stdout=out, stderr=err, env=variables)
@@ -296,6 +308,58 @@ def directory_modes(s):
 
 
 @case("folders")
+def read_only_trees(s):
+    """As Go keeps its modules."""
+    for key in ["cache/old/deep/file", "cache/kept"]:
+        write(s.a / key)
+    (s.a / "cache/old/empty").mkdir()
+    run("chmod", "-R", "a-w", s.a / "cache")
+    process = s.start(s.a)
+    s.start(s.b)
+    until(lambda: tree(s.b), tree(s.a))
+    s.settle(s.a, s.b)
+    with paused(process):
+        run("chmod", "-R", "u+w", s.a / "cache")
+        shutil.rmtree(s.a / "cache/old")
+        (s.a / "cache/new").mkdir()
+        run("chmod", "-R", "a-w", s.a / "cache")
+        wanted = tree(s.a)
+    until(lambda: tree(s.b), wanted)
+    s.settle(s.a, s.b)
+    assert tree(s.a) == tree(s.b) == wanted, (tree(s.a), tree(s.b))
+
+
+@case("folders")
+def new_private_folder(s):
+    write(s.a / "file")
+    s.a.chmod(0o700)
+    run(DFSCTL, "sync", s.a, f"dfs://{s.bucket}/keys")
+    s.b.rmdir()
+    s.start(s.b, prefix="keys")
+    until((s.b / "file").exists, True)
+    assert mode_of(s.b) == 0o700
+
+
+@case("folders")
+def baseline_without_hashes(s):
+    """Release 0.9 stored none for multipart objects."""
+    write(s.a / "file")
+    process = s.start(s.a)
+    s.settle(s.a)
+    process.kill()
+    process.wait()
+    (baseline,) = s.home.glob("state/**/*.watch.jsonl")
+    text, count = re.subn(r'"hash":\d+', '"hash":null', baseline.read_text())
+    assert count > 0, text
+    baseline.write_text(text)
+    s.start(s.a)
+    s.settle(s.a)
+    run("cp", "-al", s.a, s.home / "snapshot")
+    s.delete("file")
+    until(lambda: os.listdir(s.a), [])
+
+
+@case("folders")
 def file_or_directory(s):
     s.put("item")
     (s.a / "item/inner").mkdir(parents=True)
@@ -332,11 +396,11 @@ def edit_keeps_metadata(s):
 def random_trees(s):
     """One folder changes at a time. The other must become what it was then."""
     draw = random.Random(SEED)
-    s.start(s.a, "--force")
-    s.start(s.b, "--force")
+    processes = {folder: s.start(folder, "--force") for folder in [s.a, s.b]}
     s.settle(s.a, s.b)
     for turn in range(4):
         ours, theirs = (s.a, s.b) if turn % 2 else (s.b, s.a)
+        processes[ours].send_signal(signal.SIGSTOP)
         for step in range(10):
             path, other = (ours.joinpath(*draw.choices(["p", "q", "ü r"], k=draw.randint(1, 3))) for _ in range(2))
             kind, mode = draw.randrange(6), draw.choice([0o700, 0o750])
@@ -353,19 +417,24 @@ def random_trees(s):
                 elif kind == 5:
                     path.rename(other)
         wanted = tree(ours)
+        processes[ours].send_signal(signal.SIGCONT)
         until(lambda theirs=theirs: tree(theirs), wanted)
         s.settle(ours, theirs)
         assert tree(ours) == tree(theirs) == wanted, (turn, tree(ours), tree(theirs), wanted)
 
 
-@case("mounts")
-def exfat(s):
+def mount_exfat(s, folder):
     image = s.home / "image"
     run("truncate", "--size", "32M", image)
     run("mkfs.exfat", image)
     device = run("losetup", "--find", "--show", image).strip()
     s.stack.callback(run, "losetup", "--detach", device)
-    s.mount(s.b, "mount.exfat-fuse", device)
+    s.mount(folder, "mount.exfat-fuse", device)
+
+
+@case("mounts")
+def exfat(s):
+    mount_exfat(s, s.b)
     for key in ["readme.txt", "here.txt", "Docs/file", "private/key", *(f"other/{number}" for number in range(6))]:
         write(s.a / key, key, 0o640)
     (s.a / "private").chmod(0o700)
@@ -390,6 +459,30 @@ def exfat(s):
     s.settle(s.a, s.b)
     assert {"README.txt", "readme.TXT", "docs/file", "DOCS/twin"} <= set(s.keys()), s.keys()
     assert (s.b / "README.txt").read_text() == "readme.txt" and os.listdir(s.b / "docs") == ["file"]
+
+
+@case("mounts")
+def exfat_twins(s):
+    """Keys that differ only in case arrive together, and a directory with most files is renamed by case."""
+    mount_exfat(s, s.b)
+    twins = sorted(f"{number}{letter}" for number in range(6) for letter in "Aa")
+    for key in twins:
+        s.put(key, key.encode())
+    for number in range(12):
+        s.put(f"Docs/{number}")
+    process = s.start(s.b)
+    s.settle(s.b)
+    for number in range(12):
+        s.put(f"docs/{number}")
+    until(lambda: "docs/9 is not synced" in s.said(s.b), True)
+    with paused(process):
+        for number in range(12):
+            s.delete(f"Docs/{number}")
+    until(lambda: "docs" in os.listdir(s.b) and len(os.listdir(s.b / "docs")), 12)
+    s.settle(s.b)
+    assert [key for key in s.keys() if "/" not in key] == twins, s.keys()
+    files = [path for path in s.b.iterdir() if path.is_file()]
+    assert len(files) == 6 and all(path.read_text() == path.name for path in files), files
 
 
 def stops_for_the_mount(s, process, keys):

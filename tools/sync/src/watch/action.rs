@@ -60,6 +60,17 @@ impl SyncSession<'_> {
             .map_err(|error| CliError::failed(error.to_string()))
     }
 
+    /// For the entries that have none, such as those of release 0.9.
+    pub(super) async fn complete_hashes(&self) -> Result<(), CliError> {
+        let keys: Vec<String> = self.baseline.read(|entries| {
+            entries.iter().filter(|(_, entry)| entry.hash.is_none()).map(|(key, _)| key.clone()).collect()
+        });
+        for key in keys {
+            self.complete_hash(&key).await;
+        }
+        self.save().await
+    }
+
     /// The cluster has no hash of an object that was uploaded in parts. Without one, a new hard link would count as an edit.
     async fn complete_hash(&self, key: &str) {
         let Some(entry) = self.baseline.get(key).filter(|entry| entry.hash.is_none()) else { return };

@@ -8,7 +8,7 @@ use tool_kit::batch::{Failure, run_all};
 
 use super::SyncSession;
 use super::directory_merge::{
-    DirectoryState, DirectoryStep, LocalDirectory, Marker, OWNER_ACCESS, Stage, SyncedMarker,
+    DirectoryState, DirectoryStep, LocalDirectory, Marker, OWNER_ACCESS, Stage, SyncedMarker, is_read_only,
 };
 use super::merge::{MergePlan, directories_of};
 use crate::directories::USUAL_MODE;
@@ -24,12 +24,16 @@ pub(super) struct DirectoryPass {
     /// Files of the cluster, with a slash added.
     claimed: BTreeSet<String>,
     emptied: BTreeSet<String>,
+    written: BTreeSet<String>,
     failed: BTreeSet<String>,
 }
 
 impl DirectoryPass {
     pub fn expect_files(&mut self, plan: &MergePlan) {
         for (direction, task) in plan.phases.iter().flatten() {
+            if *direction == Direction::Download {
+                self.written.extend(directories_of(&task.key).map(str::to_owned));
+            }
             match (direction, task.step) {
                 (Direction::Download, Step::Delete) => {
                     self.emptied.extend(directories_of(&task.key).last().map(str::to_owned))
@@ -44,20 +48,25 @@ impl DirectoryPass {
 }
 
 impl SyncSession<'_> {
-    /// Takes the keys of directories out of `keys`, and adds the directories above all keys. The baseline speaks for the markers of
-    /// those, so a pass does not learn that a marker is gone before it learns the same of the files.
+    /// Takes the keys of directories out of `keys`, and adds the directories above all keys. A marker of the baseline is read again
+    /// only if the cluster has `announced` a change, so a pass does not learn that it is gone before it learns the same of the files.
     pub(super) async fn read_directories(
         &mut self,
         keys: &mut BTreeSet<String>,
+        announced: &BTreeSet<String>,
         listing: Option<&RemoteTree>,
     ) -> Result<DirectoryPass, CliError> {
         let above: BTreeSet<&str> = keys.iter().flat_map(|key| directories_of(key)).collect();
+        let is_doubted = |key: &str| announced.contains(key) || self.retries.contains(key);
         let (named, others): (Vec<String>, Vec<String>) = above
             .into_iter()
             .map(str::to_owned)
-            .partition(|key| keys.contains(key) || self.retries.contains(key));
+            .partition(|key| is_doubted(key) || (keys.contains(key) && self.synced_marker(key).is_none()));
         keys.retain(|key| !key.ends_with('/'));
         let mut pass = DirectoryPass::default();
+        for key in named.iter().filter(|key| is_doubted(key)) {
+            pass.written.extend(directories_of(&key[..key.len() - 1]).map(str::to_owned));
+        }
         for key in others {
             let marker = self.synced_marker(&key).map(Marker::from);
             pass.markers.insert(key, marker);
@@ -109,7 +118,8 @@ impl SyncSession<'_> {
             pass.claimed.clear();
         }
         let mut levels: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-        for key in pass.markers.keys() {
+        let is_locked = |key: &str| self.synced_marker(key).is_some_and(|synced| is_read_only(synced.mode));
+        for key in pass.markers.keys().filter(|key| stage != Stage::Unlocking || is_locked(key)) {
             levels.entry(key.matches('/').count()).or_default().push(key.clone());
         }
         let rounds: Vec<(bool, &Vec<String>)> = levels
@@ -178,9 +188,9 @@ impl SyncSession<'_> {
         let (mut marker, is_present) = (state.marker, matches!(state.local, LocalDirectory::Present { .. }));
         match step {
             DirectoryStep::Apply => {
-                // Without a marker it has the usual mode. One that the umask gave it would count as a local change.
-                let mode = marker.and_then(|marker| marker.mode).unwrap_or(USUAL_MODE);
-                let for_now = if stage == Stage::BeforeFiles { mode | OWNER_ACCESS } else { mode };
+                // Without a marker a new one has the usual mode. One that the umask gave it would count as a local change.
+                let mode = marker.and_then(|marker| marker.mode).unwrap_or(mode);
+                let for_now = if stage == Stage::AfterFiles { mode } else { mode | OWNER_ACCESS };
                 self.baseline.set_directory(key, None);
                 self.make_directory(key, for_now).await?;
                 if let Some(marker) = marker.filter(|_| for_now == mode) {
@@ -188,6 +198,12 @@ impl SyncSession<'_> {
                     let action = if is_present { Action::Attributes } else { Action::Copy };
                     self.report_directory(Direction::Download, key, action)?;
                 }
+            }
+            DirectoryStep::Unlock => {
+                let mode = mode | OWNER_ACCESS;
+                self.make_directory(key, mode).await?;
+                let unlocked = state.synced.map(|synced| SyncedMarker { mode, ..synced }.into());
+                self.baseline.set_directory(key, unlocked);
             }
             DirectoryStep::Remove => {
                 self.baseline.set_directory(key, None);
@@ -234,10 +250,8 @@ impl SyncSession<'_> {
         let path = key[..key.len() - 1].to_owned();
         let local = match self.in_folder(move |folder| folder.directory(&path)).await? {
             Ok(LocalDirectory::Present { is_empty, .. }) if !self.folder.keeps_modes() => {
-                LocalDirectory::Present {
-                    mode: marker.and_then(|marker| marker.mode).unwrap_or(USUAL_MODE),
-                    is_empty,
-                }
+                let mode = marker.and_then(|marker| marker.mode.or(synced.map(|synced| synced.mode)));
+                LocalDirectory::Present { mode: mode.unwrap_or(USUAL_MODE), is_empty }
             }
             Ok(local) => local,
             // There is nothing to merge, and what is in the way has its own warning.
@@ -260,7 +274,15 @@ impl SyncSession<'_> {
             is_awaited: pass.awaited.contains(key),
             is_claimed: is_waiting || directories_of(key).any(|above| pass.claimed.contains(above)),
             was_emptied: pass.emptied.contains(key),
+            is_written: pass.written.contains(key),
         })
+    }
+
+    /// For a folder that this run has made. A one-way upload stores the mode of its source in the marker of the prefix.
+    pub(super) async fn inherit_root_mode(&self, listing: &RemoteTree) -> Result<(), CliError> {
+        let Some(version) = listing.markers.get("") else { return Ok(()) };
+        let mode = self.transfers.marker_mode("", *version).await?;
+        self.transfers.make_directory("", mode.map(|mode| mode | OWNER_ACCESS)).await
     }
 
     async fn make_directory(&self, key: &str, mode: u32) -> Result<(), CliError> {

@@ -56,10 +56,12 @@ impl From<SyncedMarker> for Marker {
     }
 }
 
-/// Directories are merged twice in a pass. Before the files, a private one gets its mode ahead of its content, and an emptied one
-/// its marker ahead of the deletes. What depends on the files comes after them.
+/// When in a pass the directories are merged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
+    /// Read-only ones become writable.
+    Unlocking,
+    /// A private one gets its mode ahead of its content, and an emptied one its marker ahead of the deletes.
     BeforeFiles,
     AfterFiles,
 }
@@ -77,12 +79,16 @@ pub(super) struct DirectoryState {
     pub is_claimed: bool,
     /// This pass has deleted something in it, because the cluster had.
     pub was_emptied: bool,
+    /// This pass may make or remove something below it.
+    pub is_written: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum DirectoryStep {
     /// Makes the local directory if it is missing, and gives it the marker's mode.
     Apply,
+    /// Makes a read-only directory writable whose marker is gone, so that it can be emptied.
+    Unlock,
     Remove,
     PutMarker,
     DeleteMarker,
@@ -95,12 +101,18 @@ pub(super) enum DirectoryStep {
 
 impl DirectoryState {
     pub fn step(&self, stage: Stage, deletes: bool) -> Option<DirectoryStep> {
-        use DirectoryStep::{Apply, DeleteMarker, Forget, PutMarker, Record, Refuse, Remove};
+        use DirectoryStep::{Apply, DeleteMarker, Forget, PutMarker, Record, Refuse, Remove, Unlock};
         let is_late = stage == Stage::AfterFiles;
         let known =
             self.synced.filter(|synced| self.marker.is_some_and(|marker| marker.version == synced.version));
         let forget = self.synced.map(|_| Forget);
         match (self.local, self.marker) {
+            (LocalDirectory::Present { mode, .. }, marker) if stage == Stage::Unlocking => {
+                let is_as_synced = self.synced.is_some_and(|synced| synced.mode == mode);
+                let step = if marker.is_some() { Some(Apply) } else { deletes.then_some(Unlock) };
+                step.filter(|_| self.is_written && is_read_only(mode) && is_as_synced)
+            }
+            _ if stage == Stage::Unlocking => None,
             (LocalDirectory::Missing, _) if self.is_awaited => Some(Apply),
             (LocalDirectory::Missing | LocalDirectory::Blocked, None) => forget,
             (LocalDirectory::Missing, Some(_)) if known.is_some() && deletes => {
@@ -132,10 +144,13 @@ impl DirectoryState {
                     }
                     None => !is_usual(mode) && marker.mode.is_none_or(is_usual),
                 };
-                let is_written = !is_late && (self.is_awaited || self.was_emptied);
                 match known {
                     _ if is_local_change => Some(PutMarker),
-                    _ if is_written && mode & OWNER_ACCESS != OWNER_ACCESS => Some(Apply),
+                    _ if !is_late && self.is_written && is_read_only(mode) => Some(Apply),
+                    // The marker of an emptied directory comes ahead of the deletes, when it cannot be told from one that is to stay.
+                    Some(known) if is_late && is_empty && is_usual(mode) && !known.is_placeholder => {
+                        Some(Record)
+                    }
                     Some(known) => (is_late && known.is_placeholder && !is_empty && self.is_implied)
                         .then_some(DeleteMarker),
                     None if marker.mode.is_some_and(|theirs| theirs != mode) => Some(Apply),
@@ -146,13 +161,17 @@ impl DirectoryState {
     }
 }
 
+pub(super) fn is_read_only(mode: u32) -> bool {
+    mode & OWNER_ACCESS != OWNER_ACCESS
+}
+
 fn is_usual(mode: u32) -> bool {
     mode == USUAL_MODE
 }
 
 #[cfg(test)]
 mod tests {
-    use super::DirectoryStep::{Apply, DeleteMarker, Forget, PutMarker, Record, Refuse, Remove};
+    use super::DirectoryStep::{Apply, DeleteMarker, Forget, PutMarker, Record, Refuse, Remove, Unlock};
     use super::LocalDirectory::{Blocked, Missing, Present};
     use super::*;
 
@@ -170,6 +189,7 @@ mod tests {
             is_awaited: false,
             is_claimed: false,
             was_emptied: false,
+            is_written: false,
         }
     }
 
@@ -205,6 +225,23 @@ mod tests {
             (state(PRIVATE, Some((2, 0o755)), Some(0o700)), Apply),
         ] {
             assert_eq!(state.step(Stage::AfterFiles, true), Some(wanted), "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_read_only_directory_is_unlocked_only_as_it_was_synced() {
+        let local = Present { mode: 0o555, is_empty: false };
+        for (state, with_delete, without) in [
+            (state(local, Some((1, 0o555)), Some(0o555)), Some(Apply), Some(Apply)),
+            (state(local, None, Some(0o555)), Some(Unlock), None),
+            (state(local, Some((1, 0o700)), Some(0o700)), None, None),
+            (state(local, None, None), None, None),
+            (state(Missing, Some((1, 0o555)), None), None, None),
+        ] {
+            assert_eq!(state.step(Stage::Unlocking, true), None, "{state:?}");
+            let state = DirectoryState { is_written: true, ..state };
+            let steps = [true, false].map(|deletes| state.step(Stage::Unlocking, deletes));
+            assert_eq!(steps, [with_delete, without], "{state:?}");
         }
     }
 

@@ -49,6 +49,15 @@ impl MergePlan {
         early.extend(late.extract_if(.., |(direction, _)| *direction == Download));
     }
 
+    /// Leaves one of the new files that would get the same local name, and returns the keys of the others. Most such file systems
+    /// have no rename that refuses a taken name, so one download could replace the other, which would then count as deleted.
+    pub fn take_twins(&mut self, fold: impl Fn(&str) -> String) -> Vec<String> {
+        let mut names = BTreeSet::new();
+        let twins = self.phases[1]
+            .extract_if(.., |(_, task)| task.pair.local.is_none() && !names.insert(fold(&task.key)));
+        twins.map(|(_, task)| task.key).collect()
+    }
+
     /// If the plan passes on deletes from a side that has lost over half of `peak` files: their direction, and how many are
     /// lost. That side's new files count against it, so a directory can be renamed.
     pub fn mass_delete(&self, baseline: &Entries, peak: usize) -> Option<(Direction, usize)> {

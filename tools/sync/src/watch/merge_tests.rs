@@ -139,6 +139,14 @@ fn where_case_is_folded_the_old_spelling_goes_first() {
 }
 
 #[test]
+fn of_two_new_keys_with_one_local_name_one_is_fetched() {
+    let model = Model::synced(&["A", "a", "b"]);
+    let mut plan = model.plan(1, true);
+    assert_eq!(plan.take_twins(str::to_uppercase), ["a"]);
+    assert_eq!(plan.phases[1].iter().map(|(_, task)| task.key.as_str()).collect::<String>(), "Ab");
+}
+
+#[test]
 fn deletes_one_by_one_are_refused_beyond_half() {
     let mut model = Model::synced(&["a", "b", "c", "d", "e", "f"]);
     for refusal in [None, None, None, Some((Download, 4))] {

@@ -81,6 +81,8 @@ struct SyncSession<'a> {
     clash_lock: tokio::sync::Mutex<()>,
     is_offline: bool,
     has_merged: bool,
+    /// This run has made the folder, and has not written into it yet.
+    is_new_folder: bool,
     /// inotify has failed, and that was reported.
     is_polling: bool,
     reporter: &'a dyn Reporter,
@@ -102,13 +104,14 @@ pub async fn run(
             (client.clone(), local.to_owned(), remote.clone(), Arc::clone(&hints));
         let reporter = Arc::clone(&reporter);
         move || -> Result<_, CliError> {
+            let is_new = !local.exists();
             let folder = Arc::new(WatchedFolder::lock(&local, Arc::new(options.excludes), hints)?);
             let baseline = Arc::new(load_baseline(&client, &folder, &remote, &reporter)?);
             mounts::check(&baseline, &folder.path, &folder.excludes, options.forget_mounts)?;
-            Ok((folder, baseline))
+            Ok((folder, baseline, is_new))
         }
     };
-    let (folder, baseline) = blocking(open).await??;
+    let (folder, baseline, is_new_folder) = blocking(open).await??;
     if !options.delete {
         reporter.note("without --delete, a file that is deleted on one side is copied back from the other");
     }
@@ -141,6 +144,7 @@ pub async fn run(
         clash_lock: tokio::sync::Mutex::new(()),
         is_offline: false,
         has_merged: false,
+        is_new_folder,
         is_polling: false,
         reporter: &*reporter,
         on_action,
@@ -168,11 +172,16 @@ impl SyncSession<'_> {
         let Transfers { local, remote, .. } = self.transfers;
         let _feed =
             AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.hints).follow_feed(feed, remote.prefix())));
+        if self.is_new_folder {
+            self.inherit_root_mode(&listing).await?;
+            self.is_new_folder = false;
+        }
         let keys = self.remote_changes(&listing);
         self.pass(BTreeSet::from([String::new()]), keys, Some(&listing)).await?;
         drop(listing);
         if !std::mem::replace(&mut self.has_merged, true) {
             self.folder.excludes.warn_unused(self.reporter);
+            self.complete_hashes().await?;
         }
         self.reporter
             .note(&format::printable(&format!("watching {} and {remote}; Ctrl-C stops", local.display())));
@@ -193,6 +202,10 @@ impl SyncSession<'_> {
             hints.remote.retain(|(key, version)| {
                 *version != self.synced_version(key) && !is_excluded(&self.folder.excludes, key)
             });
+            // A key that waits for the old spelling of its name to go must count against that delete.
+            if self.folder.folds_names() && hints.remote.iter().any(|(_, version)| version.is_none()) {
+                self.retries.make_all_due(Instant::now());
+            }
             self.pass(hints.local, hints.remote.into_iter().map(|(key, _)| key).collect(), None).await?;
             if rescans {
                 scanned = Instant::now();

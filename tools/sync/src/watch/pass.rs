@@ -39,13 +39,14 @@ impl SyncSession<'_> {
         listing: Option<&RemoteTree>,
     ) -> Result<(), CliError> {
         self.pacing.expire(Instant::now());
+        let announced: BTreeSet<String> = keys.iter().filter(|key| key.ends_with('/')).cloned().collect();
         keys.extend(self.scan(paths).await?);
         self.record_mounts();
         keys.extend(self.retries.due(Instant::now()));
         if keys.is_empty() {
             return Ok(());
         }
-        let mut directories = self.read_directories(&mut keys, listing).await?;
+        let mut directories = self.read_directories(&mut keys, &announced, listing).await?;
         let pairs = self.read_pairs(keys, listing).await?;
         self.record_mounts();
         // Only now is it known that a missing file was deleted, and did not go with its folder, mount or bucket.
@@ -58,9 +59,14 @@ impl SyncSession<'_> {
         settled.iter().for_each(|key| self.retries.done(key));
         if self.folder.folds_names() {
             plan.delete_locally_first();
+            let twins = plan.take_twins(|key| self.folder.file_systems.fold(key));
+            let why =
+                || CliError::failed("this file system cannot tell it from another key: rename one of them");
+            self.retry(twins.into_iter().map(|key| Failure::new(key, why())).collect())?;
         }
         directories.expect_files(&plan);
         let [early, copies, late] = plan.phases;
+        self.merge_directories(&mut directories, Stage::Unlocking).await?;
         self.run_phase(early).await?;
         self.merge_directories(&mut directories, Stage::BeforeFiles).await?;
         self.run_phase(copies).await?;

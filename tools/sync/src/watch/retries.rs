@@ -23,6 +23,10 @@ impl RetryQueue {
         self.0.iter().filter(|(_, retry)| retry.due <= now).map(|(key, _)| key.clone()).collect()
     }
 
+    pub fn make_all_due(&mut self, now: Instant) {
+        self.0.values_mut().for_each(|retry| retry.due = now);
+    }
+
     pub fn contains(&self, key: &str) -> bool {
         self.0.contains_key(key)
     }
