@@ -5,7 +5,7 @@ mod tree;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::os::unix::fs::FileTypeExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source};
 use dfs_types::limits::MAX_INLINE_BYTES;

@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use crate::Output;
-use crate::file::batch::{Failure, PrintReport as _, Report};
+use crate::file::batch::{Failure, Report};
 
 /// The memory for the list of files, which is enough for more than a million.
 const FILES_BYTES: usize = 256 << 20;
@@ -67,6 +67,7 @@ fn take(left: &mut usize, bytes: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::file::batch::PrintReport as _;
     use crate::{CliError, Format};
 
     /// Each file and each failure stayed in memory, and a stranger's folder can have any number of them.
