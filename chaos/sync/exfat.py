@@ -104,4 +104,16 @@ def missing_mount(remote, _):
     does_nothing("--delete", "src", remote)
 
 
-main(case_only_renames, modes_and_times_stay, names_that_do_not_fit, missing_mount)
+def another_disk(remote, _):
+    for name in "abc":
+        write(f"src/{name}")
+    with exfat("src/usb"):
+        write("src/usb/photo")
+        sync("src", remote)
+    os.remove("image")
+    with exfat("src/usb"):
+        assert "src/usb" in sync("--delete", "src", remote, code=4)["said"]
+        assert [file["action"] for file in sync("--delete", "--force", "src", remote)["files"]] == ["delete"]
+
+
+main(case_only_renames, modes_and_times_stay, names_that_do_not_fit, missing_mount, another_disk)

@@ -11,6 +11,8 @@ from pathlib import Path
 
 SEED = int(os.environ.get("SEED", "1"))
 ROUNDS = int(os.environ.get("ROUNDS", "12"))
+# Modes bind root too, so that read-only directories are tested.
+AS_OWNER = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
 
 
 def run(*command, **options):
@@ -19,7 +21,8 @@ def run(*command, **options):
 
 def dfsctl(*arguments, code=0):
     """The JSON result, with what was printed to standard error as `said`."""
-    done = subprocess.run([os.environ["DFSCTL"], "--output", "json", *arguments], capture_output=True, text=True)
+    command = [*AS_OWNER, os.environ["DFSCTL"], "--output", "json", *arguments]
+    done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == code, f"{arguments}: exit {done.returncode}, not {code}\n{done.stdout}{done.stderr}"
     return json.loads(done.stdout or "{}") | {"said": done.stderr}
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import boto3
-from sync_cases import ROUNDS, assert_equal, dfsctl, does_nothing, main, names, run, sync, write
+from sync_cases import ROUNDS, assert_equal, dfsctl, does_nothing, main, names, run, sync, tree, write
 
 NAMES = ["a", "A", "b", "a.b", "a b", " ", "-rf", "#x#", "é", "e\u0301", "%2F", "a\nb", "\\", "*", "x:", "dot."]
 DIRECTORY_MODES = [0o755, 0o755, 0o755, 0o700, 0o750, 0o775, 0o1777] + [0o555] * (os.geteuid() == 0)
@@ -97,6 +97,47 @@ def file_against_directory(remote, _):
     assert_equal("copy", "src")
 
 
+def both_kinds_in_the_cluster(remote, _):
+    write("src/item")
+    sync("src", remote)
+    os.makedirs("other/item")
+    assert "both a file and a directory" in sync("other", remote)["said"]
+    assert [failure["path"] for failure in sync(remote, "copy", code=1)["failed"]] == [f"{remote}/item/"]
+    assert_equal("copy", "src")
+    sync("src", remote)
+    sync(remote, "copy")
+
+
+def what_stays_is_private(remote, _):
+    for name in ["logs/a.log", "edited/file", "x", "y", "z"]:
+        write(f"src/{name}")
+    for name in ["logs", "edited"]:
+        os.chmod(f"src/{name}", 0o700)
+    sync("src", remote)
+    shutil.rmtree("src/logs")
+    shutil.rmtree("src/edited")
+    dfsctl("put", "src/x", f"{remote}/edited/file")
+    sync("--delete", "--exclude=*.log", "src", remote)
+    sync(remote, "copy")
+    assert [os.stat(f"copy/{name}").st_mode & 0o777 for name in ["logs", "edited"]] == [0o700, 0o700]
+
+
+def objects_of_other_tools(remote, _):
+    s3, bucket = boto3.client("s3"), remote.split("/")[2]
+    s3.put_object(Bucket=bucket, Key="t/d/", Metadata={"mode": "16832", "uid": "7"})
+    for name, mode in [("plain", 0o644), ("later", 0o644), ("secret", 0o600), ("run", 0o755)]:
+        write(f"src/d/{name}", mode=mode)
+        s3.put_object(Bucket=bucket, Key=f"t/d/{name}", Body=b"content")
+    assert [file["path"] for file in sync("src", remote)["files"]] == [f"{remote}/d/run", f"{remote}/d/secret"]
+    assert s3.head_object(Bucket=bucket, Key="t/d/")["Metadata"] == {"mode": "40755", "uid": "7"}
+    os.chmod("src/d/later", 0o664)
+    sync("src", remote)
+    does_nothing("src", remote)
+    sync(remote, "copy")
+    modes = [{name: facts[0] for name, facts in tree(root).items()} for root in ["copy", "src"]]
+    assert modes[0] == modes[1], modes
+
+
 def link_in_the_destination(remote, _):
     write("src/file")
     sync("src", remote)
@@ -169,6 +210,9 @@ main(
     git_repository,
     markers_and_the_guard,
     file_against_directory,
+    both_kinds_in_the_cluster,
+    what_stays_is_private,
+    objects_of_other_tools,
     link_in_the_destination,
     excludes_as_git,
     excludes_protect,

@@ -7,7 +7,7 @@ use tool_kit::address::local_parts;
 use crate::baseline::DirectoryEntry;
 use crate::directories::{USUAL_MODE, ancestors};
 use crate::file_system::FileSystems;
-use crate::plan::{Pair, Plan, Rules};
+use crate::plan::{Pair, Plan, Rules, Step};
 
 const OWNER_ALL: u32 = 0o700;
 
@@ -18,6 +18,8 @@ pub(crate) enum DirectoryStep {
         old: Option<u64>,
     },
     DeleteMarker(u64),
+    /// The directory has the usual mode again. The marker goes if a sync made it, and gets that mode otherwise.
+    ResetMarker(u64),
     /// The marker says nothing that the keys below it do not. It goes if a sync made it.
     DropMarker(u64),
     /// Only so that files can be written into it, and not reported.
@@ -44,12 +46,18 @@ pub(crate) struct Directories<'a> {
     pub local: &'a BTreeMap<String, u32>,
     pub markers: &'a BTreeMap<String, DirectoryEntry>,
     pub pairs: &'a BTreeMap<String, Pair>,
+    /// The directories of the cluster that have something excluded below them.
+    pub with_excluded: &'a BTreeSet<String>,
     pub file_systems: &'a FileSystems,
 }
 
 impl Directories<'_> {
     /// `has_root`: the prefix is not the whole bucket, so it can have a marker.
-    pub fn upload(&self, rules: &Rules<'_>, has_root: bool) -> DirectoryPlan {
+    pub fn upload(&self, rules: &Rules<'_>, has_root: bool, files: &Plan) -> DirectoryPlan {
+        let deletes = files.deletes.iter().filter(|task| task.step == Step::Delete);
+        let deleted: BTreeSet<&String> = deletes.map(|task| &task.key).collect();
+        let kept = self.pairs.iter().filter(|(key, pair)| pair.local.is_none() && !deleted.contains(key));
+        let with_kept: BTreeSet<&str> = kept.flat_map(|(key, _)| ancestors(key)).collect();
         let files = self.pairs.iter().filter(|(_, pair)| pair.local.is_some()).map(|(key, _)| key);
         let occupied: BTreeSet<&str> =
             files.chain(self.local.keys()).flat_map(|key| ancestors(key)).collect();
@@ -63,7 +71,7 @@ impl Directories<'_> {
             let old = marker.map(|marker| marker.version);
             match old {
                 Some(version) if !is_needed && differs => {
-                    plan.after_copies.push((key.clone(), DirectoryStep::DeleteMarker(version)));
+                    plan.after_copies.push((key.clone(), DirectoryStep::ResetMarker(version)));
                 }
                 Some(version) if !is_needed && stored.is_some() => {
                     plan.after_copies.push((key.clone(), DirectoryStep::DropMarker(version)));
@@ -76,6 +84,10 @@ impl Directories<'_> {
             }
         }
         for (key, marker) in self.markers.iter().filter(|(key, _)| !self.local.contains_key(*key)) {
+            // Without the marker, what stays in a private directory would be fetched into an open one.
+            if with_kept.contains(key.as_str()) || self.with_excluded.contains(key) {
+                continue;
+            }
             if rules.delete && !rules.is_unknown(key) {
                 plan.after_copies.push((key.clone(), DirectoryStep::DeleteMarker(marker.version)));
             } else if self.file(key).is_some_and(|pair| pair.local.is_some()) {
@@ -175,11 +187,17 @@ mod tests {
             (BTreeMap::from([("d/f".to_owned(), pair)]), BTreeSet::from(["link".to_owned()]));
         let rules = Rules { direction, delete: true, checksum: false, unknown: &unknown };
         let (remote, file_systems) = (markers(remote), FileSystems::default());
-        let both =
-            Directories { local: &local, markers: &remote, pairs: &pairs, file_systems: &file_systems };
+        let both = Directories {
+            local: &local,
+            markers: &remote,
+            pairs: &pairs,
+            with_excluded: &BTreeSet::from(["logs/".to_owned()]),
+            file_systems: &file_systems,
+        };
+        let files = Plan::of(&pairs, None, &rules);
         let plan = match direction {
-            Direction::Upload => both.upload(&rules, true),
-            Direction::Download => both.download(true, &markers(synced), &Plan::of(&pairs, None, &rules)),
+            Direction::Upload => both.upload(&rules, true, &files),
+            Direction::Download => both.download(true, &markers(synced), &files),
         };
         let all = [plan.before_deletes, plan.before_copies, plan.after_copies].concat();
         assert_eq!(all.iter().map(|(key, step)| (key.as_str(), *step)).collect::<Vec<_>>(), wanted);
@@ -191,6 +209,7 @@ mod tests {
         check(up, [&[("d/", 0o755), ("e/", 0o755), ("e/e/", 0o755)], &[], &[]], &[("e/e/", put(0o755))]);
         check(up, [&[("d/", 0o700)], &[], &[]], &[("d/", put(0o700))]);
         check(up, [&[("d/", 0o700)], &[("d/", 0o700), ("link/a/", 0o755)], &[]], &[]);
+        check(up, [&[("d/", 0o755)], &[("d/", 0o700), ("logs/", 0o700)], &[]], &[("d/", ResetMarker(1))]);
         check(
             up,
             [&[("d/", 0o755)], &[("d/", 0o755), ("x/", 0o755)], &[]],

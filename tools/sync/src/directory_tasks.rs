@@ -6,6 +6,7 @@ use tool_kit::batch::{Failure, Report, run_all};
 use tool_kit::{CliError, Exit};
 
 use crate::baseline::DirectoryEntry;
+use crate::directories::USUAL_MODE;
 use crate::directory_plan::{DirectoryStep, DirectoryTasks};
 use crate::plan::Direction;
 use crate::transfer::{Action, SyncedFile, Transfers};
@@ -59,28 +60,25 @@ impl Transfers<'_> {
     async fn run_directory(&self, key: &str, step: DirectoryStep) -> Result<Action, CliError> {
         let action = match step {
             DirectoryStep::PutMarker { old: None, .. } | DirectoryStep::Make(_) => Action::Copy,
-            DirectoryStep::PutMarker { .. } | DirectoryStep::SetMode(_) => Action::Attributes,
+            DirectoryStep::PutMarker { .. } | DirectoryStep::ResetMarker(_) | DirectoryStep::SetMode(_) => {
+                Action::Attributes
+            }
             DirectoryStep::DeleteMarker(_) | DirectoryStep::Remove => Action::Delete,
             DirectoryStep::DropMarker(_) | DirectoryStep::Prepare(_) => Action::Unchanged,
         };
         match step {
             _ if self.dry_run => {}
-            DirectoryStep::PutMarker { mode, old } => {
-                let version = self.put_marker(key, mode, old).await?;
-                self.baseline.set_directory(key, Some(DirectoryEntry { version, mode }));
+            DirectoryStep::PutMarker { mode, old } => self.store_marker(key, mode, old).await?,
+            DirectoryStep::ResetMarker(version) => {
+                if !self.drop_marker(key, version).await {
+                    self.store_marker(key, Some(USUAL_MODE), Some(version)).await?;
+                }
             }
             DirectoryStep::DeleteMarker(version) => {
                 self.delete_marker(key, version).await?;
                 self.baseline.set_directory(key, None);
             }
-            DirectoryStep::DropMarker(version) => {
-                // It does no harm where it stays, as for a user who may not delete.
-                if self.is_own_marker(key).await.unwrap_or(false)
-                    && self.delete_marker(key, version).await.is_ok()
-                {
-                    self.baseline.set_directory(key, None);
-                }
-            }
+            DirectoryStep::DropMarker(version) => _ = self.drop_marker(key, version).await,
             // If it fails, so does what belongs into the directory, which is then named.
             DirectoryStep::Prepare(None) => _ = self.make_directory(key, None).await,
             DirectoryStep::Prepare(mode) | DirectoryStep::Make(mode) => {
@@ -94,5 +92,21 @@ impl Transfers<'_> {
             }
         }
         Ok(action)
+    }
+
+    async fn store_marker(&self, key: &str, mode: Option<u32>, old: Option<u64>) -> Result<(), CliError> {
+        let version = self.put_marker(key, mode, old).await?;
+        self.baseline.set_directory(key, Some(DirectoryEntry { version, mode }));
+        Ok(())
+    }
+
+    /// False: it stays, because another tool made it or the user may not delete.
+    async fn drop_marker(&self, key: &str, version: u64) -> bool {
+        let is_gone =
+            self.is_own_marker(key).await.unwrap_or(false) && self.delete_marker(key, version).await.is_ok();
+        if is_gone {
+            self.baseline.set_directory(key, None);
+        }
+        is_gone
     }
 }

@@ -24,6 +24,9 @@ impl Exclude {
     /// The value of `--exclude`. It is never a comment, and `./top` means `/top`.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (bang, pattern) = text.split_at(usize::from(text.starts_with('!') && text.len() > 1));
+        // `build/ ` is not anchored.
+        let pattern =
+            Some(pattern.trim_end_matches(' ')).filter(|rest| rest.ends_with('/')).unwrap_or(pattern);
         let path = pattern.trim_end_matches('/');
         let relative = path.strip_prefix("./").unwrap_or(path).trim_start_matches('/');
         if relative.is_empty() {
@@ -51,8 +54,9 @@ impl Exclude {
         let parse = |(line, number): (&str, usize)| {
             let wrong = |why| CliError::usage(format!("{}, line {number}: {why}", path.display()));
             // git lets `./top` match nothing, which is never what was meant.
-            let anchored = line.strip_prefix('.').filter(|rest| rest.starts_with('/')).unwrap_or(line);
-            let rule = git_rule(anchored).map_err(wrong)?;
+            let (bang, path) = line.split_at(usize::from(line.starts_with('!')));
+            let path = path.strip_prefix('.').filter(|rest| rest.starts_with('/')).unwrap_or(path);
+            let rule = git_rule(&format!("{bang}{path}")).map_err(wrong)?;
             Ok(Self { text: line.to_owned(), rule, plain: None, is_from_file: true })
         };
         lines.map(parse).collect()
@@ -235,6 +239,7 @@ mod tests {
             ("build/", "a/build/x", true),
             ("build/", "a/build/", true),
             ("build/", "a/build", false),
+            ("build/ ", "a/build/x", true),
             ("/top", "top/x", true),
             ("/top", "a/top", false),
             ("cache/*", "cache/a/b", true),
@@ -278,9 +283,9 @@ mod tests {
     fn a_file_may_come_from_windows() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ignore");
-        std::fs::write(&path, "\u{feff}*.o \r\n\r\n#a\r\n./top\r\n").unwrap();
+        std::fs::write(&path, "\u{feff}*.o \r\n\r\n#a\r\n./top\r\n!./b.o\r\n").unwrap();
         let excludes = Excludes::new(Exclude::read(&path).unwrap());
-        assert_eq!(["a.o", "#a", "top"].map(|key| excludes.covers(key)), [true, false, true]);
+        assert_eq!(["a.o", "#a", "top", "b.o"].map(|key| excludes.covers(key)), [true, false, true, false]);
         std::fs::write(&path, "a\nb[\n").unwrap();
         assert!(Exclude::read(&path).unwrap_err().message.contains("line 2"));
     }

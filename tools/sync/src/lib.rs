@@ -1,6 +1,7 @@
 //! The engine of `dfsctl sync`: makes a directory in the cluster equal to a local one, or the other way round.
 //!
-//! - `one_way` reads both `sides`. `plan` and `directory_plan` decide from them and the `baseline`, without I/O.
+//! - `one_way` reads both `sides`, which `pairing` joins. `plan` and `directory_plan` decide from them and the `baseline`,
+//!   without I/O.
 //! - `transfer`, `upload`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
 //! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
 //! - `attributes`: times and modes as user metadata. `exclude`: the patterns of `--exclude`.
@@ -18,6 +19,7 @@ mod local_file;
 mod mounts;
 mod names;
 mod one_way;
+mod pairing;
 mod plan;
 mod sides;
 mod transfer;

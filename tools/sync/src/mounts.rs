@@ -41,8 +41,9 @@ pub(crate) fn check(
                 path.display()
             );
             let error = CliError { exit: Exit::Conflict, code: "mount_missing", ..CliError::failed(message) };
+            let pattern = glob::Pattern::escape(&key).replace('\'', "?");
             return Err(error.with_hint(format!(
-                "mount it, or add --exclude '/{key}'. If it is gone for good, --forget-mounts syncs what is there now"
+                "mount it, or add --exclude '/{pattern}'. If it is gone for good, --forget-mounts syncs what is there now"
             )));
         }
         baseline.set_mount(&key, false);

@@ -1,26 +1,29 @@
 //! One run in one direction.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use dfs_client::{Client, Progress};
 use serde::Serialize;
-use tool_kit::address::{Address, drop_empty_names, without_empty_names};
-use tool_kit::batch::{Failure, LARGE_BYTES, Report, files, longest_call_ms, run_all};
+use tool_kit::address::{Address, without_empty_names};
+use tool_kit::batch::{LARGE_BYTES, Report, files, longest_call_ms, run_all};
 use tool_kit::not_found::nothing_under;
 use tool_kit::resume::notes_folder;
 use tool_kit::safe_write::Root;
 use tool_kit::{CliError, Exit, Reporter, blocking};
 
 use crate::baseline::{self, Baseline, DirectoryEntry, FileStamp};
-use crate::directory_plan::{Directories, DirectoryPlan};
+use crate::directories::{USUAL_MODE, ancestors};
+use crate::directory_plan::{Directories, DirectoryPlan, DirectoryStep};
 use crate::exclude::Excludes;
 use crate::file_system::FileSystems;
 use crate::mounts;
-use crate::names::Spelling;
-use crate::plan::{Direction, Pair, Plan, RemoteFile, Rules};
-use crate::sides::{FolderScan, RemoteTree, check_local, list, scan};
+use crate::pairing::{Sides, local_names, warn_of_clashes};
+use crate::plan::{Direction, Pair, Plan, Rules};
+use crate::sides::{RemoteTree, check_local, list, scan};
 use crate::transfer::{Action, SyncedFile, Transfers};
 
 pub struct SyncOptions {
@@ -46,20 +49,6 @@ pub struct SyncReport {
     pub dry_run: bool,
 }
 
-/// Both sides, under the keys that are compared.
-struct Sides {
-    pairs: BTreeMap<String, Pair>,
-    /// The local ones, with their modes.
-    directories: BTreeMap<String, u32>,
-    markers: BTreeMap<String, DirectoryEntry>,
-    /// The local renames after which these keys hold.
-    renames: Vec<(String, String)>,
-    /// See [`Rules::unknown`].
-    unknown: BTreeSet<String>,
-    /// What cannot be made equal.
-    left_out: Vec<Failure>,
-}
-
 pub async fn sync(
     client: Client,
     options: SyncOptions,
@@ -75,11 +64,14 @@ pub async fn sync(
             nothing_under(&remote).with_hint("SRC must be a directory; `dfsctl get` fetches one file")
         );
     }
-    let RemoteTree { files: mut listed, markers } = listed.unwrap_or_default();
+    let RemoteTree { files: mut listed, markers, with_excluded } = listed.unwrap_or_default();
     let remote_keys =
         if direction == Direction::Download { local_names(&mut listed, &excludes) } else { BTreeMap::new() };
 
     let opening = |error| CliError::io(format_args!("opening {}", local.display()), error);
+    if !exists && !dry_run {
+        DirBuilder::new().recursive(true).mode(USUAL_MODE).create(&local).map_err(opening)?;
+    }
     let root = (exists || !dry_run).then(|| Root::open(&local)).transpose().map_err(opening)?;
     let file = local.canonicalize().ok().and_then(|local| baseline::file_for(&client, &local, &remote));
     // The baseline of a directory that is gone says nothing about the new one.
@@ -111,6 +103,7 @@ pub async fn sync(
         // Of `a/` and `a//`, the first one counts.
         markers =
             markers.into_iter().rev().map(|(key, marker)| (without_empty_names(&key), marker)).collect();
+        markers.retain(|key, _| !excludes.covers(key));
     }
     let Sides { mut pairs, directories, markers, renames, unknown, left_out } =
         Sides::of(&transfers, folder, listed, markers, delete);
@@ -120,7 +113,16 @@ pub async fn sync(
     };
     let mut plan = plan_files(&pairs);
     if plan.deletes_over_half() && !options.force {
-        return Err(too_many_deletes(&plan));
+        let (count, all) = (plan.deletions(), files(plan.destination_files as u64));
+        return Err(too_many_deletes(&format!("{count} of the {all} in DST")));
+    }
+    if let Some(key) =
+        plan.emptied(&pairs, &mounted).filter(|_| direction == Direction::Upload && !options.force)
+    {
+        return Err(too_many_deletes(&format!("all files of the mount {}", local.join(key).display())));
+    }
+    if direction == Direction::Upload && !delete {
+        warn_of_clashes(&transfers, &pairs, &directories, &*reporter);
     }
 
     mounted.iter().for_each(|key| baseline.set_mount(key, true));
@@ -129,10 +131,15 @@ pub async fn sync(
         plan = plan_files(&pairs);
     }
     baseline.retain(|key, _| pairs.contains_key(key) || excludes.covers(key));
-    let both =
-        Directories { local: &directories, markers: &markers, pairs: &pairs, file_systems: &file_systems };
+    let both = Directories {
+        local: &directories,
+        markers: &markers,
+        pairs: &pairs,
+        with_excluded: &with_excluded,
+        file_systems: &file_systems,
+    };
     let directory_plan = match direction {
-        Direction::Upload => both.upload(&rules, !remote.key.is_empty()),
+        Direction::Upload => both.upload(&rules, !remote.key.is_empty(), &plan),
         Direction::Download => both.download(delete, &baseline.directories(), &plan),
     };
     if direction == Direction::Upload {
@@ -152,61 +159,6 @@ pub async fn sync(
     all.report.failed.sort_by(|a, b| a.path.cmp(&b.path));
     all.directories.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(all)
-}
-
-impl Sides {
-    fn of(
-        transfers: &Transfers<'_>,
-        folder: FolderScan,
-        mut listed: BTreeMap<String, RemoteFile>,
-        mut markers: BTreeMap<String, DirectoryEntry>,
-        delete: bool,
-    ) -> Self {
-        let FolderScan { files, directories, mut skipped, .. } = folder;
-        let local = files.keys().chain(directories.keys()).map(String::as_str);
-        let remote = listed.keys().chain(markers.keys()).map(String::as_str);
-        let mut spelling = Spelling::of(transfers.file_systems, local, remote);
-        let mut unknown = BTreeSet::new();
-        if transfers.direction == Direction::Upload {
-            unknown.extend(skipped.iter().map(|(key, _)| key.clone()));
-            spelling.renames.clear();
-            // A key that could never be fetched into this folder was not deleted in it.
-            let was_here = |key: &str| {
-                let is_known =
-                    transfers.baseline.get(key).is_some() || transfers.baseline.directory(key).is_some();
-                is_known || files.contains_key(key) || directories.contains_key(key)
-            };
-            spelling.refused.retain(|key, _| delete && !was_here(key));
-        } else {
-            // A file takes the place of a link. Others stay, though `--delete` would make DST equal to SRC.
-            skipped.retain(|(key, _)| delete && !listed.contains_key(key));
-        }
-        let mut left_out: Vec<Failure> = skipped.into_iter().map(|(_, failure)| failure).collect();
-        for (key, why) in &spelling.refused {
-            listed.remove(key);
-            markers.remove(key);
-            let error = CliError::failed(format!("{why}, so it is left alone"));
-            left_out.push(Failure::new(transfers.remote.join(key).to_string(), error));
-        }
-        let mut pairs: BTreeMap<String, Pair> = BTreeMap::new();
-        for (key, file) in listed {
-            pairs.entry(key).or_default().remote = Some(file);
-        }
-        for (key, stamp) in spelling.apply(files) {
-            pairs.entry(key).or_default().local = Some(stamp);
-        }
-        let directories = spelling.apply(directories);
-        Self { pairs, directories, markers, renames: spelling.renames, unknown, left_out }
-    }
-}
-
-/// Lists `a//b` as `a/b`. Returns the key in the cluster of each that was changed.
-fn local_names(listed: &mut BTreeMap<String, RemoteFile>, excludes: &Excludes) -> BTreeMap<String, String> {
-    let mut all: Vec<(String, RemoteFile)> = std::mem::take(listed).into_iter().collect();
-    let former = drop_empty_names(all.iter_mut().map(|(key, _)| key).collect());
-    *listed =
-        all.into_iter().filter(|(key, _)| !(former.contains_key(key) && excludes.covers(key))).collect();
-    former
 }
 
 /// A failure ends the run, because the plan counts on the new names.
@@ -241,7 +193,7 @@ fn record_markers(baseline: &Baseline, markers: &BTreeMap<String, DirectoryEntry
 async fn carry_out(
     transfers: Transfers<'_>,
     plan: Plan,
-    directory_plan: DirectoryPlan,
+    mut directory_plan: DirectoryPlan,
     reporter: &dyn Reporter,
 ) -> SyncReport {
     let is_large = plan.updates.iter().any(|task| task.bytes > LARGE_BYTES);
@@ -256,6 +208,12 @@ async fn carry_out(
     let deleted = run_all(plan.deletes, |_| 0, |task| transfers.run(task)).await;
     transfers.run_directories(directory_plan.before_copies, &mut directories).await;
     let mut report = run_all(plan.updates, |task| task.bytes, |task| transfers.run(task)).await;
+    // A directory in which a file has failed still needs its marker.
+    let failed: BTreeSet<&str> =
+        deleted.failed.iter().chain(&report.failed).flat_map(|failure| ancestors(&failure.path)).collect();
+    directory_plan.after_copies.retain(|(key, step)| {
+        matches!(step, DirectoryStep::Prepare(_)) || !failed.contains(transfers.destination(key).as_str())
+    });
     transfers.run_directories(directory_plan.after_copies, &mut directories).await;
 
     report.files.extend(deleted.files);
@@ -270,12 +228,8 @@ async fn carry_out(
     SyncReport { report, unchanged, directories: directories.files, dry_run: transfers.dry_run }
 }
 
-fn too_many_deletes(plan: &Plan) -> CliError {
-    let message = format!(
-        "--delete would remove {} of the {} in DST, so nothing was changed",
-        plan.deletions(),
-        files(plan.destination_files as u64)
-    );
+fn too_many_deletes(what: &str) -> CliError {
+    let message = format!("--delete would remove {what}, so nothing was changed");
     let error = CliError { exit: Exit::Conflict, code: "too_many_deletes", ..CliError::failed(message) };
     error.with_hint(
         "is SRC the right directory, and mounted? --force allows it, and with --dry-run lists them",

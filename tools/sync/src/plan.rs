@@ -109,6 +109,20 @@ impl Plan {
     pub fn deletes_over_half(&self) -> bool {
         2 * self.deletions() > self.destination_files
     }
+
+    /// The first of these directories whose files are all deleted, as when another disk is mounted there.
+    pub fn emptied<'k>(
+        &self,
+        pairs: &BTreeMap<String, Pair>,
+        mounts: &'k BTreeSet<String>,
+    ) -> Option<&'k String> {
+        mounts.iter().find(|mount| {
+            let is_below = |key: &String| key.starts_with(mount.as_str());
+            let mut below = pairs.range(String::clone(mount)..).take_while(|(key, _)| is_below(key));
+            self.deletes.iter().any(|task| task.step == Step::Delete && is_below(&task.key))
+                && !below.any(|(_, pair)| pair.local.is_some() && pair.remote.is_some())
+        })
+    }
 }
 
 pub(crate) fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {

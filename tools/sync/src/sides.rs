@@ -15,7 +15,7 @@ use tool_kit::safe_write::is_unfinished;
 use tool_kit::{CliError, blocking};
 
 use crate::baseline::FileStamp;
-use crate::directories::mode_of;
+use crate::directories::{ancestors, mode_of};
 use crate::exclude::Excludes;
 use crate::mounts::is_mount;
 use crate::plan::{Direction, RemoteFile};
@@ -26,6 +26,8 @@ pub(crate) struct RemoteTree {
     pub files: BTreeMap<String, RemoteFile>,
     /// With their versions.
     pub markers: BTreeMap<String, u64>,
+    /// The directories that have something excluded below them.
+    pub with_excluded: BTreeSet<String>,
 }
 
 /// What is in a folder and not excluded, by key.
@@ -101,9 +103,9 @@ pub(crate) async fn list(
     while let Some((key, info)) = listed.try_next().await.map_err(|error| of_bucket(error, &remote.bucket))? {
         let found = found.get_or_insert_with(RemoteTree::default);
         if is_excluded(excludes, &key) {
-            continue;
-        }
-        if is_folder_marker(&info) {
+            let above = ancestors(&key).take_while(|above| !excludes.covers(above));
+            found.with_excluded.extend(above.map(str::to_owned));
+        } else if is_folder_marker(&info) {
             found.markers.insert(key, info.version);
         } else {
             found.files.insert(key, RemoteFile { version: info.version, size: info.size });

@@ -165,9 +165,10 @@ impl Transfers<'_> {
         info: v1::FileInfo,
     ) -> Result<Action, CliError> {
         let (theirs, system) = (self.attributes(key, &info), self.file_systems.of(key));
-        let differs = theirs.mode.is_some_and(|mode| mode != local.mode)
-            || (self.direction == Direction::Download
-                && theirs.mtime_ns.is_some_and(|ns| !system.is_same_time(ns, local.mtime_ns)));
+        let differs =
+            theirs.mode.map_or_else(|| self.lacks_mode(key, local, &info), |mode| mode != local.mode)
+                || (self.direction == Direction::Download
+                    && theirs.mtime_ns.is_some_and(|ns| !system.is_same_time(ns, local.mtime_ns)));
         let mut entry = BaselineEntry { version: info.version, local, hash: short_hash(&info.content_hash) };
         if differs && !self.dry_run && self.direction == Direction::Upload {
             let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local, true)).collect();
@@ -188,6 +189,14 @@ impl Transfers<'_> {
         }
         self.baseline.set(key, Some(entry));
         Ok(if differs { Action::Attributes } else { Action::Unchanged })
+    }
+
+    /// Whether an object without a mode needs that of this file: one that was changed, or that a download would not give it.
+    fn lacks_mode(&self, key: &str, local: FileStamp, info: &v1::FileInfo) -> bool {
+        let synced = self.baseline.get(key).filter(|entry| entry.version == info.version);
+        self.direction == Direction::Upload
+            && self.file_systems.of(key).keeps_modes
+            && synced.map_or(!matches!(local.mode, 0o644 | 0o664), |entry| entry.local.mode != local.mode)
     }
 
     /// Those that the local file can have.
