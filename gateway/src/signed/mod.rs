@@ -28,6 +28,7 @@ use http::Method;
 use http::header::{REFERER, USER_AGENT};
 use http::request::Parts;
 use s3_protocol::canonical::{denied, not_signed, shown};
+use s3_protocol::operation::COPY_SOURCE;
 use server_kit::request_id;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -91,6 +92,7 @@ fn showing(shown: Shown, head: &Parts) -> AdmitRequest {
     let makes_events = head.method != Method::GET && head.method != Method::HEAD;
     let source = makes_events.then(|| RequestSource {
         form: head.extensions.get::<FormUpload>().is_some(),
+        copy: head.headers.contains_key(COPY_SOURCE),
         user_agent: head.headers.get(USER_AGENT).map(text).unwrap_or_default(),
         request_id: request_id::current().map(|id| id.as_str().to_owned()).unwrap_or_default(),
         ..Default::default()

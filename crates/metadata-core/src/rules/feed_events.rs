@@ -52,7 +52,8 @@ pub(super) fn source(ctx: &Ctx<'_>, bucket: BucketId) -> Result<(Bytes, Option<v
     if rows::exists::<Notifications>(ctx.kv(), &bucket)? {
         return Ok((address, Some(source)));
     }
-    Ok((address, source.form.then(|| v1::RequestSource { form: true, ..Default::default() })))
+    let v1::RequestSource { form, copy, .. } = source;
+    Ok((address, (form || copy).then(|| v1::RequestSource { form, copy, ..Default::default() })))
 }
 
 fn deleted(

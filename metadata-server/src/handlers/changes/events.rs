@@ -84,6 +84,8 @@ impl<'a> EventReader<'a> {
                 event.set_kind(Event::Unspecified);
             } else if source.form && event.kind() == Event::Put {
                 event.set_kind(Event::Post);
+            } else if source.copy && event.kind() == Event::Put {
+                event.set_kind(Event::Copy);
             }
             events.push(event);
         }

@@ -18,6 +18,7 @@ pub fn source(told: &v1::RequestSource) -> v1::RequestSource {
     let cut = |text: &str, bytes: usize| text[..text.floor_char_boundary(bytes)].to_owned();
     v1::RequestSource {
         form: told.form,
+        copy: told.copy,
         user_agent: cut(&told.user_agent, MAX_USER_AGENT_BYTES),
         request_id: cut(&told.request_id, MAX_SOURCE_ID_BYTES),
         ..Default::default()
