@@ -15,8 +15,10 @@ use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
-/// Each event can have 8 KiB of headers.
+/// The version of each event is opened for its headers.
 const MAX_CHANGES_WITH_EVENTS: usize = 100;
+/// A page ends behind the entry that reaches this. Each event can have 8 KiB, and a gateway holds pages for its slow watchers.
+const MAX_PAGE_HEADER_BYTES: usize = 128 << 10;
 
 impl Session {
     pub(crate) async fn list_changes(
@@ -60,10 +62,10 @@ pub(crate) fn read_page(
     limit: usize,
     events_for: Option<&Viewer>,
 ) -> Result<v1::ListChangesResponse, DfsError> {
-    let (page, bucket) = (feed.page(view, after, limit)?, &feed.listing.bucket);
+    let (mut page, bucket) = (feed.page(view, after, limit)?, &feed.listing.bucket);
     let (mut names, mut etags) = (OwnerNames::new(view), Etags::with(&operations.parts.keyring, bucket));
     let reader = events_for.map(|viewer| EventReader::new(operations, view, feed, viewer)).transpose()?;
-    let (mut changes, mut events) = (Vec::new(), Vec::new());
+    let (mut changes, mut events, mut header_bytes) = (Vec::new(), Vec::new(), 0);
     for (position, entry) in page.entries {
         let writer = if entry.writer.is_empty() { String::new() } else { names.of(&entry.writer)? };
         let mut show = |head: &v1::HeadChange| -> Result<v1::FileChange, DfsError> {
@@ -90,9 +92,17 @@ pub(crate) fn read_page(
         };
         let shown = entry.changes.iter().map(&mut show).collect::<Result<Vec<_>, _>>()?;
         if let Some(reader) = &reader {
-            events.extend(reader.events(&entry, &shown, &mut show)?);
+            for event in reader.events(&entry, &shown, &mut show)? {
+                header_bytes +=
+                    event.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+                events.push(event);
+            }
         }
         changes.extend(shown);
+        if header_bytes >= MAX_PAGE_HEADER_BYTES {
+            (page.cursor, page.more) = (position, true);
+            break;
+        }
     }
     let (bucket_id, position) = (bucket.bucket_id.clone(), view.position().0);
     Ok(v1::ListChangesResponse {
