@@ -1,5 +1,7 @@
 """The scenario `events-parity`. Arguments, or the words of CASES, name the cases to run; the default is all."""
 
+import itertools
+import json
 import os
 import random
 import sys
@@ -7,11 +9,14 @@ import traceback
 import urllib.parse
 
 import boto3
+import botocore.auth
+import botocore.awsrequest
 import botocore.config
+import botocore.credentials
 import operations
 import urllib3
 from aws_lambda_powertools.utilities.parser.models import S3Model
-from clients import ADDRESSES, CLUSTER, DATA_DIR, dfsctl, s3_variables, until
+from clients import ADDRESSES, CLUSTER, DATA_DIR, add_user, dfsctl, get, s3_variables, until
 from receiver import WebhookReceiver
 
 SEED = os.environ.get("SEED", "1")
@@ -142,10 +147,13 @@ def rules(bucket):
     operations.post_form(ours, http, bucket, "form")
     ours.put_object_acl(Bucket=bucket, Key="form", ACL="private")
     dfsctl(f"mv dfs://{bucket}/form dfs://{bucket}/moved")
+    # The gateway reads and writes the content of such copies.
+    for rewriting in ({"ChecksumAlgorithm": "SHA256"}, {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}):
+        ours.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/moved", **rewriting)
     request_id = ours.put_object(Bucket=bucket, Key=END)["ResponseMetadata"]["RequestId"]
     assert named("/single", bucket) == []
     records = [S3Model.model_validate(body).Records[0] for body in messages("/aws", bucket)]
-    wanted = ["Created:Post", "Acl:Put", "Removed:Delete", "Created:Copy", "Created:Put"]
+    wanted = ["Created:Post", "Acl:Put", "Removed:Delete", *["Created:Copy"] * 3, "Created:Put"]
     assert [record.eventName for record in records] == [f"Object{name}" for name in wanted], records
     assert records[-1].responseElements.x_amz_request_id == request_id
 
@@ -165,7 +173,83 @@ def late(bucket):
     assert (file["contentType"], file["userMetadata"]["X-Amz-Meta-Colour"]) == ("image/png", "red"), file
 
 
-CASES = dict.fromkeys(operations.CASES, compare) | {case.__name__: case for case in (markers, rules, late)}
+def backlog(bucket):
+    """Its metadata is more than a page of the feed takes."""
+    notify(ours, bucket, batched=USUAL)
+    keys, metadata = [f"{number:03}" for number in range(100)], {"long": "x" * 1900}
+    receiver.status = 500
+    try:
+        for key in keys:
+            ours.put_object(Bucket=bucket, Key=key, Metadata=metadata)
+    finally:
+        receiver.status = 200
+    until("the backlog", lambda: len(receiver.events(bucket)) >= len(keys))
+    assert [key for _, key in receiver.events(bucket)] == keys
+    assert max(len(one.body["Records"]) for one in receiver.deliveries) < 70
+
+
+def lifecycle(bucket):
+    notify(ours, bucket, aws=["s3:LifecycleExpiration:*"])
+    ours.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    old, new = (ours.put_object(Bucket=bucket, Key="file")["VersionId"] for _ in range(2))
+    expiry = [{"Expiration": {"Days": 1}}, {"NoncurrentVersionExpiration": {"NoncurrentDays": 1}}]
+    expiry = [rule | {"ID": str(number), "Status": "Enabled", "Filter": {}} for number, rule in enumerate(expiry)]
+    ours.put_bucket_lifecycle_configuration(Bucket=bucket, LifecycleConfiguration={"Rules": expiry})
+
+    def expired():
+        bodies = (one.body for one in list(receiver.deliveries) if one.path == "/aws")
+        records = (S3Model.model_validate(body).Records[0] for body in bodies)
+        found = {(one.eventName, one.s3.object.versionId) for one in records if one.s3.bucket.name == bucket}
+        return found if len(found) >= 4 else None
+
+    found = until("the expiry of both versions and their delete marker", expired)
+    (marker,) = (version for name, version in found if name == "LifecycleExpiration:DeleteMarkerCreated")
+    deleted = {version for name, version in found if name == "LifecycleExpiration:Delete"}
+    assert deleted == {old, new, marker}, found
+
+
+def listen(bucket):
+    """The bucket has no rules. Who may only list gets no metadata, and only a manager the writer's address."""
+    ours.create_bucket(Bucket=bucket)
+    ours.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    for user in ("reader", "lister"):
+        add_user(user)
+    dfsctl(f"bucket share {bucket} reader --read")
+    statement = {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": f"arn:aws:s3:::{bucket}"}
+    statement["Principal"] = {"AWS": "arn:aws:iam:::user/lister"}
+    ours.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    streams = [listener(bucket, file) for file in (DATA_DIR / "s3.env", "reader.env", "lister.env")]
+    operations.post_form(ours, http, bucket, "form")
+    ours.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/form", ChecksumAlgorithm="SHA256")
+    old, _ = (ours.put_object(Bucket=bucket, Key="file")["VersionId"] for _ in range(2))
+    ours.delete_object(Bucket=bucket, Key="file", VersionId=old)
+    ours.put_object(Bucket=bucket, Key=END)
+    created = [f"s3:ObjectCreated:{name}" for name in ("Post", "Copy", "Put", "Put")]
+    wanted = [
+        ([*created, "s3:ObjectRemoved:Delete"], "text/html", "127.0.0.1"),
+        (created, "text/html", ""),
+        (created, None, ""),
+    ]
+    for stream, seen in zip(streams, wanted, strict=True):
+        records = list(itertools.takewhile(lambda record: record["s3"]["object"]["key"] != END, stream))
+        names, form = [record["eventName"] for record in records], records[0]
+        assert (names, form["s3"]["object"].get("contentType"), form["source"]["host"]) == seen, records
+
+
+def listener(bucket, key_file):
+    """The records of MinIO's listen API, from now on."""
+    variables, address = s3_variables(key_file), ADDRESSES["g1"]["s3"]
+    pair = botocore.credentials.Credentials(variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
+    target = f"/{bucket}?{urllib.parse.urlencode([('events', name) for name in USUAL])}"
+    request = botocore.awsrequest.AWSRequest("GET", f"https://{address}{target}")
+    botocore.auth.S3SigV4Auth(pair, "s3", "us-east-1").add_auth(request)
+    response = get(address, target, None, request.headers)
+    assert response.status == 200, response.read()
+    return (record for line in response for record in json.loads(line)["Records"])
+
+
+ONLY_HERE = (markers, rules, late, backlog, lifecycle, listen)
+CASES = dict.fromkeys(operations.CASES, compare) | {case.__name__: case for case in ONLY_HERE}
 failed = []
 for name in sys.argv[1:] or os.environ.get("CASES", "").split() or CASES:
     try:

@@ -3,12 +3,13 @@
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
 
 use super::{Context, Scenario, amount};
+use crate::census;
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::minio::Minio;
@@ -39,16 +40,36 @@ pub const PARITY: Scenario = Scenario {
     name: "events-parity",
     about: "The same S3 operations give the events of a real MinIO, and Powertools accepts them in the form of AWS.",
     run: |context| {
-        run_script(context, PARITY_SCRIPT, ClusterOptions::default().patient_members().gateways(1))
+        let options = ClusterOptions::default().patient_members().gateways(1);
+        run_script(context, PARITY_SCRIPT, options.set("DFS_LIFECYCLE_DAY_MS", 1000))
     },
+};
+
+pub const UPGRADE: Scenario = Scenario {
+    name: "events-upgrade",
+    about: "A rule that a former release has stored keeps its events, and members of both releases keep the same feed.",
+    run: |context| run_script(context, UPGRADE_SCRIPT, ClusterOptions::default().patient_members()),
 };
 
 /// It also needs MinIO and Powertools.
 const PARITY_SCRIPT: &str = "parity.py";
+/// It gets a cluster of a former release.
+const UPGRADE_SCRIPT: &str = "upgrade.py";
 const WEBHOOK_SECRET: &str = "whsec_b25seSBmb3IgdGhlIHNjZW5hcmlvcyBvZiBldmVudHM=";
 
 fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Result<()> {
     let compares = script == PARITY_SCRIPT;
+    let former =
+        std::env::var_os(needs::FORMER_PROGRAMS).filter(|_| script == UPGRADE_SCRIPT).map(PathBuf::from);
+    if let Some(former) = &former {
+        let help = checked("--help", Command::new(former.join("metadata-server")).arg("--help").output()?)?;
+        if !String::from_utf8_lossy(&help).contains("--notification-targets-file") {
+            println!("  that release has no notifications");
+            return Ok(());
+        }
+    } else if script == UPGRADE_SCRIPT {
+        return needs::missing("it needs the programs of a former release, which `make test-upgrade` builds");
+    }
     let requirements = if compares { "chaos/events/requirements.txt" } else { "chaos/s3/requirements.txt" };
     let python = needs::installed("venv.sh", requirements)?;
     let programs = needs::installed("programs.sh", "chaos/s3/programs.txt")?;
@@ -58,7 +79,7 @@ fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Resul
     for (name, more) in [
         ("single", "groups = ['editors']\nauth_token = 'token'"),
         ("batched", "batch = 500"),
-        ("aws", "format = 'aws'"),
+        ("aws", if former.is_some() { "" } else { "format = 'aws'" }),
     ] {
         let url = format!("http://{}/{name}", receiver.local_addr()?);
         writeln!(targets, "[{name}]\nurl = '{url}'\nsecret = '{WEBHOOK_SECRET}'\n{more}")?;
@@ -71,7 +92,15 @@ fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Resul
         ("MINIO_API_SYNC_EVENTS", "on"),
     ];
     let minio = compares.then(|| Minio::start_with(&settings)).transpose()?;
-    let cluster = Cluster::start(&options.set("DFS_NOTIFICATION_TARGETS_FILE", targets.path().display()))?;
+    let options = options.set("DFS_NOTIFICATION_TARGETS_FILE", targets.path().display());
+    let cluster = match &former {
+        Some(former) => {
+            let cluster = Cluster::prepare(&options)?;
+            cluster.up_with(former)?;
+            cluster
+        }
+        None => Cluster::start(&options)?,
+    };
     let dfsctl = cluster.command::<&str>([]);
     let mut command = Command::new(python);
     command
@@ -88,5 +117,9 @@ fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Resul
         .current_dir(cluster.scratch())
         .stdin(OwnedFd::from(receiver));
     print!("{}", String::from_utf8(checked(script, command.output()?)?)?);
+    if former.is_some() {
+        // Members of both releases have applied the same entries, and must have the same state.
+        println!("  {:?}", census::take(&cluster)?);
+    }
     Ok(())
 }

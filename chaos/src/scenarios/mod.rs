@@ -184,6 +184,7 @@ pub const SCENARIOS: &[Scenario] = &[
     events::WEBHOOKS,
     events::FAILOVER,
     events::PARITY,
+    events::UPGRADE,
     folders::RESTORE,
     restore_gaps::RESTORE_GAPS,
     gateway_operation::GATEWAY_OPERATION,
@@ -343,7 +344,7 @@ pub const ALONE: &[&str] = &[
 ];
 
 /// Scenarios that need the programs of a former release. `make test-upgrade` builds these first.
-pub const UPGRADES: &[&str] = &["upgrade", "upgrade-raised-early"];
+pub const UPGRADES: &[&str] = &["events-upgrade", "upgrade", "upgrade-raised-early"];
 
 /// Whether a run that names no scenarios has this one.
 pub fn is_usual(scenario: &Scenario) -> bool {
