@@ -36,6 +36,7 @@ def stale_copy():
     site.put("stale", {"ledger": "new"})
     back = standby.attempt("mirror", "stale", "--to", site.config, "--overwrite")
     assert (site.files("stale"), back.returncode) == ({"ledger": "new"}, 4), back
+    standby.run("mirror", "stale", "--to", site.config, "--force", exits=(4,), copied=0)
     fail_back("stale", copied=0, changed_at_site=1)
     settles("stale", {"ledger": "new"})
 
@@ -56,6 +57,68 @@ def both_sides_without_a_checkpoint():
     after = {"a": "site a", "b": "standby b", "c": "standby c", "e": "site e", "g": "first g", "h": "first h"}
     after |= {"moved": "first f", "new": "site new", "own": "standby own"}
     settles("both", after | {kept["dfs://both/b"].rsplit("/", 1)[1]: "site b"})
+
+
+def mirror_runs_before_the_fail_back():
+    """The mirror comes back with its site. It repairs a lone delete, and leaves those of a failover alone."""
+    mirrored("early", SIX)
+    standby.run("rm", "dfs://early/a")
+    mirror("early", "--delete", copied=1)
+    standby.run("mv", "dfs://early/b", "dfs://early/moved")
+    mirror("early", "--delete", exits=(4,), copied=0, failures=1)
+    standby.run("rm", "dfs://early/a")
+    standby.put("early", {"own": "own"})
+    mirror("early", "--delete", exits=(4,), copied=0, failures=2)
+    fail_back("early", copied=2, deleted=2)
+    settles("early", {name: SIX[name] for name in "cdef"} | {"moved": SIX["b"], "own": "own"})
+
+
+def edits_that_keep_the_marker():
+    """A program reads a file with its metadata, and writes both back with the same size."""
+    mirrored("edited", SIX)
+    for key in "ab":
+        marker = standby.run("stat", f"dfs://edited/{key}")["user_metadata"][":mirror"]
+        standby.put("edited", {key: f"later {key}"}, f"--meta=:mirror={marker}")
+    site.put("edited", {"b": "site b"})
+    mirror("edited", exits=(4,), copied=0)
+    [conflict] = fail_back("edited", exits=(4,), copied=2)["conflicted"]
+    settles("edited", SIX | {"a": "later a", "b": "later b", conflict["kept_as"].rsplit("/", 1)[1]: "site b"})
+
+
+def undone_at_the_standby():
+    mirrored("undone", SIX, "--versioning", "on")
+    site.put("undone", {"a": "second a"})
+    site.run("rm", "dfs://undone/b", "dfs://undone/c")
+    mirror("undone", "--delete", copied=1, deleted=2)
+    for key in "ab":
+        newest = standby.run("stat", "--versions", f"dfs://undone/{key}")["versions"][0]["version"]
+        standby.run("rm", "--force", "--version", str(newest), f"dfs://undone/{key}")
+    standby.run("restore", "dfs://undone/c")
+    fail_back("undone", copied=3)
+    settles("undone", SIX)
+
+
+def tags_that_were_mirrored():
+    mirrored("tagged", SIX)
+    for key in "ab":
+        site.run("tag", f"dfs://tagged/{key}", "by=mirror")
+    mirror("tagged", tagged=2)
+    site.run("tag", "dfs://tagged/a", "by=site")
+    standby.run("tag", "dfs://tagged/b", "by=standby")
+    fail_back("tagged", tagged=1, changed_at_site=1)
+    assert [site.run("stat", f"dfs://tagged/{key}")["tags"]["by"] for key in "ab"] == ["site", "standby"]
+    fail_back("dfs://tagged/a", exits=(3,))
+
+
+def deleted_on_both_sides_in_turn():
+    """An old delete at the site does not explain the standby's."""
+    mirrored("in-turn", SIX)
+    site.run("rm", "dfs://in-turn/a")
+    site.put("in-turn", {"a": "second a"})
+    mirror("in-turn", copied=1)
+    standby.run("rm", "dfs://in-turn/a")
+    site.put("in-turn", {"a": "third a"})
+    fail_back("in-turn", exits=(4,), conflicts=1, deleted=0)
 
 
 def purged_at_the_standby():
@@ -92,6 +155,9 @@ def renames_are_no_loss():
     mirrored("renamed", {name: SIX[name] for name in "abc"}, "--versioning", "on")
     for name in "abc":
         site.run("mv", f"dfs://renamed/{name}", f"dfs://renamed/{name}2")
+    standby.run("quota", "set", "--bucket", "renamed", "--files", "3")
+    mirror("renamed", "--delete", exits=(1,), copied=0, deleted=0)
+    standby.run("quota", "set", "--bucket", "renamed", "--files", "6")
     mirror("renamed", "--delete", copied=3, deleted=3)
 
 
@@ -131,11 +197,28 @@ def rolled_back():
 
 
 def restored():
-    went_back(
-        "restored",
-        lambda folder: site.run("cluster", "backup", f"{folder}/backup"),
-        lambda folder: site.restore(f"{folder}/backup"),
-    )
+    """The recovery has ended before a mirror sees it."""
+
+    def restore(folder):
+        site.restore(f"{folder}/backup")
+        site.end_recovery()
+
+    went_back("restored", lambda folder: site.run("cluster", "backup", f"{folder}/backup"), restore)
+
+
+def in_a_recovery():
+    mirrored("recovering", SIX)
+    with tempfile.TemporaryDirectory() as folder:
+        site.run("cluster", "backup", f"{folder}/backup")
+        site.put("recovering", {"a": "later a", "late": "late"})
+        site.run("rm", "dfs://recovering/b")
+        mirror("recovering", "--delete", copied=2, deleted=1)
+        site.restore(f"{folder}/backup")
+    standby.put("recovering", {"c": "standby c"})
+    stops("recovering", "source_diverged", "in a recovery", "--delete", "--force")
+    fail_back("recovering", copied=3, deleted=1)
+    site.end_recovery()
+    settles("recovering", {name: SIX[name] for name in "def"} | {"a": "later a", "c": "standby c", "late": "late"})
 
 
 def monitored():
@@ -226,6 +309,11 @@ def at_random():
 CASES = [
     stale_copy,
     both_sides_without_a_checkpoint,
+    mirror_runs_before_the_fail_back,
+    edits_that_keep_the_marker,
+    undone_at_the_standby,
+    tags_that_were_mirrored,
+    deleted_on_both_sides_in_turn,
     purged_at_the_standby,
     emptied_site,
     emptied_standby,
@@ -235,6 +323,7 @@ CASES = [
     at_random,
     rolled_back,
     restored,
+    in_a_recovery,
 ]
 
 if __name__ == "__main__":

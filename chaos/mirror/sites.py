@@ -38,11 +38,11 @@ class Cluster:
         assert all(report[name] == number for name, number in numbers.items()), f"{args}: not {numbers}: {report}"
         return report
 
-    def put(self, bucket, files):
+    def put(self, bucket, files, *flags):
         with tempfile.TemporaryDirectory() as folder:
             for key, content in files.items():
                 Path(folder, key).write_text(content)
-            self.run("put", "-r", f"{folder}/.", f"dfs://{bucket}/")
+            self.run("put", "-r", f"{folder}/.", f"dfs://{bucket}/", *flags)
 
     def files(self, bucket):
         with tempfile.TemporaryDirectory() as folder:
@@ -59,13 +59,15 @@ class Cluster:
         until("the cluster", lambda: self.attempt("bucket", "ls").returncode == 0)
 
     def restore(self, backup):
-        """Loses the metadata, restores it and ends the recovery, so that no mirror sees that."""
+        """Loses the metadata, and restores it."""
         disk = self.disks()["m1"]
         self.dev("stop", "m1")
         shutil.rmtree(disk)
         self.dev("start", "m1")
         self.wait()
         self.run("cluster", "restore", backup)
+
+    def end_recovery(self):
         until("the recovery to end", lambda: self.attempt("cluster", "end-recovery").returncode == 0)
 
     def with_all_stopped(self, work):

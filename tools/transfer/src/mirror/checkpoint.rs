@@ -47,6 +47,15 @@ pub(super) struct Synced {
     pub destination_bucket: String,
     /// At the end of the pass.
     pub destination_position: u64,
+    /// The destination's files that are no copies.
+    pub own_files: u64,
+}
+
+impl Synced {
+    /// Whether the source had this file then. The time tells it from one that was renamed, or written after a rollback.
+    pub fn covers(&self, file: &v1::FileInfo) -> bool {
+        file.version <= self.source_position && file.updated_unix_ms <= self.newest_unix_ms
+    }
 }
 
 pub(super) struct CheckpointFile {

@@ -78,7 +78,11 @@ impl Side<'_> {
 
     /// Reads the file if its writer gave no hash, as in a multipart upload.
     async fn content_hash(&self, file: &FileInfo) -> Result<Vec<u8>, CliError> {
-        let known = self.stat(file).await?.content_hash;
+        let known = if file.content_hash.is_empty() {
+            self.stat(file).await?.content_hash
+        } else {
+            file.content_hash.clone()
+        };
         if !known.is_empty() {
             return Ok(known.to_vec());
         }
@@ -145,8 +149,18 @@ pub(super) async fn is_copy_of(
     file: (Side<'_>, &FileInfo),
     copy: (Side<'_>, &FileInfo),
 ) -> Result<bool, CliError> {
-    let same_etag = file.1.etag.is_some() && file.1.etag == copy.1.etag;
-    if same_etag || file.1.updated_unix_ms <= copy.1.updated_unix_ms {
+    if file.1.updated_unix_ms <= copy.1.updated_unix_ms {
+        return Ok(file.1.size == copy.1.size);
+    }
+    is_unedited_copy(file, copy).await
+}
+
+/// The same at the price of two calls. It also finds an edit by a program that has kept the metadata, and with it the marker.
+pub(super) async fn is_unedited_copy(
+    file: (Side<'_>, &FileInfo),
+    copy: (Side<'_>, &FileInfo),
+) -> Result<bool, CliError> {
+    if file.1.etag.is_some() && file.1.etag == copy.1.etag {
         return Ok(file.1.size == copy.1.size);
     }
     same_content(file, copy).await

@@ -12,7 +12,7 @@ use tool_kit::CliError;
 use tool_kit::address::Address;
 
 use super::checkpoint::Verified;
-use super::files::{Side, is_copy_of};
+use super::files::{Side, is_unedited_copy};
 
 /// What a feed says to a cursor.
 enum FeedRead {
@@ -54,6 +54,7 @@ pub(super) struct KeyChanges {
     pub put: u64,
     pub put_unix_ms: u64,
     pub deleted: u64,
+    pub deleted_unix_ms: u64,
     pub tagged: u64,
 }
 
@@ -89,7 +90,7 @@ impl History<'_> {
         if let Ok(kept) = self.side.client.stat(FileRef::from(&copy.path).at_version(version)).await
             && !kept.deleted
         {
-            return is_copy_of((self.side, &kept), (holder, copy)).await;
+            return is_unedited_copy((self.side, &kept), (holder, copy)).await;
         }
         let before = version.saturating_sub(1);
         match self.read(&self.folder.prefix(), before, 1).await? {
@@ -170,9 +171,11 @@ impl History<'_> {
                     summary.by_path.entry(format!("/{}/{}", self.folder.bucket, change.key)).or_default();
                 match (change.kind(), change.cause()) {
                     (FileChangeKind::Put, _) => {
-                        (last.put, last.put_unix_ms) = (change.position, change.unix_ms)
+                        (last.put, last.put_unix_ms) = (change.position, change.unix_ms);
                     }
-                    (FileChangeKind::Delete, _) => last.deleted = change.position,
+                    (FileChangeKind::Delete, _) => {
+                        (last.deleted, last.deleted_unix_ms) = (change.position, change.unix_ms);
+                    }
                     (_, FileChangeCause::Tag | FileChangeCause::Untag) => last.tagged = change.position,
                     _ => {}
                 }

@@ -7,6 +7,7 @@
 mod checkpoint;
 mod delete_guard;
 mod fail_back;
+mod failover;
 mod files;
 mod history;
 mod marker;

@@ -12,11 +12,12 @@ use tool_kit::{CliError, Exit, Reporter};
 use super::MirrorOptions;
 use super::checkpoint::{Checkpoint, CheckpointFile, Synced};
 use super::delete_guard::RecentDeletes;
+use super::failover::Failover;
 use super::files::{CONCURRENT_FILES, Side, Transfers};
 use super::marker::Markers;
 use super::plan::{Action, MirrorRules};
 use super::report::{PassReport, SOURCE_DIVERGED, stop};
-use super::survey::{Change, Comparison, diverged};
+use super::survey::{Change, Comparison, Survey, diverged};
 
 pub(super) struct Pass<'a> {
     pub source: &'a Client,
@@ -45,7 +46,7 @@ impl Pass<'_> {
             CheckpointFile::new(self.options.state_dir.as_deref(), self.source, self.destination, folder);
         let stored = file.load(&bucket);
         let reverse = target.as_ref().map(Markers::of).unwrap_or_default();
-        let comparison = Comparison {
+        let mut comparison = Comparison {
             source,
             destination,
             folder,
@@ -53,34 +54,34 @@ impl Pass<'_> {
             has_destination: target.is_some(),
             rules: MirrorRules { markers: Markers::of(&bucket), reverse, delete, overwrite },
             verified: stored.verified.as_ref(),
+            synced: stored.synced.as_ref(),
+            failover: None,
             force,
         };
-        let survey = comparison.survey().await?;
+        let mut survey = comparison.survey().await?;
         if !force
             && let Err(error) = comparison.check(&survey, stored.accepts_earlier_copies, recent.files()).await
         {
             report.add_pending(survey.oldest_pending_ms);
             return Err(error);
         }
+        comparison.failover = Failover::detect(&comparison, &survey).await?;
         let mut checkpoint = stored.clone();
         checkpoint.accepts_earlier_copies |= force;
         checkpoint.verified = comparison.verify(&survey).await?;
 
-        let failures = report.failures;
-        if !dry_run {
-            recent.record(survey.deletes, survey.added, SystemClock::new().unix_millis());
-        }
-        if survey.overflowed {
-            self.apply_listed(&comparison, survey.deletes, report).await?;
+        let PassReport { failures, copied, deleted, .. } = *report;
+        let applied = if survey.overflowed {
+            self.apply_listed(&comparison, survey.deletes, report).await
         } else {
-            report.unchanged += survey.unchanged;
-            // Deletes come last, so that a renamed file is never missing under both names.
-            let (deletes, others): (Vec<_>, Vec<_>) =
-                survey.changes.into_iter().partition(|change| change.action == Some(Action::Delete));
-            for changes in [others, deletes] {
-                self.apply_all(&comparison, stream::iter(changes).map(Ok).boxed_local(), report).await?;
-            }
+            self.apply_held(&comparison, &mut survey, report).await
+        };
+        if !dry_run {
+            // What fails is tried in every pass, and must not add up.
+            let added = survey.added.min(report.copied - copied);
+            recent.record(report.deleted - deleted, added, SystemClock::new().unix_millis());
         }
+        applied?;
         let Some(target) = target.filter(|_| !dry_run) else { return Ok(()) };
         if report.failures == failures {
             checkpoint.synced = Some(Synced {
@@ -88,6 +89,7 @@ impl Pass<'_> {
                 newest_unix_ms: survey.newest_unix_ms,
                 destination_bucket: hex(&target.bucket_id),
                 destination_position: destination.position(folder).await?,
+                own_files: survey.own_files,
             });
         }
         self.save(&file, &checkpoint);
@@ -101,6 +103,28 @@ impl Pass<'_> {
             );
             self.reporter.warning(&text);
         }
+    }
+
+    /// Deletes come last, so that a renamed file is not missing under both names.
+    async fn apply_held(
+        &self,
+        comparison: &Comparison<'_>,
+        survey: &mut Survey,
+        report: &mut PassReport,
+    ) -> Result<(), CliError> {
+        report.unchanged += survey.unchanged;
+        let (deletes, others): (Vec<_>, Vec<_>) = std::mem::take(&mut survey.changes)
+            .into_iter()
+            .partition(|change| change.action == Some(Action::Delete));
+        let failures = report.failures;
+        self.apply_all(comparison, stream::iter(others).map(Ok).boxed_local(), report).await?;
+        if report.failures > failures && !self.options.force && survey.deletes_most_copies() {
+            let count = deletes.len();
+            return Err(CliError::failed(format!(
+                "the deletes ({count}) wait until the renamed files have arrived"
+            )));
+        }
+        self.apply_all(comparison, stream::iter(deletes).map(Ok).boxed_local(), report).await
     }
 
     /// Reads the listings again. Only as many copies are deleted as the survey has checked.
@@ -158,9 +182,16 @@ impl Pass<'_> {
                                and keeps both if both have changed; --overwrite replaces it";
                 return Err(stop("conflict", message));
             }
-            Some(Action::StaleSource) if !self.options.force => {
+            Some(Action::StaleSource) if !(self.options.force && self.options.overwrite) => {
                 let message = "the source has only a copy of another version of the destination's file, which therefore stays. To \
                                go back to the first cluster after a failover, use `dfsctl fail-back`";
+                return Err(stop("conflict", message));
+            }
+            Some(Action::Copy)
+                if comparison.failover.as_ref().is_some_and(|failover| failover.has_deleted(change)) =>
+            {
+                let message = "the destination has deleted its copy and has written other files, as after a failover. `dfsctl \
+                               fail-back` deletes it at the source too; --overwrite copies it again";
                 return Err(stop("conflict", message));
             }
             Some(Action::StaleSource) if self.options.dry_run => return Ok(Some(Action::Copy)),

@@ -10,8 +10,9 @@ use tool_kit::address::Address;
 use tool_kit::batch::files;
 use tool_kit::{CliError, Exit};
 
-use super::checkpoint::Verified;
+use super::checkpoint::{Synced, Verified};
 use super::delete_guard::{count_renamed, is_mass_delete};
+use super::failover::Failover;
 use super::files::{CONCURRENT_FILES, FilePair, Side, is_copy_of, pairs};
 use super::history::History;
 use super::marker::MARKER;
@@ -44,6 +45,9 @@ pub(super) struct Comparison<'a> {
     pub has_destination: bool,
     pub rules: MirrorRules,
     pub verified: Option<&'a Verified>,
+    pub synced: Option<&'a Synced>,
+    /// Known after the survey.
+    pub failover: Option<Failover>,
     pub force: bool,
 }
 
@@ -60,6 +64,11 @@ pub(super) struct Survey {
     pub newest_unix_ms: u64,
     /// Of the oldest file that the destination lacks.
     pub oldest_pending_ms: Option<u64>,
+    /// The destination's files that are no copies.
+    pub own_files: u64,
+    pub newest_own_version: u64,
+    /// Those that the last clean pass had left, and that are gone.
+    pub lost_copies: u64,
     source_files: u64,
     copies: u64,
     only_copies: Sample,
@@ -68,6 +77,13 @@ pub(super) struct Survey {
     earlier_copies: Sample,
     /// The versions of copies that stay although the source lacks their key.
     orphans: BTreeSet<u64>,
+}
+
+impl Survey {
+    /// After the check, this means that they were renamed.
+    pub fn deletes_most_copies(&self) -> bool {
+        is_mass_delete(self.deletes, self.copies, self.added)
+    }
 }
 
 /// A count, with one path for the message.
@@ -157,7 +173,10 @@ impl Comparison<'_> {
     fn count(&self, survey: &mut Survey, change: &Change) {
         if let Some(file) = &change.file {
             survey.source_files += 1;
-            survey.added += u64::from(change.copy.is_none());
+            if change.copy.is_none() {
+                survey.added += 1;
+                survey.lost_copies += u64::from(self.synced.is_some_and(|synced| synced.covers(file)));
+            }
             survey.newest_unix_ms = survey.newest_unix_ms.max(file.updated_unix_ms);
             if change.action == Some(Action::Copy) {
                 survey.oldest_pending_ms =
@@ -169,7 +188,12 @@ impl Comparison<'_> {
             survey.only_copies.add(&change.path);
         }
         let Some(copy) = &change.copy else { return };
-        match self.rules.markers.copied_version(copy) {
+        let copied = self.rules.markers.copied_version(copy);
+        if copied.is_none() && change.action != Some(Action::Copy) {
+            survey.own_files += 1;
+            survey.newest_own_version = survey.newest_own_version.max(copy.version);
+        }
+        match copied {
             Some(version) => {
                 survey.copies += 1;
                 if change.file.is_none() && change.action.is_none() && survey.orphans.len() <= MAX_UNPROVEN {

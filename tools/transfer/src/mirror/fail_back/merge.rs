@@ -10,7 +10,7 @@ use tool_kit::CliError;
 use tool_kit::address::Address;
 
 use crate::mirror::checkpoint::{Checkpoint, Synced, Verified};
-use crate::mirror::files::{Side, is_copy_of, same_content};
+use crate::mirror::files::{Side, is_copy_of, is_unedited_copy, same_content};
 use crate::mirror::history::{FeedSummary, History};
 use crate::mirror::marker::{Markers, metadata_with};
 
@@ -89,11 +89,18 @@ impl<'a> Merge<'a> {
     pub async fn step(&self, file: Option<&FileInfo>, copy: &FileInfo) -> Result<Step, CliError> {
         let (site, standby) = (self.site.side, self.standby.side);
         let copied = self.markers.copied_version(copy);
-        if let Some(file) = file
-            && copied == Some(file.version)
-            && is_copy_of((site, file), (standby, copy)).await?
-        {
-            return Ok(self.merge_tags(file, copy));
+        let put = self.standby_changes.of(&copy.path).put;
+        let predates_pass =
+            self.synced.as_ref().is_some_and(|synced| copy.version.max(put) <= synced.destination_position);
+        if let Some(file) = file.filter(|file| copied == Some(file.version) && same_metadata(file, copy)) {
+            let is_same = if predates_pass {
+                is_copy_of((site, file), (standby, copy)).await?
+            } else {
+                is_unedited_copy((site, file), (standby, copy)).await?
+            };
+            if is_same {
+                return Ok(self.merge_tags(file, copy));
+            }
         }
         if file.is_none() && (copied.is_none() || self.undelete) {
             return Ok(Step::Send);
@@ -101,17 +108,21 @@ impl<'a> Merge<'a> {
         let mut base = self.base(&copy.path, &self.versions(&copy.path).await?, copy.version).await?;
         // A version that was restored at the standby has its old marker, and is a change all the same.
         if let Some(version) =
-            copied.filter(|version| base.as_ref().is_none_or(|base| base.version < *version))
+            copied.filter(|version| predates_pass || base.as_ref().is_none_or(|base| base.version < *version))
         {
-            if self.site.had(version, (standby, copy), self.verified.as_ref()).await? {
+            // So is one that is current again because a newer version or a delete marker was removed.
+            let standby_changed = !predates_pass
+                && (put > copy.version || file.is_some_and(|file| self.was_mirrored(file, put)));
+            if !standby_changed
+                && file.is_none_or(|file| file.version != version)
+                && self.site.had(version, (standby, copy), self.verified.as_ref()).await?
+            {
                 return Ok(Step::SiteIsNewer);
             }
             base = Some(Base { copy: copy.clone(), version });
         }
         let Some(file) = file else { return Ok(Step::Send) };
-        let same_labels = file.content_type == copy.content_type
-            && file.tags == copy.tags
-            && metadata_with(file, None) == metadata_with(copy, None);
+        let same_labels = same_metadata(file, copy) && file.tags == copy.tags;
         if same_labels && same_content((site, file), (standby, copy)).await? {
             return Ok(Step::Mark);
         }
@@ -119,7 +130,7 @@ impl<'a> Merge<'a> {
             (_, Some(base)) if self.is_behind(file, base).await? => true,
             // A mirror in the other direction wrote the site's file.
             (Some(original), _) => self.standby.had(original, (site, file), None).await?,
-            (None, _) => self.was_mirrored(file, self.standby_changes.of(&file.path).put),
+            (None, _) => self.was_mirrored(file, put),
         };
         Ok(if is_superseded { Step::Send } else { Step::KeepBoth })
     }
@@ -127,19 +138,23 @@ impl<'a> Merge<'a> {
     pub async fn absence(&self, file: &FileInfo) -> Result<Absence, CliError> {
         let (at_site, at_standby) = (self.site_changes.of(&file.path), self.standby_changes.of(&file.path));
         let versions = self.versions(&file.path).await?;
-        let is_deleted = match self.base(&file.path, &versions, u64::MAX).await? {
-            Some(base) => {
-                // The mirror may have deleted it, before a rename or an undelete at the site brought the same version back.
-                let deleted_ms = versions.first().map_or(0, |newest| newest.updated_unix_ms);
-                file.updated_unix_ms.max(at_site.put_unix_ms) <= deleted_ms
-                    && self.is_behind(file, &base).await?
-            }
+        let base = self.base(&file.path, &versions, u64::MAX).await?;
+        // The mirror may have deleted it, before a rename or an undelete at the site brought the same version back.
+        let deleted_ms =
+            versions.first().map_or(0, |newest| newest.updated_unix_ms).max(at_standby.deleted_unix_ms);
+        let predates_delete = file.updated_unix_ms.max(at_site.put_unix_ms) <= deleted_ms;
+        let is_deleted = match &base {
+            Some(base) => predates_delete && self.is_behind(file, base).await?,
             None => false,
         };
         let has_trace = !versions.is_empty() || at_standby.deleted > 0;
+        // The standby had the key as of this position of the site, so no earlier delete there explains its lack.
+        let synced = self.synced.as_ref().filter(|synced| at_standby.deleted > synced.destination_position);
+        let mirrored =
+            base.map_or(0, |base| base.version).max(synced.map_or(0, |synced| synced.source_position));
         Ok(if is_deleted || self.was_mirrored(file, at_standby.deleted) {
             Absence::Deleted
-        } else if has_trace && at_site.deleted == 0 {
+        } else if has_trace && (predates_delete || at_site.deleted <= mirrored) {
             Absence::DeletedAnother
         } else {
             // After a delete at the site, the standby's was the mirror's, and this file is a new one.
@@ -152,7 +167,14 @@ impl<'a> Merge<'a> {
         if file.tags == copy.tags {
             return Step::Unchanged;
         }
-        match (self.was_tagged(file), self.standby_changes.of(&copy.path).tagged > copy.version) {
+        let at_standby = self.standby_changes.of(&copy.path).tagged;
+        let mut tagged = (self.was_tagged(file), at_standby > copy.version);
+        // The mirror sets tags too. After its last clean pass both sides had the same.
+        if let (Some(synced), (true, true)) = (&self.synced, tagged) {
+            let at_site = self.site_changes.of(&file.path).tagged;
+            tagged = (at_site > synced.source_position, at_standby > synced.destination_position);
+        }
+        match tagged {
             (true, false) => Step::SiteIsNewer,
             (false, true) => Step::SetTags,
             _ => Step::KeepBoth,
@@ -183,8 +205,10 @@ impl<'a> Merge<'a> {
     fn was_mirrored(&self, file: &FileInfo, changed: u64) -> bool {
         let (Some(synced), Some(since)) = (&self.synced, self.standby_changes.since) else { return false };
         let at_site = self.site_changes.of(&file.path);
-        file.version.max(at_site.put).max(at_site.tagged) <= synced.source_position
-            && file.updated_unix_ms <= synced.newest_unix_ms
+        // Below feature level 9 nothing shows that the site has renamed an old file.
+        self.site_changes.since.is_some()
+            && synced.covers(file)
+            && at_site.put.max(at_site.tagged) <= synced.source_position
             && (changed > synced.destination_position || since > synced.destination_position)
     }
 
@@ -213,4 +237,9 @@ impl<'a> Merge<'a> {
         }
         Ok(None)
     }
+}
+
+/// Content type and metadata, without the markers.
+fn same_metadata(file: &FileInfo, copy: &FileInfo) -> bool {
+    file.content_type == copy.content_type && metadata_with(file, None) == metadata_with(copy, None)
 }

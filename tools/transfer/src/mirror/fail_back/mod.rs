@@ -7,13 +7,14 @@ mod merge;
 mod report;
 mod steps;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::path::PathBuf;
 
 use dfs_client::Client;
 use dfs_client::v1::FileInfo;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
+use tool_kit::not_found::nothing_under;
 use tool_kit::{CliError, Exit, Reporter, format};
 
 use self::merge::{Merge, Step};
@@ -22,7 +23,7 @@ use self::steps::Steps;
 use super::Scope;
 use super::checkpoint::CheckpointFile;
 use super::delete_guard::{count_renamed, is_mass_delete};
-use super::files::{CONCURRENT_FILES, Side, Transfers, on, pairs};
+use super::files::{CONCURRENT_FILES, Side, Transfers, is_unedited_copy, on, pairs};
 use super::marker::MARKER;
 use super::report::{TOO_MANY_DELETES, stop};
 
@@ -51,10 +52,11 @@ pub struct FailBack<'a> {
 #[derive(Default)]
 struct Listed {
     site_files: u64,
+    standby_files: u64,
     only_at_site: Vec<FileInfo>,
     sent: Vec<FileInfo>,
-    /// The markers and sizes of copies that were renamed or copied at the standby.
-    moved: HashSet<(String, u64)>,
+    /// Indexes into `sent` by marker: the copies that were renamed or copied at the standby.
+    moved: HashMap<String, usize>,
 }
 
 impl FailBack<'_> {
@@ -98,7 +100,10 @@ impl FailBack<'_> {
 
         let failures = report.failures;
         let listed = send_changes(folder, site_bucket.is_some(), &merge, &steps, report).await?;
-        let deletes = find_deletes(&merge, &listed, report).await;
+        if listed.site_files + listed.standby_files == 0 && !folder.key.is_empty() {
+            return Err(nothing_under(folder).with_hint("name a bucket or a folder, not a file"));
+        }
+        let deletes = find_deletes(&merge, &steps, &listed, report).await;
         if deletes.is_empty() {
             return Ok(());
         }
@@ -110,12 +115,11 @@ impl FailBack<'_> {
         }
         let mut lost = deletes.len() as u64;
         if !self.options.force && is_mass_delete(lost, listed.site_files, listed.sent.len() as u64) {
-            // What was sent is known by its version at the site, except in a dry run.
-            let added = if self.options.dry_run { standby } else { site };
-            lost -= count_renamed((site, deletes.clone()), (added, listed.sent.iter().collect())).await?;
+            let added = (steps.holder_of_sent(), listed.sent.iter().collect());
+            lost -= count_renamed((site, deletes.clone()), added).await?;
             if is_mass_delete(lost, listed.site_files, listed.sent.len() as u64) {
                 let message = format!(
-                    "the standby has deleted {lost} of the site's {} files, and none was deleted here. --force deletes them; \
+                    "the standby has deleted {lost} of the site's {} files, which stay. --force deletes them; \
                      `dfsctl mirror` copies them to the standby again",
                     listed.site_files
                 );
@@ -169,13 +173,14 @@ async fn send_changes(
             listed.only_at_site.extend(file);
             continue;
         };
+        listed.standby_files += 1;
         match outcome {
             Ok((step, version)) => {
                 report.count(step, file.as_ref(), &copy);
                 if matches!(step, Step::Send | Step::KeepBoth) && listed.sent.len() < MAX_HELD_FILES {
-                    listed
-                        .moved
-                        .extend(copy.user_metadata.get(MARKER).map(|marker| (marker.clone(), copy.size)));
+                    if let Some(marker) = copy.user_metadata.get(MARKER) {
+                        listed.moved.insert(marker.clone(), listed.sent.len());
+                    }
                     listed.sent.push(FileInfo { version: version.unwrap_or(copy.version), ..copy });
                 }
             }
@@ -196,12 +201,22 @@ async fn send_changes(
 /// Those of the files that only the site has which the standby has deleted.
 async fn find_deletes<'l>(
     merge: &Merge<'_>,
+    steps: &Steps<'_>,
     listed: &'l Listed,
     report: &mut FailBackReport,
 ) -> Vec<&'l FileInfo> {
     let verdicts = stream::iter(&listed.only_at_site).map(|file| async move {
-        let was_moved = listed.moved.contains(&(merge.markers.value(&file.path, file.version), file.size));
-        (file, if was_moved { Ok(merge::Absence::Deleted) } else { merge.absence(file).await })
+        let moved = listed.moved.get(&merge.markers.value(&file.path, file.version));
+        let was_moved = match moved.map(|index| &listed.sent[*index]).filter(|sent| sent.tags == file.tags) {
+            Some(sent) => is_unedited_copy((steps.site, file), (steps.holder_of_sent(), sent)).await,
+            None => Ok(false),
+        };
+        let verdict = match was_moved {
+            Ok(true) => Ok(merge::Absence::Deleted),
+            Ok(false) => merge.absence(file).await,
+            Err(error) => Err(error),
+        };
+        (file, verdict)
     });
     let mut verdicts = std::pin::pin!(verdicts.buffer_unordered(CONCURRENT_FILES));
     let mut deletes = Vec::new();

@@ -22,6 +22,11 @@ pub(super) struct Steps<'a> {
 }
 
 impl Steps<'_> {
+    /// What was sent is known by its version at the site, except in a dry run.
+    pub fn holder_of_sent(&self) -> Side<'_> {
+        if self.dry_run { self.standby } else { self.site }
+    }
+
     /// Returns the site's new version, if there is one.
     pub async fn take(
         &self,
