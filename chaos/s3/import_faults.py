@@ -96,6 +96,55 @@ def a_listing_that_hides_keys():
     refused("NoSuchKey", gateway.get_object, Bucket="hiding", Key="gone")
 
 
+def a_faulty_second_listing():
+    create("second", versioned=False)
+    put("second", "a", b"1")
+    run_import("s3://second")
+    emptied = replacing(rb"<Contents>.*</Contents>", b"", lambda r: "list-type=" not in r.target)
+    with proxy.faults(emptied):
+        assert run_import("finish s3://second --allow-incomplete --yes")["failed"]["count"] == 0
+    assert any(r.path == "/second/a" and r.method == "HEAD" for r in proxy.requests)
+    assert histories("second") == {"a": [b"1"]}
+
+
+def withdrawn_versions():
+    create("undone")
+    keys = ["rolled-back", "undeleted", "purged", "expired"]
+    first = {key: put("undone", key, b"1")["VersionId"] for key in keys}
+    removed = {"purged": first["purged"], "expired": first["expired"]}
+    removed["rolled-back"] = put("undone", "rolled-back", b"22")["VersionId"]
+    removed["undeleted"] = source.delete_object(Bucket="undone", Key="undeleted")["VersionId"]
+    put("undone", "expired", b"22")
+    for name in ["undone", "undone-too"]:
+        run_import(f"s3://undone dfs://{name}")
+    for key, version in removed.items():
+        source.delete_object(Bucket="undone", Key=key, VersionId=version)
+    report = run_import("finish s3://undone --yes", 1)
+    assert paths(report, "failed") == ["/undone/rolled-back", "/undone/undeleted"], report
+    for item in report["only_here"]["items"]:
+        if item["path"] in paths(report, "failed"):
+            dfsctl(f"rm --version {item['version']} dfs:/{item['path']}")
+    assert paths(run_import("finish s3://undone --yes"), "only_here") == ["/undone/expired", "/undone/purged"]
+    assert [read(key, "undone") for key in keys] == [b"1", b"1", b"1", b"22"]
+    run_import("finish s3://undone dfs://undone-too --allow-incomplete --yes")
+    assert histories("undone-too")["rolled-back"] == [b"1", b"22", None]
+
+
+def null_versions():
+    create("nulls", versioned=False)
+    for key in ["a%41", "b", "c"]:
+        put("nulls", key, b"1")
+    set_versioning("nulls", "Enabled")
+    for key in ["a%41", "b", "d"]:
+        put("nulls", key, b"2")
+    set_versioning("nulls", "Suspended")
+    put("nulls", "d", b"3")
+    put("nulls", "e", b"3")
+    run_import("s3://nulls", page_size=1)
+    run_import("finish s3://nulls --yes", page_size=2)
+    assert histories("nulls") == {"a%41": [b"1", b"2"], "b": [b"1", b"2"], "c": [b"1"], "d": [b"2", b"3"], "e": [b"3"]}
+
+
 def reopening():
     create("again")
     put("again", "a", b"1")
@@ -106,7 +155,7 @@ def reopening():
     gateway.put_object_tagging(Bucket="again", Key="a", Tagging={"TagSet": [{"Key": "own", "Value": "1"}]})
     put("again", "both", b"there")
     put("again", "late", b"2")
-    assert "--reopen" in dfsctl(f"import s3://again {FLAGS}", 4).stderr
+    assert "--reopen" in dfsctl(f"import s3://again --take-over {FLAGS}", 4).stderr
     assert paths(run_import("s3://again --reopen", 1), "failed") == ["/again/both"]
     refused("AccessDenied", gateway.put_object, Bucket="again", Key="early", Body=b"")
     run_import("finish s3://again --yes --allow-incomplete")
@@ -242,13 +291,16 @@ def a_short_stop():
     source.put_object_legal_hold(Bucket="stop", Key="held", LegalHold={"Status": "ON"})
     put("stop", "new")
     before = len(proxy.requests)
-    report = run_import("finish s3://stop", 1)
+    report = run_import("finish s3://stop" + ("" if IS_MINIO else " --no-recheck"), 1)
     assert not [request.target for request in proxy.requests[before:] if "/still/" in request.path]
     assert report["locks"]["governance"]["count"] == 1, report
     # Only MinIO's listing shows the two changes.
     expected = (1, 0) if IS_MINIO else (0, int(KEYS) + 2)
     assert (report["locks"]["legal_holds"], report["not_rechecked"]) == expected, report
     assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == (tags if IS_MINIO else [])
+    assert run_import("finish s3://stop", 1)["locks"]["legal_holds"] == 1, (
+        "no lock is missed unless the operator says so"
+    )
     report = run_import("finish s3://stop --recheck --yes")
     assert (report["locks"]["legal_holds"], report["not_rechecked"]) == (1, 0), report
     assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags
@@ -260,6 +312,9 @@ run_cases(
     [
         odd_keys,
         a_listing_that_hides_keys,
+        a_faulty_second_listing,
+        withdrawn_versions,
+        null_versions,
         reopening,
         archived_versions,
         an_unreadable_overwrite,

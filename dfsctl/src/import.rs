@@ -4,7 +4,7 @@ use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use dfs_transfer::import::{ImportOptions, ImportReport, Importer, finish_without_source};
+use dfs_transfer::import::{FinishOptions, ImportOptions, ImportReport, Importer, finish_without_source};
 use tool_kit::address::Address;
 
 use crate::s3_flags::S3Flags;
@@ -47,6 +47,9 @@ struct FinishArgs {
     /// Finish although some keys have failed. Their other versions are copied, and a key without its current one is hidden
     #[arg(long)]
     allow_incomplete: bool,
+    /// Take locks as earlier runs have read them, also where the source's listing would not show a change
+    #[arg(long, conflicts_with = "recheck")]
+    no_recheck: bool,
     /// The source is gone: finish with what has arrived, and without its locks
     #[arg(long, conflicts_with = "with_access")]
     without_source: bool,
@@ -149,13 +152,13 @@ pub(crate) async fn run(args: ImportArgs, context: &Context) -> Result<(), CliEr
 }
 
 async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, CliError> {
-    let FinishArgs { yes, allow_incomplete, without_source, options } = args;
+    let FinishArgs { yes, allow_incomplete, no_recheck, without_source, options } = args;
     let ask = async |report: &ImportReport| confirm(report, yes, context.output).await;
     if without_source {
         let (_, bucket) = options.buckets()?;
         return finish_without_source(&context.client().await?, &bucket, ask).await;
     }
-    options.connect(false, context).await?.finish(allow_incomplete, ask).await
+    options.connect(false, context).await?.finish(FinishOptions { allow_incomplete, no_recheck }, ask).await
 }
 
 async fn confirm(report: &ImportReport, yes: bool, output: Output) -> Result<(), CliError> {

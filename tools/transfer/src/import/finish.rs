@@ -11,6 +11,14 @@ use super::pass::PassMode;
 use super::pending::PendingChanges;
 use super::report::{ImportReport, KeyState};
 
+#[derive(Clone, Copy, Default)]
+pub struct FinishOptions {
+    /// Give up what fails.
+    pub allow_incomplete: bool,
+    /// Take locks as earlier runs have read them, even if the source's listing would not show a change.
+    pub no_recheck: bool,
+}
+
 /// Finishes with what has arrived, unless `confirm` fails.
 pub async fn finish_without_source(
     client: &Client,
@@ -45,7 +53,7 @@ impl Importer<'_> {
     /// `confirm` gets the summary before anything is locked, opened to others or given up. If it fails, the import stays open.
     pub async fn finish(
         &self,
-        allow_incomplete: bool,
+        options: FinishOptions,
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ImportReport, CliError> {
         let (client, name) = (&self.client, self.bucket.as_str());
@@ -60,6 +68,13 @@ impl Importer<'_> {
         pending.locks.borrow_mut().default_retention = rule.and_then(describe);
         let mut survey = self.survey(&bucket, &map, rule.is_some()).await?;
         survey.pending = Some(pending);
+        survey.rereads_locks = !options.no_recheck;
+        if survey.has_locks && survey.rereads_locks && !self.source.is_minio && !self.options.recheck {
+            self.reporter.note(
+                "this source's listing does not show locks, so those of every version are read. If none has changed since \
+                 an earlier run read it, --no-recheck is faster",
+            );
+        }
         // Returns how many changes the summary has.
         let summarize = |report: &mut ImportReport| {
             let pending = survey.pending.as_ref()?;
@@ -72,15 +87,17 @@ impl Importer<'_> {
         let has_failed_keys = self.check_listing(&mut report).await;
         let accepted = summarize(&mut report);
         report.map = Some(self.write_map(map.clone()).await?);
-        if report.is_incomplete() && !allow_incomplete {
+        if report.is_incomplete() && !options.allow_incomplete {
             return Ok(report);
         }
         self.warn_of_settings_left().await;
         if report.not_rechecked > 0 {
-            self.reporter.warning(
-                "this source's listing does not show new tags, retentions or legal holds: if versions got any since an \
-                 earlier run copied them, pass --recheck",
-            );
+            let what = if survey.has_locks && options.no_recheck { "tags and locks" } else { "tags" };
+            self.reporter.warning(&format!(
+                "the {what} of {} versions are as an earlier run read them, and this source's listing may not show a \
+                 change: if applications change them, pass --recheck",
+                report.not_rechecked
+            ));
         }
         confirm(&report).await?;
         if has_failed_keys {

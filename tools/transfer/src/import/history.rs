@@ -7,13 +7,17 @@ use std::cell::RefCell;
 
 use dfs_client::FileRef;
 use dfs_client::v1::{self, FileInfo, Versioning};
-use tool_kit::{CliError, Exit};
+use tool_kit::CliError;
 
 use super::Importer;
 use super::page::SourceVersion;
 use super::pass::{Histories, PassMode, is_fatal};
 use super::plan::{KeyPlan, PLACEHOLDER_ID, plan};
 use super::report::{ImportReport, KeyState};
+
+/// The codes of errors that can be the fault of one version: the source's, and the cluster's refusal of its name or attributes.
+const SKIPPABLE: [&str; 6] =
+    ["s3", "failed", "integrity", "invalid_argument", "invalid_name", "limit_exceeded"];
 
 /// The newest version of a key here.
 #[derive(Clone, Copy, Default)]
@@ -109,11 +113,7 @@ impl Importer<'_> {
 
     /// Whether the fault is that version's own. Nothing is skipped for an outage, or for credentials that have expired.
     async fn may_skip(&self, key: &str, error: &CliError) -> bool {
-        let is_of_cluster =
-            error.code != "s3" && matches!(error.exit, Exit::Unavailable | Exit::Denied | Exit::Conflict);
-        !is_of_cluster
-            && !is_fatal(error)
-            && self.source.has_key(self.source.main_listing(), key).await.is_ok()
+        SKIPPABLE.contains(&error.code) && self.source.has_key(self.source.main_listing(), key).await.is_ok()
     }
 
     /// Without versioning the file is deleted, as the source's newer one would have replaced it.

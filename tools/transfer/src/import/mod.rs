@@ -31,7 +31,7 @@ use dfs_client::{BucketOptions, Client, DfsError, ErrorCode, Memory, Progress};
 use tool_kit::{CliError, Reporter};
 
 use crate::s3_remote::S3Client;
-pub use finish::finish_without_source;
+pub use finish::{FinishOptions, finish_without_source};
 use pass::PassMode;
 pub use report::ImportReport;
 use source::SourceBucket;
@@ -118,7 +118,14 @@ impl<'r> Importer<'r> {
     ) -> Result<VersionSurvey, CliError> {
         let cache = SurveyCache::open(map, &bucket.bucket_id).await?;
         let settled_unix_ms = bucket.import.as_ref().map_or(0, |import| import.finished_unix_ms);
-        Ok(VersionSurvey { has_locks, cache, pending: None, settled_unix_ms, not_rechecked: Cell::new(0) })
+        Ok(VersionSurvey {
+            has_locks,
+            rereads_locks: false,
+            cache,
+            pending: None,
+            settled_unix_ms,
+            not_rechecked: Cell::new(0),
+        })
     }
 
     /// Makes the bucket if necessary, and opens its import or continues it. Returns the bucket as it was before.

@@ -78,7 +78,7 @@ impl Importer<'_> {
         let salvages = matches!(mode, PassMode::Salvage(_));
         let each = |histories: Histories| async move {
             let path = self.path(&histories.key);
-            if salvages && report.borrow().state_of(&path) <= Some(KeyState::Explained) {
+            if salvages && report.borrow().state_of(&path) < Some(KeyState::Failed) {
                 return Ok(());
             }
             let outcome = self.import_key(&histories, mode, report).await;

@@ -24,6 +24,14 @@ pub(super) struct KeyPlan<'h> {
     pub conflict: Option<&'static str>,
 }
 
+impl KeyPlan<'_> {
+    /// Whether a version that the source lacks stays the newest one here.
+    pub fn keeps_head(&self) -> bool {
+        let newest_copy = self.present.last().map(|(_, number)| *number);
+        self.missing.is_empty() && self.only_here.last().map(|info| info.version) > newest_copy
+    }
+}
+
 /// `replaces`: the source has no versioning, so what it has now takes the place of what it had.
 pub(super) fn plan<'h>(source: &'h [SourceVersion], here: &'h [FileInfo], replaces: bool) -> KeyPlan<'h> {
     let indices: HashMap<&str, usize> =

@@ -36,7 +36,7 @@ pub struct ImportReport {
     pub hidden: BoundedList<ReportedVersion>,
     /// In a dry run: missing versions in an archive's storage class.
     pub archived: BoundedList<MissingVersion>,
-    /// Versions whose tags and locks an earlier run has read, at a source whose listing may not show a change of them.
+    /// Versions whose tags an earlier run has read, at a source whose listing may not show a change of them.
     pub not_rechecked: u64,
     pub locks: Option<LockSummary>,
     pub access: Option<AccessSummary>,
@@ -54,8 +54,10 @@ pub struct ImportReport {
 /// Why a key here may differ from the source's.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyState {
-    /// It has versions that were skipped, or that the source lacks.
-    Explained,
+    /// Its newest version here is one that the source lacks.
+    Kept,
+    /// This run has given up versions of it.
+    Skipped,
     Failed,
     /// The source's two listings disagree.
     Disputed,
@@ -134,7 +136,9 @@ impl ImportReport {
                 version: info.version,
                 source_version_id,
             });
-            self.mark(path, KeyState::Explained);
+        }
+        if plan.keeps_head() {
+            self.mark(path, KeyState::Kept);
         }
         for version in &plan.gaps {
             self.skipped.push(missing(path, version, "newer versions have arrived without it".to_owned()));
@@ -168,7 +172,7 @@ impl ImportReport {
 
     pub(super) fn skip(&mut self, path: &str, version: &SourceVersion, reason: String) {
         self.skipped.push(missing(path, version, reason));
-        self.mark(path, KeyState::Explained);
+        self.mark(path, KeyState::Skipped);
     }
 
     pub(super) fn hid(&mut self, path: &str, version: u64) {
@@ -204,7 +208,7 @@ impl ImportReport {
         text += &self.hidden.section("hidden, because the current version is missing", version);
         if self.not_rechecked > 0 {
             text += &format!(
-                "\ntags and locks as an earlier run read them (--recheck reads them again): {} versions",
+                "\ntags as an earlier run read them (--recheck reads them again): {} versions",
                 self.not_rechecked
             );
         }

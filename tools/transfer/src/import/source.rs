@@ -7,7 +7,7 @@ use dfs_client::Tags;
 use dfs_client::v1::{self, ListedRight, LockMode, Versioning};
 use dfs_types::PrincipalId;
 use http::{Method, StatusCode};
-use s3_protocol::dates;
+use s3_protocol::{dates, etag};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tool_kit::CliError;
@@ -79,6 +79,19 @@ impl SourceBucket {
 
     pub async fn get(&self, version: &SourceVersion) -> Result<S3Response, S3Error> {
         self.s3.request(&self.call(Some(version), &self.query(Some(version), None))).await
+    }
+
+    /// Whether HeadObject confirms that this is the content of the key's current version.
+    pub async fn serves(&self, key: &str, info: &v1::FileInfo) -> Result<bool, S3Error> {
+        let call = S3Call { method: Method::HEAD, key, ..self.call(None, &[]) };
+        let response = match self.s3.request(&call).await {
+            Ok(response) => response,
+            Err(error) if self.s3.is_down() => return Err(error),
+            Err(_) => return Ok(false),
+        };
+        let length = response.header("content-length").and_then(|text| text.parse::<u64>().ok());
+        let etag = response.header("etag").and_then(etag::read);
+        Ok(length == Some(info.size) && (etag.is_none() || etag == info.etag))
     }
 
     /// The start of a part, if the source says it, and its length. None: it refuses the number.

@@ -13,12 +13,14 @@ use super::survey_cache::{SurveyCache, SurveyEntry};
 
 pub(super) struct VersionSurvey {
     pub has_locks: bool,
+    /// Locks come from the cache only if the listing would show a change. A missed one would leave its version open to deletion.
+    pub rereads_locks: bool,
     pub cache: SurveyCache,
     /// Only in `finish`.
     pub pending: Option<PendingChanges>,
     /// When a reopened import was finished, or 0. The tags and locks of what arrived until then belong to its users.
     pub settled_unix_ms: u64,
-    /// Versions that were taken from the cache, although their listing would not show a change.
+    /// Versions whose tags were taken as they are, although their listing would not show a change.
     pub not_rechecked: Cell<u64>,
 }
 
@@ -37,7 +39,8 @@ impl VersionSurvey {
         let trusted = cached.filter(|_| !options.recheck);
         let mut entry: SurveyEntry = trusted.unwrap_or_default();
         // Locks first: they count even if the tags cannot be read.
-        if self.has_locks && entry.lock.is_none() {
+        let is_in_doubt = self.rereads_locks && version.attributes.is_none();
+        if self.has_locks && (entry.lock.is_none() || is_in_doubt) {
             entry.lock = Some(source.lock(version).await?);
         }
         if let (Some(pending), Some(lock)) = (&self.pending, entry.lock) {
