@@ -5,14 +5,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
+use tempfile::TempDir;
 
 use crate::cluster::Cluster;
-use crate::faults::needs;
+use crate::faults::{needs, shim};
 
 pub struct Browser {
     chromium: PathBuf,
     node: PathBuf,
     packages: PathBuf,
+    /// `steady_network.c`, compiled.
+    preload: PathBuf,
+    _folder: TempDir,
 }
 
 impl Browser {
@@ -22,10 +26,13 @@ impl Browser {
         let lock = std::fs::File::open(std::env::current_exe()?)?;
         lock.lock()?;
         let on_path = needs::program(&["chromium", "chromium-browser", "google-chrome"], "chromium");
+        let folder = tempfile::Builder::new().prefix("dfs-shim-").tempdir()?;
         Ok(Self {
             chromium: on_path.or_else(|_| needs::file(&["/usr/bin/chromium"], "chromium"))?,
             node: needs::installed("programs.sh", "chaos/console/programs.txt")?.join("node"),
             packages: needs::installed("npm.sh", "chaos/console")?,
+            preload: shim::compile(include_str!("steady_network.c"), folder.path())?,
+            _folder: folder,
         })
     }
 
@@ -33,6 +40,7 @@ impl Browser {
     pub fn lend_to(&self, script: &mut Command, folder: &Path) {
         let folders = ["HOME", "TMPDIR", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_CACHE_HOME"];
         script.env("CHROMIUM", &self.chromium).envs(folders.map(|name| (name, folder)));
+        script.env("LD_PRELOAD", &self.preload);
     }
 
     pub fn journey(&self, cluster: &Cluster, name: &str, arguments: &[String]) -> Result<()> {

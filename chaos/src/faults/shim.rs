@@ -45,6 +45,20 @@ pub struct Rule<'a> {
     pub part: &'a str,
 }
 
+/// Compiles C code into a library in `folder`, for `LD_PRELOAD`.
+pub fn compile(code: &str, folder: &Path) -> Result<PathBuf> {
+    let compiler = needs::program(&["cc", "gcc", "clang"], "gcc")?;
+    let (source, library) = (folder.join("shim.c"), folder.join("shim.so"));
+    std::fs::write(&source, code)?;
+    let output = Command::new(compiler)
+        .args(["-O1", "-Wall", "-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .args(["-ldl", "-lpthread"])
+        .output()?;
+    ensure!(output.status.success(), "compiling the shim: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(library)
+}
+
 pub struct Shim {
     library: PathBuf,
     control: PathBuf,
@@ -53,16 +67,7 @@ pub struct Shim {
 impl Shim {
     /// Compiles the library into `folder`. There is no rule yet.
     pub fn new(folder: &Path) -> Result<Self> {
-        let compiler = needs::program(&["cc", "gcc", "clang"], "gcc")?;
-        let (source, library) = (folder.join("shim.c"), folder.join("shim.so"));
-        std::fs::write(&source, SOURCE)?;
-        let output = Command::new(compiler)
-            .args(["-O1", "-Wall", "-shared", "-fPIC", "-o"])
-            .args([&library, &source])
-            .args(["-ldl", "-lpthread"])
-            .output()?;
-        ensure!(output.status.success(), "compiling the shim: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(Self { library, control: folder.join("shim.rules") })
+        Ok(Self { library: compile(SOURCE, folder)?, control: folder.join("shim.rules") })
     }
 
     /// The environment of a server that loads the library.
