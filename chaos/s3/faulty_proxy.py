@@ -186,7 +186,7 @@ class Gunzip(Rule):
 
 
 class Gzip(Rule):
-    """Compresses responses for requests that accept it, and weakens their ETags, as nginx does."""
+    """Compresses responses for requests that accept it, as a web server in front of a store does. The ETag stays."""
 
     methods = ("GET",)
 
@@ -196,8 +196,6 @@ class Gzip(Rule):
         if "gzip" in request.headers.get("accept-encoding", "") and self.hit(request):
             response.replace_body(gzip.compress(response.body))
             response.headers["content-encoding"] = "gzip"
-            if "etag" in response.headers:
-                response.headers["etag"] = "W/" + response.headers["etag"]
 
 
 class Rewrite(Rule):

@@ -1,13 +1,34 @@
 """dfsctl's client for other S3 servers, in imports through the faulty proxy. `import_fixture.py` has the arguments."""
 
+import contextlib
+import gzip
+import http.server
 import os
 import pathlib
+import select
 import shlex
+import socket
 import subprocess
+import threading
 import time
+import urllib.parse
 
-from faulty_proxy import BreakOff, Disconnect, FaultyProxy, Gzip, Refuse, Rewrite, Rule, Throttle, refusal
-from import_fixture import DFSCTL, FLAGS, SOURCE_FILE, dfsctl, gateway, proxy, put, run_cases, run_import, source
+from faulty_proxy import BreakOff, Disconnect, FaultyProxy, Gunzip, Gzip, Refuse, Rewrite, Rule, Throttle, refusal
+from import_fixture import (
+    DFSCTL,
+    FLAGS,
+    GATEWAY_FILE,
+    SOURCE_FILE,
+    dfsctl,
+    gateway,
+    proxy,
+    put,
+    run_cases,
+    run_import,
+    source,
+)
+
+WITHOUT_PROXIES = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
 
 def fill(bucket, count=3):
@@ -66,7 +87,9 @@ def a_wrong_endpoint():
 
 def bodies_that_break_off_or_are_compressed():
     contents = fill("pieces")
-    with proxy.faults(Gzip(match="key-0"), BreakOff(after=400, match="key-1")):
+    contents["packed"] = gzip.compress(os.urandom(2000).hex().encode())
+    put("pieces", "packed", contents["packed"], ContentEncoding="gzip")
+    with proxy.faults(Gunzip(), Gzip(), BreakOff(after=400, match="/key-1"), BreakOff(after=400, match="/packed")):
         run_import("s3://pieces")
     assert_imported("pieces", contents)
 
@@ -75,12 +98,37 @@ def http_proxy():
     contents = fill("proxied")
     forwarder = FaultyProxy(proxy.url)
     command = [DFSCTL, *shlex.split(f"import s3://proxied {FLAGS}")]
-    inherited = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
     for exceptions, is_used in [("127.0.0.0/8", False), ("other.invalid", True)]:
-        variables = inherited | {"HTTP_PROXY": forwarder.url, "NO_PROXY": exceptions}
+        variables = WITHOUT_PROXIES | {"HTTP_PROXY": forwarder.url, "NO_PROXY": exceptions}
         subprocess.check_output(command, env=variables)
         assert bool(forwarder.requests) == is_used
     assert_imported("proxied", contents)
+
+
+def https_proxy():
+    """The source is the cluster's own gateway, because that has TLS."""
+    server, tunnels = urllib.parse.urlsplit(gateway.meta.endpoint_url), []
+    assert server.scheme == "https", server
+
+    class Tunnel(http.server.BaseHTTPRequestHandler):
+        def do_CONNECT(self):
+            tunnels.append((self.path, self.headers["proxy-authorization"]))
+            with contextlib.suppress(ConnectionError), socket.create_connection((server.hostname, server.port)) as far:
+                self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+                other = {self.connection: far, far: self.connection}
+                while data := (ready := select.select(other, [], [])[0][0]).recv(1 << 16):
+                    other[ready].sendall(data)
+
+    contents = {"key": os.urandom(300_000)}
+    gateway.create_bucket(Bucket="secure")
+    gateway.put_object(Bucket="secure", Key="key", Body=contents["key"])
+    forwarder = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Tunnel)
+    threading.Thread(target=forwarder.serve_forever, daemon=True).start()
+    variables = WITHOUT_PROXIES | {"HTTPS_PROXY": f"http://a:b@127.0.0.1:{forwarder.server_port}"}
+    command = [DFSCTL, "import", "s3://secure", "dfs://tunnelled", "--s3-credentials", GATEWAY_FILE]
+    subprocess.check_output(command, env=variables)
+    assert set(tunnels) == {(server.netloc, "Basic YTpi")}, tunnels
+    assert_imported("tunnelled", contents)
 
 
 def renewed_credentials():
@@ -109,6 +157,7 @@ run_cases(
         a_wrong_endpoint,
         bodies_that_break_off_or_are_compressed,
         http_proxy,
+        https_proxy,
         renewed_credentials,
     ]
 )

@@ -44,7 +44,7 @@ pub const CEPH: Scenario = Scenario {
 pub const CLIENT: Scenario = Scenario {
     name: "remote-s3-client",
     about: "The client for other S3 servers obeys Retry-After, sends fewer requests when throttled, outlasts an outage and its \
-            credentials, resumes bodies and uses HTTP_PROXY. A wrong endpoint fails quickly.",
+            credentials, resumes bodies and uses proxies. A wrong endpoint fails quickly.",
     run: |context| {
         let server = Minio::start()?;
         run("remote_client.py", &server.credentials_file(), context)

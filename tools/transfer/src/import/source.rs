@@ -78,13 +78,13 @@ impl SourceBucket {
     }
 
     pub async fn get(&self, version: &SourceVersion) -> Result<S3Response, S3Error> {
-        self.s3.request(&self.call(Some(version), &self.query(Some(version), None))).await
+        self.s3.stored_object(&self.call(Some(version), &self.query(Some(version), None)), version.size).await
     }
 
     /// Whether HeadObject confirms that this is the content of the key's current version.
     pub async fn serves(&self, key: &str, info: &v1::FileInfo) -> Result<bool, S3Error> {
         let call = S3Call { method: Method::HEAD, key, ..self.call(None, &[]) };
-        let response = match self.s3.request(&call).await {
+        let response = match self.s3.stored_object(&call, info.size).await {
             Ok(response) => response,
             Err(error) if self.s3.is_down() => return Err(error),
             Err(_) => return Ok(false),

@@ -11,15 +11,13 @@ use dfs_types::{Clock as _, SystemClock};
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::Connect;
+use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::TokioExecutor;
 use quick_xml::events::Event;
 use serde::de::DeserializeOwned;
 
 use super::backoff::retry_after;
-use super::call::{AS_STORED, UNCOMPRESSED, is_compressed_in_transit};
-use super::connector::Connector;
 use super::credentials::Credentials;
 use super::limiter::Limiter;
 use super::options::Endpoint;
@@ -38,10 +36,13 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A page of 1,000 percent-encoded keys of 1,024 bytes fits several times.
 const MAX_XML_BYTES: usize = 16 << 20;
 
+/// Sends a request on one of its connections.
+type Pool = dyn Fn(Request<Full<Bytes>>) -> ResponseFuture + Send + Sync;
+
 /// Clones share the connections, and the limit on requests in flight.
 #[derive(Clone)]
 pub struct S3Client {
-    pool: Client<HttpsConnector<Connector>, Full<Bytes>>,
+    pool: Arc<Pool>,
     limiter: Arc<Limiter>,
     pub(super) shared: Arc<Shared>,
 }
@@ -56,12 +57,12 @@ pub(super) struct Shared {
 }
 
 impl S3Client {
-    pub(super) fn new(shared: Shared, tls: rustls::ClientConfig) -> Self {
-        let pool = Client::builder(TokioExecutor::new())
+    pub(super) fn new(shared: Arc<Shared>, connector: impl Connect + Clone + Send + Sync + 'static) -> Self {
+        let pool: Client<_, Full<Bytes>> = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(POOL_TIMEOUT)
             .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-            .build(HttpsConnector::from((Connector::new(shared.proxy.clone()), tls)));
-        Self { pool, limiter: Limiter::new(), shared: Arc::new(shared) }
+            .build(connector);
+        Self { pool: Arc::new(move |request| pool.request(request)), limiter: Limiter::new(), shared }
     }
 
     /// Such as `https://minio.example.org:9000`.
@@ -140,8 +141,7 @@ impl S3Client {
     pub(super) async fn probe(&self, bucket: &str) -> bool {
         let call = S3Call { method: Method::HEAD, bucket, ..S3Call::default() };
         let (signer, payload) = (self.shared.credentials.current().await, sha256(&[]));
-        let sent =
-            tokio::time::timeout(PROBE_TIMEOUT, self.send(&call, &payload, &signer, UNCOMPRESSED)).await;
+        let sent = tokio::time::timeout(PROBE_TIMEOUT, self.send(&call, &payload, &signer)).await;
         let Ok(Ok(response)) = sent else { return false };
         let is_up = !S3Error::refusal("", response.status, &[]).retryable;
         if is_up {
@@ -154,12 +154,7 @@ impl S3Client {
         let Shared { credentials, health, .. } = &*self.shared;
         let permit = self.limiter.acquire().await;
         let signer = credentials.current().await;
-        let encoding = if call.reads_object() { AS_STORED } else { UNCOMPRESSED };
-        let mut response = self.send(call, payload, &signer, encoding).await?;
-        if call.reads_object() && is_compressed_in_transit(response.status, &response.headers) {
-            drop(response);
-            response = self.send(call, payload, &signer, UNCOMPRESSED).await?;
-        }
+        let mut response = self.send(call, payload, &signer).await?;
         if response.status.is_success() {
             health.succeeded();
             permit.succeeded();
@@ -192,26 +187,21 @@ impl S3Client {
     }
 
     /// One request, up to the head of a response with any status.
-    async fn send(
-        &self,
-        call: &S3Call<'_>,
-        payload: &str,
-        signer: &Signer,
-        encoding: &'static str,
-    ) -> Result<S3Response, S3Error> {
+    async fn send(&self, call: &S3Call<'_>, payload: &str, signer: &Signer) -> Result<S3Response, S3Error> {
         let name = self.describe(call);
         let mut request = self.signed(call, payload, signer).ok_or_else(|| {
             S3Error::permanent(&name, "the bucket, region, access key or a header has an invalid character")
         })?;
         // Outside the signature, because front ends rewrite it.
-        request.headers_mut().entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static(encoding));
+        let encoding = if call.accepts_gzip { "gzip" } else { "identity" };
+        request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         if let Some(Proxy { authorization: Some(authorization), .. }) = &self.shared.proxy
             && self.shared.endpoint.scheme == "http"
         {
             request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
         }
         let limit = IDLE_TIMEOUT + Duration::from_secs(call.body.len() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
-        let response = tokio::time::timeout(limit, self.pool.request(request)).await;
+        let response = tokio::time::timeout(limit, (self.pool)(request)).await;
         let response = response.map_err(|_| S3Error::timed_out(&name))?;
         let (head, body) = response.map_err(|error| S3Error::connection(&name, &error))?.into_parts();
         let (status, headers) = (head.status, head.headers);

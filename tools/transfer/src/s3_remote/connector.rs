@@ -26,10 +26,10 @@ pub(super) struct Connector {
     proxy: Option<Proxy>,
 }
 
-pub(super) struct Stream {
-    tcp: TokioIo<TcpStream>,
+pub(super) struct Stream<T = TcpStream> {
+    pub io: TokioIo<T>,
     /// Requests on it name the whole URL.
-    is_forwarded: bool,
+    pub is_forwarded: bool,
 }
 
 impl Connector {
@@ -43,16 +43,16 @@ impl Connector {
 
     async fn connect(self, server: Uri) -> Result<Stream, BoxError> {
         let Some(Proxy { uri, authorization }) = self.proxy else {
-            return Ok(Stream { tcp: self.tcp.oneshot(server).await?, is_forwarded: false });
+            return Ok(Stream { io: self.tcp.oneshot(server).await?, is_forwarded: false });
         };
         if server.scheme_str() == Some("http") {
-            return Ok(Stream { tcp: self.tcp.oneshot(uri).await?, is_forwarded: true });
+            return Ok(Stream { io: self.tcp.oneshot(uri).await?, is_forwarded: true });
         }
         let mut tunnel = Tunnel::new(uri, self.tcp);
         if let Some(authorization) = authorization {
             tunnel = tunnel.with_auth(authorization);
         }
-        Ok(Stream { tcp: tunnel.oneshot(server).await?, is_forwarded: false })
+        Ok(Stream { io: tunnel.oneshot(server).await?, is_forwarded: false })
     }
 }
 
@@ -70,25 +70,25 @@ impl Service<Uri> for Connector {
     }
 }
 
-impl Connection for Stream {
+impl<T> Connection for Stream<T> {
     fn connected(&self) -> Connected {
-        self.tcp.connected().proxy(self.is_forwarded)
+        Connected::new().proxy(self.is_forwarded)
     }
 }
 
-impl Read for Stream {
+impl<T: tokio::io::AsyncRead + Unpin> Read for Stream<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_read(cx, buffer)
+        Pin::new(&mut self.io).poll_read(cx, buffer)
     }
 }
 
-impl Write for Stream {
+impl<T: tokio::io::AsyncWrite + Unpin> Write for Stream<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tcp).poll_write(cx, bytes)
+        Pin::new(&mut self.io).poll_write(cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -96,18 +96,18 @@ impl Write for Stream {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tcp).poll_write_vectored(cx, slices)
+        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.tcp.is_write_vectored()
+        self.io.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_flush(cx)
+        Pin::new(&mut self.io).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.tcp).poll_shutdown(cx)
+        Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

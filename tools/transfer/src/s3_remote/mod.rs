@@ -9,6 +9,7 @@ mod call;
 mod client;
 mod connector;
 mod credentials;
+mod encoding;
 mod error;
 mod limiter;
 mod options;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
+use hyper_rustls::HttpsConnector;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore, crypto};
@@ -12,6 +13,7 @@ use tool_kit::{CliError, text_file};
 
 use super::S3Client;
 use super::client::Shared;
+use super::connector::Connector;
 use super::credentials::{Credentials, CredentialsFile, signer};
 use super::proxy::Proxy;
 use super::retry::{DEFAULT_RETRY_TIME, Health};
@@ -72,7 +74,9 @@ impl S3Options {
             retry_time: self.retry_time.unwrap_or(DEFAULT_RETRY_TIME),
             health: Health::default(),
         };
-        Ok(S3Client::new(shared, tls_config(ca.as_deref())?))
+        let connector =
+            HttpsConnector::from((Connector::new(shared.proxy.clone()), tls_config(ca.as_deref())?));
+        Ok(S3Client::new(Arc::new(shared), connector))
     }
 }
 

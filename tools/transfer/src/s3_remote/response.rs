@@ -32,6 +32,10 @@ impl S3Response {
         std::str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
     }
 
+    pub(super) fn length(&self) -> Option<u64> {
+        self.header("content-length")?.parse().ok()
+    }
+
     /// The next piece of the body, or None at its end. An object that breaks off or stalls is resumed where it stopped. If
     /// that is impossible, a body that ends early is an error.
     pub async fn next_piece(&mut self) -> Result<Option<Bytes>, S3Error> {
@@ -67,7 +71,7 @@ impl S3Response {
     }
 
     pub(super) async fn collect(&mut self, limit: usize) -> Result<Bytes, S3Error> {
-        let announced = self.header("content-length").and_then(|text| text.parse().ok()).unwrap_or(0);
+        let announced = self.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
         let mut body = BytesMut::with_capacity(limit.min(announced));
         while let Some(piece) = self.next_piece().await? {
             if body.len() + piece.len() > limit {

@@ -1,6 +1,6 @@
 //! Asks for the rest of an object whose body broke off.
 
-use http::{Method, StatusCode};
+use http::StatusCode;
 
 use super::retry::Retries;
 use super::{S3Call, S3Client, S3Error, S3Response};
@@ -13,6 +13,7 @@ pub(super) struct Remainder {
     version: Option<String>,
     /// Those of the first request, but for its range.
     headers: Vec<(String, String)>,
+    accepts_gzip: bool,
     etag: String,
     /// Offsets in the object. `end` is exclusive.
     next: u64,
@@ -24,7 +25,7 @@ pub(super) struct Remainder {
 impl Remainder {
     /// None without a strong ETag and a length, which make sure that the pieces are of one object.
     pub fn of(client: &S3Client, call: &S3Call<'_>, response: &S3Response) -> Option<Self> {
-        if call.method != Method::GET || !call.reads_object() {
+        if !call.reads_object() {
             return None;
         }
         let etag = response.header("etag").filter(|etag| !etag.starts_with("W/"))?.to_owned();
@@ -35,7 +36,8 @@ impl Remainder {
             .map(|pair| (pair.0.to_owned(), pair.1.to_owned()))
             .collect();
         let (client, bucket, key) = (client.clone(), call.bucket.to_owned(), call.key.to_owned());
-        Some(Self { client, bucket, key, version, headers, etag, next, end, retries: Retries::default() })
+        let (accepts_gzip, retries) = (call.accepts_gzip, Retries::default());
+        Some(Self { client, bucket, key, version, headers, accepts_gzip, etag, next, end, retries })
     }
 
     pub fn arrived(&mut self, bytes: usize) {
@@ -62,6 +64,7 @@ impl Remainder {
             key: &self.key,
             query: &query,
             headers: &headers,
+            accepts_gzip: self.accepts_gzip,
             ..S3Call::default()
         };
         match self.client.head(&call, &mut self.retries).await {
@@ -78,11 +81,10 @@ impl Remainder {
 /// Where in its object a body begins and ends.
 fn range(response: &S3Response) -> Option<(u64, u64)> {
     let Some(text) = response.header("content-range") else {
-        let length = response.header("content-length")?.parse().ok()?;
+        let length = response.length()?;
         return (response.status == StatusCode::OK).then_some((0, length));
     };
     let (first, last) = text.strip_prefix("bytes ")?.split_once('/')?.0.split_once('-')?;
     let (first, end) = (first.parse::<u64>().ok()?, last.parse::<u64>().ok()?.checked_add(1)?);
-    let length = response.header("content-length").and_then(|text| text.parse::<u64>().ok());
-    length.is_none_or(|length| end.checked_sub(first) == Some(length)).then_some((first, end))
+    response.length().is_none_or(|length| end.checked_sub(first) == Some(length)).then_some((first, end))
 }

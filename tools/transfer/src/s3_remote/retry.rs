@@ -43,7 +43,12 @@ pub(super) enum Cause {
 
 impl From<S3Error> for Failure {
     fn from(error: S3Error) -> Self {
-        Self { cause: if error.retryable { Cause::Transient } else { Cause::Permanent }, error }
+        let cause = match error.retryable {
+            true if error.is_throttling() => Cause::Throttled(None),
+            true => Cause::Transient,
+            false => Cause::Permanent,
+        };
+        Self { error, cause }
     }
 }
 

@@ -1,18 +1,25 @@
+//! Connections are in memory, so a paused clock moves on only when nothing else can.
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
 use tempfile::NamedTempFile;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tool_kit::{CliError, Exit};
 
+use super::connector::Stream;
 use super::options::parse_endpoint;
 use super::variables::Variables;
 use super::*;
 
 /// The heads of the requests so far, in lower case.
 type Requests = Arc<Mutex<Vec<String>>>;
+
+/// After a response with this header, the server keeps the connection open.
+const STALLS: &str = "x-stalls: yes\r\n";
 
 fn open(options: S3Options, proxy: Option<String>) -> Result<(S3Client, NamedTempFile), CliError> {
     let file = NamedTempFile::new().unwrap();
@@ -40,45 +47,45 @@ fn object(key: &str) -> S3Call<'_> {
     S3Call { bucket: "b", key, ..S3Call::default() }
 }
 
-/// The address of a server that responds to each head with what `respond` returns.
-async fn serve(mut respond: impl FnMut(&str) -> String + Send + 'static) -> (String, Requests) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, requests) = (listener.local_addr().unwrap().to_string(), Requests::default());
+async fn read_head(stream: impl AsyncRead + Unpin) -> String {
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while stream.read_line(&mut head).await.unwrap() > 2 {}
+    head.to_ascii_lowercase()
+}
+
+/// Its server responds to each head with what `respond` returns.
+fn client_of(
+    mut respond: impl FnMut(&str) -> String + Send + 'static,
+) -> (S3Client, Requests, NamedTempFile) {
+    let (connect, mut connections) = tokio::sync::mpsc::unbounded_channel::<tokio::io::DuplexStream>();
+    let requests = Requests::default();
     let seen = Arc::clone(&requests);
     tokio::spawn(async move {
-        loop {
-            let mut stream = BufReader::new(listener.accept().await.unwrap().0);
-            let mut head = String::new();
-            while stream.read_line(&mut head).await.unwrap() > 2 {}
-            head.make_ascii_lowercase();
+        let mut stalled = Vec::new();
+        while let Some(mut stream) = connections.recv().await {
+            let head = read_head(&mut stream).await;
             let text = respond(&head);
             seen.lock().unwrap().push(head);
             stream.write_all(text.as_bytes()).await.unwrap();
+            if text.contains(STALLS) {
+                stalled.push(stream);
+            }
         }
     });
-    // A paused clock jumps to the next timer while bytes are on their way. That must not be a time-out.
-    tokio::spawn(async {
-        loop {
-            tokio::task::spawn_blocking(std::thread::yield_now).await.unwrap();
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+    let connector = tower::service_fn(move |_: http::Uri| {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        connect.send(far).unwrap();
+        std::future::ready(std::io::Result::Ok(Stream { io: TokioIo::new(near), is_forwarded: false }))
     });
-    (address, requests)
-}
-
-async fn client_of(
-    respond: impl FnMut(&str) -> String + Send + 'static,
-) -> (S3Client, Requests, NamedTempFile) {
-    let (address, requests) = serve(respond).await;
-    let options = S3Options { endpoint: Some(format!("http://{address}")), ..S3Options::default() };
+    let options = S3Options { endpoint: Some("http://s3.invalid".into()), ..S3Options::default() };
     let (client, file) = open(options, None).unwrap();
-    (client, requests, file)
+    (S3Client::new(client.shared, connector), requests, file)
 }
 
 /// The server sends these responses in turn, and then hangs up on everybody.
-async fn scripted(responses: Vec<String>) -> (S3Client, Requests, NamedTempFile) {
+fn scripted(responses: Vec<String>) -> (S3Client, Requests, NamedTempFile) {
     let mut responses = responses.into_iter();
-    client_of(move |_| responses.next().unwrap_or_default()).await
+    client_of(move |_| responses.next().unwrap_or_default())
 }
 
 #[derive(serde::Deserialize, Debug)]
@@ -92,14 +99,13 @@ async fn overload_and_a_truncated_body_are_retried() {
     let page = ok("<a><key> x &amp; y </key></a>");
     let script =
         vec![response(503, "", "", 0), response(200, "", "<a>", 9), refusal(200, "InternalError"), page];
-    let (client, ..) = scripted(script).await;
+    let (client, ..) = scripted(script);
     assert_eq!(client.xml::<Page>(&S3Call::default()).await.unwrap().key, " x & y ");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn refusals_and_oversized_bodies_are_not_retried() {
-    let (client, ..) =
-        scripted(vec![refusal(403, "AccessDenied"), ok("12345"), response(404, "", "", 0)]).await;
+    let (client, ..) = scripted(vec![refusal(403, "AccessDenied"), ok("12345"), response(404, "", "", 0)]);
     let call = S3Call::default();
     let error = CliError::from(client.bytes(&call, 4).await.unwrap_err());
     assert!(error.exit == Exit::Denied && error.message.ends_with("AccessDenied: no"), "{error}");
@@ -107,9 +113,9 @@ async fn refusals_and_oversized_bodies_are_not_retried() {
     assert!(client.request(&call).await.is_err_and(|error| error.is_not_found()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn neither_an_error_nor_a_web_page_is_an_empty_listing() {
-    let (client, ..) = scripted(vec![refusal(200, "AccessDenied"), ok("<!DOCTYPE html><HTML></HTML>")]).await;
+    let (client, ..) = scripted(vec![refusal(200, "AccessDenied"), ok("<!DOCTYPE html><HTML></HTML>")]);
     assert_eq!(client.xml::<Page>(&S3Call::default()).await.unwrap_err().code, "AccessDenied");
     assert!(client.xml::<Page>(&S3Call::default()).await.unwrap_err().message.contains("web page"));
 }
@@ -119,7 +125,7 @@ async fn throttling_is_waited_out_as_the_server_asks() {
     for status in [429, 503] {
         let mut script = vec![response(status, "retry-after: 15\r\n", "", 0); 10];
         script.push(ok("x"));
-        let (client, ..) = scripted(script).await;
+        let (client, ..) = scripted(script);
         let (start, notices) = (Instant::now(), Requests::default());
         let seen = Arc::clone(&notices);
         client.on_wait(move |text| seen.lock().unwrap().push(text.to_owned()));
@@ -130,8 +136,15 @@ async fn throttling_is_waited_out_as_the_server_asks() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn throttling_with_status_200_is_waited_out() {
+    let (client, ..) =
+        scripted([vec![refusal(200, "SlowDown"); 20], vec![ok("<a><key>x</key></a>")]].concat());
+    assert_eq!(client.xml::<Page>(&S3Call::default()).await.unwrap().key, "x");
+}
+
+#[tokio::test(start_paused = true)]
 async fn endless_throttling_is_waited_for_once() {
-    let (client, requests, _file) = client_of(|_| refusal(503, "SlowDown")).await;
+    let (client, requests, _file) = client_of(|_| refusal(503, "SlowDown"));
     let start = Instant::now();
     assert_eq!(CliError::from(client.bytes(&object("k"), 1).await.unwrap_err()).exit, Exit::Unavailable);
     assert!(start.elapsed() >= Duration::from_secs(300) && client.is_down());
@@ -142,11 +155,11 @@ async fn endless_throttling_is_waited_for_once() {
 
 #[tokio::test(start_paused = true)]
 async fn only_a_server_that_has_responded_is_waited_for() {
-    let (client, requests, _file) = scripted(Vec::new()).await;
+    let (client, requests, _file) = scripted(Vec::new());
     assert!(client.bytes(&object("k"), 1).await.is_err() && client.is_down());
     assert!(requests.lock().unwrap().len() <= 8);
 
-    let (client, ..) = scripted([vec![ok("x")], vec![String::new(); 20], vec![ok("y"); 2]].concat()).await;
+    let (client, ..) = scripted([vec![ok("x")], vec![String::new(); 20], vec![ok("y"); 2]].concat());
     assert_eq!(client.bytes(&object("k"), 1).await.unwrap(), "x");
     assert_eq!(client.bytes(&object("k"), 1).await.unwrap(), "y");
 }
@@ -155,7 +168,7 @@ async fn only_a_server_that_has_responded_is_waited_for() {
 async fn one_bad_object_is_not_an_outage() {
     let respond =
         |head: &str| if head.starts_with("get /b/bad") { refusal(500, "InternalError") } else { ok("") };
-    let (client, requests, _file) = client_of(respond).await;
+    let (client, requests, _file) = client_of(respond);
     client.bytes(&object("good"), 1).await.unwrap();
     assert!(client.bytes(&object("bad"), 1).await.unwrap_err().retryable && !client.is_down());
     assert_eq!(requests.lock().unwrap().iter().filter(|head| head.starts_with("get /b/bad")).count(), 7);
@@ -166,31 +179,57 @@ async fn a_body_is_resumed_only_from_the_same_object() {
     let start = response(200, "etag: \"1\"\r\n", "ab", 2);
     let rest =
         |etag: u8| response(206, &format!("etag: \"{etag}\"\r\ncontent-range: bytes 2-3/4\r\n"), "cd", 0);
-    let (client, requests, _file) = scripted(vec![start.clone(), rest(1)]).await;
+    let (client, requests, _file) = scripted(vec![start.clone(), rest(1)]);
     assert_eq!(client.request(&object("k")).await.unwrap().bytes(4).await.unwrap(), "abcd");
     let second = requests.lock().unwrap()[1].clone();
     assert!(second.contains("range: bytes=2-3\r") && second.contains("if-match: \"1\"\r"), "{second}");
 
     for other in [rest(2), refusal(412, "PreconditionFailed"), response(200, "etag: \"1\"\r\n", "abcd", 0)] {
-        let (client, ..) = scripted(vec![start.clone(), other, ok("wxyz")]).await;
+        let (client, ..) = scripted(vec![start.clone(), other, ok("wxyz")]);
         assert_eq!(client.bytes(&object("k"), 4).await.unwrap(), "wxyz");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn a_body_that_stalls_is_resumed() {
+    let start = response(200, &format!("{STALLS}etag: \"1\"\r\n"), "ab", 2);
+    let (client, ..) =
+        scripted(vec![start, response(206, "etag: \"1\"\r\ncontent-range: bytes 2-3/4\r\n", "cd", 0)]);
+    assert_eq!(client.bytes(&object("k"), 4).await.unwrap(), "abcd");
+}
+
+#[tokio::test(start_paused = true)]
 async fn objects_arrive_as_they_are_stored() {
-    let respond =
-        |head: &str| match (head.starts_with("get /b/packed"), head.contains("accept-encoding: gzip")) {
-            (true, true) => response(200, "content-encoding: gzip\r\netag: \"1\"\r\n", "stored", 0),
-            (true, false) => ok("unpacked"),
-            (false, true) => response(200, "content-encoding: gzip\r\netag: W/\"1\"\r\n", "packed", 0),
-            (false, false) => ok("stored"),
-        };
-    let (client, requests, _file) = client_of(respond).await;
-    for key in ["packed", "plain", ""] {
-        assert_eq!(client.bytes(&object(key), 9).await.unwrap(), "stored");
+    const GZIP: &str = "content-encoding: gzip\r\netag: \"1\"\r\n";
+    let unsized_body =
+        |headers: &str, body: &str| format!("HTTP/1.1 200 X\r\nconnection: close\r\n{headers}\r\n{body}");
+    let (stored, compressed) = (response(200, GZIP, "stored", 0), response(200, GZIP, "zip", 0));
+    // What the server sends for `identity` and for `gzip`, and how many requests that takes.
+    let servers = [
+        (ok("stored"), compressed.clone(), 1),
+        (stored.clone(), compressed.clone(), 1),
+        (ok("unpacked"), stored.clone(), 2),
+        (response(200, GZIP, "unpacked", 0), stored.clone(), 2),
+        (response(200, "x-goog-stored-content-encoding: gzip\r\n", "opened", 0), stored, 2),
+        (unsized_body("", "unpacked"), unsized_body(GZIP, "stored"), 2),
+        (unsized_body("", "stored"), compressed, 3),
+        (unsized_body("", "stored"), unsized_body("content-encoding: gzip\r\netag: W/\"1\"\r\n", "zip"), 3),
+    ];
+    for (index, (identity, gzip, count)) in servers.into_iter().enumerate() {
+        let (client, requests, _file) =
+            client_of(
+                move |head| {
+                    if head.contains("accept-encoding: gzip") { gzip.clone() } else { identity.clone() }
+                },
+            );
+        let body = client.stored_object(&object("k"), 6).await.unwrap().bytes(9).await.unwrap();
+        assert_eq!((&body[..], requests.lock().unwrap().len()), (&b"stored"[..], count), "server {index}");
     }
-    assert!(requests.lock().unwrap().iter().all(|head| head.matches("accept-encoding").count() == 1));
+
+    let rest = response(206, &format!("{GZIP}content-range: bytes 3-5/6\r\n"), "red", 0);
+    let (client, requests, _file) = scripted(vec![ok("unpacked"), response(200, GZIP, "sto", 3), rest]);
+    assert_eq!(client.stored_object(&object("k"), 6).await.unwrap().bytes(9).await.unwrap(), "stored");
+    assert!(requests.lock().unwrap()[2].contains("accept-encoding: gzip\r"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -199,7 +238,7 @@ async fn credentials_follow_their_file() {
         true => ok("x"),
         false => refusal(400, "ExpiredToken"),
     };
-    let (client, requests, file) = client_of(respond).await;
+    let (client, requests, file) = client_of(respond);
     client.bytes(&object("first"), 1).await.unwrap();
     let renew = async {
         let foreign = "AWS_ACCESS_KEY_ID=foreign\nAWS_SECRET_ACCESS_KEY=c\nAWS_ENDPOINT_URL=other.invalid";
@@ -226,12 +265,19 @@ async fn credentials_follow_their_file() {
 #[tokio::test]
 async fn a_proxy_gets_whole_urls_or_a_tunnel() {
     for (scheme, line) in [("http", "get http://s3.invalid/b/k "), ("https", "connect s3.invalid:443 ")] {
-        let (address, requests) = serve(|_| response(407, "", "", 0)).await;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let proxy = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let head = read_head(&mut stream).await;
+            stream.write_all(response(407, "", "", 0).as_bytes()).await.unwrap();
+            head
+        });
         let options = S3Options { endpoint: Some(format!("{scheme}://s3.invalid")), ..S3Options::default() };
         let (client, _file) = open(options, Some(format!("http://a:b@{address}"))).unwrap();
         let error = CliError::from(client.bytes(&object("k"), 1).await.unwrap_err());
         assert!(error.exit == Exit::Denied && error.message.contains(&address), "{error}");
-        let head = requests.lock().unwrap().concat();
+        let head = proxy.await.unwrap();
         assert!(head.starts_with(line) && head.contains("proxy-authorization: basic ytpi\r"), "{head}");
     }
 }
