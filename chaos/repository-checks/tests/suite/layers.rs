@@ -98,16 +98,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     (
         "dfs-transfer",
         5,
-        &[
-            "atomic-file",
-            "dfs-types",
-            "dfs-proto",
-            "chunk-format",
-            "s3-protocol",
-            "transport",
-            "dfs-client",
-            "tool-kit",
-        ],
+        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "s3-protocol", "dfs-client", "tool-kit"],
     ),
     (
         "dfsctl",
@@ -121,7 +112,6 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "ipfs-format",
-            "s3-protocol",
             // For the metrics and health of `mirror --follow`.
             "server-kit",
             "transport",
