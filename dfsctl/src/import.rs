@@ -32,7 +32,7 @@ pub(crate) struct ImportArgs {
 
 #[derive(Subcommand, Debug)]
 enum ImportCommand {
-    Finish(FinishArgs),
+    Finish(Box<FinishArgs>),
 }
 
 /// Copy the rest, apply tags and locks, and open the bucket to its users
@@ -140,7 +140,7 @@ impl ImportFlags {
 pub(crate) async fn run(args: ImportArgs, context: &Context) -> Result<(), CliError> {
     let output = context.output;
     if let Some(ImportCommand::Finish(args)) = args.command {
-        return print(&finish(args, context).await?, output);
+        return print(&finish(*args, context).await?, output);
     }
     let importer = args.options.connect(args.reopen, context).await?;
     if args.dry_run {
