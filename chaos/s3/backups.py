@@ -72,8 +72,7 @@ def fill():
             path.write_bytes(content)
         for bucket in ("plain", "coded"):
             dfsctl("put", "-r", f"{folder}/{bucket}/.", f"dfs://{bucket}/")
-    until("the conversion", lambda: json.loads(dfsctl("cluster", "status").stdout)["chunks_to_recode"] == 0)
-    assert json.loads(dfsctl("cluster", "status").stdout)["coded_chunks"] == CODED
+    until("the conversion", lambda: json.loads(dfsctl("cluster", "status").stdout)["coded_chunks"] == CODED)
 
 
 def lose_every_disk():
@@ -146,6 +145,10 @@ def flip(key):
     return body
 
 
+def among(keys):
+    return lambda request: request.path.split("/", 2)[-1] in keys
+
+
 def listing(folder):
     return lambda request: "list-type" in request.target and f"{folder}%2F" in request.target
 
@@ -162,8 +165,8 @@ def without(key_end):
 
 def restore_passes_bad_chunks(repository):
     repository.back_up(sent_chunks=CHUNKS)
-    picked = repository.pick(7)
-    refused, failing, archived, absent, flipped, cut, flipped_once = picked
+    picked = repository.pick(8)
+    refused, failing, archived, unsigned, absent, flipped, cut, flipped_once = picked
     del picked[flipped_once]
     lose_every_disk()
     try:
@@ -171,13 +174,14 @@ def restore_passes_bad_chunks(repository):
             Refuse(403, match=refused),
             Refuse(500, match=failing),
             Refuse(403, code="InvalidObjectState", match=archived),
+            Refuse(403, code="SignatureDoesNotMatch", match=unsigned),
             Refuse(404, match=absent),
             FlipByte(match=flipped),
             BreakOff(after=0, match=cut),
             FlipByte(match=flipped_once, times=1),
         ):
-            result = repository.run("restore --replace-nodes", 7, restored_chunks=CHUNKS - 6, missing_chunks=6)
-        assert result["unreadable_chunks"] == 4 and affected(result) == sorted(picked.values()), result
+            result = repository.run("restore --replace-nodes", 7, restored_chunks=CHUNKS - 7, missing_chunks=7)
+        assert result["unreadable_chunks"] == 5 and affected(result) == sorted(picked.values()), result
         lacking = json.loads(dfsctl("cluster", "fsck", status=7).stdout)["files"]
         assert sorted(file["path"] for file in lacking if file["present"] == 0) == affected(result), lacking
     finally:
@@ -187,11 +191,12 @@ def restore_passes_bad_chunks(repository):
 
 def restore_tells_an_outage_from_a_loss(repository):
     repository.back_up()
+    newest = repository.back_up()["snapshot"]
     lose_every_disk()
     try:
         for rule, status in [
             (Refuse(403, match="/chunks/"), 5),
-            (Refuse(403, code="InvalidAccessKeyId", match="/chunks/"), 5),
+            (Refuse(403, code="InvalidAccessKeyId", match=lambda _: sent("GET", "/chunks/")), 5),
             (Refuse(500, match="/chunks/"), 6),
         ]:
             with proxy.faults(rule):
@@ -199,7 +204,7 @@ def restore_tells_an_outage_from_a_loss(repository):
         assert len(set(sent("GET", "/chunks/"))) < CHUNKS, "it has waited for every chunk"
         # A restore takes chunks in order. However many of the first are bad, it gets past them.
         first = set(list(repository.objects("chunks/"))[: MAX_STREAK + 8])
-        with proxy.faults(Refuse(500, match=lambda request: request.path.split("/", 2)[-1] in first)):
+        with proxy.faults(Refuse(500, match=among(first)), Refuse(403, match=newest)):
             repository.run("restore --chunks-only", 7, restored_chunks=CHUNKS - len(first))
     finally:
         repository.run("restore --replace-nodes", missing_chunks=0)
@@ -212,9 +217,10 @@ def throttling_is_waited_for(repository):
     assert throttle.hits
     lose_every_disk()
     try:
-        with proxy.faults(Throttle(seconds=15, match="/chunks/")) as throttle:
+        # The metadata server waits 20 s for a message.
+        with proxy.faults(Throttle(seconds=22, match="/metadata/"), Throttle(seconds=15, match="/chunks/")) as rules:
             repository.run("restore --replace-nodes", restored_chunks=CHUNKS)
-        assert throttle.hits
+        assert all(rule.hits for rule in rules)
     finally:
         repository.run("restore --replace-nodes", missing_chunks=0)
         assert_whole()
@@ -232,6 +238,12 @@ def backup_passes_refused_chunks(repository):
         result = repository.back_up("--keep-last 1", 7, sent_chunks=2, missing_chunks=1, pruned_snapshots=0)
     assert affected(result) == list(picked.values())[:1], result
     repository.back_up("--keep-last 1", sent_chunks=1, pruned_snapshots=2)
+    # The second run meets the bad chunks with no good one between them.
+    bad = list(repository.objects("chunks/"))[::3]
+    assert len(bad) > MAX_STREAK
+    with proxy.faults(Refuse(403, match=among(bad), methods=GET)):
+        for flags in ("--verify", ""):
+            repository.back_up(flags, 7, missing_chunks=len(bad))
 
 
 def verify_sends_bad_chunks_again(repository):
@@ -273,6 +285,9 @@ def a_bad_snapshot_stops_no_backup(repository):
     for page in json.loads(snapshot_text(repository, repository.back_up()["snapshot"]))["chunk_list"]:
         flip(f"{repository.prefix}metadata/{page}")
     repository.back_up(missing_chunks=0)
+    # A restore finds snapshots by their listing.
+    with proxy.faults(Rewrite(without(""), match=listing("snapshots"))):
+        assert repository.back_up(status=1) is None
 
 
 def snapshot_text(repository, name):

@@ -61,7 +61,7 @@ pub(super) fn read<'a>(repository: &'a Repository, pages: &'a [Digest]) -> Sorte
     pages.try_flatten().boxed_local()
 }
 
-/// About `count` chunks from all over the list.
+/// About `count` chunks from all over the list, but none of pages that cannot be read.
 pub(super) async fn sample(
     repository: &Repository,
     pages: &[Digest],
@@ -69,7 +69,7 @@ pub(super) async fn sample(
 ) -> Result<Vec<ChunkKey>, CliError> {
     let (mut keys, per_page) = (Vec::new(), count.div_ceil(pages.len().max(1)));
     for id in pages.iter().step_by(pages.len().div_ceil(count).max(1)) {
-        let page = repository.must_get(id).await?;
+        let Ok(page) = repository.get(id).await? else { continue };
         let step = (page.len() / ENTRY_BYTES).div_ceil(per_page).max(1) * ENTRY_BYTES;
         // From the end, because a restore meets the start of the list first.
         let offsets =

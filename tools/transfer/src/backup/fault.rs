@@ -7,10 +7,10 @@ use tool_kit::CliError;
 use crate::s3_remote::S3Error;
 
 /// After so many faults without a success between them, the server is suspected.
-pub(super) const MAX_STREAK: u32 = 32;
+const MAX_STREAK: u64 = 32;
 
 /// Codes with which a server refuses every request alike.
-const GENERAL_CODES: [&str; 9] = [
+const GENERAL_CODES: [&str; 10] = [
     "AllAccessDisabled",
     "AuthorizationHeaderMalformed",
     "ExpiredToken",
@@ -19,6 +19,7 @@ const GENERAL_CODES: [&str; 9] = [
     "NoSuchBucket",
     "RequestTimeTooSkewed",
     "SignatureDoesNotMatch",
+    "TokenRefreshRequired",
     "UserSuspended",
 ];
 
@@ -41,19 +42,17 @@ pub(super) enum FaultKind {
     Failing,
 }
 
-impl ObjectFault {
-    pub fn classify(error: S3Error, is_server_down: bool) -> Result<Self, CliError> {
-        let is_general = (error.retryable && is_server_down)
-            || GENERAL_CODES.contains(&error.code.as_str())
-            || error
-                .status
-                .is_some_and(|status| status.is_redirection() || matches!(status.as_u16(), 401 | 407));
-        if is_general {
-            return Err(error.into());
-        }
+/// Whether the error reads as if all requests got it. A front end can also give it for one object.
+pub(super) fn looks_general(error: &S3Error) -> bool {
+    GENERAL_CODES.contains(&error.code.as_str())
+        || error.status.is_some_and(|status| status.is_redirection() || matches!(status.as_u16(), 401 | 407))
+}
+
+impl From<S3Error> for ObjectFault {
+    fn from(error: S3Error) -> Self {
         let kind =
             if error.retryable || error.status.is_none() { FaultKind::Failing } else { FaultKind::Refused };
-        Ok(Self { kind, error: error.into() })
+        Self { kind, error: error.into() }
     }
 }
 
@@ -65,17 +64,29 @@ impl From<ObjectFault> for CliError {
 
 /// Counts the faults since the last success, over concurrent requests.
 #[derive(Default)]
-pub(super) struct FaultStreak(Cell<u32>);
+pub(super) struct FaultStreak {
+    count: Cell<u64>,
+    known: u64,
+}
 
 impl FaultStreak {
-    pub fn reset(&self) {
-        self.0.set(0);
+    /// For a run that meets `known` bad objects again, perhaps with no good one between them.
+    pub fn beyond(known: u64) -> Self {
+        Self { known, ..Self::default() }
     }
 
-    /// True for each [`MAX_STREAK`]th fault.
+    fn limit(&self) -> u64 {
+        self.known.saturating_add(MAX_STREAK)
+    }
+
+    pub fn reset(&self) {
+        self.count.set(0);
+    }
+
+    /// True when the streak is full. Then the next one begins.
     pub fn add(&self) -> bool {
-        self.0.set((self.0.get() + 1) % MAX_STREAK);
-        self.0.get() == 0
+        self.count.set((self.count.get() + 1) % self.limit());
+        self.count.get() == 0
     }
 
     /// Passes the outcome of a request on, but ends the run at a full streak.
@@ -85,7 +96,7 @@ impl FaultStreak {
         }
         match outcome {
             Err(fault) if self.add() => Err(in_context(
-                &format!("the S3 server failed for {MAX_STREAK} objects in a row"),
+                &format!("the S3 server failed for {} objects in a row", self.limit()),
                 fault.error,
             )),
             outcome => Ok(outcome),
@@ -100,41 +111,41 @@ pub(super) fn in_context(context: &str, error: CliError) -> CliError {
 #[cfg(test)]
 mod tests {
     use http::StatusCode;
-    use tool_kit::Exit;
 
     use super::*;
 
-    fn classify(status: u16, code: &str, is_server_down: bool) -> Result<ObjectFault, CliError> {
-        let error = S3Error {
+    fn error(status: u16, code: &str) -> S3Error {
+        S3Error {
             request: "GET x".into(),
             status: StatusCode::from_u16(status).ok(),
             code: code.into(),
             message: String::new(),
             retryable: status >= 500,
-        };
-        ObjectFault::classify(error, is_server_down)
+        }
     }
 
     #[test]
-    fn only_what_concerns_all_objects_ends_a_run() {
-        let kind = |status, code, down| {
-            classify(status, code, down).map(|fault| fault.kind).map_err(|error| error.exit)
+    fn only_what_concerns_all_objects_looks_general() {
+        let kind = |status, code| {
+            Some(error(status, code))
+                .filter(|error| !looks_general(error))
+                .map(|error| ObjectFault::from(error).kind)
         };
-        assert_eq!(kind(403, "AccessDenied", false), Ok(FaultKind::Refused));
-        assert_eq!(kind(403, "InvalidObjectState", false), Ok(FaultKind::Refused));
-        assert_eq!(kind(500, "InternalError", false), Ok(FaultKind::Failing));
-        assert_eq!(kind(500, "InternalError", true), Err(Exit::Unavailable));
-        assert_eq!(kind(403, "InvalidAccessKeyId", false), Err(Exit::Denied));
-        assert_eq!(kind(404, "NoSuchBucket", false), Err(Exit::NotFound));
+        assert_eq!(kind(403, "AccessDenied"), Some(FaultKind::Refused));
+        assert_eq!(kind(403, "InvalidObjectState"), Some(FaultKind::Refused));
+        assert_eq!(kind(500, "InternalError"), Some(FaultKind::Failing));
+        assert_eq!([kind(403, "InvalidAccessKeyId"), kind(404, "NoSuchBucket"), kind(307, "")], [None; 3]);
     }
 
     #[test]
-    fn a_success_ends_a_streak() {
-        let streak = FaultStreak::default();
-        let goes_on = || streak.check::<()>(Err(classify(403, "AccessDenied", false).unwrap())).is_ok();
-        assert!((1..MAX_STREAK).all(|_| goes_on()));
-        assert!(streak.check(Ok(())).is_ok());
-        assert!((1..MAX_STREAK).all(|_| goes_on()));
-        assert!(!goes_on());
+    fn a_success_ends_a_streak_and_known_faults_lengthen_it() {
+        for known in [0, 40] {
+            let streak = FaultStreak::beyond(known);
+            let goes_on = || streak.check::<()>(Err(error(403, "AccessDenied").into())).is_ok();
+            assert!((1..MAX_STREAK + known).all(|_| goes_on()));
+            assert!(streak.check(Ok(())).is_ok());
+            assert!((1..MAX_STREAK + known).all(|_| goes_on()));
+            assert!(!goes_on());
+        }
     }
 }

@@ -75,6 +75,7 @@ impl Losses {
         let (mut cursor, mut last) = (String::new(), None);
         loop {
             let part = client.list_copies(&[], &cursor).await?;
+            self.affected_partial |= !part.unchecked.is_empty();
             for version in part.listed {
                 self.add_version(version, &mut last);
             }

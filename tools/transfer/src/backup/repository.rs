@@ -19,7 +19,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
 use md5::{Digest as _, Md5};
 
-use super::fault::{FaultKind, ObjectFault, ObjectResult};
+use super::fault::{FaultKind, ObjectFault, ObjectResult, looks_general};
 use super::listing::{ListBucketResult, ListCursor, ListPage};
 use crate::s3_remote::{S3Call, S3Client, S3Error};
 use tool_kit::merge_join::SortedStream;
@@ -98,8 +98,13 @@ impl Repository {
         format!("s3://{}/{}", self.bucket, self.key(name))
     }
 
-    fn fault<T>(&self, error: S3Error) -> ObjectResult<T> {
-        ObjectFault::classify(error, self.s3.is_down()).map(Err)
+    /// While a listing works, neither the server nor the key has failed as a whole.
+    async fn fault<T>(&self, error: S3Error) -> ObjectResult<T> {
+        let is_down = error.retryable && self.s3.is_down();
+        if is_down || (looks_general(&error) && self.snapshots().await.is_err()) {
+            return Err(error.into());
+        }
+        Ok(Err(error.into()))
     }
 
     pub(super) async fn put(&self, name: &impl ObjectName, body: Bytes) -> ObjectResult<()> {
@@ -109,7 +114,7 @@ impl Repository {
         let call = S3Call { headers: &[("content-md5", &md5)], body, ..self.call(Method::PUT, &key) };
         match self.s3.request(&call).await {
             Ok(_) => Ok(Ok(())),
-            Err(error) => self.fault(error),
+            Err(error) => self.fault(error).await,
         }
     }
 
@@ -121,7 +126,7 @@ impl Repository {
             let body = match self.s3.bytes(&call, limit).await {
                 Ok(body) => body,
                 Err(error) if error.is_not_found() => break,
-                Err(error) => return self.fault(error),
+                Err(error) => return self.fault(error).await,
             };
             let checked =
                 blocking(move || hash.is_none_or(|hash| blake3::hash(&body) == hash.0).then_some(body));
@@ -143,7 +148,7 @@ impl Repository {
 
     pub(super) async fn delete(&self, name: &impl ObjectName) -> ObjectResult<()> {
         match self.s3.request(&self.call(Method::DELETE, &self.key(name))).await {
-            Err(error) if !error.is_not_found() => self.fault(error),
+            Err(error) if !error.is_not_found() => self.fault(error).await,
             _ => Ok(Ok(())),
         }
     }

@@ -15,7 +15,7 @@ use super::fault::{FaultKind, FaultStreak, ObjectFault, in_context};
 use super::losses::Losses;
 use super::manifest::StateFile;
 use super::repository::{ObjectName as _, Repository};
-use super::snapshot::{BackupKey, Snapshot, SnapshotName};
+use super::snapshot::{BackupKey, MAX_UNREADABLE_SNAPSHOTS, Snapshot, SnapshotName};
 use super::state::read_piece;
 use super::transfer::{CONCURRENT_REQUESTS, ChunkOutcome, transfer};
 use tool_kit::{CliError, Exit, Reporter};
@@ -196,7 +196,7 @@ pub async fn restore_chunks(
         if let Some(error) = last_error.take()
             && restored.chunks == 0
             && unreadable.get() > 1
-            && matches!(gives_chunks(repository).await, Ok(false))
+            && !gives_chunks(repository).await?
         {
             return Err(in_context(GIVES_NO_CHUNKS, error));
         }
@@ -210,16 +210,20 @@ pub async fn restore_chunks(
     })
 }
 
-/// Whether any of a sample of the newest snapshot's chunks can be read.
+/// False if no recent snapshot can be read, or no chunk of a sample from the newest that can.
 async fn gives_chunks(repository: &Repository) -> Result<bool, CliError> {
-    let Some(newest) = repository.snapshots().await?.pop() else { return Ok(false) };
-    let snapshot = repository.snapshot(&newest, None).await??;
-    let keys = chunk_list::sample(repository, &snapshot.chunk_list, CONCURRENT_REQUESTS).await?;
-    let mut reads = stream::iter(&keys).map(|key| repository.get(key)).buffer_unordered(CONCURRENT_REQUESTS);
-    while let Some(read) = reads.try_next().await? {
-        if read.is_ok() {
-            return Ok(true);
+    for name in repository.snapshots().await?.iter().rev().take(MAX_UNREADABLE_SNAPSHOTS) {
+        let Ok(snapshot) = repository.snapshot(name, None).await? else { continue };
+        let keys = chunk_list::sample(repository, &snapshot.chunk_list, CONCURRENT_REQUESTS).await?;
+        let mut reads =
+            stream::iter(&keys).map(|key| repository.get(key)).buffer_unordered(CONCURRENT_REQUESTS);
+        while let Some(read) = reads.try_next().await? {
+            if read.is_ok() {
+                return Ok(true);
+            }
         }
+        // An empty sample proves nothing.
+        return Ok(keys.is_empty());
     }
     Ok(false)
 }

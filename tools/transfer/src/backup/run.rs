@@ -17,7 +17,7 @@ use super::losses::Losses;
 use super::manifest::Backup;
 use super::prune::{PruneReport, prune};
 use super::repository::{ObjectName, Repository};
-use super::snapshot::{BackupKey, FORMAT, Snapshot, SnapshotName};
+use super::snapshot::{BackupKey, FORMAT, MAX_UNREADABLE_SNAPSHOTS, Snapshot, SnapshotName};
 use super::state::MetadataWriter;
 use super::transfer::{ChunkOutcome, TransferTotals, transfer};
 use tool_kit::format::printable;
@@ -26,7 +26,6 @@ use tool_kit::{CliError, Reporter};
 
 /// A snapshot names so many suspect chunks. After a full list, the next run verifies all chunks.
 const MAX_SUSPECTS: usize = 1000;
-const MAX_UNREADABLE_SNAPSHOTS: usize = 8;
 /// How often the state is asked for while the S3 server stalls. Each time, what was stored stays.
 const MAX_FETCHES: u32 = 5;
 
@@ -92,8 +91,7 @@ impl BackupRun<'_> {
         let before = self.history().await?;
         before.unreadable.iter().for_each(|error| self.reporter.warning(&error.message));
         let (mut snapshot, fetched) = self.send_metadata(before.last.as_ref()).await?;
-        let suspects = before.last.map(|last| last.suspect_chunks).unwrap_or_default();
-        let (mut sent, suspects) = self.send_chunks(&snapshot, suspects).await?;
+        let (mut sent, suspects) = self.send_chunks(&snapshot, &before.last.unwrap_or_default()).await?;
         // The lease does not keep out another cluster.
         let now = self.history().await?;
         if let Some(last) = now.last.filter(|last| !snapshot.state.may_replace(&last.state)) {
@@ -105,9 +103,7 @@ impl BackupRun<'_> {
         snapshot.previous =
             now.newest.max(before.newest).filter(|last| *last != name).map(|last| last.name());
         lease.renew().await?;
-        repository.put(&name, snapshot.encode(key)).await??;
-        let written = repository.snapshot(&name, Some(key)).await?;
-        written.map_err(|fault| in_context("the new snapshot cannot be read back", fault.error))?;
+        self.write_snapshot(&snapshot).await?;
         let pruned = match self.options.keep_last {
             Some(keep) if snapshot.missing_chunks == 0 && before.unreadable.is_empty() => {
                 prune(repository, key, lease, &name, keep).await
@@ -127,6 +123,20 @@ impl BackupRun<'_> {
             unreadable_snapshots: before.unreadable,
             pruned,
         })
+    }
+
+    /// It counts only if a restore would find it and could read it.
+    async fn write_snapshot(&self, snapshot: &Snapshot) -> Result<(), CliError> {
+        let (repository, name) = (self.repository, snapshot.name());
+        repository.put(&name, snapshot.encode(self.key)).await??;
+        let written = repository.snapshot(&name, Some(self.key)).await?;
+        written.map_err(|fault| in_context("the new snapshot cannot be read back", fault.error))?;
+        if repository.snapshots().await?.contains(&name) {
+            return Ok(());
+        }
+        let url = repository.url_of(&name);
+        Err(CliError::failed(format!("the S3 server does not list {url}, so a restore would not find it"))
+            .with_hint("MinIO lists nothing below a prefix that is also the name of an object: back up to another prefix"))
     }
 
     /// One bad snapshot must not end all backups. But without a good one, nothing shows whose repository this is.
@@ -180,21 +190,21 @@ impl BackupRun<'_> {
         Ok((snapshot, fetched))
     }
 
-    /// Takes the suspect chunks of the last snapshot, and returns those of this one.
+    /// Also returns the suspect chunks of the new snapshot.
     async fn send_chunks(
         &self,
         snapshot: &Snapshot,
-        suspects: Vec<String>,
+        last: &Snapshot,
     ) -> Result<(TransferTotals, Vec<String>), CliError> {
         let repository = self.repository;
-        let verify_all = self.options.verify || suspects.len() >= MAX_SUSPECTS;
+        let verify_all = self.options.verify || last.suspect_chunks.len() >= MAX_SUSPECTS;
         let suspects: BTreeSet<ChunkKey> =
-            suspects.iter().filter_map(|name| <ChunkKey as ObjectName>::parse(name)).collect();
+            last.suspect_chunks.iter().filter_map(|name| <ChunkKey as ObjectName>::parse(name)).collect();
         let jobs = merge_join(chunk_list::read(repository, &snapshot.chunk_list), repository.list())
             .try_filter_map(|(key, (wanted, stored))| {
                 ready(Ok(wanted.map(|length| ((key, stored == wanted), length))))
             });
-        let (streak, still_suspect) = (FaultStreak::default(), RefCell::new(Vec::new()));
+        let (streak, still_suspect) = (FaultStreak::beyond(last.missing_chunks), RefCell::new(Vec::new()));
         let send = async |(key, is_listed): (ChunkKey, bool)| -> Result<ChunkOutcome, CliError> {
             if is_listed && !verify_all && !suspects.contains(&key) {
                 return Ok(ChunkOutcome::Present);

@@ -17,6 +17,8 @@ use super::repository::{ObjectName, READS, Repository};
 use tool_kit::CliError;
 
 pub(super) const FORMAT: u32 = 1;
+/// The search for the newest snapshot that can be read ends after so many.
+pub(super) const MAX_UNREADABLE_SNAPSHOTS: usize = 8;
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Snapshot {
