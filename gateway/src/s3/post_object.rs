@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::{EntityTag, FormField, SignedForm};
 use dfs_types::ids::from_hex;
 use dfs_types::limits::MAX_INLINE_BYTES;
-use http::header::{AUTHORIZATION, HOST, LOCATION, REFERER};
+use http::header::{AUTHORIZATION, HOST, LOCATION, REFERER, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use s3_protocol::Target;
@@ -63,9 +63,9 @@ pub async fn post(
     // From here on it is a PUT of the object.
     let path = percent::encode(&format!("/{}/{}", address.bucket, address.key), false);
     head.uri = Uri::try_from(path).map_err(|_| Fault::malformed("the key cannot stand in a URL"))?;
-    let referer = head.headers.remove(REFERER);
+    let kept = [REFERER, USER_AGENT].map(|name| head.headers.remove(&name).map(|value| (name, value)));
     (head.method, head.headers) = (Method::PUT, headers(&form)?);
-    head.headers.extend(referer.map(|referer| (REFERER, referer)));
+    head.headers.extend(kept.into_iter().flatten());
     head.extensions.insert(FormUpload);
     let shown = signed(&form, &address.bucket)?;
     let (caller, least, most) = match shown {
