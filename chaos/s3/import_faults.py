@@ -100,8 +100,7 @@ def a_faulty_second_listing():
     create("second", versioned=False)
     put("second", "a", b"1")
     run_import("s3://second")
-    emptied = replacing(rb"<Contents>.*</Contents>", b"", lambda r: "list-type=" not in r.target)
-    with proxy.faults(emptied):
+    with proxy.faults(replacing(rb"<Contents>.*</Contents>", b"", lambda r: "/second?encoding-type=" in r.target)):
         assert run_import("finish s3://second --allow-incomplete --yes")["failed"]["count"] == 0
     assert any(r.path == "/second/a" and r.method == "HEAD" for r in proxy.requests)
     assert histories("second") == {"a": [b"1"]}
