@@ -286,6 +286,7 @@ def main():
     for client in ("dfs", "dfs-native", "tv"):
         secret_file(f"{client}.secret", mock.StrictProvider.secret_of(client))
     start_cluster("".join(provider.settings for provider in server.providers.values()), members=1)
+    os.environ["AWS_DEFAULT_REGION"] = "us-east-1"  # boto3 ignores AWS_REGION, and signs for STS only with a region
     until(assume, "first")
     for case in cases:
         say(case.__name__.replace("_", " "))
