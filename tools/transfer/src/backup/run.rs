@@ -27,7 +27,7 @@ use tool_kit::{CliError, Reporter};
 /// A snapshot names so many suspect chunks. After a full list, the next run verifies all chunks.
 const MAX_SUSPECTS: usize = 1000;
 /// How often the state is asked for while the S3 server stalls. Each time, what was stored stays.
-const MAX_FETCHES: u32 = 5;
+const FETCH_TRIES: u32 = 5;
 
 #[derive(Clone, Copy, Default)]
 pub struct BackupOptions {
@@ -176,7 +176,7 @@ impl BackupRun<'_> {
             let have = writer.hashes();
             (writer.was_slow, attempts) = (false, attempts + 1);
             match fetch_state(self.client, &mut writer, &url, last, &have, self.reporter).await {
-                Err(error) if writer.was_slow && error.code != "s3" && attempts < MAX_FETCHES => {
+                Err(error) if writer.was_slow && error.code != "s3" && attempts < FETCH_TRIES => {
                     self.reporter
                         .note("the metadata server did not wait for the S3 server; asking it for the rest");
                 }
