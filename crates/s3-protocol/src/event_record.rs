@@ -1,7 +1,7 @@
 //! An event as one of S3's `Records`, in MinIO's form or in that of AWS.
 
-use std::collections::BTreeMap;
 use core::net::IpAddr;
+use std::collections::BTreeMap;
 
 use dfs_proto::v1::{ObjectEvent, ObjectEventKind as Event};
 use dfs_types::percent;
