@@ -42,8 +42,11 @@ async fn take_down(server: &TestServer, place: usize) {
     .await;
 }
 
+/// Until the conversion has ended: the stripe is there before the replicas go.
 async fn until_coded(server: &TestServer) {
     eventually("a stripe", || async { (status(server).await.coded_chunks == 1).then_some(()) }).await;
+    eventually("no replica", || async { (waiting_in(server, "data").await.0 == Some(0)).then_some(()) })
+        .await;
 }
 
 async fn until_obstacle(server: &TestServer, code: &str) -> v1::CodingObstacle {
@@ -114,10 +117,9 @@ async fn a_second_machine_stops_coding_with_a_reason_and_only_its_bucket_waits()
     );
     server.add_node("n5", "third").await;
     until_coded(&server).await;
-    assert_eq!(
-        (status(&server).await.coding_obstacles, waiting_in(&server, "data").await),
-        (vec![], (Some(0), 0))
-    );
+    eventually("no obstacle", || async { status(&server).await.coding_obstacles.is_empty().then_some(()) })
+        .await;
+    assert_eq!(waiting_in(&server, "data").await, (Some(0), 0));
     server.stop().await;
 }
 
