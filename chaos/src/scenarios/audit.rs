@@ -45,7 +45,8 @@ const INTRUSION: u64 = 20;
 const TRIES: u64 = 3;
 
 fn audit_joins(context: &Context) -> Result<()> {
-    let options = ClusterOptions::default().set("DFS_ALARMS", "mass_delete=50,refused_logins=30");
+    // Half of the deletes and of the refusals, because a minute may end among them.
+    let options = ClusterOptions::default().set("DFS_ALARMS", "mass_delete=50,refused_logins=20");
     let cluster = Cluster::start(&options)?;
     scenario(context, &cluster).with_context(|| cluster.log_tails(12))
 }
