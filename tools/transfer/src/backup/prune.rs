@@ -36,7 +36,7 @@ type ChunkList = (Vec<Digest>, bool);
 
 /// What the kept snapshots need.
 #[derive(Default)]
-struct Kept {
+struct KeptSnapshots {
     names: BTreeSet<SnapshotName>,
     metadata: BTreeSet<Digest>,
     lists: BTreeSet<ChunkList>,
@@ -128,8 +128,8 @@ async fn take_kept(
     key: &BackupKey,
     names: &mut Vec<SnapshotName>,
     keep: u16,
-) -> Result<Kept, CliError> {
-    let (mut kept, mut complete) = (Kept::default(), 0);
+) -> Result<KeptSnapshots, CliError> {
+    let (mut kept, mut complete) = (KeptSnapshots::default(), 0);
     while complete < keep
         && let Some(name) = names.pop()
     {
