@@ -44,20 +44,29 @@ impl Core {
             let empty = segment.tail == SEGMENT_HEADER_BYTES as u64;
             empty || segment.tail + need <= self.settings.segment_bytes
         });
-        let id = match fits {
-            Some(id) => id,
+        let (id, advance) = match fits {
+            Some(id) => (id, 0),
             None => {
-                if self.free(state, purpose)? < need {
+                let advance = self.advance_on_slack(state, need, purpose)?;
+                if self.free(state, purpose)? + advance < need {
                     return Err(StoreError::NoSpace);
                 }
-                self.next_segment(state)?
+                (self.next_segment(state)?, advance)
             }
         };
-        self.grow(state, id, need, purpose)?;
+        self.grow(state, id, need, purpose, advance)?;
         let segment = state.segment(id);
         let offset = segment.tail;
         segment.tail += need;
         Ok(RecordPlace { segment: id, offset })
+    }
+
+    /// [`Usage::free`] includes the slack of the active segment, which comes back only when that is sealed. Until then the reserve
+    /// stands in for it. Otherwise the leader would plan a chunk again and again that needs a new segment and is refused.
+    fn advance_on_slack(&self, state: &State, need: u64, purpose: Purpose) -> Result<u64, StoreError> {
+        let space = self.disk.space().map_err(|error| StoreError::Io(error.to_string()))?;
+        let disk_has_it = space.new_files && space.available >= need + SMALL_STEP_BYTES;
+        Ok(if purpose == Purpose::Data && disk_has_it { state.slack() } else { 0 })
     }
 
     /// Appends a mark to the active segment. It counts after the commit that the caller asks for.
@@ -180,7 +189,15 @@ impl Core {
     }
 
     /// Takes disk space for `need` more bytes at the end of the segment. The steps are large while there is much space.
-    fn grow(&self, state: &mut State, id: u32, need: u64, purpose: Purpose) -> Result<(), StoreError> {
+    /// `advance` counts as free too.
+    fn grow(
+        &self,
+        state: &mut State,
+        id: u32,
+        need: u64,
+        purpose: Purpose,
+        advance: u64,
+    ) -> Result<(), StoreError> {
         let segment = state.segment(id);
         let (allocated, least) = (segment.allocated, (segment.tail + need).saturating_sub(segment.allocated));
         if least == 0 {
@@ -188,7 +205,7 @@ impl Core {
         }
         let file = segment.file.clone().expect("an unsealed segment's file is open");
         let rest = self.settings.segment_bytes.saturating_sub(allocated);
-        if self.free(state, purpose)? < least {
+        if self.free(state, purpose)? + advance < least {
             return Err(StoreError::NoSpace);
         }
         // The reserve is taken in small steps only.
@@ -247,10 +264,6 @@ impl Core {
     pub fn usage(&self) -> Result<Usage, StoreError> {
         let state = self.lock();
         let space = self.disk.space().map_err(|error| StoreError::Io(error.to_string()))?;
-        let slack = state.active.map_or(0, |id| {
-            let segment = &state.segments[&id];
-            segment.allocated.saturating_sub(segment.tail)
-        });
         let capacity = self.whole(space.total);
         let used = state.used();
         let (hits, misses) = self.index.block_cache();
@@ -259,7 +272,7 @@ impl Core {
         let stopped = state.broken.is_some() || state.no_next_segment || space.read_only;
         let free = match stopped {
             true => 0,
-            false => self.free(&state, Purpose::Data)? + if space.new_files { slack } else { 0 },
+            false => self.free(&state, Purpose::Data)? + if space.new_files { state.slack() } else { 0 },
         };
         let upkeep = self.free(&state, Purpose::Upkeep)?.min(self.reserve(space.total));
         let upkeep_wanted = self.settings.segment_bytes;

@@ -227,6 +227,14 @@ impl State {
         self.segments.values().map(Segment::taken).sum()
     }
 
+    /// The preallocated bytes behind the last record of the active segment.
+    pub fn slack(&self) -> u64 {
+        self.active.map_or(0, |id| {
+            let segment = &self.segments[&id];
+            segment.allocated.saturating_sub(segment.tail)
+        })
+    }
+
     pub fn reclaimable(&self) -> u64 {
         self.segments.values().map(Segment::dead).sum()
     }

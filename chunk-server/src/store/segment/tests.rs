@@ -274,6 +274,31 @@ fn a_capacity_setting_is_kept() {
     assert_eq!((usage.upkeep, usage.upkeep_wanted), (512 << 10, 256 << 10));
 }
 
+/// The preallocated end of the active segment counted as free, but not for a record that needed a new segment. The leader
+/// planned that chunk onto the node again and again, and a put waited for its whole deadline.
+#[test]
+fn a_chunk_fits_into_the_space_that_the_store_offers() {
+    const LARGE: usize = 200_000;
+    for capacity_kib in (700..1_000).step_by(20) {
+        let settings =
+            Settings { capacity_bytes: capacity_kib << 10, preallocate_bytes: 256 << 10, ..settings() };
+        let (disk, index) = (Arc::new(FaultyDisk::new(1 << 40)), Arc::new(MemoryIndex::default()));
+        let store = SegmentStore::open(disk, index, Arc::new(OsEntropy), settings).unwrap().0;
+        for seed in 0.. {
+            let free = store.usage().unwrap().free;
+            let length = if seed % 2 == 0 { LARGE / 2 } else { LARGE };
+            if Sample::new(seed, length).put(&store, 1).is_err() {
+                assert!(
+                    free < length as u64 + 10_000,
+                    "{capacity_kib} KiB: {length} bytes refused, {free} free"
+                );
+                break;
+            }
+            assert!(store.usage().unwrap().used <= capacity_kib << 10);
+        }
+    }
+}
+
 #[test]
 fn it_says_when_compaction_may_lack_room() {
     for (bytes, upkeep) in [(MIB / 2, MIB / 8), (8 * MIB, MIB / 2)] {
