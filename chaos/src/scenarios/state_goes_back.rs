@@ -211,7 +211,13 @@ fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
         Ok(())
     })?;
     cluster.kill_and_wait(&cluster.leader()?)?;
-    settled(cluster, (FILES, 2), &[]).context("repair after the rollback")?;
+    // A copy that the killed leader had ordered and not listed yet is a third one, because a recovery deletes nothing.
+    until("repair after the rollback", PATIENCE, || {
+        let copies: Vec<usize> = disks::copies(cluster, &[])?.into_values().collect();
+        ensure!(copies.len() == FILES && copies.iter().all(|count| *count >= 2), "the disks have {copies:?}");
+        Ok(())
+    })?;
+    cluster.no_deficits(PATIENCE)?;
     check_files(cluster, seed)
 }
 
