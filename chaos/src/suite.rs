@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitCode, Stdio};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -26,23 +26,41 @@ const FULL_TIME_LIMIT: Duration = Duration::from_secs(3600);
 const GRACE: Duration = Duration::from_secs(85);
 /// So many lines of a scenario that failed are repeated at the end.
 const LAST_LINES: usize = 40;
+/// So many of them, without those of servers' logs, stand on the line that names the cause.
+const CAUSE_LINES: usize = 5;
+const CAUSE_CHARS: usize = 900;
 
 /// Runs these scenarios, `at_once` side by side.
 pub fn run(chosen: Vec<&'static Scenario>, seed: Option<u64>, at_once: usize) -> ExitCode {
     let planned = in_order(chosen);
     let turns = Arc::new(Turns::new(planned.iter().map(|scenario| scenario.name), at_once));
+    let (failures, causes) = mpsc::channel();
     let trial = |scenario: &'static Scenario| {
-        let turns = Arc::clone(&turns);
+        let (turns, failures) = (Arc::clone(&turns), failures.clone());
         let seed = Context::new(seed).seed;
         Trial::test(scenario.name, move || {
             let _turn = turns.wait(scenario.name);
-            in_its_own_process(scenario.name, seed)
+            in_its_own_process(scenario.name, seed).inspect_err(|failed| {
+                let _ = failures.send((scenario.name, cause(failed.message().unwrap_or_default())));
+            })
         })
     };
     // Each has a thread in which it waits for its turn. With one thread the runner prints the name of a test before it runs,
     // and the output of the scenario would follow on that line.
     let arguments = Arguments { test_threads: Some(planned.len().max(2)), ..Arguments::default() };
-    libtest_mimic::run(&arguments, planned.into_iter().map(trial).collect()).exit_code()
+    let conclusion = libtest_mimic::run(&arguments, planned.into_iter().map(trial).collect());
+    for (name, cause) in causes.try_iter() {
+        println!("cause of {name}: {cause}");
+    }
+    conclusion.exit_code()
+}
+
+/// One line for the very end of the output, of which a reader of CI may see no more.
+fn cause(report: &str) -> String {
+    let is_log = |line: &str| line.starts_with('{') || line.starts_with("--- ");
+    let lines: Vec<&str> = report.lines().filter(|line| !line.is_empty() && !is_log(line)).collect();
+    let chars: Vec<char> = lines[lines.len().saturating_sub(CAUSE_LINES)..].join(" | ").chars().collect();
+    chars[chars.len().saturating_sub(CAUSE_CHARS)..].iter().collect()
 }
 
 /// The longest come first, and those that run alone come last.
@@ -112,6 +130,13 @@ mod tests {
     use chaos::SCENARIOS;
 
     use super::*;
+
+    #[test]
+    fn a_cause_is_one_short_line_without_logs() {
+        let report = "put failed\n--- n1 (server.log)\n{\"level\":\"INFO\"}\n\n: no_space";
+        assert_eq!(cause(report), "put failed | : no_space");
+        assert_eq!(cause(&format!("{}end", "é".repeat(5_000))).chars().count(), CAUSE_CHARS);
+    }
 
     #[test]
     fn the_longest_come_first_and_those_alone_last() {
