@@ -76,7 +76,8 @@ def fill():
 
 
 def lose_every_disk():
-    servers = json.loads(dfsctl("dev", "status").stdout)["servers"]
+    # It exits 6 if a busy server is late to say that it is ready, and prints the same.
+    servers = json.loads(dfsctl("dev", "status", status=None).stdout)["servers"]
     dfsctl("dev", "kill", *(server["id"] for server in servers))
     for server in servers:
         shutil.rmtree(server["data_dir"])

@@ -80,6 +80,8 @@ impl Sites {
         let content = content::bytes(self.seed, &format!("{name} {length}"), length);
         std::fs::write(&source, &content)?;
         let version = self.cluster.json(["put", &source.to_string_lossy(), &path])?["version"].to_string();
+        // A third copy that came too late for the put is not listed yet, and a purge would leave it on its disk.
+        self.cluster.no_deficits(PATIENCE)?;
         Ok(StoredFile { path, version, content })
     }
 
@@ -153,7 +155,7 @@ fn total_loss(context: &Context) -> Result<()> {
         ensure!(!text.contains("confidential") && !text.contains("rocksdb"), "{object} is readable");
     }
 
-    cluster.kill_all()?;
+    cluster.kill_these(&cluster.ids()?)?;
     for process in cluster.processes()? {
         std::fs::remove_dir_all(process.data_dir)?;
     }

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{Context, Scenario};
+use crate::census::at_rest;
 use crate::cluster::{Cluster, ClusterOptions, timed};
 use crate::content;
 use crate::disks::copy_tree;
@@ -62,6 +63,9 @@ fn one_round(
         until_remembered(&cluster.process(other)?.data_dir)?;
         cluster.kill_and_wait(other)?;
         ledger.put_some(&format!("{round} known to two"))?;
+    } else {
+        // A put waits for two members only, and the victim may be one of them.
+        at_rest(cluster)?;
     }
     cluster.kill_these(all)?;
     std::fs::remove_dir_all(&data)?;

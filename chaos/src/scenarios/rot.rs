@@ -51,6 +51,7 @@ fn flipped_bytes(context: &Context) -> Result<()> {
     let source = cluster.scratch().join("source");
     content::write_file(&source, context.seed, "rot", LENGTH)?;
     cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://rot/file")])?;
+    disks::three_copies(&cluster)?;
 
     let node = cluster.process(&format!("n{}", 1 + content::number(context.seed, "node", 3)))?;
     let first = disks::data_records(&node.data_dir)?.first().cloned().context("no record on the node")?;
