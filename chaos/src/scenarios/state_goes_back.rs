@@ -87,13 +87,16 @@ fn state_goes_back(context: &Context) -> Result<()> {
     ensure!(!cases.is_empty(), "CHAOS_CASE names no case");
     for case in cases {
         println!("  {case:?}");
+        // Where no node stays away, a busy one must not count as down, or the recovery ends without it.
+        let has_absent_nodes =
+            case.0 == Mover::Repair || (case.2 == Nodes::Stopped && case.1 != WayBack::Snapshot);
         let options = ClusterOptions::default()
             .metadata(if case.1 == WayBack::LostMajority { 3 } else { 1 })
             .set("DFS_CAPACITY", 64 * MIB)
             .set("DFS_SEGMENT_BYTES", 4 * MIB)
             .set("DFS_BACKGROUND_MS", 100)
             .set("DFS_NODE_SUSPECT_MS", 3000)
-            .set("DFS_NODE_DOWN_MS", 5000)
+            .set("DFS_NODE_DOWN_MS", if has_absent_nodes { 5000 } else { 15_000 })
             .set("DFS_REPAIR_DELAY_MS", 500)
             .set("DFS_INVENTORY_INTERVAL_MS", 500);
         let cluster = Cluster::start(&options)?;
@@ -110,10 +113,12 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
     save(cluster, way)?;
 
     let dead = move_chunks(cluster, mover)?;
-    let known = disks::copies(cluster, &[])?;
+    // Compaction may remove a segment that is about to be read.
+    let copies = || until("the disks to be read", PATIENCE, || disks::copies(cluster, &[]));
+    let known = copies()?;
     cluster.dfsctl(["bucket", "create", "later"])?;
     put(cluster, seed, "later", 2)?;
-    let mut later = disks::copies(cluster, &[])?;
+    let mut later = copies()?;
     later.retain(|chunk, _| !known.contains_key(chunk));
     ensure!(later.len() == 2, "{later:?}");
     let cursor = cluster.json(["watch", "dfs://kept/", "--once"])?["cursor"].clone();
@@ -148,7 +153,7 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
             // It fails unless the node lacks so much that the leader waits for an operator.
             cluster.command(["node", "confirm-loss", node]).output()?;
         }
-        check_files(cluster, seed)
+        check_files(cluster, seed, &["--timeout=5"])
     })?;
     ensure!(ended["ended"] == true && ended["nodes_not_counted"] == json!(down), "{ended}");
     let after = format!("--after={}", cursor.as_str().context("a cursor")?);
@@ -163,7 +168,7 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         }
         on_disks(cluster, (FILES, 3), dead)
     })?;
-    check_files(cluster, seed)
+    check_files(cluster, seed, &[])
 }
 
 fn until_recovery_opens(cluster: &Cluster) -> Result<()> {
@@ -174,8 +179,9 @@ fn until_recovery_opens(cluster: &Cluster) -> Result<()> {
 }
 
 fn rolled_back_cluster(context: &Context) -> Result<()> {
-    let cluster =
-        Cluster::start(&ClusterOptions::default().set("DFS_BACKGROUND_MS", 100).set("DFS_TICK_MS", 100))?;
+    let options =
+        ClusterOptions::default().patient_members().set("DFS_BACKGROUND_MS", 100).set("DFS_TICK_MS", 100);
+    let cluster = Cluster::start(&options)?;
     roll_back_all(&cluster, context.seed).with_context(|| cluster.log_tails(12))
 }
 
@@ -198,27 +204,30 @@ fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
         cluster.stop_process("n1")?;
         if is_ahead { std::fs::write(&file, u64::MAX.to_string()) } else { std::fs::remove_file(&file) }?;
         cluster.start_process("n1")?;
-        let found = cluster.command(["cluster", "check", "--output=json"]).output()?;
-        ensure!(String::from_utf8_lossy(&found.stdout).contains("node_ahead") == is_ahead, "{found:?}");
+        // A new leader knows it only when the node has registered again.
+        until("the finding to follow the node", PATIENCE, || {
+            let found = cluster.command(["cluster", "check", "--output=json"]).output()?;
+            ensure!(String::from_utf8_lossy(&found.stdout).contains("node_ahead") == is_ahead, "{found:?}");
+            Ok(())
+        })?;
         ensure!(cluster.json(["cluster", "status"])?["recovery"].is_null(), "one node opened a recovery");
     }
 
+    let lost_term = cluster.term()?;
     put_disks_back(cluster, &saved)?;
     until_recovery_opens(cluster)?;
     until("three members again", PATIENCE, || {
+        // If a member starts late, the recovery opens in the old group first, whose orders the nodes refuse.
+        ensure!(cluster.term()? > lost_term, "there is no new group yet");
         let all = answering_members(cluster)?;
         ensure!(all.len() == 3 && all.iter().all(|member| member.votes), "{all:?}");
         Ok(())
     })?;
     cluster.kill_and_wait(&cluster.leader()?)?;
     // A copy that the killed leader had ordered and not listed yet is a third one, because a recovery deletes nothing.
-    until("repair after the rollback", PATIENCE, || {
-        let copies: Vec<usize> = disks::copies(cluster, &[])?.into_values().collect();
-        ensure!(copies.len() == FILES && copies.iter().all(|count| *count >= 2), "the disks have {copies:?}");
-        Ok(())
-    })?;
+    until("repair after the rollback", PATIENCE, || at_least_two_replicas(cluster))?;
     cluster.no_deficits(PATIENCE)?;
-    check_files(cluster, seed)
+    check_files(cluster, seed, &[])
 }
 
 /// Each file is one chunk.
@@ -233,10 +242,11 @@ fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
     Ok(())
 }
 
-fn check_files(cluster: &Cluster, seed: u64) -> Result<()> {
+fn check_files(cluster: &Cluster, seed: u64, flags: &[&str]) -> Result<()> {
     (0..FILES).try_for_each(|number| {
         let address = format!("dfs://kept/{number}");
-        content::check_reader(&cluster.dfsctl(["cat", &address, "--timeout=5"])?[..], seed, &address, LENGTH)
+        let read = cluster.dfsctl(["cat", address.as_str()].iter().chain(flags))?;
+        content::check_reader(&read[..], seed, &address, LENGTH)
     })
 }
 
@@ -244,6 +254,13 @@ fn check_files(cluster: &Cluster, seed: u64) -> Result<()> {
 fn on_disks(cluster: &Cluster, (pieces, each): (usize, usize), except: &[&str]) -> Result<()> {
     let copies: Vec<usize> = disks::copies(cluster, except)?.into_values().collect();
     ensure!(copies == vec![each; pieces], "the disks have {copies:?}, not {pieces} times {each}");
+    Ok(())
+}
+
+/// Fails unless the disks have two or more replicas of each chunk, and no shards.
+fn at_least_two_replicas(cluster: &Cluster) -> Result<()> {
+    let copies: Vec<usize> = disks::copies(cluster, &[])?.into_values().collect();
+    ensure!(copies.len() == FILES && copies.iter().all(|count| *count >= 2), "the disks have {copies:?}");
     Ok(())
 }
 
@@ -280,7 +297,12 @@ fn move_chunks(cluster: &Cluster, mover: Mover) -> Result<&'static [&'static str
             cluster.dfsctl(["bucket", "set", "kept", "--erasure=2+1", "--wait"])?;
             expected = (3 * FILES, 1);
         }
-        Mover::Decoding => drop(cluster.dfsctl(["bucket", "set", "kept", "--copies=2", "--wait"])?),
+        Mover::Decoding => {
+            cluster.dfsctl(["bucket", "set", "kept", "--copies=2", "--wait"])?;
+            // An election between a copy and its listing leaves a third replica, which stays until the epoch floor passes it.
+            until("the shards to go", PATIENCE, || at_least_two_replicas(cluster))?;
+            return at_rest(cluster).map(|_| dead);
+        }
     }
     settled(cluster, expected, dead)?;
     Ok(dead)
