@@ -40,9 +40,13 @@ fn story(cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl([Path::new("put"), &other, Path::new("dfs://other/file")])?;
 
     cluster.dfsctl(["bucket", "set", "coded", "--erasure=2+2"])?;
+    // A node that is silent for a moment is an obstacle too, so each text is awaited.
     for command in [&["cluster", "status"][..], &["cluster", "check"], &["bucket", "show", "coded"]] {
-        let said = String::from_utf8(cluster.command(command).output()?.stdout)?;
-        ensure!(said.contains("shards of 2+2 (n4 is down)"), "{command:?}: {said}");
+        until("n4 to be the only obstacle", PATIENCE, || {
+            let said = String::from_utf8(cluster.command(command).output()?.stdout)?;
+            ensure!(said.contains("shards of 2+2 (n4 is down)"), "{command:?}: {said}");
+            Ok(())
+        })?;
     }
     let mut waiting = cluster.command(["bucket", "set", "coded", "--erasure=2+2", "--wait"]);
     let mut waiting = waiting.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
@@ -52,14 +56,21 @@ fn story(cluster: &Cluster, seed: u64) -> Result<()> {
 
     let done = cluster.json(["bucket", "set", "other", "--erasure=2+1", "--wait"])?;
     ensure!(done["chunks_to_recode"] == 3, "only the chunks of the first bucket should wait: {done}");
-    let shown = String::from_utf8(cluster.dfsctl(["bucket", "show", "other"])?)?;
-    ensure!(!shown.contains("wait"), "{shown}");
+    until("the other bucket to wait for nothing", PATIENCE, || {
+        let shown = String::from_utf8(cluster.dfsctl(["bucket", "show", "other"])?)?;
+        ensure!(!shown.contains("wait"), "{shown}");
+        Ok(())
+    })?;
 
     cluster.start_process("n4")?;
     let said: Vec<_> = lines.collect();
     ensure!(waiting.wait()?.success(), "{said:?}");
     ensure!(at_rest(cluster)? == 4, "not every chunk is coded");
-    ensure!(cluster.json(["cluster", "status"])?["coding_obstacles"] == serde_json::json!([]));
+    until("no obstacle to be left", PATIENCE, || {
+        let status = cluster.json(["cluster", "status"])?;
+        ensure!(status["coding_obstacles"] == serde_json::json!([]), "{}", status["coding_obstacles"]);
+        Ok(())
+    })?;
     ensure!(cluster.json(["node", "show", "n4"])?["chunks_only_here"] == 0);
     read_back(cluster, seed)
 }
