@@ -173,7 +173,12 @@ async fn passwords_and_limits_hold() {
 /// A member that has not applied the link yet knows it a moment later. Gateways ask a second time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_link_is_soon_known_to_each_member() {
-    let cluster = TestCluster::start(3).await;
+    // A stall must not depose the leader: a write under way would end with an unknown outcome.
+    let cluster = TestCluster::start_with(3, |settings| {
+        settings.election_min_ms = Some(5_000);
+        settings.election_max_ms = Some(6_000);
+    })
+    .await;
     let mut ann = ann(&cluster.servers[0]).await;
     let (secret, _) = share(&mut ann, of("/photos/")).await;
     for server in &cluster.servers {

@@ -117,13 +117,10 @@ async fn a_node_that_misses_too_much_is_not_believed_until_an_operator_accepts_i
             .push(stored_file(&server, &format!("/data/{n}"), content.as_bytes(), &["n1", "n2", "n3"]).await);
     }
     // Otherwise repair would end the loss before the operator sees it.
-    server.fleet.refusing.lock().unwrap().insert(name("n2"), 0);
+    server.fleet.refusing.lock().unwrap().extend([(name("n2"), 0), (name("n3"), 0)]);
     let saved = std::mem::take(&mut server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks);
-    let held = || async {
-        let info = node(&server, "n2").await;
-        (info.absence_held && info.absent_chunks == 4).then_some(())
-    };
-    eventually("the loss is held", held).await;
+    let held = |info: v1::NodeInfo| (info.absence_held && info.absent_chunks == 4).then_some(());
+    eventually("the loss is held", || async { held(node(&server, "n2").await) }).await;
     // A reader's report does not get around it.
     let report = v1::ReportReplicaRequest {
         realm_id: files[0].realm.to_vec().into(),
@@ -149,17 +146,18 @@ async fn a_node_that_misses_too_much_is_not_believed_until_an_operator_accepts_i
     .await;
     assert_eq!(code(server.admin().confirm_loss(confirm()).await), ErrorCode::FailedPrecondition);
 
-    // Lost for good this time: accepted, struck off, made again.
-    server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
-    eventually("the loss is held again", held).await;
-    server.admin().confirm_loss(confirm()).await.unwrap();
-    eventually("they are struck off", || async { (node(&server, "n2").await.chunks == 0).then_some(()) })
+    // Lost for good this time: accepted, struck off, made again. It is another node, because questions about the copies
+    // of n2 may still be queued, and each would strike off its copy before a walk has counted the loss.
+    server.fleet.nodes.lock().unwrap().get_mut(&name("n3")).unwrap().chunks.clear();
+    eventually("the second loss is held", || async { held(node(&server, "n3").await) }).await;
+    server.admin().confirm_loss(v1::ConfirmLossRequest { node_id: "n3".into() }).await.unwrap();
+    eventually("they are struck off", || async { (node(&server, "n3").await.chunks == 0).then_some(()) })
         .await;
     server.fleet.refusing.lock().unwrap().clear();
     for file in &files {
         eventually("three copies again", || async {
             let copies = file.copies(&server).await;
-            (copies.present == 3 && file.is_at(&server, "n2")).then_some(())
+            (copies.present == 3 && file.is_at(&server, "n3")).then_some(())
         })
         .await;
     }
