@@ -44,6 +44,21 @@ async fn a_put_into_a_full_cluster_names_the_full_nodes() {
     server.stop().await;
 }
 
+/// The chunk went to two disks of one machine, and the commit failed with `chunks_missing`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_put_is_refused_if_only_one_of_two_machines_has_space() {
+    let mut server = TestServer::start().await;
+    bucket(&mut server.admin(), "data").await;
+    for (name, domain, free) in [("n1", "a", 1 << 30), ("n2", "a", 1 << 30), ("n3", "b", 10)] {
+        server.add_node_with_room(name, domain, free).await;
+    }
+    until_disks_are(&server, &[DiskState::Ok, DiskState::Ok, DiskState::Full]).await;
+    let refused = refused_put(&server).await;
+    assert_eq!(refused.code, ErrorCode::NoSpace, "{refused}");
+    assert!(refused.message.contains("in 2 failure domains and finds it in 1 (full: n3)"), "{refused}");
+    server.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_only_disk_is_not_called_full() {
     let mut server = TestServer::start().await;

@@ -16,6 +16,7 @@ use metadata_core::query;
 use metadata_core::rows::ChunkKey;
 
 use super::deferred::UploadTarget;
+use super::full_nodes::spread_over_domains;
 use super::stripes::{StripePlanning, direct_code};
 use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
 use crate::node_registry::heartbeats::Verdict;
@@ -233,9 +234,12 @@ impl Session {
             }
             roomy.extend(self.candidate(at, user, sealed_length, planned));
         }
-        let nodes = place(&roomy, policy.target as usize, exclude, seed);
+        let mut nodes = place(&roomy, policy.target as usize, exclude, seed);
         let min_ack = policy.min_ack.max(1) as usize;
         if nodes.len() >= min_ack {
+            if !spread_over_domains(&mut nodes, &roomy, min_ack, exclude, seed) {
+                self.must_have_space(table, min_ack, sealed_length)?;
+            }
             return Ok(nodes);
         }
         if roomy.len() < min_ack && roomy.len() + opening >= min_ack {
