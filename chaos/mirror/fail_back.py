@@ -83,6 +83,13 @@ def edits_that_keep_the_marker():
     mirror("edited", exits=(4,), copied=0)
     [conflict] = fail_back("edited", exits=(4,), copied=2)["conflicted"]
     settles("edited", SIX | {"a": "later a", "b": "later b", conflict["kept_as"].rsplit("/", 1)[1]: "site b"})
+    # Also if nothing else keeps the mirror's pass from being a clean one.
+    marker = standby.run("stat", "dfs://edited/c")["user_metadata"][":mirror"]
+    standby.put("edited", {"c": "later c"}, f"--meta=:mirror={marker}")
+    mirror("edited", exits=(4,), copied=0)
+    fail_back("edited", copied=1)
+    assert site.files("edited")["c"] == "later c"
+    mirror("edited", copied=0)
 
 
 def undone_at_the_standby():
@@ -108,6 +115,8 @@ def tags_that_were_mirrored():
     fail_back("tagged", tagged=1, changed_at_site=1)
     assert [site.run("stat", f"dfs://tagged/{key}")["tags"]["by"] for key in "ab"] == ["site", "standby"]
     fail_back("dfs://tagged/a", exits=(3,))
+    mirror("dfs://tagged/a", exits=(3,))
+    mirror("dfs://tagged/not-yet", copied=0)
 
 
 def deleted_on_both_sides_in_turn():

@@ -7,6 +7,7 @@ use dfs_types::{Clock as _, SystemClock};
 use futures::stream::LocalBoxStream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
+use tool_kit::not_found::nothing_under;
 use tool_kit::{CliError, Exit, Reporter};
 
 use super::MirrorOptions;
@@ -65,6 +66,9 @@ impl Pass<'_> {
             report.add_pending(survey.oldest_pending_ms);
             return Err(error);
         }
+        if survey.is_empty() && self.is_file(folder).await {
+            return Err(nothing_under(folder).with_hint("name a bucket or a folder, not a file"));
+        }
         comparison.failover = Failover::detect(&comparison, &survey).await?;
         let mut checkpoint = stored.clone();
         checkpoint.accepts_earlier_copies |= force;
@@ -94,6 +98,12 @@ impl Pass<'_> {
         }
         self.save(&file, &checkpoint);
         Ok(())
+    }
+
+    /// An empty folder is in sync. A file that was named as a folder is not.
+    async fn is_file(&self, folder: &Address) -> bool {
+        let path = folder.path();
+        !folder.is_directory() && self.source.stat(path.as_str()).await.is_ok_and(|file| !file.deleted)
     }
 
     fn save(&self, file: &CheckpointFile, checkpoint: &Checkpoint) {

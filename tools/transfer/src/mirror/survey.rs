@@ -13,7 +13,7 @@ use tool_kit::{CliError, Exit};
 use super::checkpoint::{Synced, Verified};
 use super::delete_guard::{count_renamed, is_mass_delete};
 use super::failover::Failover;
-use super::files::{CONCURRENT_FILES, FilePair, Side, is_copy_of, pairs};
+use super::files::{CONCURRENT_FILES, FilePair, Side, is_copy_of, is_unedited_copy, pairs};
 use super::history::History;
 use super::marker::MARKER;
 use super::plan::{Action, MirrorRules};
@@ -80,6 +80,11 @@ pub(super) struct Survey {
 }
 
 impl Survey {
+    /// The source has nothing in the folder, and nothing is to be deleted.
+    pub fn is_empty(&self) -> bool {
+        self.source_files == 0 && self.deletes == 0
+    }
+
     /// After the check, this means that they were renamed.
     pub fn deletes_most_copies(&self) -> bool {
         is_mass_delete(self.deletes, self.copies, self.added)
@@ -140,7 +145,13 @@ impl Comparison<'_> {
     async fn compare(&self, path: String, (file, copy): FilePair) -> Result<Change, CliError> {
         let mut action = self.rules.action(file.as_ref(), copy.as_ref());
         if let (None | Some(Action::SetTags), Some(file), Some(copy)) = (action, &file, &copy) {
-            match is_copy_of((self.source, file), (self.destination, copy)).await {
+            // A fail-back trusts the markers of all copies that a clean pass has seen, so a newer one is compared.
+            let is_same = if self.synced.is_some_and(|synced| copy.version > synced.destination_position) {
+                is_unedited_copy((self.source, file), (self.destination, copy)).await
+            } else {
+                is_copy_of((self.source, file), (self.destination, copy)).await
+            };
+            match is_same {
                 Ok(false) => action = Some(Action::Copy),
                 // A file that has gone since the listing is for the next pass.
                 Err(error) if error.exit != Exit::NotFound => return Err(error),
