@@ -142,6 +142,10 @@ def null_versions():
     run_import("s3://nulls", page_size=1)
     run_import("finish s3://nulls --yes", page_size=2)
     assert histories("nulls") == {"a%41": [b"1", b"2"], "b": [b"1", b"2"], "c": [b"1"], "d": [b"2", b"3"], "e": [b"3"]}
+    gateway.put_bucket_versioning(Bucket="nulls", VersioningConfiguration={"Status": "Enabled"})
+    run_import("s3://nulls --reopen", page_size=2)
+    run_import("finish s3://nulls --yes", page_size=2)
+    assert gateway.get_bucket_versioning(Bucket="nulls")["Status"] == "Enabled"
 
 
 def reopening():

@@ -162,17 +162,21 @@ impl Importer<'_> {
         }
     }
 
-    /// `with_tags`: not after the bucket has been in use.
+    /// `is_first`: the bucket has not been in use. Otherwise its users may have set tags, or rely on versioning.
     async fn copy_settings(
         &self,
         object_lock: Option<v1::ObjectLock>,
-        with_tags: bool,
+        is_first: bool,
     ) -> Result<(), CliError> {
         let tags = self.source.tags(None).await?;
-        if with_tags && !tags.is_empty() {
+        if is_first && !tags.is_empty() {
             self.client.set_bucket_tags(&self.bucket, &tags).await?;
         }
-        let suspends = self.source.versioning == Versioning::Suspended && object_lock.is_none();
+        let is_suspended = self.source.versioning == Versioning::Suspended && object_lock.is_none();
+        if is_suspended && !is_first {
+            self.reporter.warning("versioning is suspended at the source, and stays on after a reopening");
+        }
+        let suspends = is_suspended && is_first;
         let versioning = if suspends { Versioning::Suspended } else { Versioning::Unspecified };
         if suspends || object_lock.is_some() {
             self.client
