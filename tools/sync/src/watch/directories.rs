@@ -45,6 +45,15 @@ impl DirectoryPass {
         let stored = plan.phases[1..].iter().flatten().filter(|(_, task)| task.pair.remote.is_some());
         self.claimed.extend(stored.map(|(_, task)| format!("{}/", task.key)));
     }
+
+    /// Whether a marker inside this `directory/` has another version than the `synced` one.
+    fn has_new_marker_below(&self, directory: &str, synced: impl Fn(&str) -> Option<u64>) -> bool {
+        self.markers
+            .range(directory.to_owned()..)
+            .take_while(|(key, _)| key.starts_with(directory))
+            .filter(|(key, _)| key.len() > directory.len())
+            .any(|(key, marker)| marker.is_some_and(|marker| synced(key) != Some(marker.version)))
+    }
 }
 
 impl SyncSession<'_> {
@@ -266,12 +275,17 @@ impl SyncSession<'_> {
         // It was probably made for a download that has failed.
         let is_waiting =
             matches!(local, LocalDirectory::Present { is_empty: true, .. }) && self.retries.has_below(key);
+        // A new directory inside a deleted one would bring that back with the usual mode, which then counts as a local chmod.
+        let comes_back = self.deletes
+            && local == LocalDirectory::Missing
+            && marker.and_then(|marker| marker.mode).is_some_and(|mode| mode != USUAL_MODE)
+            && pass.has_new_marker_below(key, |below| self.synced_version(below));
         Ok(DirectoryState {
             local,
             marker,
             synced,
             is_implied,
-            is_awaited: pass.awaited.contains(key),
+            is_awaited: comes_back || pass.awaited.contains(key),
             is_claimed: is_waiting || directories_of(key).any(|above| pass.claimed.contains(above)),
             was_emptied: pass.emptied.contains(key),
             is_written: pass.written.contains(key),
@@ -299,5 +313,22 @@ impl SyncSession<'_> {
     fn report_directory(&self, direction: Direction, key: &str, action: Action) -> Result<(), CliError> {
         let path = Transfers { direction, ..self.transfers.clone() }.destination(key);
         (self.on_action)(direction, &SyncedFile { path, action, size: 0, conflict_copy: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_marker_inside_brings_a_directory_back() {
+        let mut pass = DirectoryPass::default();
+        for (key, version) in [("a/", 2), ("a/old/", 1), ("b/", 1), ("b/c/new/", 2)] {
+            pass.markers.insert(key.to_owned(), Some(Marker { version, mode: Some(0o700) }));
+        }
+        pass.markers.insert("a/gone/".to_owned(), None);
+        assert!(!pass.has_new_marker_below("a/", |_| Some(1)));
+        assert!(pass.has_new_marker_below("a/", |_| None));
+        assert!(pass.has_new_marker_below("b/", |_| Some(1)));
     }
 }
