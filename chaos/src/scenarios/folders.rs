@@ -213,6 +213,7 @@ fn restore(_: &Context) -> Result<()> {
     }
     only_the_trash(&shell)?;
     long_history(&shell)?;
+    undo_of_concurrent_deletes(&shell)?;
     many(&shell)
 }
 
@@ -252,6 +253,20 @@ fn undo(shell: &Shell, folder: &str) -> Result<()> {
         "{sums}"
     );
     shell.fails(&format!("du {folder}/"), 3, "nothing is under")
+}
+
+/// The printed command had the time of the delete that was committed first, and left out those with an earlier time.
+fn undo_of_concurrent_deletes(shell: &Shell) -> Result<()> {
+    const FILES: usize = 20;
+    (0..FILES).try_for_each(|number| shell.write(&format!("together/{number}"), "content"))?;
+    shell.text("sync together dfs://trash/together")?;
+    for round in 0..20 {
+        let said = String::from_utf8(shell.run("rm -r dfs://trash/together")?.stderr)?;
+        let report =
+            shell.json(said.trim().strip_prefix("to undo: dfsctl ").with_context(|| said.clone())?)?;
+        ensure!(report["files"].as_array().map(Vec::len) == Some(FILES), "round {round}: {said}{report}");
+    }
+    Ok(())
 }
 
 fn only_the_trash(shell: &Shell) -> Result<()> {

@@ -1,8 +1,10 @@
 //! `dfsctl rm`.
 
 use std::io::IsTerminal as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
+use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
@@ -61,6 +63,9 @@ struct DeletedFile {
     path: String,
     /// None: there was no such file, which --force allows.
     version: Option<u64>,
+    /// It was sent before any delete had succeeded.
+    #[serde(skip)]
+    is_early: bool,
 }
 
 struct Job {
@@ -101,11 +106,14 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let one = jobs.len() + missing.len() == 1;
     let progress = Progress::new();
     let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
+    let any_deleted = AtomicBool::new(false);
     let mut report = run_calls(jobs, async |job: Job| {
+        let is_early = !any_deleted.load(Ordering::Relaxed);
         let (path, version) = (job.address.to_string(), delete(&client, &job, &args).await);
         progress.add_file();
+        any_deleted.fetch_or(matches!(version, Ok(Some(_))), Ordering::Relaxed);
         match version {
-            Ok(version) => Ok(DeletedFile { path, version }),
+            Ok(version) => Ok(DeletedFile { path, version, is_early }),
             Err(error) => Err(Failure::new(path, error)),
         }
     })
@@ -227,16 +235,20 @@ fn print_dry_run(
     report.outcome(context.output, "deleted")
 }
 
-/// The command that brings back just these files. Its time is that of the first delete marker, by the cluster's clock.
+/// The command that brings back just these files. Its time is that of the earliest delete marker, by the cluster's clock.
+/// Deletes that are under way together are not committed in the order of their times, so it may be any of the early ones.
 async fn undo(client: &Client, report: &Report<DeletedFile>, addresses: &[Address]) -> Option<String> {
-    let first = report.files.iter().min_by_key(|file| file.version)?;
-    let marker = match client.stat(&first.path).await {
-        Ok(marker) => marker,
+    if report.files.is_empty() {
+        return None;
+    }
+    let early = report.files.iter().filter(|file| file.is_early);
+    let markers = join_all(early.map(|file| client.stat(&file.path))).await;
+    let Some(since) = markers.into_iter().flatten().map(|marker| marker.updated_unix_ms).min() else {
         // The bucket keeps nothing, or this user may not see what it keeps.
-        Err(_) => return Some("the deleted files are not in a trash that you can see".to_owned()),
+        return Some("the deleted files are not in a trash that you can see".to_owned());
     };
     let addresses: Vec<String> = addresses.iter().map(|address| quoted(&address.to_string())).collect();
-    let since = format::exact_time(marker.updated_unix_ms);
+    let since = format::exact_time(since);
     Some(format::printable(&format!(
         "to undo: dfsctl restore -r --deleted-since {since} {}",
         addresses.join(" ")
