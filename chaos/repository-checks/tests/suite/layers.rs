@@ -15,6 +15,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("metadata-core", 2, &["dfs-types", "dfs-proto"]),
     ("chunk-format", 2, &["dfs-types"]),
     ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
+    ("cluster-health", 2, &["dfs-types", "dfs-proto"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("admission", 1, &["dfs-types"]),
@@ -37,6 +38,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "metadata-core",
             "metadata-raft",
+            "cluster-health",
             "chunk-format",
             "s3-protocol",
             "admission",
@@ -107,6 +109,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "tool-kit",
             "dfs-sync",
             "dfs-transfer",
+            "cluster-health",
             "atomic-file",
             "dfs-types",
             "dfs-proto",
@@ -151,7 +154,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
 const FOR_TESTS: &str = "fake-cluster";
 
 /// Crates that decide: pure and synchronous.
-const PURE: &[&str] = &["dfs-types", "metadata-core", "chunk-format", "s3-protocol", "ipfs-format"];
+const PURE: &[&str] =
+    &["dfs-types", "metadata-core", "chunk-format", "s3-protocol", "ipfs-format", "cluster-health"];
 
 /// What a pure crate must not name in its manifest.
 const IMPURE_CRATES: &[&str] = &[

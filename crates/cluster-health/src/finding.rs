@@ -1,0 +1,29 @@
+//! One thing that needs an operator.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// `dfsctl cluster check` exits with 1.
+    Problem,
+    /// Shown everywhere, but `dfsctl cluster check` exits with 0.
+    Warning,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// A stable word, for scripts and as a label of a metric.
+    pub code: &'static str,
+    pub severity: Severity,
+    pub message: String,
+    /// Commands stand between backticks.
+    pub remedy: String,
+}
+
+impl Finding {
+    pub fn problem(code: &'static str, message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { code, severity: Severity::Problem, message: message.into(), remedy: remedy.into() }
+    }
+
+    pub fn warning(code: &'static str, message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self { code, severity: Severity::Warning, message: message.into(), remedy: remedy.into() }
+    }
+}
