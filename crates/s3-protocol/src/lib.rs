@@ -7,13 +7,16 @@
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 //! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
+//! - [`xml`]: documents as trees. [`lifecycle_rules`], [`cors_rules`]: the rules in them.
 
 pub mod bucket_policy;
 pub mod canonical;
+pub mod cors_rules;
 pub mod dates;
 pub mod encoded_words;
 pub mod etag;
 pub mod event_record;
+pub mod lifecycle_rules;
 pub mod notification;
 pub mod operation;
 pub mod post_policy;
@@ -24,6 +27,7 @@ pub mod sigv2;
 pub mod sigv4;
 pub mod stored_headers;
 pub mod validity;
+pub mod xml;
 
 pub use operation::{Operation, Target};
 pub use request::S3Request;

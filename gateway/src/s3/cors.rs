@@ -6,11 +6,12 @@ use dfs_client::ErrorCode;
 use dfs_client::v1::CorsRule;
 use http::request::Parts;
 use http::{Method, StatusCode};
+use s3_protocol::cors_rules::{CONFIGURATION, read};
 
 use super::address::Address;
 use super::error::S3Error;
 use super::request::Request;
-use super::xml::{Element, Writer};
+use super::xml::Writer;
 use crate::Gateway;
 use crate::cors::{self, Page, Refusal};
 
@@ -41,7 +42,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
         return Err(S3Error::new("NoSuchCORSConfiguration", "the bucket has no CORS rules"));
     }
     let mut document = Writer::new();
-    document.open_answer("CORSConfiguration");
+    document.open_answer(CONFIGURATION);
     for rule in &rules {
         document.open("CORSRule");
         if !rule.id.is_empty() {
@@ -60,7 +61,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
         }
         document.close("CORSRule");
     }
-    document.close("CORSConfiguration");
+    document.close(CONFIGURATION);
     Ok(document.into_response())
 }
 
@@ -85,55 +86,4 @@ async fn set(request: &Request, rules: Vec<CorsRule>) -> Result<(), S3Error> {
     })?;
     request.gateway.cors.remember(bucket, rules);
     Ok(())
-}
-
-fn read(document: &Element) -> Result<Vec<CorsRule>, S3Error> {
-    let malformed = || S3Error::new("MalformedXML", "the body is not a list of CORS rules");
-    let rule = |element: &Element| {
-        let all =
-            |name: &str| element.all(name).map(|child| child.text.trim().to_owned()).collect::<Vec<_>>();
-        let age = element.text_of("MaxAgeSeconds").map(|text| text.trim().parse::<u32>());
-        let rule = CorsRule {
-            id: element.text_of("ID").unwrap_or_default().to_owned(),
-            origins: all("AllowedOrigin"),
-            methods: all("AllowedMethod"),
-            headers: all("AllowedHeader"),
-            exposed: all("ExposeHeader"),
-            max_age_s: age.transpose().map_err(|_| malformed())?,
-        };
-        if rule.origins.is_empty() || rule.methods.is_empty() { Err(malformed()) } else { Ok(rule) }
-    };
-    let rules: Vec<_> = document.all("CORSRule").map(rule).collect::<Result<_, _>>()?;
-    if rules.is_empty() || document.name != "CORSConfiguration" { Err(malformed()) } else { Ok(rules) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn check(text: &str) -> Result<Vec<CorsRule>, &'static str> {
-        read(&Element::read(text.as_bytes()).unwrap()).map_err(|error| error.code())
-    }
-
-    #[test]
-    fn rules_are_read_as_boto3_sends_them() {
-        let list = |rules: &str| format!("<CORSConfiguration>{rules}</CORSConfiguration>");
-        let rule = "<CORSRule><AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod>\
-                    <AllowedOrigin>*</AllowedOrigin><MaxAgeSeconds>5</MaxAgeSeconds></CORSRule>";
-        let want = CorsRule {
-            origins: vec!["*".to_owned()],
-            methods: vec!["GET".to_owned(), "PUT".to_owned()],
-            max_age_s: Some(5),
-            ..Default::default()
-        };
-        assert_eq!(check(&list(rule)), Ok(vec![want]));
-        for bad in [
-            list(""),
-            list("<CORSRule><AllowedMethod>GET</AllowedMethod></CORSRule>"),
-            list(&rule.replace(">5<", ">soon<")),
-            rule.to_owned(),
-        ] {
-            assert_eq!(check(&bad), Err("MalformedXML"), "{bad}");
-        }
-    }
 }

@@ -87,6 +87,12 @@ pub struct S3Error {
     delete_marker: String,
 }
 
+impl From<s3_protocol::xml::DocumentError> for S3Error {
+    fn from(error: s3_protocol::xml::DocumentError) -> Self {
+        Self::new(error.code, error.message)
+    }
+}
+
 impl S3Error {
     /// `code` must be one of the codes above.
     pub fn new(code: &'static str, message: impl Into<String>) -> Self {

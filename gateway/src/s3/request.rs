@@ -11,11 +11,13 @@ use dfs_client::v1::{Checksum, FileInfo};
 use dfs_client::{Client, ErrorCode, FileRef};
 use dfs_types::PrincipalId;
 use dfs_types::ids::hex;
+use dfs_types::limits::MAX_DOCUMENT_BYTES;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use s3_protocol::operation::COPY_SOURCE;
 use s3_protocol::route::query_header;
+use s3_protocol::xml::XmlError;
 
 use super::address::Address;
 use super::error::S3Error;
@@ -254,9 +256,9 @@ pub fn claims(headers: &HeaderMap) -> Result<Claims, S3Error> {
 }
 
 fn parse(document: &[u8]) -> Result<Element, S3Error> {
-    Element::read(document).map_err(|fault| match fault {
-        Fault::Malformed(text) => S3Error::new("MalformedXML", text),
-        other => other.into(),
+    Element::read(document).map_err(|error| match error {
+        XmlError::Malformed => S3Error::new("MalformedXML", "the body is not a document that S3 knows"),
+        XmlError::TooLarge => Fault::TooLarge(MAX_DOCUMENT_BYTES as u64).into(),
     })
 }
 

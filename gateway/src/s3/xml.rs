@@ -1,102 +1,12 @@
-//! The documents of S3. They are small and regular, so one kind of tree is enough for all that come in, and a writer of
-//! nested elements for all that go out.
+//! The documents of S3. They are small and regular, so a writer of nested elements is enough for all that go out.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use dfs_types::limits::{MAX_DOCUMENT_BYTES, MAX_PARTS};
 use http::header::CONTENT_TYPE;
-use quick_xml::Reader;
-use quick_xml::escape::{escape, resolve_xml_entity};
-use quick_xml::events::Event;
+use quick_xml::escape::escape;
+pub use s3_protocol::xml::Element;
 
 use crate::content::checksums::{self, OfObject};
-use crate::fault::Fault;
-
-/// No document of S3 is deeper.
-const MAX_DEPTH: usize = 8;
-/// Each element takes much more memory than the four bytes that it may have in the document. The longest document is a list
-/// of parts, each with its number, ETag and checksums.
-const MAX_ELEMENTS: usize = 10 * MAX_PARTS as usize;
-
-/// An element that came in, without its namespace and attributes.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct Element {
-    pub name: String,
-    pub text: String,
-    pub children: Vec<Element>,
-}
-
-impl Element {
-    /// Reads a whole document.
-    ///
-    /// # Errors
-    /// [`Fault::Malformed`] for what is no XML, is too deep, or has entities of its own.
-    pub fn read(document: &[u8]) -> Result<Self, Fault> {
-        let malformed = || Fault::malformed("the body is not a document that S3 knows");
-        if document.len() > MAX_DOCUMENT_BYTES {
-            return Err(Fault::TooLarge(MAX_DOCUMENT_BYTES as u64));
-        }
-        let mut reader = Reader::from_str(std::str::from_utf8(document).map_err(|_| malformed())?);
-        reader.config_mut().expand_empty_elements = true;
-        // The open elements, from the outermost on. The first one only holds the document.
-        let mut open = vec![Self::default()];
-        let mut elements = 0;
-        loop {
-            match reader.read_event().map_err(|_| malformed())? {
-                Event::Start(start) if open.len() <= MAX_DEPTH && elements < MAX_ELEMENTS => {
-                    elements += 1;
-                    let name = String::from_utf8_lossy(start.local_name().into_inner()).into_owned();
-                    open.push(Self { name, ..Self::default() });
-                }
-                Event::End(_) => {
-                    let (Some(done), Some(parent)) = (open.pop(), open.last_mut()) else {
-                        return Err(malformed());
-                    };
-                    parent.children.push(done);
-                }
-                Event::Text(text) => {
-                    add(&mut open, &text.decode().map_err(|_| malformed())?);
-                }
-                Event::CData(text) => add(&mut open, &String::from_utf8_lossy(&text)),
-                Event::GeneralRef(entity) => match entity.resolve_char_ref().map_err(|_| malformed())? {
-                    Some(character) => add(&mut open, character.encode_utf8(&mut [0; 4])),
-                    None => {
-                        let name = entity.decode().map_err(|_| malformed())?;
-                        add(&mut open, resolve_xml_entity(&name).ok_or_else(malformed)?);
-                    }
-                },
-                Event::Decl(_) | Event::Comment(_) | Event::PI(_) => {}
-                Event::Start(_) | Event::Empty(_) | Event::DocType(_) => return Err(malformed()),
-                Event::Eof => break,
-            }
-        }
-        match (open.len(), open.pop().and_then(|mut all| all.children.pop())) {
-            (1, Some(root)) => Ok(root),
-            _ => Err(malformed()),
-        }
-    }
-
-    /// The first child with this name.
-    pub fn child(&self, name: &str) -> Option<&Self> {
-        self.children.iter().find(|child| child.name == name)
-    }
-
-    /// The text of the first child with this name.
-    pub fn text_of(&self, name: &str) -> Option<&str> {
-        self.child(name).map(|child| child.text.as_str())
-    }
-
-    /// The children with this name, in their order.
-    pub fn all<'e>(&'e self, name: &'e str) -> impl Iterator<Item = &'e Self> {
-        self.children.iter().filter(move |child| child.name == name)
-    }
-}
-
-fn add(open: &mut [Element], text: &str) {
-    if let Some(element) = open.last_mut() {
-        element.text.push_str(text);
-    }
-}
 
 /// With it every document begins.
 pub const FIRST_LINE: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
@@ -222,17 +132,5 @@ mod tests {
         let document = writer.finish();
         assert!(document.ends_with("<Key>&amp;\t&#13;&#1;\u{fffd}&#65535;</Key>".as_bytes()), "{document:?}");
         assert_eq!(Element::read(&document).unwrap().text, "&\t\r\u{1}\u{fffd}\u{ffff}");
-    }
-
-    #[test]
-    fn other_documents_are_refused() {
-        let deep = format!("{}{}", "<a>".repeat(100), "</a>".repeat(100));
-        let entity = "<!DOCTYPE a [<!ENTITY b \"bbbb\">]><a>&b;</a>";
-        let many = format!("<a>{}</a>", "<b/>".repeat(MAX_ELEMENTS));
-        for bad in ["", "text", "<a>", "<a></b>", "</a>", "<a>&b;</a>", "<a>&", entity, &deep, &many] {
-            assert!(matches!(Element::read(bad.as_bytes()), Err(Fault::Malformed(_))), "{bad:.100}");
-        }
-        assert!(Element::read(b"<a>&#x41;&lt;<![CDATA[&]]><b/></a>").is_ok_and(|a| a.text == "A<&"));
-        assert!(Element::read(b"\xff").is_err());
     }
 }
