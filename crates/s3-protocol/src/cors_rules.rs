@@ -9,7 +9,12 @@ pub const CONFIGURATION: &str = "CORSConfiguration";
 
 /// The rules of a document, of which there is at least one.
 pub fn read(document: &Element) -> Result<Vec<CorsRule>, DocumentError> {
-    let malformed = || DocumentError::new("MalformedXML", "the body is not a list of CORS rules");
+    let malformed = || {
+        DocumentError::new(
+            "MalformedXML",
+            "the document must be a list of CORS rules, each with an AllowedOrigin and an AllowedMethod, and a number as MaxAgeSeconds",
+        )
+    };
     let rule = |element: &Element| {
         let all =
             |name: &str| element.all(name).map(|child| child.text.trim().to_owned()).collect::<Vec<_>>();

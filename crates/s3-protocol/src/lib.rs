@@ -7,7 +7,7 @@
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 //! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
-//! - [`xml`]: documents as trees. [`lifecycle_rules`], [`cors_rules`]: the rules in them.
+//! - [`xml`]: documents as trees. [`lifecycle_rules`], [`cors_rules`]: the rules in them. [`rule_file`]: the same in files.
 
 pub mod bucket_policy;
 pub mod canonical;
@@ -22,6 +22,7 @@ pub mod operation;
 pub mod post_policy;
 pub mod request;
 pub mod route;
+pub mod rule_file;
 pub mod scope;
 pub mod sigv2;
 pub mod sigv4;

@@ -20,9 +20,13 @@ fn malformed(why: &str) -> DocumentError {
 pub fn read(document: &Element) -> Result<Vec<LifecycleRule>, DocumentError> {
     // The cluster refuses one rule too many. To find names for tens of thousands would take hours.
     let first = document.all("Rule").take(MAX_LIFECYCLE_RULES + 1);
-    let mut rules = first.map(read_rule).collect::<Result<Vec<_>, _>>()?;
+    let named = |(place, element): (usize, &Element)| {
+        read_rule(element)
+            .map_err(|error| DocumentError::new(error.code, format!("rule {}: {}", place + 1, error.message)))
+    };
+    let mut rules = first.enumerate().map(named).collect::<Result<Vec<_>, _>>()?;
     if document.name != CONFIGURATION || rules.is_empty() {
-        return Err(malformed("the body is not a list of lifecycle rules"));
+        return Err(malformed("the document is not a list of lifecycle rules"));
     }
     // As in S3, rules without a name get one.
     for place in 0..rules.len() {
@@ -90,6 +94,7 @@ fn read_rule(element: &Element) -> Result<LifecycleRule, DocumentError> {
                 rule.past_kept = number(action, "NewerNoncurrentVersions")?.unwrap_or(0);
             }
             "AbortIncompleteMultipartUpload" => {
+                must_have_only(action, &["DaysAfterInitiation"])?;
                 let days = number(action, "DaysAfterInitiation")?;
                 rule.abort_days = days
                     .ok_or_else(|| malformed("AbortIncompleteMultipartUpload needs DaysAfterInitiation"))?;
@@ -205,6 +210,9 @@ mod tests {
         let misspelt = "<Filter/><NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
                         <NewerVersions>5</NewerVersions></NoncurrentVersionExpiration>";
         assert_eq!(rule(misspelt), Err("MalformedXML"));
+        let misplaced = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>\
+                         <Prefix>tmp/</Prefix></AbortIncompleteMultipartUpload>";
+        assert_eq!(rule(misplaced), Err("MalformedXML"));
     }
 
     #[test]

@@ -33,12 +33,14 @@ impl DocumentError {
     }
 }
 
-/// An element that came in, without its namespace and attributes.
+/// An element that came in, without its namespace and the values of its attributes.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Element {
     pub name: String,
     pub text: String,
     pub children: Vec<Element>,
+    /// Declarations of namespaces do not count.
+    pub has_attributes: bool,
 }
 
 impl Element {
@@ -60,7 +62,10 @@ impl Element {
                 Event::Start(start) if open.len() <= MAX_DEPTH && elements < MAX_ELEMENTS => {
                     elements += 1;
                     let name = String::from_utf8_lossy(start.local_name().into_inner()).into_owned();
-                    open.push(Self { name, ..Self::default() });
+                    let has_attributes = start
+                        .attributes()
+                        .any(|one| !one.is_ok_and(|one| one.key.as_namespace_binding().is_some()));
+                    open.push(Self { name, has_attributes, ..Self::default() });
                 }
                 Event::End(_) => {
                     let (Some(done), Some(parent)) = (open.pop(), open.last_mut()) else {
@@ -86,7 +91,10 @@ impl Element {
                 Event::Eof => break,
             }
         }
-        match (open.len(), open.pop().and_then(|mut all| all.children.pop())) {
+        match (
+            open.len(),
+            open.pop().and_then(|mut all| all.children.pop().filter(|_| all.children.is_empty())),
+        ) {
             (1, Some(root)) => Ok(root),
             _ => Err(XmlError::Malformed),
         }
@@ -123,7 +131,9 @@ mod tests {
         let deep = format!("{}{}", "<a>".repeat(100), "</a>".repeat(100));
         let entity = "<!DOCTYPE a [<!ENTITY b \"bbbb\">]><a>&b;</a>";
         let many = format!("<a>{}</a>", "<b/>".repeat(MAX_ELEMENTS));
-        for bad in ["", "text", "<a>", "<a></b>", "</a>", "<a>&b;</a>", "<a>&", entity, &deep, &many] {
+        for bad in
+            ["", "text", "<a>", "<a/><b/>", "<a></b>", "</a>", "<a>&b;</a>", "<a>&", entity, &deep, &many]
+        {
             assert!(matches!(Element::read(bad.as_bytes()), Err(XmlError::Malformed)), "{bad:.100}");
         }
         assert!(Element::read(b"<a>&#x41;&lt;<![CDATA[&]]><b/></a>").is_ok_and(|a| a.text == "A<&"));
