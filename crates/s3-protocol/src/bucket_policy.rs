@@ -12,8 +12,7 @@ use serde::de::{Deserializer, Error, IntoDeserializer, MapAccess, SeqAccess, Une
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "PascalCase")]
 pub struct PolicyDocument {
-    #[serde(rename = "Version")]
-    _version: Option<String>,
+    pub version: Option<String>,
     #[serde(rename = "Id")]
     _id: Option<String>,
     pub statement: OneOrMany<Statement>,

@@ -48,12 +48,15 @@ const TESTS: &[(&str, PolicyTest)] = &[
 ];
 /// Facts that only copies and lists made with S3 have.
 const ONLY_OF_S3: &[&str] = &[DELIMITER, "s3:x-amz-copy-source", "s3:x-amz-metadata-directive"];
+/// The versions of the policy language. MinIO exports an empty one for a policy that named none.
+const VERSIONS: &[&str] = &["2012-10-17", "2008-10-17", ""];
 
 fn refused(why: impl fmt::Display) -> DfsError {
     DfsError::new(ErrorCode::InvalidArgument, format!("the policy cannot be used: {why}"))
 }
 
-/// Reads the document of a policy for this bucket.
+/// Reads the document of a policy for this bucket, when it is set. A stored policy is enforced by its statements, and is never
+/// read again, so a stricter check here does not affect it.
 ///
 /// # Errors
 /// `invalid_argument` with what cannot be expressed.
@@ -64,6 +67,11 @@ pub(crate) fn read(kv: &dyn KvRead, bucket: &str, text: &str) -> Result<v1::Buck
     // Some editors begin a file with a byte order mark.
     let text = text.trim_start_matches('\u{feff}');
     let document: PolicyDocument = serde_json::from_str(text).map_err(refused)?;
+    if let Some(version) = document.version.as_deref().filter(|version| !VERSIONS.contains(version)) {
+        return Err(refused(format!(
+            "its Version is {version:?}: write \"2012-10-17\", which is the version of the policy language and no date of yours"
+        )));
+    }
     let statements = document.statement.0.iter().map(|one| statement(kv, bucket, one));
     let statements: Vec<v1::PolicyStatement> = statements.collect::<Result<_, _>>()?;
     if statements.iter().any(is_of_level_9) {
@@ -315,6 +323,22 @@ mod tests {
             assert_eq!(allowed.principals, [vec![0_u8; 16]], "{nobody}");
         }
         assert!(with("Resource", r#"["arn:aws:s3:::*", "arn:aws:s3:::*/*"]"#).is_ok());
+    }
+
+    #[test]
+    fn the_version_is_one_of_the_policy_language() {
+        let with_version = |version: &str| {
+            read_in(&format!(
+                r#"{{"Version": "{version}", "Statement": {{"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"}}}}"#
+            ))
+        };
+        for version in ["2012-10-17", "2008-10-17", ""] {
+            assert_eq!(with_version(version).unwrap().statements.len(), 1, "{version}");
+        }
+        for version in ["31/01/2024", "2024-01-31", "1"] {
+            let error = with_version(version).unwrap_err();
+            assert!(error.message.contains(version) && error.message.contains("2012-10-17"), "{error}");
+        }
     }
 
     #[test]
