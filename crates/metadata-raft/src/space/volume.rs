@@ -8,6 +8,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
@@ -21,7 +22,7 @@ pub struct Disk {
 pub trait Volume: Send + Sync {
     /// The file systems that log and state are on; the first is the one with the ballast.
     fn disks(&self) -> io::Result<Vec<Disk>>;
-    /// Length of the ballast file, 0 if there is none.
+    /// Bytes that the ballast file reserves, 0 if there is none.
     fn ballast(&self) -> io::Result<u64>;
     /// Makes a ballast file that takes `bytes` on the first disk.
     fn make_ballast(&self, bytes: u64) -> io::Result<()>;
@@ -33,17 +34,20 @@ pub trait Volume: Send + Sync {
 /// The real file systems. Log and state may be mounts of their own.
 pub struct DataDir {
     dir: PathBuf,
+    /// This process has made the ballast. ZFS counts the blocks of a new file only seconds later, and until then it must not
+    /// pass for a sparse one.
+    made: AtomicBool,
 }
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 const BALLAST: &str = "ballast";
 const PARTS: [&str; 2] = ["log", "state"];
-static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
+const PIECE_BYTES: usize = 64 * 1024;
 
 impl DataDir {
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self { dir: dir.into(), made: AtomicBool::new(false) }
     }
 
     fn path(&self) -> PathBuf {
@@ -75,7 +79,8 @@ impl Volume for DataDir {
 
     fn ballast(&self) -> io::Result<u64> {
         match fs::metadata(self.path()) {
-            Ok(found) => Ok(found.len()),
+            Ok(found) if self.made.load(Ordering::Relaxed) || !is_sparse(&found) => Ok(found.len()),
+            Ok(found) => Ok(found.blocks() * BLOCK_BYTES),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
             Err(error) => Err(error),
         }
@@ -84,11 +89,12 @@ impl Volume for DataDir {
     fn make_ballast(&self, bytes: u64) -> io::Result<()> {
         let file = fs::File::create(self.path())?;
         let made = match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-            Ok(()) => Ok(()),
-            // This file system cannot allocate. Write zeros, because a sparse file would take no room.
-            Err(rustix::io::Errno::OPNOTSUPP) => write_zeros(file, bytes),
+            Ok(()) if file.metadata().is_ok_and(|found| !is_sparse(&found)) => Ok(()),
+            // This file system cannot allocate. ZFS reports success, and makes a sparse file.
+            Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => write_incompressible(file, bytes),
             Err(error) => Err(error.into()),
         };
+        self.made.store(made.is_ok(), Ordering::Relaxed);
         if made.is_err() {
             self.drop_ballast()?;
         }
@@ -118,12 +124,24 @@ fn used(directory: &Path) -> u64 {
     entries.filter_map(Result::ok).map(one).sum()
 }
 
-fn write_zeros(mut file: fs::File, bytes: u64) -> io::Result<()> {
+fn is_sparse(file: &fs::Metadata) -> bool {
+    file.blocks() * BLOCK_BYTES < file.len() / 2
+}
+
+/// Zeros would take no space on a file system that compresses, and equal bytes of two servers none on one that deduplicates.
+fn write_incompressible(mut file: fs::File, bytes: u64) -> io::Result<()> {
+    // After a crash, the length shows that the file is incomplete.
+    file.set_len(0)?;
+    let found = file.metadata()?;
+    let seed = format!("{} {} {}", found.dev(), found.ino(), found.mtime_nsec());
+    let mut stream = blake3::Hasher::new().update(seed.as_bytes()).finalize_xof();
+    let mut buffer = vec![0; PIECE_BYTES];
     let mut left = bytes;
     while left > 0 {
-        let piece = left.min(ZEROS.len() as u64);
-        file.write_all(&ZEROS[..piece as usize])?;
-        left -= piece;
+        let piece = &mut buffer[..left.min(PIECE_BYTES as u64) as usize];
+        stream.fill(piece);
+        file.write_all(piece)?;
+        left -= piece.len() as u64;
     }
     file.sync_all()
 }
@@ -154,11 +172,27 @@ mod tests {
     }
 
     #[test]
-    fn zeros_where_the_file_system_cannot_allocate() {
+    fn a_written_ballast_can_be_neither_compressed_nor_deduplicated() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("zeros");
-        write_zeros(fs::File::create(&path).unwrap(), 100_000).unwrap();
-        let found = fs::metadata(path).unwrap();
-        assert!(found.len() == 100_000 && found.blocks() * 512 >= 100_000);
+        let mut blocks = std::collections::BTreeSet::new();
+        for name in ["one", "two"] {
+            let path = dir.path().join(name);
+            write_incompressible(fs::File::create(&path).unwrap(), 40 * 4096).unwrap();
+            blocks.extend(fs::read(path).unwrap().chunks(4096).map(<[u8]>::to_vec));
+        }
+        assert_eq!(blocks.len(), 80);
+        let values = |block: &Vec<u8>| block.iter().collect::<std::collections::BTreeSet<_>>().len();
+        assert!(blocks.iter().all(|block| block.len() == 4096 && values(block) > 200));
+    }
+
+    /// As `fallocate` leaves it on ZFS, or a copy of the directory on any file system.
+    #[test]
+    fn a_sparse_ballast_counts_as_what_it_takes() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::File::create(dir.path().join(BALLAST)).unwrap().set_len(1 << 20).unwrap();
+        let volume = DataDir::new(dir.path());
+        assert!(volume.ballast().unwrap() < 1 << 19);
+        volume.make_ballast(1 << 20).unwrap();
+        assert_eq!(volume.ballast().unwrap(), 1 << 20);
     }
 }
