@@ -40,6 +40,7 @@ mod tests {
         let profile = "[default]\naws_access_key_id = app\naws_secret_access_key = s/e+c=\n";
         for text in [
             profile,
+            "AWS_ACCESS_KEY_ID=app # of the shop\nAWS_SECRET_ACCESS_KEY='s/e+c=' # since May",
             "export AWS_ACCESS_KEY_ID='app' \r\n#AWS_ACCESS_KEY_ID=old\r\n AWS_SECRET_ACCESS_KEY=\"s/e+c=\"\r\n",
             r#"{"accessKey": "app", "secretKey": "s/e+c=", "api": "s3v4"}"#,
         ] {

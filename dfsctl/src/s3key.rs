@@ -241,16 +241,11 @@ pub(crate) fn value(lines: &str, name: &str) -> Option<String> {
     values(lines, name).next()
 }
 
-/// All its values, also in lines that people have written: without `export`, in lower case, with spaces or double quotes.
+/// All its values, also in lines that people have written: without `export`, in lower case, with spaces, quotes or a comment.
 pub(crate) fn values(lines: &str, name: &str) -> impl Iterator<Item = String> {
     lines.split(['\n', '\r']).filter_map(move |line| {
-        let (found, value) = line.trim().trim_start_matches("export ").split_once('=')?;
-        let value = found.trim().eq_ignore_ascii_case(name).then(|| value.trim())?;
-        let inside = |quote| value.strip_prefix(quote)?.strip_suffix(quote);
-        Some(
-            inside('\'')
-                .map_or_else(|| inside('"').unwrap_or(value).to_owned(), |inner| inner.replace("'\\''", "'")),
-        )
+        let (found, value) = tool_kit::env_file::assignment(line)?;
+        found.eq_ignore_ascii_case(name).then_some(value)
     })
 }
 

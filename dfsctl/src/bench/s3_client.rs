@@ -57,9 +57,7 @@ pub(super) struct Server {
 impl Server {
     /// Reads lines like those of s3.env.
     pub fn load(file: &Path) -> Result<Self, CliError> {
-        let text = std::fs::read_to_string(file)
-            .map_err(|error| CliError::io(format!("reading {}", file.display()), error))?;
-        let text = Zeroizing::new(text);
+        let text = crate::text_file::read(file)?;
         let needed = |name: &str| {
             value(&text, name)
                 .ok_or_else(|| CliError::usage(format!("{} has no line for {name}", file.display())))

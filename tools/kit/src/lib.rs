@@ -4,6 +4,7 @@
 pub mod address;
 pub mod batch;
 pub mod download;
+pub mod env_file;
 pub mod error;
 pub mod format;
 pub mod listing;

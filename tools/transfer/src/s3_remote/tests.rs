@@ -312,8 +312,7 @@ fn endpoints_are_read_as_typed() {
 
 #[test]
 fn credentials_are_shell_lines_or_a_profile() {
-    let profiles =
-        "[default]\naws_access_key_id = x\n[work]\naws_access_key_id = k=\n[z]\naws_access_key_id = y";
+    let profiles = "[default]\naws_access_key_id = x\n[work] # ours\naws_access_key_id = k= # new\n[z] # old\naws_access_key_id = y";
     for text in
         ["export AWS_ACCESS_KEY_ID='k='", "AWS_ACCESS_KEY_ID=\"k=\" \r\n#AWS_ACCESS_KEY_ID=x", profiles]
     {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tool_kit::env_file;
 use zeroize::Zeroizing;
 
 pub(super) const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
@@ -17,18 +18,17 @@ pub(super) enum Variables {
 }
 
 impl Variables {
-    /// Reads `NAME=VALUE` lines, with or without `export` and quotes. In a file with sections, such as
+    /// Reads `NAME=VALUE` lines, with or without `export`, quotes and comments. In a file with sections, such as
     /// `~/.aws/credentials`, only those of `profile` count.
     pub fn parse(text: &str, profile: &str) -> Self {
         let (mut values, mut selected) = (BTreeMap::new(), true);
-        for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
-            if let Some(section) = enclosed(line, '[', ']') {
+        for line in text.lines() {
+            if let Some(section) = env_file::section(line) {
                 selected = section.trim_start_matches("profile ").trim() == profile;
-            } else if selected && let Some((name, value)) = line.trim_start_matches("export ").split_once('=')
-            {
-                let name = name.trim().to_ascii_uppercase();
+            } else if selected && let Some((name, value)) = env_file::assignment(line) {
+                let name = name.to_ascii_uppercase();
                 let name = format!("AWS_{}", name.trim_start_matches("AWS_"));
-                values.insert(name, Zeroizing::new(unquoted(value.trim())));
+                values.insert(name, Zeroizing::new(value));
             }
         }
         Self::File(values)
@@ -46,15 +46,4 @@ impl Variables {
         };
         Some(value.trim().to_owned()).filter(|value| !value.is_empty())
     }
-}
-
-fn unquoted(value: &str) -> String {
-    match enclosed(value, '\'', '\'') {
-        Some(inner) => inner.replace("'\\''", "'"),
-        None => enclosed(value, '"', '"').unwrap_or(value).to_owned(),
-    }
-}
-
-fn enclosed(text: &str, open: char, close: char) -> Option<&str> {
-    text.strip_prefix(open)?.strip_suffix(close)
 }
