@@ -105,6 +105,11 @@ impl ImportFlags {
                 .with_hint("write s3://BUCKET, and name the server with --s3-endpoint or --s3-credentials"));
         };
         let destination = match &self.destination {
+            Some(typed) if tool_kit::address::is_s3(typed.trim()) => {
+                return Err(CliError::usage(
+                    "here s3:// means the other server: write the destination as dfs://BUCKET",
+                ));
+            }
             Some(typed) => Address::parse(typed.trim())?,
             None => Address::parse(&format!("/{source}/"))
                 .map_err(|error| error.with_hint("add another name for it here, as dfs://BUCKET"))?,

@@ -1,6 +1,7 @@
 //! `dfsctl`, the command line of a cluster. Each command has a file of its own.
 
 mod access_level;
+mod admin_recovery;
 mod apikey;
 mod audit;
 mod bench;
@@ -84,7 +85,7 @@ Examples:
   dfsctl add cat.jpg                       # published: everybody can get it by its CID
   dfsctl --timeout 60 ls dfs://photos/     # waits longer for a cluster that is slow or far away
 
-Addresses are dfs://BUCKET/KEY or /BUCKET/KEY. Write `--` before a name that begins with a dash.
+Addresses are dfs://BUCKET/KEY, s3://BUCKET/KEY or /BUCKET/KEY. Write `--` before a name that begins with a dash.
 Exit codes: 0 ok, 1 failed or done in part, 2 usage, 3 not found, 4 conflict, 5 denied,
 6 unavailable or timed out, 7 integrity, 130 interrupted.";
 

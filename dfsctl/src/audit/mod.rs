@@ -94,7 +94,7 @@ impl Filter {
         let path = self.path.unwrap_or_default();
         v1::AuditFilter {
             user: self.user.unwrap_or_default(),
-            path: path.strip_prefix("dfs:/").map_or(path.clone(), str::to_owned),
+            path: tool_kit::address::url_path(&path).unwrap_or(&path).to_owned(),
             operation: self.operation.unwrap_or_default(),
             request_id: self.request_id.unwrap_or_default(),
             address: self.from.map_or_else(String::new, |address| address.to_string()),

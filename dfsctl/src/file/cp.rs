@@ -38,7 +38,7 @@ pub(crate) struct CpArgs {
 
 pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let (from, to) = (Address::parse(&args.from)?, Address::parse(&args.to)?);
+    let (from, to) = Address::parse_pair(&args.from, &args.to)?;
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
     if args.recursive {
         let into = !args.no_target_directory && is_directory(&client, &to).await?;

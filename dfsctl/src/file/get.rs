@@ -12,7 +12,7 @@ use futures::{Stream, StreamExt, TryStreamExt};
 use serde_json::json;
 use tool_kit::download::receive;
 
-use super::address::{Address, local_parts};
+use super::address::{Address, local_parts, url_path};
 use super::batch::{check_names, longest_call_ms};
 use super::not_found::explained;
 use crate::ipfs::{self, content_address};
@@ -54,6 +54,10 @@ pub(crate) async fn run(args: GetArgs, context: &Context) -> Result<(), CliError
     let Some((target, sources @ [_, ..])) = args.paths.split_last() else {
         return Err(CliError::usage("name the files to get, and then where to put them"));
     };
+    if let Some(url) = target.to_str().filter(|text| url_path(text).is_some()) {
+        return Err(CliError::usage(format!("{url} is an address, and the last name must be a local path"))
+            .with_hint("`dfsctl cp` copies inside the cluster"));
+    }
     let by_cid: Vec<_> = sources.iter().filter_map(|source| content_address(source.to_str()?)).collect();
     if !by_cid.is_empty() {
         if by_cid.len() < sources.len() {

@@ -44,7 +44,7 @@ pub(crate) struct MvArgs {
 
 pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let (from, to) = (Address::parse(&args.from)?, Address::parse(&args.to)?);
+    let (from, to) = Address::parse_pair(&args.from, &args.to)?;
     if args.recursive {
         let listed: Vec<_> = files_under(&client, &from, Deleted::Hidden).try_collect().await?;
         if !listed.is_empty() {

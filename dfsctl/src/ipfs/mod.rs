@@ -48,7 +48,7 @@ pub(crate) fn profiles_or_none() -> impl TypedValueParser<Value = DagProfile> {
 pub(crate) fn content_address(text: &str) -> Option<Result<IpfsPath, CliError>> {
     let scheme = text.split_once(':').map(|(scheme, _)| scheme.trim_start().to_ascii_lowercase());
     let is_uri = match scheme.as_deref() {
-        Some("dfs") => return None,
+        Some("dfs" | "s3") => return None,
         Some("ipfs" | "ipns" | "dweb" | "http" | "https") => true,
         _ => false,
     };

@@ -1,5 +1,5 @@
-//! Addresses in the cluster, `dfs://bucket/key` or `/bucket/key`, and how local paths become keys and keys become local
-//! paths. Nothing here looks whether a file exists.
+//! Addresses in the cluster, `dfs://bucket/key`, `s3://bucket/key` or `/bucket/key`, and how local paths become keys and
+//! keys become local paths. Nothing here looks whether a file exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -18,9 +18,22 @@ pub struct Address {
 }
 
 impl Address {
+    /// A command for which `s3://` means another server asks [`is_s3`] first.
     pub fn parse(text: &str) -> Result<Self, CliError> {
-        let (bucket, key) = split_path(text).map_err(|error| CliError::usage(error.message))?;
+        let (bucket, key) =
+            split_path(url_path(text).unwrap_or(text)).map_err(|error| CliError::usage(error.message))?;
         Ok(Self { bucket: bucket.as_str().to_owned(), key: key.to_owned() })
+    }
+
+    /// The source and the destination of a copy inside the cluster. Who writes just one of them with `s3://` means another
+    /// server, and must not get the bucket of that name here.
+    pub fn parse_pair(from: &str, to: &str) -> Result<(Self, Self), CliError> {
+        let pair = (Self::parse(from)?, Self::parse(to)?);
+        if is_s3(from) != is_s3(to) {
+            return Err(CliError::usage("this command reaches no other S3 server: if both addresses are in the cluster, write both with dfs://")
+                .with_hint("`dfsctl import` copies a bucket from another server"));
+        }
+        Ok(pair)
     }
 
     /// Whether it can only mean a directory.
@@ -67,6 +80,16 @@ impl std::fmt::Display for Address {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "dfs://{}/{}", self.bucket, self.key)
     }
+}
+
+/// `/bucket/key` of `dfs://bucket/key` or `s3://bucket/key`. `None` for all other texts.
+pub fn url_path(text: &str) -> Option<&str> {
+    let (scheme, _) = text.split_once("://")?;
+    (scheme.eq_ignore_ascii_case("dfs") || is_s3(text)).then(|| &text[scheme.len() + ":/".len()..])
+}
+
+pub fn is_s3(text: &str) -> bool {
+    text.split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("s3"))
 }
 
 /// Whether this is the empty object with which S3 tools make a folder exist: its key ends with a slash.
@@ -162,6 +185,18 @@ mod tests {
         for bad in ["photos/a", "dfs://P/a", ""] {
             assert_eq!(Address::parse(bad).unwrap_err().exit, crate::Exit::Usage, "{bad}");
         }
+    }
+
+    #[test]
+    fn s3_means_this_cluster_unless_it_stands_against_dfs() {
+        for text in ["s3://photos/a://b", "S3://photos/a://b", "DFS://photos/a://b", "/photos/a://b"] {
+            assert_eq!(Address::parse(text).unwrap().to_string(), "dfs://photos/a://b", "{text}");
+        }
+        assert!(Address::parse("gs://photos/a").is_err() && Address::parse("s3://").is_err());
+        assert!(Address::parse_pair("s3://abc/a", "s3://abc/b").is_ok());
+        assert!(Address::parse_pair("/abc/a", "dfs://abc/b").is_ok());
+        assert!(Address::parse_pair("s3://abc/a", "dfs://abc/b").is_err());
+        assert!(Address::parse_pair("dfs://abc/a", "s3://abc/b").is_err());
     }
 
     #[test]

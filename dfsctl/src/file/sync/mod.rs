@@ -9,7 +9,7 @@ use std::sync::Arc;
 use dfs_sync::watch::WatchOptions;
 use dfs_sync::{Action, Direction, Exclude, Excludes, SyncOptions, SyncReport, SyncedFile, check_local};
 
-use super::address::Address;
+use super::address::{Address, url_path};
 use super::batch::{PrintReport as _, files};
 use crate::{CliError, Context, format};
 
@@ -92,7 +92,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
 fn sides(args: &SyncArgs) -> Result<(Direction, PathBuf, Address), CliError> {
     // `/bucket/key` would be a local path too.
     let address =
-        |side: &OsString| side.to_str().filter(|text| text.starts_with("dfs://")).map(Address::parse);
+        |side: &OsString| side.to_str().filter(|text| url_path(text).is_some()).map(Address::parse);
     match (address(&args.source), address(&args.destination)) {
         (None, Some(remote)) => Ok((Direction::Upload, PathBuf::from(&args.source), remote?)),
         (Some(remote), None) => Ok((Direction::Download, PathBuf::from(&args.destination), remote?)),
@@ -100,7 +100,7 @@ fn sides(args: &SyncArgs) -> Result<(Direction, PathBuf, Address), CliError> {
             Err(CliError::usage("one of SRC and DST must be in the cluster: write dfs://BUCKET/PREFIX"))
         }
         (Some(_), Some(_)) => Err(CliError::usage("one of SRC and DST must be a local directory")
-            .with_hint("`dfsctl cp -r` copies inside the cluster")),
+            .with_hint("`dfsctl cp -r` copies inside the cluster, and `dfsctl import` from another S3 server")),
     }
 }
 
