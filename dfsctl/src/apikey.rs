@@ -42,6 +42,7 @@ enum ApiKeyCommand {
         #[arg(long)]
         user: Option<String>,
     },
+    Recover(crate::admin_recovery::RecoverKeyArgs),
 }
 
 // What a new key is for. S3 keys have the same options (`s3key.rs`). This is no doc comment, because clap would show it.
@@ -55,8 +56,8 @@ pub(crate) struct Wanted {
     /// How long it is good: 12h, 30d [default: until it is revoked]
     #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms)]
     expires: Option<u64>,
-    /// Only for this bucket; may be given several times
-    #[arg(long, value_name = "BUCKET")]
+    /// Only for this bucket; several with commas, or by repeating it
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = crate::flag_values::bucket)]
     bucket: Vec<String>,
     #[command(flatten)]
     share: Option<Share>,
@@ -97,8 +98,12 @@ pub(crate) fn file_for(label: &str, ending: &str) -> PathBuf {
 }
 
 pub(crate) async fn run(args: ApiKeyArgs, context: &Context) -> Result<(), CliError> {
+    if let ApiKeyCommand::Recover(args) = args.command {
+        return crate::admin_recovery::run(args, context).await;
+    }
     let client = context.client().await?;
     match args.command {
+        ApiKeyCommand::Recover(_) => unreachable!("it has no API key to connect with, and ran above"),
         ApiKeyCommand::Create { wanted, key_file } => {
             let file = KeyFile::create(key_file.unwrap_or_else(|| file_for(&wanted.label, "key")))?;
             let (options, current) = wanted.options(&client).await?;

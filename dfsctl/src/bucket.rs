@@ -3,17 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
-use dfs_client::{BucketOptions, Client, ErasureCode, ErrorCode, Policy, v1};
+use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_name, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
+use crate::erasure_choice::ErasureChoice;
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
 use crate::notifications::{self, NotifyArgs};
-use crate::{CliError, Context, Exit, bucket_conversion, format, quota, table};
+use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quota, table};
 
 /// Create, list, show, change, share and remove buckets
 #[derive(clap::Args, Debug)]
@@ -29,6 +30,7 @@ pub(crate) struct BucketArgs {
 enum BucketCommand {
     /// Make a bucket
     Create {
+        #[arg(value_parser = flag_values::bucket)]
         name: String,
         #[command(flatten)]
         settings: Settings,
@@ -46,10 +48,12 @@ enum BucketCommand {
     },
     /// Show a bucket
     Show {
+        #[arg(value_parser = flag_values::bucket)]
         name: String,
     },
     /// Change copies, erasure code, keep time, versioning, locks and publishing; stored files are converted in the background
     Set {
+        #[arg(value_parser = flag_values::bucket)]
         name: String,
         #[command(flatten)]
         settings: Settings,
@@ -71,6 +75,7 @@ enum BucketCommand {
     /// Share a bucket with a user, a group, all users of the cluster (`authenticated`), or everybody, also without a
     /// credential (`everyone`)
     Share {
+        #[arg(value_parser = flag_values::bucket)]
         bucket: String,
         #[arg(value_name = "USER|GROUP")]
         with: String,
@@ -79,6 +84,7 @@ enum BucketCommand {
     },
     /// Stop sharing a bucket with a user or group
     Unshare {
+        #[arg(value_parser = flag_values::bucket)]
         bucket: String,
         #[arg(value_name = "USER|GROUP")]
         with: String,
@@ -88,6 +94,7 @@ enum BucketCommand {
     /// A policy can say for single files who may do what, and it can forbid something to everybody. To share a whole bucket,
     /// `dfsctl bucket share` is simpler.
     Policy {
+        #[arg(value_parser = flag_values::bucket)]
         bucket: String,
         /// A file with the new policy, in JSON. An empty one is an error
         #[arg(long, value_name = "FILE")]
@@ -101,6 +108,7 @@ enum BucketCommand {
     Notify(NotifyArgs),
     /// Remove an empty bucket
     Rm {
+        #[arg(value_parser = flag_values::bucket)]
         name: String,
     },
 }
@@ -111,9 +119,10 @@ struct Settings {
     #[arg(long, value_name = "N", group = "redundancy")]
     copies: Option<u32>,
     /// Keep large files as K data shards and M parity shards, 2+1 to 16+4. 4+2 takes 1.5 times their size, survives two lost
-    /// disks, and needs six chunk servers. SDKs and gateways up to release 0.8 cannot read such files
-    #[arg(long, value_name = "K+M", group = "redundancy")]
-    erasure: Option<ErasureCode>,
+    /// disks, and needs six chunk servers. SDKs and gateways up to release 0.8 cannot read such files. With MinIO's EC:M,
+    /// dfsctl chooses K by the chunk servers that are up, and names the code
+    #[arg(long, value_name = "K+M", group = "redundancy", value_parser = ErasureChoice::parse)]
+    erasure: Option<ErasureChoice>,
     /// Copies that must be durable before a put is acknowledged
     #[arg(long, value_name = "N", requires = "redundancy")]
     min_ack: Option<u32>,
@@ -154,11 +163,27 @@ impl Settings {
             && self.lock.is_none()
     }
 
-    fn options(&self) -> BucketOptions {
+    /// `existing`: the bucket that is changed.
+    async fn options(
+        &self,
+        existing: Option<&str>,
+        client: &Client,
+        context: &Context,
+    ) -> Result<BucketOptions, CliError> {
+        let current = match (existing, self.erasure) {
+            (Some(name), Some(ErasureChoice::UpTo(_))) => {
+                client.bucket(name).await?.policy.and_then(|policy| policy.erasure())
+            }
+            _ => None,
+        };
+        let erasure = match self.erasure {
+            Some(choice) => Some(choice.resolve(current, client, context).await?),
+            None => None,
+        };
         let min_ack = self.min_ack.unwrap_or(0);
-        BucketOptions {
+        Ok(BucketOptions {
             policy: self.copies.or(self.min_ack.map(|_| 0)).map(|target| Policy { target, min_ack }),
-            erasure: self.erasure,
+            erasure,
             keep_ms: self.keep,
             versioning: match self.versioning {
                 None if self.lock.is_some() => v1::Versioning::On,
@@ -169,7 +194,7 @@ impl Settings {
             },
             object_lock: self.lock,
             ..Default::default()
-        }
+        })
     }
 
     /// The cluster takes any number of copies, because more chunk servers may come. Those who may not look at the nodes
@@ -207,7 +232,8 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 Realm::Shared => v1::RealmKind::Shared,
                 Realm::None => v1::RealmKind::None,
             };
-            let bucket = client.create_bucket(&name, BucketOptions { realm, ..settings.options() }).await?;
+            let options = settings.options(None, &client, context).await?;
+            let bucket = client.create_bucket(&name, BucketOptions { realm, ..options }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
             context.output.result(&bucket_json(&bucket), || format!("dfs://{}/", bucket.name))
@@ -224,7 +250,8 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     "nothing to change: give --copies, --erasure, --keep, --versioning, --lock, --publish or --owner",
                 ));
             }
-            let options = BucketOptions { owner: owner.unwrap_or_default(), publish, ..settings.options() };
+            let options = settings.options(Some(&name), &client, context).await?;
+            let options = BucketOptions { owner: owner.unwrap_or_default(), publish, ..options };
             if dry_run {
                 return bucket_conversion::show_estimate(
                     &name,

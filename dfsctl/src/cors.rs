@@ -1,9 +1,11 @@
 //! `dfsctl bucket cors`.
 
+use std::path::PathBuf;
+
 use dfs_client::v1::CorsRule;
 use serde_json::{Value, json};
 
-use crate::{CliError, Context, format, table};
+use crate::{CliError, Context, format, rule_file, table};
 
 /// Show or change which web pages may use a bucket in a browser
 ///
@@ -11,9 +13,10 @@ use crate::{CliError, Context, format, table};
 /// public. The first rule that fits counts.
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bucket cors photos\n  dfsctl bucket cors photos --set app --origin https://app.example.com --header authorization\n  dfsctl bucket cors photos --set all --origin '*' --method GET\n  dfsctl bucket cors photos --remove app"
+    after_help = "Examples:\n  dfsctl bucket cors photos\n  dfsctl bucket cors photos --set app --origin https://app.example.com --header authorization\n  dfsctl bucket cors photos --set all --origin '*' --method GET,PUT\n  dfsctl bucket cors photos --remove app\n  dfsctl bucket cors photos --from-file cors.json"
 )]
 pub(crate) struct CorsArgs {
+    #[arg(value_parser = crate::flag_values::bucket)]
     bucket: String,
     /// Add a rule with this name, or replace the one that has it
     #[arg(long, value_name = "NAME", requires = "origin")]
@@ -24,17 +27,20 @@ pub(crate) struct CorsArgs {
     /// Remove all rules, also those without a name, which S3 tools can make
     #[arg(long, conflicts_with_all = ["set", "remove"])]
     clear: bool,
-    /// Pages of this site; one * in it stands for anything. May be repeated, as all that follow
-    #[arg(long, value_name = "ORIGIN", requires = "set")]
+    /// Replace all rules with those in this file: JSON as for aws, or XML as for s3cmd and mc. - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["set", "remove", "clear", "origin", "method", "header", "expose", "max_age"])]
+    from_file: Option<PathBuf>,
+    /// Pages of this site; one * in it stands for anything. May be repeated or a list with commas, as all that follow
+    #[arg(long, value_name = "ORIGIN", value_delimiter = ',', requires = "set")]
     origin: Vec<String>,
     /// What they may do: GET, HEAD, PUT, POST, DELETE [default: GET and HEAD]
-    #[arg(long, value_name = "METHOD", requires = "set")]
+    #[arg(long, value_name = "METHOD", value_delimiter = ',', requires = "set")]
     method: Vec<String>,
     /// A header that their requests may have; `*`: any
-    #[arg(long, value_name = "NAME", requires = "set")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "set")]
     header: Vec<String>,
     /// A header of answers that their scripts may read
-    #[arg(long, value_name = "NAME", requires = "set")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "set")]
     expose: Vec<String>,
     /// How long a browser need not ask again: 10m
     #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms, requires = "set")]
@@ -45,14 +51,14 @@ impl CorsArgs {
     fn rule(&self, id: String) -> CorsRule {
         let methods = match self.method.is_empty() {
             true => ["GET", "HEAD"].map(str::to_owned).to_vec(),
-            false => self.method.iter().map(|method| method.to_uppercase()).collect(),
+            false => items(&self.method).map(str::to_uppercase).collect(),
         };
         CorsRule {
             id,
-            origins: self.origin.iter().map(|origin| normalized(origin)).collect(),
+            origins: items(&self.origin).map(normalized).collect(),
             methods,
-            headers: self.header.clone(),
-            exposed: self.expose.clone(),
+            headers: items(&self.header).map(str::to_owned).collect(),
+            exposed: items(&self.expose).map(str::to_owned).collect(),
             max_age_s: self.max_age.map(|ms| u32::try_from(ms / 1000).unwrap_or(u32::MAX)),
         }
     }
@@ -61,6 +67,13 @@ impl CorsArgs {
     fn changed(&self, mut rules: Vec<CorsRule>) -> Result<Option<Vec<CorsRule>>, CliError> {
         if self.clear {
             return Ok(Some(Vec::new()));
+        }
+        if let Some(file) = &self.from_file {
+            let mut rules = rule_file::read(file, s3_protocol::rule_file::cors)?;
+            for origin in rules.iter_mut().flat_map(|rule| &mut rule.origins) {
+                *origin = normalized(origin);
+            }
+            return Ok(Some(rules));
         }
         let Some(name) = self.set.as_ref().or(self.remove.as_ref()) else { return Ok(None) };
         // S3 tools make rules without a name, and an unset shell variable must not choose one of them.
@@ -84,6 +97,11 @@ impl CorsArgs {
     }
 }
 
+/// The parts of a list such as `GET, PUT,`.
+fn items(list: &[String]) -> impl Iterator<Item = &str> {
+    list.iter().map(|item| item.trim()).filter(|item| !item.is_empty())
+}
+
 /// As a browser sends it: without a slash at its end, and without the scheme's own port.
 fn normalized(origin: &str) -> String {
     let origin = origin.trim().trim_end_matches('/').to_ascii_lowercase();
@@ -101,14 +119,22 @@ fn can_match(origin: &str) -> bool {
 
 pub(crate) async fn run(args: CorsArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    for origin in args.origin.iter().filter(|origin| !can_match(&normalized(origin))) {
-        context.output.warning(format!(
-            "no browser sends the origin {origin}: write a scheme and a host without a path, as in https://app.example.com"
-        ));
-    }
     let mut rules = client.cors(&args.bucket).await?;
     if let Some(changed) = args.changed(rules.clone())? {
+        let new = changed.iter().filter(|rule| !rules.contains(rule));
+        for origin in new.flat_map(|rule| &rule.origins).filter(|origin| !can_match(origin)) {
+            context.output.warning(format!(
+                "no browser sends the origin {origin}: write a scheme and a host without a path, as in https://app.example.com"
+            ));
+        }
         client.set_cors(&args.bucket, &changed).await?;
+        for old in rules.iter().filter(|old| args.from_file.is_some() && !changed.contains(old)) {
+            context.output.warning(format!(
+                "the rule {} is not in the file, and was removed: {}",
+                name(old),
+                describe(old)
+            ));
+        }
         rules = changed;
     }
     let value = json!({ "name": args.bucket, "rules": rules.iter().map(rule_json).collect::<Vec<_>>() });

@@ -1,19 +1,22 @@
 //! `dfsctl bucket lifecycle`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use dfs_client::v1::{LifecycleRule, RuleTag};
 use serde_json::{Value, json};
+use tool_kit::address::url_path;
 
 use crate::file::tag;
-use crate::{CliError, Context, format, table};
+use crate::{CliError, Context, flag_values, format, rule_file, table};
 
 /// Show or change what a bucket deletes by itself
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bucket lifecycle photos\n  dfsctl bucket lifecycle photos --set tmp --prefix tmp/ --files 30\n  dfsctl bucket lifecycle photos --set old --past 90 --keep 3    old versions, in a bucket with versioning\n  dfsctl bucket lifecycle photos --set drafts --tag kind=draft --files 7\n  dfsctl bucket lifecycle photos --remove tmp"
+    after_help = "Examples:\n  dfsctl bucket lifecycle photos\n  dfsctl bucket lifecycle photos --set tmp --prefix tmp/ --files 30\n  dfsctl bucket lifecycle photos --set old --past 90 --keep 3    old versions, in a bucket with versioning\n  dfsctl bucket lifecycle photos --set drafts --tag kind=draft --files 7\n  dfsctl bucket lifecycle photos --remove tmp\n  dfsctl bucket lifecycle photos --from-file lifecycle.json --dry-run\n  mc ilm rule export old/photos | dfsctl bucket lifecycle photos --from-file -"
 )]
 pub(crate) struct LifecycleArgs {
+    #[arg(value_parser = flag_values::bucket)]
     bucket: String,
     /// Add a rule with this name, or replace the one that has it
     #[arg(long, value_name = "NAME", conflicts_with = "remove")]
@@ -21,6 +24,15 @@ pub(crate) struct LifecycleArgs {
     /// Remove the rule with this name
     #[arg(long, value_name = "NAME")]
     remove: Option<String>,
+    /// Replace all rules with those in this file: JSON as for aws and mc, or XML as for s3cmd. - is standard input
+    // clap drops `requires = "set"` when an option conflicts with --set, and --prefix would be ignored.
+    #[arg(long, value_name = "FILE", conflicts_with_all = [
+        "set", "remove", "prefix", "tags", "larger_than", "smaller_than", "files", "past", "keep", "delete_markers", "uploads",
+    ])]
+    from_file: Option<PathBuf>,
+    /// Only read the file, and show its rules
+    #[arg(long, requires = "from_file", conflicts_with_all = ["set", "remove"])]
+    dry_run: bool,
     /// The rule is only about keys that begin with this text
     #[arg(long, requires = "set")]
     prefix: Option<String>,
@@ -33,11 +45,11 @@ pub(crate) struct LifecycleArgs {
     /// The rule is only about files of less than this
     #[arg(long, value_name = "SIZE", value_parser = format::parse_size, requires = "set")]
     smaller_than: Option<u64>,
-    /// Delete files after this number of days
-    #[arg(long, value_name = "DAYS", requires = "set")]
+    /// Delete files after this number of days: 30, 30d, 2w, 1y
+    #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     files: Option<u32>,
     /// Delete old versions this number of days after they were replaced
-    #[arg(long, value_name = "DAYS", requires = "set")]
+    #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     past: Option<u32>,
     /// Always keep this number of the newest old versions
     #[arg(long, value_name = "COUNT", requires = "past")]
@@ -46,11 +58,28 @@ pub(crate) struct LifecycleArgs {
     #[arg(long, requires = "set")]
     delete_markers: bool,
     /// End multipart uploads that are not complete after this number of days
-    #[arg(long, value_name = "DAYS", requires = "set")]
+    #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     uploads: Option<u32>,
 }
 
 pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), CliError> {
+    if let Some(file) = &args.from_file {
+        let rules = rule_file::read(file, s3_protocol::rule_file::lifecycle)?;
+        for warning in rules.iter().filter_map(|rule| prefix_warning(&rule.prefix)) {
+            context.output.warning(warning);
+        }
+        if !args.dry_run {
+            replace(&args.bucket, &rules, context).await?;
+        }
+        return show(&args.bucket, &rules, context);
+    }
+    let has_action = args.delete_markers || args.files.or(args.past).or(args.uploads).is_some();
+    if args.set.is_some() && !has_action {
+        return Err(CliError::usage(
+            "the rule deletes nothing: give --files, --past, --uploads or --delete-markers",
+        )
+        .with_hint("--set takes the name of a rule, and --from-file a file with rules"));
+    }
     let client = context.client().await?;
     let mut rules = client.lifecycle(&args.bucket).await?;
     let changed = args.set.as_ref().or(args.remove.as_ref());
@@ -85,7 +114,25 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
     } else if args.remove.is_some() {
         client.set_lifecycle(&args.bucket, &rules).await?;
     }
-    let value = json!({ "name": args.bucket, "rules": rules.iter().map(rule_json).collect::<Vec<_>>() });
+    show(&args.bucket, &rules, context)
+}
+
+async fn replace(bucket: &str, rules: &[LifecycleRule], context: &Context) -> Result<(), CliError> {
+    let client = context.client().await?;
+    let before = client.lifecycle(bucket).await?;
+    client.set_lifecycle(bucket, rules).await?;
+    for old in before.iter().filter(|old| rules.iter().all(|rule| rule.id != old.id)) {
+        context.output.warning(format!(
+            "the rule {:?} is not in the file, and was removed: {}",
+            old.id,
+            describe(old)
+        ));
+    }
+    Ok(())
+}
+
+fn show(bucket: &str, rules: &[LifecycleRule], context: &Context) -> Result<(), CliError> {
+    let value = json!({ "name": bucket, "rules": rules.iter().map(rule_json).collect::<Vec<_>>() });
     context.output.result(&value, || {
         table::fields(rules.iter().map(|rule| [format::printable(&rule.id), describe(rule)]))
     })
@@ -93,7 +140,7 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
 
 /// A prefix is never corrected, because the rule would then delete files that nobody has named.
 fn prefix_warning(prefix: &str) -> Option<String> {
-    let key = prefix.strip_prefix("dfs://").map_or(prefix, |rest| rest.split_once('/').unwrap_or_default().1);
+    let key = url_path(prefix).map_or(prefix, |path| path[1..].split_once('/').unwrap_or_default().1);
     let meant = key.trim_start_matches('/').split('*').next().unwrap_or_default();
     (meant != prefix).then(|| {
         format!("a prefix is no pattern or address: the rule takes only keys that begin with exactly {prefix:?}. Did you mean {meant:?}?")
@@ -148,10 +195,25 @@ mod tests {
 
     #[test]
     fn a_prefix_that_looks_like_a_pattern_gets_a_warning() {
-        for typed in ["tmp/*", "/tmp/", "dfs://photos/tmp/", "tmp/*.log"] {
+        for typed in ["tmp/*", "/tmp/", "dfs://photos/tmp/", "s3://photos/tmp/", "tmp/*.log"] {
             assert!(prefix_warning(typed).unwrap().ends_with("Did you mean \"tmp/\"?"), "{typed}");
         }
         assert_eq!((prefix_warning("tmp/"), prefix_warning("")), (None, None));
+    }
+
+    #[test]
+    fn no_flag_is_ignored_beside_a_file() {
+        let parses = |flags: &str| {
+            crate::command()
+                .try_get_matches_from(format!("dfsctl bucket lifecycle photos {flags}").split(' '))
+                .is_ok()
+        };
+        assert!(parses("--from-file a --dry-run") && !parses("--set a --files 1 --dry-run"));
+        for flag in
+            ["--prefix=a", "--tag=a=b", "--larger-than=1", "--smaller-than=1", "--keep=1", "--files=1"]
+        {
+            assert!(!parses(&format!("--from-file a {flag}")), "{flag}");
+        }
     }
 
     #[test]

@@ -14,9 +14,11 @@ mod context_command;
 mod cors;
 mod curl;
 mod dev;
+mod erasure_choice;
 mod examples;
 mod explain;
 mod file;
+mod flag_values;
 mod import;
 mod ipfs;
 mod join_token;
@@ -40,6 +42,7 @@ mod progress;
 mod quick_builds;
 mod quota;
 mod rest_connection;
+mod rule_file;
 mod s3_flags;
 mod s3key;
 mod shell;
@@ -53,7 +56,6 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use dfs_types::limits::MAX_TIMEOUT_SECONDS;
 use dfs_types::{Clock as _, SystemClock};
 use tool_kit::{blocking, error, format, safe_write, text_file};
 use tracing::Instrument;
@@ -102,7 +104,7 @@ struct Cli {
     /// How long a call to the cluster may take, with all retries. Transfers go on as long as something moves [default:
     /// timeout_seconds in the dfsctl.toml, or 10]
     #[arg(long, global = true, value_name = "SECONDS", env = "DFSCTL_TIMEOUT", hide_env_values = true)]
-    #[arg(value_parser = clap::value_parser!(u64).range(1..=MAX_TIMEOUT_SECONDS))]
+    #[arg(value_parser = flag_values::timeout)]
     timeout: Option<u64>,
     /// Colour in text: auto is on a terminal, unless NO_COLOR is set
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]

@@ -18,6 +18,7 @@ Examples:
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct NotifyArgs {
+    #[arg(value_parser = crate::flag_values::bucket)]
     bucket: String,
     /// Add a rule with this name, or replace the one that has it
     #[arg(long, value_name = "NAME", requires = "target")]

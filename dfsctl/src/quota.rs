@@ -52,7 +52,7 @@ struct Of {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// This bucket
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = crate::flag_values::bucket)]
     bucket: Option<String>,
 }
 

@@ -28,8 +28,12 @@ pub(crate) struct S3Flags {
     #[arg(long, help_heading = "S3 server")]
     pub s3_virtual_hosted: bool,
     /// How long a request waits for a server that throttles or has gone away [default: 300]
-    #[arg(long, value_name = "SECONDS", help_heading = "S3 server")]
+    #[arg(long, value_name = "SECONDS", help_heading = "S3 server", value_parser = retry_seconds)]
     pub s3_retry_time: Option<u32>,
+}
+
+fn retry_seconds(text: &str) -> Result<u32, String> {
+    u32::try_from(crate::flag_values::seconds(text)?).map_err(|_| "that is too long".to_owned())
 }
 
 impl S3Flags {

@@ -21,7 +21,7 @@ pub(super) struct ByCid {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Made if it is missing
-    #[arg(long, default_value = "bench")]
+    #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]
     bucket: String,
 }
 

@@ -56,7 +56,7 @@ pub(super) struct Growth {
     #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(50..))]
     reads: u32,
     /// Made if it is missing
-    #[arg(long, default_value = "bench")]
+    #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]
     bucket: String,
 }
 

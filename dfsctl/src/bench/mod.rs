@@ -90,7 +90,7 @@ struct Small {
 #[derive(clap::Args, Debug)]
 struct Common {
     /// Made if it is missing
-    #[arg(long, default_value = "bench")]
+    #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]
     bucket: String,
     /// Remove the files at the end
     #[arg(long)]

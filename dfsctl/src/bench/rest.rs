@@ -30,7 +30,7 @@ pub(super) struct RestList {
     #[arg(long, default_value_t = 1000)]
     stats: u32,
     /// Made if it is missing
-    #[arg(long, default_value = "bench")]
+    #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]
     bucket: String,
 }
 

@@ -49,7 +49,9 @@ pub(super) struct RowArgs {
 }
 
 fn parse_seconds(text: &str) -> Result<Duration, String> {
-    let seconds = text.parse().ok().filter(|seconds| (0.001..=3600.0).contains(seconds));
+    let with_unit = || format::parse_duration_ms(text).ok().map(|ms| ms as f64 / 1000.0);
+    let seconds =
+        text.parse::<f64>().ok().or_else(with_unit).filter(|seconds| (0.001..=3600.0).contains(seconds));
     seconds.map(Duration::from_secs_f64).ok_or_else(|| "write seconds from 0.001 to 3600".to_owned())
 }
 

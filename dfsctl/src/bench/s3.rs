@@ -53,7 +53,7 @@ pub(super) struct S3 {
     #[arg(long, default_value = "1G", value_parser = format::parse_size)]
     large: u64,
     /// Bucket for the objects. It is made if it is missing
-    #[arg(long, default_value = "bench")]
+    #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]
     bucket: String,
     #[command(flatten)]
     rows: RowArgs,

@@ -33,7 +33,7 @@ pub(super) struct BalanceArgs {
     #[arg(long, value_name = "SIZE,DOMAIN", value_parser = planned_node, requires = "dry_run")]
     add: Vec<v1::HypotheticalNode>,
     /// With --dry-run: plan with this node drained. Can be repeated
-    #[arg(long, value_name = "NODE", requires = "dry_run")]
+    #[arg(long, value_name = "NODE", value_delimiter = ',', requires = "dry_run")]
     drain: Vec<String>,
     /// Start at once, if a node is more than 1 point from its share
     #[arg(long)]

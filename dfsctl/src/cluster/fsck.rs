@@ -28,7 +28,7 @@ const MOST_LISTED: usize = 10_000;
 )]
 pub(crate) struct FsckArgs {
     /// Check only these buckets [default: all that you may see]
-    #[arg(value_name = "BUCKET")]
+    #[arg(value_name = "BUCKET", value_delimiter = ',', value_parser = crate::flag_values::bucket)]
     buckets: Vec<String>,
     /// Also have the chunk servers read and hash every copy now, as fast as their disks allow (administrators only)
     #[arg(long)]

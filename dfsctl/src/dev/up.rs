@@ -45,7 +45,7 @@ pub(super) struct UpArgs {
     #[arg(long)]
     detach: bool,
     /// Give up when the cluster is not ready after so many seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = crate::flag_values::seconds)]
     wait: u64,
     /// Stop the cluster when the process that called dfsctl ends, also if it is killed
     #[arg(long, hide = true, conflicts_with = "detach")]

@@ -18,10 +18,10 @@ pub(crate) struct CatArgs {
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
     /// First byte to print
-    #[arg(long, default_value_t = 0, value_name = "BYTES")]
+    #[arg(long, default_value_t = 0, value_name = "BYTES", value_parser = crate::format::parse_size)]
     offset: u64,
     /// Bytes to print at most
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = crate::format::parse_size)]
     length: Option<u64>,
     /// This version instead of the current one
     #[arg(long, value_name = "VERSION")]

@@ -50,3 +50,48 @@ async fn files_saved_by_windows_editors_reach_the_cluster() {
     shell.ok(&["put", "x", "dfs://bucket/"]).await;
     assert_eq!(shell.ok(&["cat", "dfs://bucket/x"]).await, b"content");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_are_taken_as_users_of_s3_type_them() {
+    let shell = Shell::new().await;
+    shell.write("d/x", b"content");
+    shell.ok(&["bucket", "create", "s3://bucket"]).await;
+    assert_eq!(shell.json(&["bucket", "show", "dfs://bucket/"]).await["name"], "bucket");
+    shell.ok(&["put", "d/x", "s3://bucket/"]).await;
+    assert_eq!(shell.ok(&["ls", "s3://bucket"]).await, b"x\n");
+    assert_eq!(shell.ok(&["cat", "s3://bucket/x"]).await, b"content");
+
+    assert!(shell.fails(2, &["bucket", "rm", "dfs://bucket/x"]).await.contains("whole bucket"));
+    assert!(shell.fails(2, &["mv", "dfs://bucket/x", "s3://bucket/y"]).await.contains("no other S3 server"));
+    assert!(shell.fails(2, &["get", "dfs://bucket/x", "s3://bucket/"]).await.contains("local path"));
+    assert!(shell.fails(2, &["sync", "dfs://bucket/", "s3://bucket/"]).await.contains("local directory"));
+    assert!(!shell.path("s3:").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_come_from_lists_and_from_the_files_of_s3_tools() {
+    let shell = Shell::new().await;
+    shell.ok(&["bucket", "create", "bucket"]).await;
+    let set = ["bucket", "cors", "bucket", "--set", "a", "--origin", "*", "--method", "GET, put"];
+    assert_eq!(shell.json(&set).await["rules"][0]["methods"], serde_json::json!(["GET", "PUT"]));
+
+    let cors = r#"{"CORSRules": [{"AllowedOrigins": ["https://a.example/"], "AllowedMethods": ["HEAD"]}]}"#;
+    let utf16: Vec<u8> = format!("\u{feff}{cors}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    shell.write("cors.json", &utf16);
+    let replaced = shell.run(&["bucket", "cors", "bucket", "--from-file", "file://cors.json"]).await;
+    assert!(replaced.status.success() && String::from_utf8_lossy(&replaced.stderr).contains("was removed"));
+    shell.write("cors.json", b"\n");
+    shell.fails(2, &["bucket", "cors", "bucket", "--from-file", "cors.json"]).await;
+    let stored = shell.json(&["bucket", "cors", "bucket"]).await;
+    assert_eq!(stored["rules"][0]["origins"], serde_json::json!(["https://a.example"]));
+
+    let rules =
+        r#"{"Rules": [{"Status": "Enabled", "Filter": {"Prefix": "tmp/"}, "Expiration": {"Days": 30}}]}"#;
+    shell.write("rules.json", rules.as_bytes());
+    let read = shell.json(&["bucket", "lifecycle", "bucket", "--from-file", "rules.json", "--dry-run"]).await;
+    assert_eq!(read["rules"][0]["prefix"], "tmp/");
+    assert_eq!(read["rules"][0]["files_days"], 30);
+    shell.write("rules.json", rules.replace("Prefix", "Suffix").as_bytes());
+    let said = shell.fails(2, &["bucket", "lifecycle", "bucket", "--from-file", "rules.json"]).await;
+    assert!(said.contains("rule 1: lifecycle rules with Suffix are not supported"), "{said}");
+}

@@ -115,6 +115,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "ipfs-format",
+            // For the files with lifecycle and CORS rules.
+            "s3-protocol",
             // For the metrics and health of `mirror --follow`.
             "server-kit",
             "transport",
