@@ -49,6 +49,9 @@ fn losses(context: &Context) -> Result<()> {
     refused(&cluster, &["bucket", "create", "coded", "--erasure", "5+1"], "use 5+2")?;
     let made = cluster.command(["bucket", "create", "coded", "--erasure", "4+2"]).output()?;
     ensure!(made.status.success() && String::from_utf8_lossy(&made.stderr).contains("0d2b0de1"), "{made:?}");
+    let as_in_minio = cluster.json(["bucket", "create", "parity", "--erasure", "EC:2"])?;
+    ensure!(as_in_minio["erasure"] == "4+2", "EC:2 on six nodes: {as_in_minio}");
+    cluster.dfsctl(["bucket", "rm", "dfs://parity/"])?;
     put(&cluster, seed)?;
     ensure!(at_rest(&cluster)? == 3, "not every chunk is coded");
     let on_disk = disks::chunk_bytes(&cluster)? as f64 / LENGTH as f64;
