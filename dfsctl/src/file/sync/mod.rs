@@ -91,16 +91,16 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
 
 fn sides(args: &SyncArgs) -> Result<(Direction, PathBuf, Address), CliError> {
     // `/bucket/key` would be a local path too.
-    let address =
-        |side: &OsString| side.to_str().filter(|text| url_path(text).is_some()).map(Address::parse);
+    let address = |side: &OsString| side.to_str().filter(|text| url_path(text).is_some()).map(Address::parse);
     match (address(&args.source), address(&args.destination)) {
         (None, Some(remote)) => Ok((Direction::Upload, PathBuf::from(&args.source), remote?)),
         (Some(remote), None) => Ok((Direction::Download, PathBuf::from(&args.destination), remote?)),
         (None, None) => {
             Err(CliError::usage("one of SRC and DST must be in the cluster: write dfs://BUCKET/PREFIX"))
         }
-        (Some(_), Some(_)) => Err(CliError::usage("one of SRC and DST must be a local directory")
-            .with_hint("`dfsctl cp -r` copies inside the cluster, and `dfsctl import` from another S3 server")),
+        (Some(_), Some(_)) => Err(CliError::usage("one of SRC and DST must be a local directory").with_hint(
+            "`dfsctl cp -r` copies inside the cluster, and `dfsctl import` from another S3 server",
+        )),
     }
 }
 
