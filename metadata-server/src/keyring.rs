@@ -397,6 +397,11 @@ impl Keyring {
         chunk_format::join::issuer_mac(self.known().wrapping(), transcript)
     }
 
+    /// Only by the generation that wraps, as [`Self::approval_mac`].
+    pub fn admin_recovery_mac(&self, transcript: &[u8]) -> [u8; 32] {
+        chunk_format::join::admin_recovery_mac(self.known().wrapping(), transcript)
+    }
+
     pub fn wrap_signing_secret(&self, key: &SigningKeyId, secret: &Secret<32>) -> Vec<u8> {
         self.wrap(WrapKind::SigningSecret, key.as_bytes(), secret)
     }

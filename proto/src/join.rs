@@ -145,3 +145,10 @@ impl v1::ApproveJoinRequest {
         )
     }
 }
+
+impl v1::RecoverAdminRequest {
+    /// What the MAC and the signature cover.
+    pub fn transcript(&self) -> Vec<u8> {
+        framed([&b"dfs admin recovery v1"[..], &self.challenge, &self.root_key, &self.key_hash])
+    }
+}

@@ -155,6 +155,7 @@ const NOT_SHOWN: &[&str] = &[
     "sync --watch",
     "watch",
     "cluster check",
+    "apikey recover",
     "cluster init",
     "cluster token create",
     "cluster token ls",

@@ -27,6 +27,12 @@ pub fn issuer_mac(master: &Master, transcript: &[u8]) -> [u8; 32] {
     *blake3::keyed_hash(key.expose(), transcript).as_bytes()
 }
 
+/// Proves that whoever asks for a new admin key has the master key.
+pub fn admin_recovery_mac(master: &Master, transcript: &[u8]) -> [u8; 32] {
+    let key = expand::<32>(&master.secret, &[b"dfs master v1 admin-recovery\0"]);
+    *blake3::keyed_hash(key.expose(), transcript).as_bytes()
+}
+
 /// The id under which the key of an issuing CA is wrapped.
 pub fn issuer_key_id(fingerprint: &[u8]) -> [u8; 16] {
     fingerprint.first_chunk().copied().unwrap_or_default()

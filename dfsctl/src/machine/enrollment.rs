@@ -11,7 +11,7 @@ use transport::{ChannelPool, Dialer, Expect, Role, Tls};
 /// A little more than a server gives an anonymous call.
 const CALL_LIMIT: Duration = Duration::from_secs(15);
 
-pub(super) struct EnrollmentCaller {
+pub(crate) struct EnrollmentCaller {
     pool: ChannelPool,
     /// The first one is asked first.
     addresses: Vec<String>,
@@ -45,7 +45,37 @@ impl EnrollmentCaller {
         .await
     }
 
-    /// Tries each server once. Both calls are idempotent.
+    pub async fn admin_challenge(
+        &mut self,
+        request: &v1::GetAdminChallengeRequest,
+    ) -> Result<v1::AdminChallenge, DfsError> {
+        self.call(async |pool, address| {
+            let mut client = EnrollmentClient::new(pool.get(address, &Expect::any(Role::MetadataServer))?);
+            Ok(client
+                .get_admin_challenge(request.clone())
+                .await
+                .map_err(|status| from_status(&status))?
+                .into_inner())
+        })
+        .await
+    }
+
+    pub async fn recover_admin(
+        &mut self,
+        request: &v1::RecoverAdminRequest,
+    ) -> Result<v1::RecoveredAdmin, DfsError> {
+        self.call(async |pool, address| {
+            let mut client = EnrollmentClient::new(pool.get(address, &Expect::any(Role::MetadataServer))?);
+            Ok(client
+                .recover_admin(request.clone())
+                .await
+                .map_err(|status| from_status(&status))?
+                .into_inner())
+        })
+        .await
+    }
+
+    /// Tries each server once. All calls are idempotent.
     async fn call<T>(
         &mut self,
         attempt: impl AsyncFn(&ChannelPool, &str) -> Result<T, DfsError>,

@@ -9,6 +9,7 @@
 //!   recovery-kit/  as `dfsctl pki init` makes it                   on the first machine, until the operator moves it
 //! ```
 
+pub(crate) mod enrollment;
 pub(crate) mod init;
 pub(crate) mod installed;
 pub(crate) mod join;
@@ -16,7 +17,6 @@ pub(crate) mod renew;
 
 mod admin;
 mod disks;
-mod enrollment;
 mod install;
 mod network;
 mod plan;

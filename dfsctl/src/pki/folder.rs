@@ -23,6 +23,8 @@ use crate::{CliError, private_file};
 pub(super) struct Folder {
     root: PathBuf,
     group_read: bool,
+    /// The files of `authority/` lie in the folder itself.
+    is_flat: bool,
 }
 
 impl Folder {
@@ -30,16 +32,21 @@ impl Folder {
     pub fn new(root: &Path, group_read: bool) -> Result<Self, CliError> {
         let root = std::path::absolute(root)
             .map_err(|error| CliError::io(format!("finding {}", root.display()), error))?;
-        let folder = Self { root, group_read };
+        let folder = Self { root, group_read, is_flat: false };
         folder.make(&folder.root)?;
         Ok(folder)
+    }
+
+    /// A copy of `authority/` alone.
+    pub fn flat(root: &Path) -> Result<Self, CliError> {
+        Ok(Self { is_flat: true, ..Self::new(root, false)? })
     }
 
     pub fn root(&self) -> &Path {
         &self.root
     }
     pub fn authority_dir(&self) -> PathBuf {
-        self.root.join("authority")
+        if self.is_flat { self.root.clone() } else { self.root.join("authority") }
     }
     pub fn client(&self) -> PathBuf {
         self.root.join("client")

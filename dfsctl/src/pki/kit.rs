@@ -10,7 +10,7 @@ use dfs_types::ids::hex;
 use dfs_types::{OsEntropy, SystemClock};
 use serde_json::json;
 use transport::ca::root_of_key;
-use transport::{Authority, ChainSummary, IssuingCa};
+use transport::{Authority, ChainSummary, IssuingCa, ServerKey};
 use zeroize::Zeroizing;
 
 use super::folder::{Folder, read};
@@ -65,6 +65,32 @@ impl RecoveryKit {
         let folder = Folder::new(dir, false)?;
         let root = folder.authority()?.ok_or_else(|| make::no_authority(&folder))?;
         Ok(Self { folder, root })
+    }
+
+    /// Also takes a folder that has only master.key, ca.pem and ca.key.
+    pub fn open_keys(dir: &Path) -> Result<Self, CliError> {
+        let keys = if Self::is_in(dir) { dir.join("authority") } else { dir.to_owned() };
+        for name in ["ca.key", "ca.pem", "master.key"] {
+            let file = keys.join(name);
+            std::fs::metadata(&file).map_err(|error| {
+                CliError::io(format!("reading {}", file.display()), error)
+                    .with_hint("name the recovery kit, or a folder with master.key, ca.pem and ca.key")
+            })?;
+        }
+        let folder = if keys == dir { Folder::flat(dir)? } else { Folder::new(dir, false)? };
+        let root = folder.authority()?.ok_or_else(|| make::no_authority(&folder))?;
+        let kit = Self { folder, root };
+        if root_of_key(kit.root.cert_pem(), &kit.root_key()?.public()).is_none() {
+            return Err(CliError::usage(format!(
+                "ca.key and ca.pem in {} are of different CAs",
+                keys.display()
+            )));
+        }
+        Ok(kit)
+    }
+
+    pub fn root_key(&self) -> Result<ServerKey, CliError> {
+        Ok(ServerKey::from_pem(&Zeroizing::new(self.root.key_pem()))?)
     }
 
     pub fn master_key_file(&self) -> PathBuf {

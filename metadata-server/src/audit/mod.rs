@@ -252,7 +252,13 @@ impl Shared {
 }
 
 /// Security events that no rule of [`Rule`] raises.
-const EVENTS: [&str; 3] = ["audit_changed", "audit_not_written", "key_from_new_network"];
+const EVENTS: [&str; 5] = [
+    "admin_key_recovered",
+    "admin_key_refused",
+    "audit_changed",
+    "audit_not_written",
+    "key_from_new_network",
+];
 
 fn event_names() -> impl Iterator<Item = &'static str> {
     EVENTS.iter().copied().chain(Rule::ALL.iter().map(|rule| rule.as_str()))

@@ -3,6 +3,7 @@
 
 mod absent_copies;
 mod access;
+mod admin_recovery;
 mod audit;
 mod auto_drain;
 mod balance;
@@ -23,6 +24,7 @@ mod links;
 mod listed_copies;
 mod login;
 mod long_answers;
+mod machines;
 mod master_key;
 mod matrix;
 mod members;

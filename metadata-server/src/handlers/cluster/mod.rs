@@ -27,4 +27,5 @@ pub struct AdminParts {
     certificates: ShownCertificates,
     gateways: Mutex<gateways::SeenGateways>,
     tick_notes: audit::TickNotes,
+    pub(crate) challenge_key: super::enrollment::ChallengeKey,
 }

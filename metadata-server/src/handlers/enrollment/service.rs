@@ -34,6 +34,20 @@ impl Enrollment for EnrollmentService {
     ) -> Result<Response<v1::RenewCertificateResponse>, Status> {
         respond(self.forward(request.map(CallKind::Renewal)).await)
     }
+
+    async fn get_admin_challenge(
+        &self,
+        request: Request<v1::GetAdminChallengeRequest>,
+    ) -> Result<Response<v1::AdminChallenge>, Status> {
+        respond(self.forward(request.map(CallKind::AdminChallenge)).await)
+    }
+
+    async fn recover_admin(
+        &self,
+        request: Request<v1::RecoverAdminRequest>,
+    ) -> Result<Response<v1::RecoveredAdmin>, Status> {
+        respond(self.forward(request.map(CallKind::AdminRecovery)).await)
+    }
 }
 
 fn respond<M: Message + Default>(encoded: Result<Bytes, DfsError>) -> Result<Response<M>, Status> {
@@ -96,6 +110,12 @@ impl Operations {
         match call.request {
             Some(CallKind::Join(request)) => Ok(session.join(request).await?.encode_to_vec().into()),
             Some(CallKind::Renewal(request)) => Ok(session.renew(request).await?.encode_to_vec().into()),
+            Some(CallKind::AdminChallenge(request)) => {
+                Ok(session.admin_challenge(&request)?.encode_to_vec().into())
+            }
+            Some(CallKind::AdminRecovery(request)) => {
+                Ok(session.recover_admin(request).await?.encode_to_vec().into())
+            }
             None => {
                 Err(DfsError::new(ErrorCode::InvalidArgument, "the call is neither a join nor a renewal"))
             }
