@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use dfs_types::{DfsError, OsEntropy};
-use server_kit::ProgramSignals;
+use server_kit::{ProgramSignals, systemd};
 
 use crate::node::identity::Identity;
 use crate::server::{ChunkServer, OpenStore, Opened};
@@ -20,13 +20,15 @@ pub fn run() -> ExitCode {
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
     let setup = settings.setup()?;
+    let watch = settings.certificates()?.watch(&[]);
     let tls = settings.load_tls()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());
     let expiries = move || watched.expiries();
-    signals.on_reload::<Settings>(settings.certificates()?, expiries, move |pem| {
+    signals.on_reload::<Settings>(watch, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
-    ChunkServer::start(setup, tls, open_store(&settings), signals.stop).await?.finished().await
+    let server = ChunkServer::start(setup, tls, open_store(&settings), signals.stop).await?;
+    systemd::notify_while(server.health().clone(), server.finished()).await
 }
 
 /// The directory says which store it has. The setting counts only when it is formatted.

@@ -1,4 +1,4 @@
-//! The files with a server's certificates, read at the start and again at each SIGHUP.
+//! The files with a server's certificates, read at the start and again when they change or at SIGHUP.
 
 use std::path::{Path, PathBuf};
 
@@ -6,6 +6,7 @@ use dfs_types::{DfsError, ErrorCode};
 use zeroize::Zeroizing;
 
 use crate::config::{ConfigError, required};
+use crate::file_stamp::WatchedFiles;
 use crate::secret_file;
 
 /// A larger file is refused: it cannot be one of certificates.
@@ -26,7 +27,20 @@ pub struct Pem {
     pub key: Zeroizing<Vec<u8>>,
 }
 
+/// The files, and what they were like before the server first read them.
+pub struct CertificateWatch {
+    pub(crate) certificates: CertificateFiles,
+    pub(crate) files: WatchedFiles,
+}
+
 impl CertificateFiles {
+    /// Call it before the files are first read. `more` are other files that the server loads with them.
+    pub fn watch(self, more: &[&Option<PathBuf>]) -> CertificateWatch {
+        let more = more.iter().filter_map(|path| path.as_ref());
+        let paths = [&self.ca, &self.cert, &self.key].into_iter().chain(more).cloned().collect();
+        CertificateWatch { certificates: self, files: WatchedFiles::new(paths) }
+    }
+
     /// From the settings `ca`, `cert` and `key`, which every server has.
     ///
     /// # Errors

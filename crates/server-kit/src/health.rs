@@ -100,6 +100,14 @@ impl Health {
         *self.shared.ready.borrow()
     }
 
+    /// `ready`, or why not, in one line.
+    pub(crate) fn summary(&self) -> String {
+        let reasons = self.reasons();
+        let each = reasons.not_ready.iter().map(|(component, reason)| format!("{component}: {reason}"));
+        let all: Vec<_> = reasons.failed.map(str::to_owned).into_iter().chain(each).collect();
+        if all.is_empty() { "ready".to_owned() } else { format!("not ready: {}", all.join("; ")) }
+    }
+
     /// Whether a service that needs these components can be asked now.
     pub(crate) fn has(&self, components: &[&str]) -> bool {
         let reasons = self.reasons();

@@ -17,17 +17,22 @@ pub mod health;
 pub mod http_metrics;
 pub mod log_file;
 pub mod logging;
+pub mod machine;
 pub mod metrics;
 pub mod preflight;
 pub mod probe;
 pub mod problem;
 pub mod program;
+pub mod program_file;
 pub mod request_id;
 pub mod secret_file;
 pub mod shutdown;
+pub mod systemd;
 #[cfg(any(test, feature = "test-folder"))]
 pub mod test_folder;
 pub mod worker;
+
+mod file_stamp;
 
 pub use blocking::BlockingPool;
 pub use config::ConfigError;

@@ -22,6 +22,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use crate::LogFile;
+use crate::systemd::Journal;
 
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
@@ -104,7 +105,11 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, LogError> {
     let open =
         |path: &PathBuf| LogFile::open(path).map_err(|source| LogError::File { file: path.clone(), source });
     let file = settings.file.as_ref().map(open).transpose()?.map(Arc::new);
-    let writer = file.clone().map_or_else(|| BoxMakeWriter::new(io::stderr), BoxMakeWriter::new);
+    let writer = match (file.clone(), Journal::find()) {
+        (Some(file), _) => BoxMakeWriter::new(file),
+        (None, Some(journal)) => BoxMakeWriter::new(journal),
+        (None, None) => BoxMakeWriter::new(io::stderr),
+    };
     let twice = |_| LogError::Twice;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match settings.format {

@@ -3,11 +3,12 @@
 //!
 //! SIGTERM and SIGINT end the program in an orderly way ([`crate::shutdown`]). At SIGHUP it reopens its log file and reads again
 //! what can change while it runs: the log level, and the certificates through [`ProgramSignals::on_reload`]. If something is wrong with the new
-//! ones, the log says so and the old ones stay.
+//! ones, the log says so and the old ones stay. The certificates are also read again when their files change.
 
 use std::future::Future;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{CommandFactory, FromArgMatches};
@@ -15,17 +16,19 @@ use dfs_types::{DfsError, ErrorCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::certificates::{CertificateFiles, Pem};
+use crate::certificates::{CertificateWatch, Pem};
 use crate::config::report::Report;
 use crate::config::{self, Action};
 use crate::expiry::{Expiries, ExpiryMonitor};
 use crate::logging::LogHandle;
 use crate::metrics::{self, Metric};
 use crate::probe::{self, Probe};
-use crate::{LogSettings, Shutdown, build, hardening, logging, shutdown};
+use crate::{LogSettings, Shutdown, build, hardening, logging, program_file, shutdown};
 
 /// How long blocking work may go on after everything else has stopped.
 const LAST_WORK: Duration = Duration::from_secs(1);
+/// How often the files of certificates are polled.
+const CERTIFICATE_POLL: Duration = Duration::from_secs(2);
 /// Wrong usage or settings.
 const USAGE_EXIT: u8 = 2;
 /// Can be changed by SIGHUP.
@@ -65,26 +68,46 @@ pub struct ProgramSignals {
 }
 
 impl ProgramSignals {
-    /// Listens to SIGHUP from here on. Each time, `replace` gets what the files of certificates have then. `expiries` says
+    /// Listens to SIGHUP and watches the files from here on. Each time, `replace` gets what the files of certificates have then. `expiries` says
     /// when those in use expire, which is [reported](crate::expiry) from here on.
     ///
     /// # Errors
     /// `io` when the system refuses the signal.
     pub fn on_reload<S: ServerSettings>(
         &self,
-        certificates: CertificateFiles,
+        watch: CertificateWatch,
         expiries: impl Fn() -> Expiries + Send + Sync + 'static,
         mut replace: impl FnMut(&Pem) -> Result<(), DfsError> + Send + 'static,
     ) -> Result<(), DfsError> {
         let (log, started_with) = (self.log.clone(), self.started_with.clone());
         let monitor = ExpiryMonitor::start(self.stop.clone(), expiries);
+        let CertificateWatch { certificates, mut files } = watch;
+        let reload = Arc::new(Mutex::new(move |is_asked: bool| {
+            if !is_asked && !files.poll() {
+                return;
+            }
+            files.load(|| {
+                let replaced = certificates.read().and_then(|pem| replace(&pem));
+                match &replaced {
+                    Ok(()) => tracing::info!("certificates reread"),
+                    Err(error) => tracing::error!(error = %error.message, "the old certificates stay"),
+                }
+                replaced.is_ok()
+            });
+            monitor.report();
+        }));
+        let reload = move |is_asked: bool| (*reload.lock().unwrap_or_else(PoisonError::into_inner))(is_asked);
+        let (stop, polled) = (self.stop.clone(), reload.clone());
+        tokio::spawn(async move {
+            while tokio::time::timeout(CERTIFICATE_POLL, stop.wait()).await.is_err() {
+                let polled = polled.clone();
+                // A panic is in the log already.
+                drop(tokio::task::spawn_blocking(move || polled(false)).await);
+            }
+        });
         shutdown::on_hangup(&self.stop, move || {
             log.reopen();
-            match certificates.read().and_then(|pem| replace(&pem)) {
-                Ok(()) => tracing::info!("certificates reread"),
-                Err(error) => tracing::error!(error = %error.message, "the old certificates stay"),
-            }
-            monitor.report();
+            reload(true);
             if let Err(error) = reread::<S>(&log, &started_with) {
                 tracing::error!(error = %error.message, "the old settings stay");
             }
@@ -136,6 +159,7 @@ where
     };
     let result = runtime.block_on(async {
         let stop = Shutdown::on_signals().map_err(signals)?;
+        program_file::watch(stop.clone());
         serve(loaded.settings, ProgramSignals { stop, log, started_with: loaded.report }).await
     });
     runtime.shutdown_timeout(LAST_WORK);

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use dfs_types::DfsError;
-use server_kit::ProgramSignals;
+use server_kit::{ProgramSignals, systemd};
 
 use crate::server::Server;
 use crate::settings::Settings;
@@ -15,11 +15,13 @@ pub fn run() -> ExitCode {
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
     let setup = settings.setup()?;
+    let watch = settings.basics.certificates()?.watch(&[]);
     let tls = settings.load_tls()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());
     let expiries = move || watched.expiries();
-    signals.on_reload::<Settings>(settings.basics.certificates()?, expiries, move |pem| {
+    signals.on_reload::<Settings>(watch, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
-    Server::start(setup, tls, signals.stop).await?.finished().await
+    let server = Server::start(setup, tls, signals.stop).await?;
+    systemd::notify_while(server.health().clone(), server.finished()).await
 }

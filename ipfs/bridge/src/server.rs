@@ -67,6 +67,7 @@ pub struct Server {
     address: SocketAddr,
     own_id: PeerId,
     peers_at: Vec<Multiaddr>,
+    health: Health,
     serving: JoinSet<()>,
     /// The tasks that end with the program.
     beside: JoinSet<()>,
@@ -152,9 +153,9 @@ impl Server {
             );
         }
         let options = ServeOptions { drain: setup.drain, ..ServeOptions::default() };
-        serving.spawn(transport::serve(listener, routes, stopping(shutdown, health), options));
+        serving.spawn(transport::serve(listener, routes, stopping(shutdown, health.clone()), options));
         tracing::info!(%address, peer = %own_id, "serving");
-        Ok(Self { address, own_id, peers_at, serving, beside, workers })
+        Ok(Self { address, own_id, peers_at, health, serving, beside, workers })
     }
 
     /// The address for gateways, with the port the system picked.
@@ -165,6 +166,10 @@ impl Server {
     /// Where other peers reach this one.
     pub fn peer_addresses(&self) -> Vec<Multiaddr> {
         self.peers_at.iter().filter_map(|address| address.clone().with_p2p(self.own_id).ok()).collect()
+    }
+
+    pub fn health(&self) -> &Health {
+        &self.health
     }
 
     /// Waits for the shutdown, and takes the server down. Calls of gateways are finished before connections to peers end.

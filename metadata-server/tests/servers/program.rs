@@ -200,6 +200,19 @@ fn a_hangup_rereads_level_and_certificates_and_a_terminate_ends_in_order() {
     assert!(server.0.wait().unwrap().success());
 }
 
+#[test]
+fn a_changed_certificate_is_read_without_a_signal_once_its_key_is_there() {
+    let place = Place::new();
+    let log = place.path("log");
+    let _server = Running(place.command().stderr(Stdio::inherit()).spawn().unwrap());
+    wait_for_line(&log, "\"serving\"");
+    let issued = place.issue("m1");
+    place.write("m1.key", &issued.key_pem);
+    wait_for_line(&log, "the old certificates stay");
+    place.write("m1.pem", &issued.cert_pem);
+    wait_for_line(&log, "certificates reread");
+}
+
 /// A server that had found out that its data was of no use ended with an error. Only after a second start it was blank and
 /// waited to be added. Here another server remembers that it voted in a term of which it knows nothing.
 #[tokio::test]
