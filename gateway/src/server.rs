@@ -321,7 +321,9 @@ impl ReadinessProbe {
     async fn heartbeat(&self, stopping: bool) -> Result<(), DfsError> {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let (s3_listen, quick_build) = (self.s3.to_string(), dfs_types::build::IS_QUICK);
-        let heartbeat = Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build });
+        let program_replaced = server_kit::program_file::is_replaced();
+        let heartbeat =
+            Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build, program_replaced });
         self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
     }
 }

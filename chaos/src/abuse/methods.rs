@@ -83,7 +83,7 @@ async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
         // Only a join token or the key of a server counts, in the message. The scenario `join` has those.
         "Enrollment" => vec![(Who::Nobody, UNKNOWN), (Who::Admin, UNKNOWN)],
         // For servers, by their certificates.
-        "Cluster" | "Gateway" | "Raft" => Who::ALL.map(|who| (who, UNKNOWN)).into(),
+        "Cluster" | "Gateway" | "Raft" | "Restarts" => Who::ALL.map(|who| (who, UNKNOWN)).into(),
         "ChunkControl" => {
             ask.for_node = true;
             Who::ALL.map(|who| (who, UNKNOWN)).into()

@@ -76,6 +76,7 @@ pub struct Heartbeats {
     /// What the last heartbeats said about the founding of the cluster.
     founding: Option<RealmId>,
     seen: SeenPosition,
+    backing: Option<super::device::Backing>,
     usage: Usage,
     disk_state: DiskState,
     interval: Duration,
@@ -91,6 +92,7 @@ impl Heartbeats {
             failures_in_a_row: 0,
             registered: None,
             revoked_position: 0,
+            backing: None,
             founding: None,
             usage: Usage::default(),
             disk_state: DiskState::Unspecified,
@@ -208,6 +210,12 @@ impl Heartbeats {
             let dir = data_dir.lock().expect("no panic while the identity is held");
             (dir.identity().cluster, dir.founding())
         };
+        // Once, because the pool's threads may all wait for a sick disk when a new leader wants a registration.
+        if self.backing.is_none() {
+            let path = data_dir.lock().expect("no panic while the identity is held").path().to_owned();
+            self.backing = Some(self.membership.pool.run(move || Ok(super::device::backing_of(&path))).await?);
+        }
+        let backing = self.backing.clone().unwrap_or_default();
         let capacity = self.usage.capacity;
         let request = RegisterNodeRequest {
             node_id: node.id.to_string(),
@@ -215,7 +223,9 @@ impl Heartbeats {
             address: advertise.clone(),
             domain: domain.clone(),
             zone: self.membership.zone.clone(),
-            machine: super::domain::host_name().unwrap_or_default(),
+            machine: server_kit::machine::name().unwrap_or_default(),
+            device: backing.device,
+            file_system: backing.file_system,
             capacity,
             used: self.usage.used,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -286,6 +296,7 @@ impl Heartbeats {
             scrub: Some(self.membership.scrub.state().progress()),
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),
+            program_replaced: server_kit::program_file::is_replaced(),
             zone: self.membership.zone.clone(),
             address: advertise.clone(),
         };

@@ -54,6 +54,12 @@ pub struct MemberStatus {
     pub waits_to_be_added: bool,
     /// How much of a snapshot it has received, while it receives one.
     pub state_transfer: Option<v1::StateTransfer>,
+    /// Empty if it did not answer, or is of release 0.9 or older.
+    pub version: String,
+    /// Its program was replaced on disk since it started.
+    pub program_replaced: bool,
+    /// Its host name or Kubernetes node; empty if that is not known.
+    pub machine: String,
     /// Its master keys and what it has erased, if it answered.
     pub keys: Option<v1::ServerKeys>,
 }

@@ -44,6 +44,8 @@ impl NodeRegistry {
         }
         life.version.clone_from(&request.version);
         life.machine.clone_from(&request.machine);
+        life.device.clone_from(&request.device);
+        life.file_system.clone_from(&request.file_system);
         life.sure_after = ASK_FOR_ALL;
         life.no_questions_until = 0;
         life.scrub = None;
@@ -86,6 +88,7 @@ impl NodeRegistry {
         life.chunks = heartbeat.chunks;
         life.index_rebuilding = heartbeat.index_rebuilding;
         life.streams = heartbeat.streams;
+        life.program_replaced = heartbeat.program_replaced;
         life.scrub.clone_from(&heartbeat.scrub);
         true
     }

@@ -52,8 +52,13 @@ pub struct NodeLife {
     /// Its store is being opened, or its index made again: it takes nothing yet, and what it has room for is not known.
     pub index_rebuilding: bool,
     pub version: String,
+    /// Its program was replaced on disk since it started.
+    pub program_replaced: bool,
     /// Its host name. Empty: not known.
     pub machine: String,
+    /// These two as in `NodeInfo`.
+    pub device: String,
+    pub file_system: String,
     /// Users' streams it was serving at its last heartbeat.
     pub streams: u32,
     /// None: it has not reported any since it registered.
@@ -177,7 +182,10 @@ impl NodeLife {
             last_damaged: None,
             index_rebuilding: false,
             version: String::new(),
+            program_replaced: false,
             machine: String::new(),
+            device: String::new(),
+            file_system: String::new(),
             streams: 0,
             scrub: None,
             absence: Absence::default(),

@@ -30,6 +30,11 @@ pub fn for_servers(routes: Router, role: Role, operations: &Operations) -> Route
     routes.layer(from_fn_with_state((operations.clone(), role), check_certificate))
 }
 
+/// Routes for servers of any role.
+pub fn for_any_server(routes: Router) -> Router {
+    routes.layer(axum::middleware::from_fn(check_any_certificate))
+}
+
 /// Routes whose requests are short. Each must arrive in time, and all of them together have a bound.
 pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> Router {
     routes.layer(from_fn_with_state((operations.clone(), bodies.clone()), bound_body))
@@ -102,6 +107,14 @@ async fn check_certificate(
     }
     if let Some(certificate) = certificates::shown(request.extensions()) {
         operations.note_certificate(&certificate);
+    }
+    next.run(request).await
+}
+
+async fn check_any_certificate(request: Request, next: Next) -> Response {
+    if certificates::shown(request.extensions()).is_none() {
+        let message = "only a server with its certificate may call this";
+        return refusal(&DfsError::new(ErrorCode::Unauthenticated, message));
     }
     next.run(request).await
 }

@@ -8,6 +8,7 @@ use dfs_proto::v1::cluster_server::ClusterServer;
 use dfs_proto::v1::enrollment_server::EnrollmentServer;
 use dfs_proto::v1::gateway_server::GatewayServer;
 use dfs_proto::v1::login_server::LoginServer;
+use dfs_proto::v1::restarts_server::RestartsServer;
 use dfs_proto::v1::watch_server::WatchServer;
 use dfs_types::DfsError;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, MAX_LOGIN_BYTES};
@@ -20,10 +21,11 @@ use super::CLUSTER;
 use crate::audit::origin;
 use crate::handlers::changes::waiting::WatchService;
 use crate::handlers::cluster::recovery::RecoveryService;
+use crate::handlers::cluster::restarts::RestartService;
 use crate::handlers::enrollment::service::EnrollmentService;
 use crate::handlers::gateway::GatewayService;
 use crate::pipeline::grpc::{ClusterService, LoginService, metadata_routes};
-use crate::pipeline::grpc_guard::{bounded, bounded_by_role, for_servers, with_key};
+use crate::pipeline::grpc_guard::{bounded, bounded_by_role, for_any_server, for_servers, with_key};
 use crate::pipeline::request_memory::RequestMemory;
 use crate::pipeline::{Operations, recorded};
 use crate::rest::{self, Rest};
@@ -39,6 +41,7 @@ const SERVICES: &[ServiceHealth] = &[
     ServiceHealth { name: "dfs.v1.Gateway", needs: &[CLUSTER] },
     ServiceHealth { name: "dfs.v1.Raft", needs: &[] },
     ServiceHealth { name: "dfs.v1.Recovery", needs: &[] },
+    ServiceHealth { name: "dfs.v1.Restarts", needs: &[] },
     ServiceHealth { name: "dfs.v1.Watch", needs: &[CLUSTER] },
 ];
 /// Room that a call needs around it when it is passed on to the leader.
@@ -81,6 +84,8 @@ pub(super) fn router(
     // They show no credential of a user, but must not share the small parts of strangers.
     let for_gateways = bounded(for_gateways, &BodyLimits::with_room(body_bytes), operations);
     let for_members = grpc().add_service(raft).into_axum_router();
+    let restarts = grpc().add_service(RestartsServer::new(RestartService(operations.clone())));
+    let restarts = bounded(restarts.into_axum_router(), &BodyLimits::with_room(body_bytes), operations);
     let login = LoginServer::new(LoginService(operations.clone())).max_decoding_message_size(MAX_LOGIN_BYTES);
     let enrollment = EnrollmentServer::new(EnrollmentService(operations.clone()))
         .max_decoding_message_size(MAX_LOGIN_BYTES);
@@ -90,6 +95,7 @@ pub(super) fn router(
         .merge(for_servers(for_nodes, Role::ChunkServer, operations))
         .merge(for_servers(for_gateways, Role::Gateway, operations))
         .merge(for_servers(for_members, Role::MetadataServer, operations))
+        .merge(for_any_server(restarts))
         .merge(bounded(for_all, &strangers, operations));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     let audit = operations.parts.audit.clone();

@@ -78,6 +78,7 @@ async fn reflection_describes_the_services_to_callers_with_a_key() {
             "dfs.v1.Metadata",
             "dfs.v1.Raft",
             "dfs.v1.Recovery",
+            "dfs.v1.Restarts",
             "dfs.v1.Watch",
             "grpc.health.v1.Health",
             "grpc.reflection.v1.ServerReflection"

@@ -45,6 +45,7 @@ mod rest_calls;
 mod rest_docs;
 mod rest_wire;
 mod restart;
+mod restart_leases;
 mod room;
 mod scrub;
 mod staying_copies;

@@ -196,6 +196,18 @@ impl Membership {
                     },
                     waits_to_be_added,
                     state_transfer: answered.and_then(|answer| answer.state_transfer),
+                    version: match own {
+                        true => env!("CARGO_PKG_VERSION").to_owned(),
+                        false => answered.map(|answer| answer.version.clone()).unwrap_or_default(),
+                    },
+                    program_replaced: match own {
+                        true => server_kit::program_file::is_replaced(),
+                        false => answered.is_some_and(|answer| answer.program_replaced),
+                    },
+                    machine: match own {
+                        true => server_kit::machine::name().unwrap_or_default(),
+                        false => answered.map(|answer| answer.machine.clone()).unwrap_or_default(),
+                    },
                     keys: match own {
                         true => Some(self.greeter.keys.report()),
                         false => answered.and_then(|answer| answer.keys.clone()),

@@ -380,6 +380,9 @@ impl RaftRpc for RaftService {
             founding,
             left_out: local.is_blank() && !local.greeter.left_out.may_form(),
             awaits_rebuild: local.greeter.awaits_rebuild,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            program_replaced: server_kit::program_file::is_replaced(),
+            machine: server_kit::machine::name().unwrap_or_default(),
             damaged: local.greeter.damaged.borrow().is_some(),
         }))
     }

@@ -16,7 +16,6 @@ use transport::{Certificate, Role, require_peer};
 use super::certificates::fingerprints;
 use crate::audit::origin;
 use crate::pipeline::Operations;
-use crate::pipeline::session::Session;
 
 /// What the leader asks of another member, by its name in `ForwardRequest.method`.
 pub(super) const REPORT_GATEWAYS: &str = "member.ReportGateways";
@@ -62,12 +61,13 @@ impl Operations {
         let heartbeat = heartbeat.cloned().unwrap_or_default();
         let info = GatewayInfo {
             name: peer.id.to_string(),
-            address: address(&heartbeat.s3_listen, from),
+            address: address(&heartbeat.s3_listen, from, || self.parts.consensus.me().address),
             version: heartbeat.version.chars().take(MAX_GATEWAY_VERSION_CHARS).collect(),
             state: if heartbeat.stopping { GatewayState::Stopped } else { GatewayState::Up }.into(),
             last_seen_unix_ms: self.parts.clock.unix_millis(),
             silent_ms: 0,
             quick_build: heartbeat.quick_build,
+            program_replaced: heartbeat.program_replaced,
         };
         self.seen_gateways().note(SeenGateway { info, certificate: certificate.fingerprint, at: self.now() });
     }
@@ -87,23 +87,29 @@ impl Operations {
     fn seen_gateways(&self) -> MutexGuard<'_, SeenGateways> {
         self.parts.admin.gateways.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl Session {
     /// Members that are late or of an older release add nothing.
     pub(super) async fn gateways(&self, members: &[v1::Member]) -> Vec<GatewayInfo> {
         let deadline = Instant::now() + GATEWAY_REPORT_LIMIT;
-        let reports = members.iter().filter(|member| member.reachable).map(|member| {
-            self.operations.ask_member::<v1::GatewayReport>(&member.name, REPORT_GATEWAYS, (), deadline)
-        });
+        let reports = members
+            .iter()
+            .filter(|member| member.reachable)
+            .map(|member| self.ask_member::<v1::GatewayReport>(&member.name, REPORT_GATEWAYS, (), deadline));
         let all = join_all(reports).await.into_iter().flatten().flat_map(|report| report.gateways);
-        merged(all.collect(), self.parts().nodes.liveness.down_ms)
+        merged(all.collect(), self.parts.nodes.liveness.down_ms)
     }
 }
 
-/// A gateway that does not listen on an address of its own is named by the one from which it calls.
-fn address(listen: &str, from: IpAddr) -> String {
+/// A gateway that does not listen on an address of its own is named by the one from which it calls. If it listens on all and
+/// calls over loopback, it is on this member's machine, and is named by the host of `member_address`.
+fn address(listen: &str, from: IpAddr, member_address: impl FnOnce() -> String) -> String {
     match listen.parse::<SocketAddr>() {
+        Ok(listen) if listen.ip().is_unspecified() && from.to_canonical().is_loopback() => {
+            match member_address().rsplit_once(':') {
+                Some((host, _)) => format!("{host}:{}", listen.port()),
+                None => SocketAddr::new(from, listen.port()).to_string(),
+            }
+        }
         Ok(listen) if listen.ip().is_unspecified() || listen.ip().is_loopback() => {
             SocketAddr::new(from, listen.port()).to_string()
         }
@@ -170,7 +176,15 @@ mod tests {
 
     #[test]
     fn a_wildcard_address_becomes_that_of_the_connection() {
-        let shown = ["[::]:9000", "10.0.0.2:1", ""].map(|listen| address(listen, [10, 0, 0, 1].into()));
+        let shown =
+            ["[::]:9000", "10.0.0.2:1", ""].map(|listen| address(listen, [10, 0, 0, 1].into(), String::new));
         assert_eq!(shown, ["10.0.0.1:9000", "10.0.0.2:1", "10.0.0.1"]);
+    }
+
+    /// Debian resolves a machine's own name to 127.0.1.1.
+    #[test]
+    fn a_gateway_on_the_machine_of_a_member_has_its_host() {
+        let shown = |listen| address(listen, [127, 0, 0, 1].into(), || "a.example:8080".to_owned());
+        assert_eq!(["0.0.0.0:9000", "127.0.0.1:9000"].map(shown), ["a.example:9000", "127.0.0.1:9000"]);
     }
 }

@@ -6,9 +6,12 @@ pub mod recovery;
 
 pub(crate) mod certificates;
 pub(crate) mod content_backup;
+pub(crate) mod restarts;
 pub(crate) mod workers;
 
+mod backup_status;
 mod gateways;
+mod health;
 mod master_key;
 mod member_questions;
 mod open_recovery;
@@ -26,6 +29,8 @@ pub struct AdminParts {
     rotation_trouble: Mutex<String>,
     certificates: ShownCertificates,
     gateways: Mutex<gateways::SeenGateways>,
+    health: Mutex<health::HealthNotes>,
+    restart_lease: Mutex<restarts::RestartLease>,
     tick_notes: audit::TickNotes,
     pub(crate) challenge_key: super::enrollment::ChallengeKey,
 }

@@ -6,6 +6,7 @@ use dfs_types::limits::{MAX_ADDRESS_BYTES, MAX_DEFICITS_LOOKED_AT, MAX_INCONSIST
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::query;
 
+use crate::pipeline::Operations;
 use crate::pipeline::session::{Session, cluster_row};
 
 /// How often members are asked for something that each of them has to say. A busy one may be late once.
@@ -27,9 +28,11 @@ fn inconsistent_row(found: query::Inconsistent) -> v1::InconsistentRow {
     }
 }
 
-impl Session {
+impl Operations {
     pub(super) async fn members_message(&self) -> Vec<v1::Member> {
-        let members = self.parts().consensus.members().await;
+        let members = self.parts.consensus.members().await;
+        let hosts = members.iter().map(|status| (status.member.name.clone(), status.machine.clone()));
+        self.note_member_hosts(hosts);
         members
             .into_iter()
             .map(|status| v1::Member {
@@ -45,8 +48,16 @@ impl Session {
                 waits_to_be_added: status.waits_to_be_added,
                 state_transfer: status.state_transfer,
                 keys: status.keys,
+                version: status.version,
+                program_replaced: status.program_replaced,
             })
             .collect()
+    }
+}
+
+impl Session {
+    pub(super) async fn members_message(&self) -> Vec<v1::Member> {
+        self.operations.members_message().await
     }
 
     /// The members, for a change that needs the word of each of them. If one does not answer, all are asked again.
@@ -70,7 +81,7 @@ impl Session {
         let nodes = query::nodes_in_cluster(&view)?;
         let raft = self.parts().consensus.metrics_snapshot();
         let members = self.members_message().await;
-        let gateways = self.gateways(&members).await;
+        let gateways = self.operations.gateways(&members).await;
         let looked_at = view.clone();
         let looking = self.scan(move |session| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
@@ -90,11 +101,12 @@ impl Session {
         });
         let coding_obstacles = coding_obstacles.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
-        if !self.viewer()?.is_admin() {
+        if !self.is_admin() {
             inconsistencies.rows.clear();
         }
         let recovery = query::open_recovery(&view)?;
-        Ok(v1::ClusterStatusResponse {
+        let status = v1::ClusterStatusResponse {
+            health: None,
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
             term: raft.term,
@@ -127,7 +139,9 @@ impl Session {
             recovery: recovery.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,
             paused_workers: query::paused_workers(&view)?,
-        })
+            backups: Some(self.backup_status(&view)?),
+        };
+        Ok(v1::ClusterStatusResponse { health: Some(self.health(&status).await), ..status })
     }
 
     /// Raises the feature level by one, if every member has just said that its build knows the next one. A member that
