@@ -47,14 +47,31 @@ pub(crate) fn list_enrolled(kv: &dyn KvRead, listed: &mut Vec<v1::CertificateInf
         expires_unix_ms: server.report.map_or(0, |report| report.expires_unix_ms),
         fingerprint: server.fingerprint,
     });
+    let servers: Vec<_> = servers.collect();
+    take_reported_expiries(listed, &servers);
     let issuer = query::issuer(kv)?.unwrap_or_default();
     let former = issuer
         .former
         .into_iter()
         .map(|one| v1::ServerCertificate { server: "former issuing CA".to_owned(), ..one });
-    let others = servers.chain(issuer.current).chain(former).filter(|one| !shown.contains(&one.fingerprint));
+    let others = servers
+        .into_iter()
+        .chain(issuer.current)
+        .chain(former)
+        .filter(|one| !shown.contains(&one.fingerprint));
     listed.extend(others.map(|one| v1::CertificateInfo { certificate: Some(one), ..Default::default() }));
     Ok(())
+}
+
+/// Of the certificates of one key, the leader remembers the latest expiry. But the first machine begins with one for years
+/// from the root, and goes on with a shorter one from the issuing CA. Its renewal reports the one in use.
+fn take_reported_expiries(listed: &mut [v1::CertificateInfo], reported: &[v1::ServerCertificate]) {
+    for shown in listed.iter_mut().filter_map(|info| info.certificate.as_mut()) {
+        let report = reported.iter().find(|report| report.fingerprint == shown.fingerprint);
+        if let Some(report) = report.filter(|report| report.expires_unix_ms > 0) {
+            shown.expires_unix_ms = report.expires_unix_ms;
+        }
+    }
 }
 
 impl Operations {
@@ -143,5 +160,23 @@ impl Session {
              out with `dfsctl cluster members remove {name}`"
         );
         Err(DfsError::new(ErrorCode::FailedPrecondition, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shorter_certificate_of_the_same_key_is_listed_with_its_own_expiry() {
+        let certificate = |(key, expires_unix_ms): (u8, u64)| v1::ServerCertificate {
+            fingerprint: vec![key].into(),
+            expires_unix_ms,
+            ..Default::default()
+        };
+        let mut listed = [(1, 1825), (2, 1825), (3, 1825)]
+            .map(|shown| v1::CertificateInfo { certificate: Some(certificate(shown)), ..Default::default() });
+        take_reported_expiries(&mut listed, &[(1, 90), (2, 0)].map(certificate));
+        assert_eq!(listed.map(|info| info.certificate.unwrap().expires_unix_ms), [90, 1825, 1825]);
     }
 }
