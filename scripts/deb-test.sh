@@ -47,6 +47,10 @@ life_cycle() {
   [ ! -L "$wants/dfs-chunk-server@n1.service" ] || fail "a purge leaves units enabled"
   [ "$(cat /etc/dfs/test.key /var/lib/dfs/test.data)" = $'precious\nprecious' ] || fail "a purge has taken keys or data"
   id dfs
+
+  touch /etc/dfs/chunk-server-n1.toml
+  dpkg --no-triggers -i /run/distribute.deb
+  [ -e "$wants/dfs-chunk-server@n1.service" ] || fail "an installation after a purge enables no unit"
 }
 
 case ${1:-} in
