@@ -10,7 +10,8 @@ use dfs_client::{Client, Config};
 
 use crate::context_command::find;
 use crate::known_servers::KnownServers;
-use crate::{CliError, Output};
+use crate::machine::client_config;
+use crate::{CliError, Exit, Output};
 
 type Says = Box<dyn Fn() -> String + Send>;
 
@@ -50,7 +51,12 @@ impl Context {
                 let file = contexts_file().unwrap_or_default();
                 find(&Contexts::load(&file)?, name)
             }
-            (None, None) => Ok(Config::find()?),
+            (None, None) => Config::find().or_else(|error| {
+                // A context that is broken must not lead to another cluster.
+                let is_chosen = contexts_file()
+                    .is_some_and(|file| !Contexts::load(&file).is_ok_and(|all| all.current.is_none()));
+                client_config::find().filter(|_| !is_chosen).ok_or_else(|| error.into())
+            }),
         }
     }
 
@@ -90,6 +96,13 @@ impl Context {
         let session = login_file(config.cluster_id, &file).filter(|session| session.is_file());
         config.session_file = config.session_file.or(session);
         change(&mut config);
+        if file == client_config::keyless_file() && config.api_key.is_empty() && config.session_file.is_none()
+        {
+            let error = CliError::failed("you are not logged in to this machine's cluster");
+            return Err(CliError { exit: Exit::Denied, ..error }.with_hint(
+                "use `dfsctl login`, or name a dfsctl.toml that has an API key with --config. Root on the first machine has one",
+            ));
+        }
         let known = KnownServers::tell(&mut config);
         let client = Client::connect(config).await?;
         *self.known_servers.lock().unwrap_or_else(PoisonError::into_inner) = Some((known, client.clone()));

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::file::address::Address;
 use crate::file::folder_links::{LinkReport, describe};
 use crate::file::not_found::{explained, is_directory};
+use crate::machine::client_config;
 use crate::{CliError, Context, format, password, table};
 
 /// Make a link with which people without an account can read a file or a folder
@@ -161,7 +162,8 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
             .with_hint("dfsctl share dfs://BUCKET/KEY"));
     };
     let address = Address::parse(&path)?;
-    let gateway = gateway(client, args.gateway)?;
+    let public = client_config::public_web_url(&context.config_file()?, &client.config().web_url);
+    let gateway = gateway(client, args.gateway.or(public))?;
     let mut options = LinkOptions {
         lifetime_ms: args.expires,
         max_uses: args.downloads.unwrap_or(0),

@@ -95,7 +95,7 @@ Exit codes: 0 ok, 1 failed or done in part, 2 usage, 3 not found, 4 conflict, 5 
 #[derive(Parser)]
 #[command(name = "dfsctl", version = dfs_types::build::VERSION, after_help = EXAMPLES, max_term_width = 110)]
 struct Cli {
-    /// The cluster: a dfsctl.toml [env: DFSCTL_CONFIG] [default: the current context, then the dev cluster]
+    /// The cluster: a dfsctl.toml [env: DFSCTL_CONFIG] [default: the current context, then the dev cluster, then this machine's]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
     /// The cluster, by a name that `dfsctl context` knows

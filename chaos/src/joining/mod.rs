@@ -3,6 +3,7 @@
 mod offline;
 mod refusals;
 mod renewal;
+mod restart;
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStderr, Stdio};
@@ -25,6 +26,7 @@ pub fn walk(seed: u64) -> Result<()> {
     let mut machines = [site.boot("a")?, site.boot("b")?, site.boot("c")?];
     six_commands(&machines)?;
     check_installation(&machines)?;
+    restart::run(&machines)?;
     refusals::run(&site, &machines)?;
     renewal::replace_the_cas(&machines)?;
     renewal::outlast_the_expiry(&site, &mut machines)?;

@@ -24,6 +24,11 @@ start() {
   echo $! >"/run/$1.pid"
 }
 
+stop() {
+  if runs "$1"; then kill "$(cat "/run/$1.pid")"; fi
+  while runs "$1"; do sleep 0.05; done
+}
+
 verb=$1
 shift
 for unit; do
@@ -32,10 +37,9 @@ for unit; do
     cat) text "$unit" ;;
     enable) /usr/bin/systemctl --quiet --root=/ enable "$unit"; start "$unit" ;;
     start) start "$unit" ;;
-    stop)
-      if runs "$unit"; then kill "$(cat "/run/$unit.pid")"; fi
-      while runs "$unit"; do sleep 0.05; done
-      ;;
+    stop) stop "$unit" ;;
+    restart) stop "$unit"; start "$unit" ;;
+    show) if runs "$unit"; then echo active; else echo inactive; fi ;;
     try-reload-or-restart) if runs "$unit"; then kill -HUP "$(cat "/run/$unit.pid")"; fi ;;
     *) echo "$verb is not imitated" >&2 && exit 1 ;;
   esac

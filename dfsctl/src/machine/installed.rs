@@ -36,6 +36,14 @@ impl InstalledServer {
         Ok(Self { file: file.to_owned(), unit: unit_of(file).unwrap_or_default(), ..read })
     }
 
+    /// Where it reaches a metadata server. A metadata server reaches itself.
+    pub fn metadata_addresses(&self) -> Vec<String> {
+        match self.metadata.is_empty() {
+            true => self.advertise.iter().chain(&self.listen).take(1).cloned().collect(),
+            false => self.metadata.clone(),
+        }
+    }
+
     /// The last one answers probes.
     pub fn ports(&self) -> Vec<u16> {
         let addresses = [&self.listen, &self.s3_listen, &self.web_listen].into_iter().flatten();

@@ -5,17 +5,23 @@
 //!   metadata-server.toml  gateway.toml  chunk-server-NAME.toml     each written last, when its server is complete
 //!   NAME/          ca.pem cert.pem key.pem, and master.key         root's; the group dfs reads
 //!   setup/ID/      the keys of a set-up that is under way, so that the same command goes on after an interruption
+//!   dfsctl.toml    the cluster, without a key                      every user reads it
 //!   admin/         dfsctl.toml ca.pem api.key s3.env               on the first machine
+//!   backups/NAME/  the settings and keys of a backup schedule     root's alone
 //!   recovery-kit/  as `dfsctl pki init` makes it                   on the first machine, until the operator moves it
 //! ```
 
+pub(crate) mod client_config;
 pub(crate) mod enrollment;
+pub(crate) mod backup_timer;
 pub(crate) mod init;
 pub(crate) mod installed;
 pub(crate) mod join;
 pub(crate) mod renew;
+pub(crate) mod restart;
 
 mod admin;
+mod adoption;
 mod disks;
 mod install;
 mod network;
@@ -24,6 +30,6 @@ mod staging;
 mod system;
 
 const SETTINGS_DIR: &str = "/etc/dfs";
-pub(crate) const RECOVERY_KIT: &str = "/etc/dfs/recovery-kit";
+pub(crate) const RECOVERY_KIT: &str = cluster_health::RECOVERY_KIT;
 /// The unit's `StateDirectory`.
 const METADATA_DIR: &str = "/var/lib/dfs/metadata-server";

@@ -9,6 +9,7 @@ use tokio::net::{TcpListener, TcpStream, lookup_host};
 use crate::{CliError, Exit};
 
 const FIRST_CHUNK_PORT: u16 = 3001;
+const IN_USE: &str = "is in use on this machine";
 const SELF_TEST: Duration = Duration::from_secs(5);
 
 pub(super) struct PortAllocator {
@@ -38,12 +39,20 @@ impl PortAllocator {
     /// `remedy`: how the operator chooses another one.
     pub fn take(&mut self, port: u16, remedy: &str) -> Result<u16, CliError> {
         let why = match port {
-            ..1024 => "needs privileges that the servers do not have",
+            ..1024 => "needs privileges that only a gateway has",
             _ if self.try_take(port) => return Ok(port),
-            _ => "is in use on this machine",
+            _ => IN_USE,
         };
-        let error = CliError { exit: Exit::Conflict, ..CliError::failed(format!("port {port} {why}")) };
-        Err(error.with_hint(format!("choose another one {remedy}")))
+        Err(refusal(port, why, remedy))
+    }
+
+    /// A gateway's unit may also listen below 1024.
+    pub fn take_for_gateway(&mut self, port: u16, remedy: &str) -> Result<u16, CliError> {
+        match port {
+            1..1024 if self.try_take(port) => Ok(port),
+            1..1024 => Err(refusal(port, IN_USE, remedy)),
+            _ => self.take(port, remedy),
+        }
     }
 
     pub fn take_for_chunk_server(&mut self) -> Result<u16, CliError> {
@@ -65,4 +74,9 @@ impl PortAllocator {
                 ))),
         }
     }
+}
+
+fn refusal(port: u16, why: &str, remedy: &str) -> CliError {
+    let error = CliError { exit: Exit::Conflict, ..CliError::failed(format!("port {port} {why}")) };
+    error.with_hint(format!("choose another one {remedy}"))
 }

@@ -37,6 +37,8 @@ pub(super) struct PlannedServer {
     pub ports: Vec<u16>,
     /// An earlier run of the same command has written its files.
     pub is_installed: bool,
+    /// The node whose chunks are on its disk already.
+    pub adopts: Option<dfs_types::NodeId>,
 }
 
 pub(super) struct MachinePlan {
@@ -95,6 +97,7 @@ impl MachineArgs {
             let key = staged.server_key(&format!("{}-{number}", role.word()))?;
             let earlier =
                 present.iter().find(|(_, certificate)| certificate.fingerprint == key.public().fingerprint());
+            let mut adopts = None;
             let ports = match earlier {
                 Some((server, _)) if server.data_dir == data_dir && !server.ports().is_empty() => {
                     server.ports()
@@ -107,7 +110,11 @@ impl MachineArgs {
                 None => {
                     must_be_first(role)?;
                     if let Some(dir) = &data_dir {
-                        disks::must_be_vacant(dir, &dirs)?;
+                        adopts = super::adoption::node_in(dir, cluster)?;
+                        match adopts {
+                            Some(_) => disks::must_not_overlap(dir, &dirs)?,
+                            None => disks::must_be_vacant(dir, &dirs)?,
+                        }
                         if role == ServerRole::Chunk {
                             disks::must_be_reachable(dir, user)?;
                         }
@@ -116,7 +123,7 @@ impl MachineArgs {
                     self.ports(role, offer, &mut allocator)?
                 }
             };
-            servers.push(PlannedServer { role, key, data_dir, ports, is_installed: earlier.is_some() });
+            servers.push(PlannedServer { role, key, data_dir, ports, is_installed: earlier.is_some(), adopts });
         }
         if let Some(port) =
             servers.iter().filter(|server| !server.is_installed).find_map(|server| server.ports.first())
@@ -139,8 +146,8 @@ impl MachineArgs {
                 allocator.take(offer.metadata_port as u16, "where the machine is named: NAME=HOST:PORT")?,
             ],
             ServerRole::Gateway => vec![
-                allocator.take(self.s3_port, "with --s3-port")?,
-                allocator.take(self.web_port, "with --web-port")?,
+                allocator.take_for_gateway(self.s3_port, "with --s3-port")?,
+                allocator.take_for_gateway(self.web_port, "with --web-port")?,
             ],
             ServerRole::Chunk | ServerRole::Unspecified => vec![allocator.take_for_chunk_server()?],
         })
@@ -179,7 +186,8 @@ fn must_be_first(role: ServerRole) -> Result<(), CliError> {
         let message = format!("this machine has a {} already: {}", role.word(), file.display());
         return Err(conflict(
             message,
-            "`dfsctl cluster status` shows whether it has joined; --roles leaves a role out",
+            "`dfsctl cluster status` shows whether it has joined; --roles leaves a role out. A metadata server that has only lost \
+             its data needs no join: start it, and run `dfsctl cluster members add NAME HOST:PORT` on the first machine",
         ));
     }
     Ok(())

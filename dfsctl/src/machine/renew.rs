@@ -18,7 +18,7 @@ use super::enrollment::EnrollmentCaller;
 use super::install::{MANAGED_MARK, metadata_setting};
 use super::installed::{self, InstalledServer, METADATA_UNIT};
 use super::system::{self, systemctl, write_public};
-use super::{RECOVERY_KIT, SETTINGS_DIR, admin};
+use super::{RECOVERY_KIT, SETTINGS_DIR, admin, client_config};
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Output, format, text_file};
 
@@ -113,13 +113,12 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
         install_chain(server, &sign_locally(server, &chain).await?).await?;
         return Ok(true);
     }
-    let addresses = match server.metadata.is_empty() {
-        true => server.advertise.iter().chain(&server.listen).take(1).cloned().collect(),
-        false => server.metadata.clone(),
-    };
-    let mut caller = EnrollmentCaller::new(&root, addresses)?;
+    let mut caller = EnrollmentCaller::new(&root, server.metadata_addresses())?;
     let response = caller.renew(&request(server, &chain)?).await?;
     follow_members(&server.file, &response.metadata)?;
+    if installed::settings_files()?.first() == Some(&server.file) {
+        client_config::write(&client_config::keyless_file(), server, &response.metadata)?;
+    }
     if let Some(renewed) = renewed_root(&root, &response.root_pem) {
         if text_file::read(&admin::root_file()).is_ok_and(|copy| copy == root) {
             write_public(&admin::root_file(), &renewed)?;
@@ -132,6 +131,19 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
     install_chain(server, &response.chain_pem).await?;
     caller.renew(&request(server, &response.chain_pem)?).await?;
     Ok(true)
+}
+
+/// The members, and those that open join tokens expect. Release 0.9 tells them to no other call without an API key.
+pub(super) async fn member_addresses(server: &InstalledServer) -> Result<Vec<String>, CliError> {
+    let chain = text_file::read(&server.cert)?;
+    // The call would enroll a server that was set up by hand, and the cluster would then expect it to renew.
+    if ChainSummary::read(&chain)?.length == 1 {
+        return Err(CliError::failed(
+            "release 0.9 tells its members only to users: name a dfsctl.toml with any API key in --config",
+        ));
+    }
+    let mut caller = EnrollmentCaller::new(&text_file::read(&server.ca)?, server.metadata_addresses())?;
+    Ok(caller.renew(&request(server, &chain)?).await?.metadata)
 }
 
 fn request(server: &InstalledServer, chain: &str) -> Result<v1::RenewCertificateRequest, CliError> {
