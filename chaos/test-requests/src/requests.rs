@@ -102,6 +102,7 @@ cases! {
     replace_node: ReplaceNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     remove_node: RemoveNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
     allow_node: AllowNodeRequest, Admin, |t| { mutation: mutation(), node_id: "n1".into() };
+    set_maintenance: SetMaintenanceRequest, Admin, |t| { mutation: mutation(), node_ids: vec!["n1".into()] };
     get_balance: GetBalanceRequest, Whole, |t| {};
     set_balance: SetBalanceRequest, Admin, |t| { mutation: mutation(), paused: Some(false) };
     list_workers: ListWorkersRequest, Admin, |t| {};
@@ -127,6 +128,8 @@ cases! {
     set_backup_lease: SetBackupLeaseRequest, Admin, |t| {
         mutation: mutation(), target_id: vec![1; 16].into(), release: true
     };
+    record_backup: RecordBackupRequest, Admin, |t| { mutation: mutation() };
+    record_kit: RecordKitRequest, Admin, |t| { mutation: mutation() };
     get_backup_key: GetBackupKeyRequest, Admin, |t| {};
     list_chunks: ListChunksRequest, Admin, |t| {};
     open_sealed_chunk: OpenSealedChunkRequest, Admin, |t| {};

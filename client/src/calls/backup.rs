@@ -64,6 +64,28 @@ impl Client {
         Ok(self.change(build).await?.position)
     }
 
+    /// Admin: notes the schedule or the outcome of a backup, for the cluster's findings. Needs feature level 10.
+    pub async fn record_backup(
+        &self,
+        job: &v1::BackupJob,
+        event: v1::BackupEvent,
+        error: &str,
+    ) -> Result<()> {
+        let build = |mutation| v1::RecordBackupRequest {
+            mutation: Some(mutation),
+            backup_job: Some(job.clone()),
+            event: event.into(),
+            error: error.to_owned(),
+        };
+        self.change(build).await.map(drop)
+    }
+
+    /// Admin: notes which keys the recovery kit has. Needs feature level 10.
+    pub async fn record_kit(&self, kit: &v1::KitRecord) -> Result<()> {
+        let build = |mutation| v1::RecordKitRequest { mutation: Some(mutation), kit: Some(kit.clone()) };
+        self.change(build).await.map(drop)
+    }
+
     /// Admin: the key for the metadata in a content backup, under this master key or (empty) the current one.
     pub async fn backup_key(&self, master_key_id: &[u8]) -> Result<v1::BackupKey> {
         self.ask(v1::GetBackupKeyRequest { master_key_id: master_key_id.to_vec().into() }).await

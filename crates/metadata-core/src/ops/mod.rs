@@ -70,6 +70,8 @@ mod put_signing_key;
 mod queue_node_deficits;
 mod raise_epoch_floor;
 mod raise_feature_level;
+mod record_backup;
+mod record_kit;
 mod record_proof;
 mod register_node;
 mod release_references;
@@ -92,6 +94,7 @@ mod set_cors;
 mod set_file_access;
 mod set_lifecycle;
 mod set_lock;
+mod set_maintenance;
 mod set_membership;
 mod set_node_state;
 mod set_notifications;
@@ -316,6 +319,9 @@ operations! {
   }
   level 10 {
     EndFolderLink => end_folder_link: never,
+    RecordBackup => record_backup: never,
+    RecordKit => record_kit: never,
+    SetMaintenance => set_maintenance: never,
   }
 }
 

@@ -1,15 +1,27 @@
-//! What content backups ask: which leases hold, and which chunks there are.
+//! What backups ask: which of them are recorded, which leases hold, and which chunks there are.
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
 
 use crate::kv::KvRead;
 use crate::rows::backup_leases::BackupLeases;
+use crate::rows::backup_records::BackupRecords;
 use crate::rows::chunks::Chunks;
 use crate::rows::meta::Field;
 use crate::rows::recovery::Recovery;
 use crate::rows::{self, ChunkKey, RowError};
 use crate::rules::chunks::is_shard;
+use crate::rules::features;
+
+/// The schedules and outcomes of backups, and the record of the recovery kit.
+pub fn backup_records(kv: &dyn KvRead) -> Result<v1::BackupRecordsRow, RowError> {
+    Ok(rows::get::<BackupRecords>(kv, &Field)?.unwrap_or_default())
+}
+
+/// Whether the feature level allows those records.
+pub fn records_backups(kv: &dyn KvRead) -> Result<bool, RowError> {
+    Ok(features::level(kv)? >= features::RELEASE_0_10)
+}
 
 /// The leases that hold at this cluster time. A recovery ends them: every snapshot contains the lease of its own backup.
 pub(crate) fn backup_leases(kv: &dyn KvRead, cluster_ms: u64) -> Result<Vec<v1::BackupLease>, RowError> {

@@ -59,7 +59,7 @@ pub use audit::{
     verify_changes,
 };
 pub(crate) use backup::backup_leases;
-pub use backup::{ChunkPage, chunk_page, trash_held_from};
+pub use backup::{ChunkPage, backup_records, chunk_page, records_backups, trash_held_from};
 pub use bucket_settings::{bucket_tags, cors, cors_by_name};
 pub use bucket_versions::{ListedVersion, VersionsPage};
 pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};
@@ -100,7 +100,7 @@ pub use master_key::{
     to_erase,
 };
 pub use nodes::{
-    NodeView, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
+    NodeView, is_in_maintenance, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,

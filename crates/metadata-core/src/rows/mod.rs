@@ -6,6 +6,7 @@
 
 pub mod audit_ends;
 pub mod backup_leases;
+pub mod backup_records;
 pub mod bucket_access;
 pub mod bucket_tags;
 pub mod buckets;

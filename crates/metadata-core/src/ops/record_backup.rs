@@ -1,0 +1,144 @@
+//! RecordBackup: notes that a backup is scheduled, has succeeded or failed, or is not scheduled any more.
+//!
+//! The cluster runs no backup itself. It keeps these records so that its findings can name one that does not happen.
+
+use dfs_proto::backup_job::{MAX_TEXT_BYTES, MIN_PERIOD_MS, check_name};
+use dfs_proto::v1::{self, BackupEvent};
+use dfs_types::ErrorCode;
+
+use super::ctx::{Ctx, OpResult, refuse};
+use crate::rights::Operation;
+use crate::rows::backup_records::BackupRecords;
+use crate::rows::meta::Field;
+use crate::rules::forms::{self, Check, invalid};
+
+const MAX_SCHEDULES: usize = 16;
+
+pub(super) fn check(c: &v1::RecordBackup) -> Check {
+    let job = c.job.as_ref().ok_or_else(|| invalid("the backup job is missing"))?;
+    for (text, what) in [(&job.target, "target"), (&job.machine, "machine"), (&c.error, "error")] {
+        forms::at_most(text.as_bytes(), MAX_TEXT_BYTES, what)?;
+        if text.contains(char::is_control) {
+            return Err(invalid(format!("the {what} of a backup has a control character")));
+        }
+    }
+    match c.event() {
+        BackupEvent::Unspecified => Err(invalid("the event of the backup is missing")),
+        BackupEvent::Succeeded | BackupEvent::Failed if job.name.is_empty() && job.period_ms == 0 => Ok(()),
+        event if event != BackupEvent::Unscheduled && job.period_ms < MIN_PERIOD_MS => {
+            Err(invalid("the period of a backup is at least a minute"))
+        }
+        _ => check_name(&job.name).map_err(invalid),
+    }
+}
+
+pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
+    ctx.require(Operation::RecordBackup)?;
+    let mut row = ctx.get::<BackupRecords>(&Field)?.unwrap_or_default();
+    let (job, now) = (c.job.clone().unwrap_or_default(), ctx.unix_ms);
+    if c.event() == BackupEvent::Unscheduled {
+        row.records.retain(|record| record.job().name != job.name);
+    } else {
+        let at = record_of(&row.records, &job).unwrap_or(row.records.len());
+        if at == row.records.len() {
+            let schedules = row.records.iter().filter(|record| record.is_scheduled()).count();
+            if !job.name.is_empty() && schedules >= MAX_SCHEDULES {
+                let message = format!(
+                    "too many backup schedules (limit {MAX_SCHEDULES}): end one with `dfsctl cluster backup-schedule rm`"
+                );
+                return refuse(ErrorCode::LimitExceeded, message);
+            }
+            row.records.push(v1::BackupRecord { since_unix_ms: now, ..Default::default() });
+        }
+        note(&mut row.records[at], job, c, now);
+    }
+    ctx.put::<BackupRecords>(&Field, &row);
+    Ok(v1::CommandResult::default())
+}
+
+/// A run by hand counts for the schedule that has its target. Other runs by hand share one record for each kind.
+fn record_of(records: &[v1::BackupRecord], job: &v1::BackupJob) -> Option<usize> {
+    if !job.name.is_empty() {
+        return records.iter().position(|record| record.job().name == job.name);
+    }
+    let scheduled =
+        records.iter().position(|record| record.is_scheduled() && record.job().has_target_of(job));
+    scheduled.or_else(|| {
+        records.iter().position(|record| !record.is_scheduled() && record.job().content == job.content)
+    })
+}
+
+fn note(record: &mut v1::BackupRecord, job: v1::BackupJob, c: &v1::RecordBackup, now: u64) {
+    if !job.name.is_empty() && (record.job().content != job.content || record.job().target != job.target) {
+        // The period does not begin anew: a job that takes a new folder each day must not hide that none is finished.
+        let since_unix_ms = record.since_unix_ms.max(record.success_unix_ms);
+        *record = v1::BackupRecord { since_unix_ms, ..Default::default() };
+    }
+    if !job.name.is_empty() || !record.is_scheduled() {
+        record.job = Some(job);
+    }
+    match c.event() {
+        BackupEvent::Succeeded => (record.success_unix_ms, record.last_run_failed) = (now, false),
+        BackupEvent::Failed => {
+            (record.failure_unix_ms, record.last_run_failed) = (now, true);
+            record.error.clone_from(&c.error);
+        }
+        BackupEvent::Scheduled | BackupEvent::Unscheduled | BackupEvent::Unspecified => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dfs_proto::v1::command::Kind;
+
+    use super::*;
+    use crate::query;
+    use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
+    use crate::testing::World;
+
+    fn event(name: &str, target: &str, event: BackupEvent) -> Kind {
+        let period_ms = if name.is_empty() { 0 } else { MIN_PERIOD_MS };
+        let job = v1::BackupJob { name: name.into(), period_ms, target: target.into(), ..Default::default() };
+        Kind::RecordBackup(v1::RecordBackup { job: Some(job), event: event.into(), error: "full".into() })
+    }
+
+    /// Name, target and whether the last run failed.
+    fn records(world: &World) -> Vec<String> {
+        let line = |record: &v1::BackupRecord| {
+            format!("{} {} {}", record.job().name, record.job().target, record.last_run_failed)
+        };
+        query::backup_records(&world.kv).unwrap().records.iter().map(line).collect()
+    }
+
+    #[test]
+    fn a_run_by_hand_counts_for_the_schedule_with_its_target() {
+        let mut world = World::at_level(RELEASE_0_10);
+        let admin = world.admin;
+        world.ok(admin, event("daily", "/a", BackupEvent::Failed));
+        world.ok(admin, event("daily", "/a", BackupEvent::Scheduled));
+        world.ok(admin, event("", "/b", BackupEvent::Failed));
+        world.ok(admin, event("", "/c", BackupEvent::Succeeded));
+        assert_eq!(records(&world), ["daily /a true", " /c false"]);
+        world.ok(admin, event("", "/a", BackupEvent::Succeeded));
+        assert_eq!(records(&world), ["daily /a false", " /c false"]);
+        world.ok(admin, event("daily", "", BackupEvent::Unscheduled));
+        assert_eq!(records(&world), [" /c false"]);
+    }
+
+    #[test]
+    fn records_are_bounded_and_need_an_admin_and_level_10() {
+        let mut old = World::at_level(RELEASE_0_9);
+        old.fails(old.admin, event("a", "/a", BackupEvent::Scheduled), ErrorCode::FailedPrecondition);
+        let mut world = World::at_level(RELEASE_0_10);
+        let (admin, ann) = (world.admin, world.user("ann"));
+        world.fails(ann, event("a", "/a", BackupEvent::Scheduled), ErrorCode::PermissionDenied);
+        for (name, target) in [("a b", "/a"), ("", "/a"), ("a", "/a\n")] {
+            world.fails(admin, event(name, target, BackupEvent::Scheduled), ErrorCode::InvalidArgument);
+        }
+        for number in 0..MAX_SCHEDULES {
+            world.ok(admin, event(&format!("s{number}"), "/a", BackupEvent::Scheduled));
+        }
+        world.fails(admin, event("more", "/a", BackupEvent::Scheduled), ErrorCode::LimitExceeded);
+        world.ok(admin, event("", "/b", BackupEvent::Succeeded));
+    }
+}
