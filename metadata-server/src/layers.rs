@@ -7,7 +7,7 @@ const ORDER: &[&[&str]] = &[
     &["telemetry", "http_client", "keyring", "node_registry", "password_forms", "start_again", "workers"],
     &["audit"],
     &["pipeline", "handlers"],
-    &["gauges", "bootstrap", "self_renewal"],
+    &["gauges", "bootstrap", "self_renewal", "backup_inspection"],
     &["leader", "rest"],
     &["config"],
     &["server"],

@@ -11,6 +11,7 @@
 //! - [`keyring`]: master keys and wrapping; [`telemetry`], [`gauges`]: metrics
 
 pub mod audit;
+mod backup_inspection;
 pub mod bootstrap;
 pub mod config;
 pub mod gauges;

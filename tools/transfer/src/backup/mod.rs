@@ -2,6 +2,7 @@
 //! encrypted metadata in an S3 bucket: `run.rs` makes one, `restore.rs` reads one, and `repository.rs` has the layout.
 
 mod chunk_list;
+mod drill;
 mod fault;
 mod fetch;
 mod folder;
@@ -19,6 +20,7 @@ mod state;
 mod state_source;
 mod transfer;
 
+pub use drill::{DrillFailure, DrillOptions, DrillReport, drill};
 pub use fetch::{StateSink, fetch_state};
 pub use folder::BackupFolder;
 pub use losses::{AffectedFile, FailedChunk, Losses};

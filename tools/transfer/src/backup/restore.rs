@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use chunk_format::keys::Masters;
 use dfs_client::{Client, ErrorCode};
 use dfs_types::ChunkKey;
 use dfs_types::ids::from_hex;
@@ -25,7 +26,7 @@ const GIVES_NO_CHUNKS: &str =
 
 /// A snapshot whose MAC is checked, with its key.
 pub struct OpenSnapshot<'a> {
-    repository: &'a Repository,
+    pub(super) repository: &'a Repository,
     key: BackupKey,
     pub(super) snapshot: Snapshot,
 }
@@ -36,6 +37,34 @@ impl<'a> OpenSnapshot<'a> {
         repository: &'a Repository,
         name: Option<&str>,
         client: &Client,
+    ) -> Result<Self, CliError> {
+        Self::open_with(repository, name, async |id: &str| BackupKey::fetch(client, from_hex(id)).await).await
+    }
+
+    /// The same with the master keys at hand, in place of a cluster.
+    pub async fn open_offline(
+        repository: &'a Repository,
+        name: Option<&str>,
+        masters: &Masters,
+    ) -> Result<Self, CliError> {
+        let key_of = async |id: &str| {
+            let master = from_hex::<16>(id).and_then(|id| masters.with_id(&id));
+            master.map(|master| BackupKey { id: id.to_owned(), secret: master.backup_key() }).ok_or_else(
+                || {
+                    let message =
+                        format!("the master key file lacks the key {id:?}, which this snapshot needs");
+                    CliError { exit: Exit::Denied, ..CliError::failed(message) }
+                        .with_hint("`dfsctl key ls FILE` shows the ids")
+                },
+            )
+        };
+        Self::open_with(repository, name, key_of).await
+    }
+
+    async fn open_with(
+        repository: &'a Repository,
+        name: Option<&str>,
+        key_of: impl AsyncFnOnce(&str) -> Result<BackupKey, CliError>,
     ) -> Result<Self, CliError> {
         let names = existing_snapshots(repository).await?;
         let found = names
@@ -51,7 +80,7 @@ impl<'a> OpenSnapshot<'a> {
                 .with_hint("other snapshots do not need it: --list shows them, and --snapshot restores one")
         };
         let unchecked = repository.snapshot(found, None).await?.map_err(unreadable)?;
-        let key = BackupKey::fetch(client, from_hex(&unchecked.key_id)).await?;
+        let key = key_of(&unchecked.key_id).await?;
         let snapshot = repository.snapshot(found, Some(&key)).await?.map_err(unreadable)?;
         if snapshot.key_id != key.id {
             return Err(unreadable(repository.damaged(found)));

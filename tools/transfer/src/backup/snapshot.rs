@@ -151,6 +151,11 @@ impl Snapshot {
 }
 
 impl Repository {
+    /// Also shows that the server and the credentials work.
+    pub async fn has_snapshots(&self) -> Result<bool, CliError> {
+        Ok(!self.snapshots().await?.is_empty())
+    }
+
     /// From the oldest to the newest.
     pub(super) async fn snapshots(&self) -> Result<Vec<SnapshotName>, CliError> {
         let mut names: Vec<SnapshotName> = self.list().map_ok(|(name, _)| name).try_collect().await?;

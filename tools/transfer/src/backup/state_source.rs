@@ -34,7 +34,7 @@ impl StateSource<'_> {
         }
     }
 
-    fn read(&self, file: &StateFile) -> LocalBoxStream<'_, Result<Bytes, CliError>> {
+    pub(super) fn read(&self, file: &StateFile) -> LocalBoxStream<'_, Result<Bytes, CliError>> {
         match self {
             Self::Folder(folder, _) => tokio::fs::File::open(folder.path_of(file))
                 .map_ok(|file| ReaderStream::with_capacity(file, DATA_MESSAGE_BYTES))
