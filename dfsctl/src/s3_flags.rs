@@ -37,7 +37,7 @@ fn retry_seconds(text: &str) -> Result<u32, String> {
 }
 
 impl S3Flags {
-    fn options(&self) -> S3Options {
+    pub fn options(&self) -> S3Options {
         S3Options {
             endpoint: self.s3_endpoint.clone(),
             region: self.s3_region.clone(),

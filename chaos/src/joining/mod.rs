@@ -1,5 +1,6 @@
 //! Set-up by joining, on machines that have only the .deb (docs/operations/joining.md).
 
+mod backups;
 mod offline;
 mod refusals;
 mod renewal;
@@ -26,6 +27,7 @@ pub fn walk(seed: u64) -> Result<()> {
     let mut machines = [site.boot("a")?, site.boot("b")?, site.boot("c")?];
     six_commands(&machines)?;
     check_installation(&machines)?;
+    backups::run(&machines[0])?;
     restart::run(&machines)?;
     refusals::run(&site, &machines)?;
     renewal::replace_the_cas(&machines)?;

@@ -63,6 +63,8 @@ pub(super) fn outlast_the_expiry(site: &Site, machines: &mut [Machine; 3]) -> Re
         until("the other certificates", PATIENCE, || machine.run("systemctl start dfs-renew"))?;
         machine.servers("start")?;
     }
+    until("the old backup", PATIENCE, || machines[0].refuses("dfsctl cluster check", "is due every 1d"))?;
+    until("the next backup", PATIENCE, || machines[0].run("systemctl start dfs-backup@metadata"))?;
     await_healthy(&machines[0])?;
     read_through(&machines[0], "c")
 }

@@ -155,7 +155,16 @@ fn total_loss(context: &Context) -> Result<()> {
         ensure!(!text.contains("confidential") && !text.contains("rocksdb"), "{object} is readable");
     }
 
+    let folder = cluster.scratch().join("metadata").display().to_string();
+    cluster.dfsctl(["cluster", "backup", &folder])?;
+
     cluster.kill_these(&cluster.ids()?)?;
+    // No server runs. The sample is every version.
+    let master_key = cluster.data_dir().join("master.key").display().to_string();
+    let drill = format!("backup drill --master-key-file {master_key}");
+    documented("cluster backup drill", &sites.expect(&drill, 0, &[("sampled", 6), ("verified", 6)])?)?;
+    let drilled = cluster.json(["cluster", "backup", "drill", &folder, "--master-key-file", &master_key])?;
+    ensure!(drilled["verified"] == 2 && drilled["metadata_only"] == 4, "{drilled}");
     for process in cluster.processes()? {
         std::fs::remove_dir_all(process.data_dir)?;
     }

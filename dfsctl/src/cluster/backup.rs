@@ -1,9 +1,15 @@
 //! `dfsctl cluster backup`: copies the metadata of a running cluster into a folder, the first time all of it and then
-//! only what is new. With `--content` it writes a snapshot of the whole cluster to an S3 server.
+//! only what is new. With `--content` it writes a snapshot of the whole cluster to an S3 server. Every run tells the
+//! cluster its outcome.
 
-use std::path::PathBuf;
+mod drill;
+mod record;
+mod schedule;
+
+use std::path::{Path, PathBuf};
 
 use dfs_client::Client;
+use dfs_client::v1::BackupEvent;
 use dfs_transfer::backup::{
     Backup, BackupFolder, BackupOptions, BackupReport, Repository, back_up, fetch_state, is_s3_url,
 };
@@ -12,64 +18,141 @@ use serde_json::json;
 use super::content_report::{add_fields, integrity, losses_text};
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, format};
+pub(crate) use schedule::{ScheduleCommand, run as run_schedule, set_up};
+
+/// Exactly what `dfsctl cluster init --restore` needs.
+const KEEP: &str = "To restore it with `dfsctl cluster init --restore BACKUP --kit DIR`, you also need the recovery kit: master.key, \
+                    ca.pem and ca.key.\nKeep it in another place, and for a backup at an S3 server also that server's address and key.";
+const DRILL: &str = "drill";
 
 const EXAMPLES: &str = "\
 Examples:
   dfsctl cluster backup /mnt/backup/dfs
   dfsctl cluster backup --verify /mnt/backup/dfs    (also reads what was fetched earlier)
-  dfsctl cluster backup /mnt/backup/dfs --quiet     (from cron, each hour)
-  dfsctl cluster backup --content s3://backups/dfs --s3-credentials offsite.env --keep-last 14";
+  dfsctl cluster backup /mnt/backup/dfs --every 1h  (from cron, each hour)
+  dfsctl cluster backup --content s3://backups/dfs --s3-credentials offsite.env --keep-last 14
+  dfsctl cluster backup drill                       (proves that the latest backup opens)";
 
 /// Back up the metadata into a folder, or with --content the whole cluster to an S3 server
 ///
 /// The metadata is names, versions, keys, where chunks are, and small files.
 /// The cluster goes on meanwhile. The backup is of one moment and has everything that was acknowledged before the
-/// command began. The next backup to the same target copies only what is new. Beside the backup you need the master
-/// key file and the folder of `dfsctl pki` (or at least ca.pem and ca.key): without them the backup is worthless.
+/// command began. The next backup to the same target copies only what is new. Beside the backup you need the recovery
+/// kit (master.key, ca.pem and ca.key): without it the backup is worthless. `dfsctl cluster backup-schedule` repeats backups.
 #[derive(clap::Args, Debug)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(disable_help_subcommand = true)]
 pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<BackupCommand>,
     /// Folder for the backup; with --content, s3://BUCKET[/PREFIX]
-    #[arg(value_name = "TARGET")]
-    pub dir: PathBuf,
+    #[arg(value_name = "TARGET", required = true)]
+    dir: Option<PathBuf>,
+    #[command(flatten)]
+    job: BackupJobArgs,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum BackupCommand {
+    Drill(Box<drill::DrillArgs>),
+}
+
+#[derive(clap::Args, Default, Debug)]
+struct BackupJobArgs {
     /// Read what earlier backups have written too, and copy again what is damaged or cannot be read
     #[arg(long)]
-    pub verify: bool,
+    verify: bool,
     /// Also back up the chunks. The S3 server sees neither content nor names
     #[arg(long)]
     content: bool,
     /// Afterwards delete all but the newest N complete snapshots, and what only the others need [default: keep all]
     #[arg(long, value_name = "N", requires = "content", value_parser = clap::value_parser!(u16).range(1..=1000))]
-    pub keep_last: Option<u16>,
+    keep_last: Option<u16>,
+    /// Tell the cluster that cron or a CronJob repeats this command so often. It then reports a backup that is late
+    #[arg(long, value_name = "PERIOD", value_parser = record::parse_period)]
+    every: Option<u64>,
+    /// The name under which it does that [default: metadata, or content]
+    #[arg(long, requires = "every", value_parser = record::parse_name)]
+    name: Option<String>,
     #[command(flatten)]
-    pub s3: S3Flags,
+    s3: S3Flags,
 }
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
-    let client = context.client().await?;
-    if args.content {
-        return back_up_content(&args, &client, context).await;
+    match args.command {
+        None => back_up_and_record(&args.dir.unwrap_or_default(), &args.job, context).await,
+        // The same words name a backup into the folder `drill`, and a cron job that makes one must go on.
+        Some(BackupCommand::Drill(line)) if line.is_bare() && (line.verify || Path::new(DRILL).is_dir()) => {
+            context.output.warning(
+                "backing up into the folder ./drill; for a drill, name the backup, or change the directory",
+            );
+            let job = BackupJobArgs { verify: line.verify, ..BackupJobArgs::default() };
+            back_up_and_record(Path::new(DRILL), &job, context).await
+        }
+        Some(BackupCommand::Drill(line)) => drill::run(&line, context).await,
     }
-    let target = args.dir.to_string_lossy();
-    if is_s3_url(&target) || args.s3.s3_endpoint.is_some() || args.s3.s3_credentials.is_some() {
+}
+
+fn must_fit_kind(target: &Path, content: bool, s3: &S3Flags) -> Result<(), CliError> {
+    let is_s3 =
+        is_s3_url(&target.to_string_lossy()) || s3.s3_endpoint.is_some() || s3.s3_credentials.is_some();
+    if content && !is_s3_url(&target.to_string_lossy()) {
+        return Err(CliError::usage(format!(
+            "{target:?} is not of the form s3://BUCKET or s3://BUCKET/PREFIX"
+        ))
+        .with_hint("the server is named apart, with --s3-endpoint"));
+    }
+    if is_s3 && !content {
         return Err(CliError::usage("a backup to S3 needs --content")
             .with_hint("the metadata alone goes into a folder"));
     }
-    let mut folder = BackupFolder::open_or_make(&args.dir)?;
+    Ok(())
+}
+
+async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Context) -> Result<(), CliError> {
+    must_fit_kind(target, args.content, &args.s3)?;
+    let (client, job) =
+        (context.client().await?, record::job(target, args.content, args.every, args.name.as_deref()));
+    // First, so that a run which is killed every time shows as old.
+    if args.every.is_some() {
+        record::tell(&client, &job, BackupEvent::Scheduled, "", context.output).await;
+    }
+    let outcome = if args.content {
+        back_up_content(target, args, &client, context).await
+    } else {
+        back_up_metadata(target, args.verify, &client, context).await
+    };
+    record::tell_outcome(&client, &job, &outcome, context.output).await;
+    outcome
+}
+
+async fn back_up_metadata(
+    dir: &Path,
+    verify: bool,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let target = dir.to_string_lossy();
+    let mut folder = BackupFolder::open_or_make(dir)?;
     let last = folder.last()?;
     context.set_interrupt_message(match &last {
         Some(last) => format!("interrupted; the backup of {} is as it was", last.taken),
         None => "interrupted; there is no backup yet".to_owned(),
     });
-    let have = folder.have(args.verify)?;
+    let have = folder.have(verify)?;
     let (backup, fetched) =
-        fetch_state(&client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
+        fetch_state(client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
-    report(&args, &backup, fetched, context)
+    report(dir, &backup, fetched, context)
 }
 
-async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) -> Result<(), CliError> {
-    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open(context.output)).await?;
+async fn back_up_content(
+    url: &Path,
+    args: &BackupJobArgs,
+    client: &Client,
+    context: &Context,
+) -> Result<(), CliError> {
+    let repository = &Repository::open(&url.to_string_lossy(), args.s3.open(context.output)).await?;
     context.set_interrupt_message(
         "interrupted; earlier backups are whole, and the same command sends only what is still missing",
     );
@@ -96,7 +179,7 @@ async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) 
         "failed_deletes": pruned.failed_deletes,
     });
     add_fields(&mut value, json!(done.losses));
-    context.output.result(&value, || {
+    let printed = context.output.result(&value, || {
         let (all, new) = (format::size(done.chunk_bytes), format::size(done.sent_bytes));
         let mut text = format!(
             "wrote snapshot {} to {target}: {} chunks ({all}), of which {} ({new}) were sent\n",
@@ -106,8 +189,8 @@ async fn back_up_content(args: &BackupArgs, client: &Client, context: &Context) 
             text += &format!("pruned {} snapshots and {} chunks\n", pruned.snapshots, pruned.chunks);
         }
         text + &sentence(state, done.fetched_bytes) + &losses_text(&done.losses, "not backed up")
-    })?;
-    verdict(done)
+    });
+    verdict(done).and(printed)
 }
 
 fn verdict(done: BackupReport) -> Result<(), CliError> {
@@ -133,9 +216,9 @@ fn verdict(done: BackupReport) -> Result<(), CliError> {
     Err(CliError { message: format!("snapshot {name} is complete, but {what}: {}", error.message), ..error })
 }
 
-fn report(args: &BackupArgs, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {
+fn report(dir: &Path, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {
     let value = json!({
-        "dir": args.dir,
+        "dir": dir,
         "taken": backup.taken,
         "position": backup.position,
         "files": backup.user_files,
@@ -149,9 +232,7 @@ fn report(args: &BackupArgs, backup: &Backup, fetched: u64, context: &Context) -
 
 fn sentence(backup: &Backup, fetched: u64) -> String {
     let mut text = format!(
-        "backed up the metadata of {} files as of {}: {}, of which {} were new\n\
-         To restore it, you also need the master key file, and ca.pem and ca.key of the cluster. Keep copies of them in \
-         another place.",
+        "backed up the metadata of {} files as of {}: {}, of which {} were new\n{KEEP}",
         backup.user_files,
         backup.taken,
         format::size(backup.bytes()),
@@ -169,6 +250,30 @@ fn sentence(backup: &Backup, fetched: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_word_drill_is_the_command() {
+        use clap::Parser as _;
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            args: BackupArgs,
+        }
+        let target = |line: &str| Line::try_parse_from(line.split(' ')).map(|line| line.args.dir).ok();
+        for (line, folder) in [
+            ("b ./drill", "./drill"),
+            ("b --verify drill", "drill"),
+            ("b -- drill", "drill"),
+            ("b help", "help"),
+            ("b drills", "drills"),
+        ] {
+            assert_eq!(target(line), Some(Some(folder.into())), "{line}");
+        }
+        assert_eq!(
+            [target("b drill"), target("b drill /mnt/b --sample 5"), target("b")],
+            [Some(None), Some(None), None]
+        );
+    }
 
     /// A backup that was made during a rotation could not be restored with the new key alone, and nothing said so.
     #[test]

@@ -1,13 +1,13 @@
 //! `dfsctl cluster`.
 
 pub(crate) mod approve;
-mod backup;
+pub(crate) mod backup;
 mod balance;
 mod certificates;
 mod check;
-mod check_enrollment;
 mod content_report;
 mod fsck;
+pub(crate) mod health;
 pub(crate) mod join;
 mod recover;
 mod restore;
@@ -37,9 +37,9 @@ enum ClusterCommand {
         command: token::TokenCommand,
     },
     Approve(approve::ApproveArgs),
-    /// Leader, members, nodes, and what is stored
+    /// Health, servers and their versions, and what is stored
     Status,
-    /// List what needs an operator, each with its remedy. The exit code is 1 if anything does
+    /// List what needs an operator, each with its remedy. The exit code is 1 for a problem, and 0 for warnings
     #[command(
         after_help = "Examples:\n  dfsctl cluster check\n  dfsctl cluster check --output json | jq -r '.problems[].code'"
     )]
@@ -48,6 +48,11 @@ enum ClusterCommand {
     Balance(balance::BalanceArgs),
     Workers(workers::WorkersArgs),
     Backup(backup::BackupArgs),
+    /// Schedule backups on this machine, and list and end schedules
+    BackupSchedule {
+        #[command(subcommand)]
+        command: backup::ScheduleCommand,
+    },
     Restore(restore::RestoreArgs),
     Recover(recover::RecoverArgs),
     EndRecovery(recover::EndRecoveryArgs),
@@ -127,6 +132,13 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
     if let ClusterCommand::Init(args) = args.command {
         return crate::machine::init::run(args, context).await;
     }
+    // A drill needs no cluster, and a schedule has its own configuration.
+    if let ClusterCommand::Backup(args) = args.command {
+        return backup::run(args, context).await;
+    }
+    if let ClusterCommand::BackupSchedule { command } = args.command {
+        return backup::run_schedule(command, context).await;
+    }
     let client = context.client().await?;
     match args.command {
         ClusterCommand::Init(_) => unreachable!("it has no cluster to connect to, and ran above"),
@@ -135,7 +147,7 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
         ClusterCommand::Fsck(args) => fsck::run(args, context).await,
         ClusterCommand::Balance(args) => balance::run(args, &client, context).await,
         ClusterCommand::Workers(args) => workers::run(args, &client, context).await,
-        ClusterCommand::Backup(args) => backup::run(args, context).await,
+        ClusterCommand::Backup(_) | ClusterCommand::BackupSchedule { .. } => unreachable!("they ran above"),
         ClusterCommand::Restore(args) => restore::run(args, context).await,
         ClusterCommand::Recover(args) => recover::run(args, context).await,
         ClusterCommand::EndRecovery(args) => recover::end(args, context).await,
@@ -220,7 +232,7 @@ fn disk(member: &v1::Member) -> String {
 }
 
 pub(super) fn members(members: &[v1::Member]) -> String {
-    let header = ["MEMBER", "ROLE", "ADDRESS", "APPLIED", "REACHABLE", "DISK", "RAFT ID"];
+    let header = ["MEMBER", "ROLE", "ADDRESS", "APPLIED", "REACHABLE", "DISK", "RAFT ID", "VERSION"];
     let less = ["RAFT ID", "APPLIED", "ADDRESS", "DISK"];
     let row = |member: &v1::Member| {
         [
@@ -233,13 +245,14 @@ pub(super) fn members(members: &[v1::Member]) -> String {
                         format::size(of.total_bytes)
                     )
                 }
-                None => role(member).to_owned(),
+                None => admin_json::member_role(member).to_owned(),
             },
             member.address.clone(),
             if member.applied_index == 0 { "-".to_owned() } else { member.applied_index.to_string() },
             if member.reachable { "yes" } else { "no" }.to_owned(),
             disk(member),
             format!("{:016x}", member.raft_id),
+            crate::node::shown_version(&cluster_health::member_version(member), member.program_replaced),
         ]
     };
     let mut text = table::table(header, &less, members.iter().map(row));
@@ -252,28 +265,6 @@ pub(super) fn members(members: &[v1::Member]) -> String {
     text
 }
 
-fn role(member: &v1::Member) -> &'static str {
-    match (member.leader, member.voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "learner",
-    }
-}
-
 pub(super) fn member_json(member: &v1::Member) -> Value {
-    json!({
-        "name": member.name,
-        "raft_id": format!("{:016x}", member.raft_id),
-        "address": member.address,
-        "role": role(member),
-        "applied_index": member.applied_index,
-        "reachable": member.reachable,
-        "disk_free": member.disk.map(|room| room.free),
-        "disk_total": member.disk.map(|room| room.total),
-        "disk_reserve": member.disk.map(|room| room.reserve),
-        "feature_level_supported": member.feature_level,
-        "waits_to_be_added": member.waits_to_be_added,
-        "state_received_bytes": member.state_transfer.map(|of| of.received_bytes),
-        "state_total_bytes": member.state_transfer.map(|of| of.total_bytes),
-    })
+    json!(admin_json::Member::new(member, admin_json::Dialect::Dfsctl))
 }

@@ -111,6 +111,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<(), CliErro
     }
     // Enrolls this machine's servers, and replaces the root's certificates by the issuing CA's.
     renew::after_setup(context.output).await;
+    let backups = crate::cluster::backup::set_up(&client, &kit, context.output).await;
     staged.finish()?;
 
     let value = json!({
@@ -127,6 +128,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<(), CliErro
         if offers.iter().map(|offer| offer.disks).sum::<u32>() < 3 {
             parts.push("Buckets keep three copies, and there are fewer disks: `dfsctl bucket create NAME --copies N` keeps fewer.".to_owned());
         }
+        parts.push(backups);
         parts.extend(admin.s3_env.iter().map(|file| format!("For S3 tools: . {}", file.display())));
         parts.push(format!(
             "Move {RECOVERY_KIT} off this machine, and keep two copies. It has the root CA's key, the master key\nand the first admin's \

@@ -11,9 +11,9 @@
 //!   recovery-kit/  as `dfsctl pki init` makes it                   on the first machine, until the operator moves it
 //! ```
 
+pub(crate) mod backup_timer;
 pub(crate) mod client_config;
 pub(crate) mod enrollment;
-pub(crate) mod backup_timer;
 pub(crate) mod init;
 pub(crate) mod installed;
 pub(crate) mod join;

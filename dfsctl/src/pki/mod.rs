@@ -6,6 +6,7 @@
 
 mod folder;
 pub(crate) mod kit;
+pub(crate) mod kit_check;
 mod make;
 mod master_key;
 mod names;
@@ -72,6 +73,7 @@ enum PkiCommand {
         /// The recovery kit, or the folder of `dfsctl pki init`
         dir: PathBuf,
     },
+    CheckKit(kit_check::CheckKitArgs),
     /// Approve joins in a cluster without an issuing CA: the root signs their certificates, for five years
     #[command(
         after_help = "Example: dfsctl --config secrets/client/dfsctl.toml pki sign secrets FINGERPRINT"
@@ -168,6 +170,7 @@ pub async fn run(args: PkiArgs, context: &Context) -> Result<(), CliError> {
         PkiCommand::Issue(args) => issue(args)?,
         PkiCommand::Renew => return crate::machine::renew::run(context).await,
         PkiCommand::RotateIssuer { dir } => return kit::rotate_issuer(&dir, context).await,
+        PkiCommand::CheckKit(args) => return kit_check::run(args, context).await,
         PkiCommand::RenewRoot { dir } => return kit::renew_root(&dir, context),
         PkiCommand::Sign { dir, fingerprints } => {
             let (kit, client) = (kit::RecoveryKit::open(&dir)?, context.client().await?);

@@ -1,0 +1,371 @@
+//! `dfsctl cluster backup-schedule`: backups that a systemd timer of this machine runs, and the cluster's records of all.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use dfs_client::v1::{self, BackupEvent};
+use dfs_client::{ApiKeyOptions, Client};
+use dfs_transfer::backup::{BackupFolder, Repository};
+use dfs_types::ids::{from_hex, hex};
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::record::{self, parse_name, parse_period};
+use super::{BackupJobArgs, KEEP};
+use crate::machine::backup_timer::{LocalSchedule, S3Files, calendar, require_systemd};
+use crate::pki::kit::RecoveryKit;
+use crate::pki::kit_check;
+use crate::s3_flags::S3Flags;
+use crate::{CliError, Context, Exit, Output, format, table, text_file};
+
+/// Where `dfsctl cluster init` has the metadata backed up.
+const DEFAULT_FOLDER: &str = "/var/backups/dfs";
+const DAY_MS: u64 = 86_400_000;
+
+const ADD_EXAMPLES: &str = "\
+Examples:
+  dfsctl cluster backup-schedule add --content s3://backups/dfs --s3-credentials offsite.env --keep-last 14
+  dfsctl cluster backup-schedule add /mnt/backup/dfs --every 1h";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum ScheduleCommand {
+    Add(Box<AddArgs>),
+    /// List the schedules of all machines, and the last backups
+    #[command(after_help = "Example: dfsctl cluster backup-schedule ls")]
+    Ls,
+    /// End a schedule. Its backups stay
+    ///
+    /// On the schedule's machine this removes the timer and the keys. Elsewhere it only makes the cluster forget the
+    /// schedule, as for a machine that is gone.
+    #[command(after_help = "Example: dfsctl cluster backup-schedule rm content")]
+    Rm {
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+    /// Run a schedule of this machine now, as its timer does
+    #[command(after_help = "Example: dfsctl cluster backup-schedule run metadata")]
+    Run {
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+}
+
+/// Back up regularly from this machine, beginning now. It replaces a schedule of the same name. Needs root
+///
+/// The schedule gets an API key of its own and a copy of the S3 credentials, which only root can read.
+#[derive(clap::Args, Debug)]
+#[command(after_help = ADD_EXAMPLES)]
+pub(crate) struct AddArgs {
+    /// Folder for the backup; with --content, s3://BUCKET[/PREFIX]
+    target: PathBuf,
+    /// Also back up the chunks
+    #[arg(long)]
+    content: bool,
+    /// Minutes that divide an hour, hours that divide a day, 1d or 7d
+    #[arg(long, value_name = "PERIOD", default_value = "1d", value_parser = parse_period)]
+    every: u64,
+    /// The name of the schedule [default: metadata, or content]
+    #[arg(long, value_parser = parse_name)]
+    name: Option<String>,
+    /// After each run delete all but the newest N complete snapshots [default: keep all]
+    #[arg(long, value_name = "N", requires = "content", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    keep_last: Option<u16>,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+pub(crate) async fn run(command: ScheduleCommand, context: &Context) -> Result<(), CliError> {
+    match command {
+        ScheduleCommand::Add(args) => add(&args, context).await,
+        ScheduleCommand::Ls => list(context).await,
+        ScheduleCommand::Rm { name } => remove(&name, context).await,
+        ScheduleCommand::Run { name } => run_now(&name, context).await,
+    }
+}
+
+/// For `dfsctl cluster init`: schedules the daily metadata backup, and records the recovery kit. The cluster works without
+/// both, so a failure is a warning. Returns a paragraph for the result.
+pub(crate) async fn set_up(client: &Client, kit: &RecoveryKit, output: Output) -> String {
+    if let Err(error) = kit_check::confirm(kit, client).await {
+        output.warning(format!(
+            "the recovery kit is not recorded, which `dfsctl pki check-kit` does: {}",
+            error.message
+        ));
+    }
+    let args = AddArgs {
+        target: DEFAULT_FOLDER.into(),
+        content: false,
+        every: DAY_MS,
+        name: None,
+        keep_last: None,
+        s3: S3Flags::default(),
+    };
+    // It may be the backup from which this cluster is being restored.
+    let has_backup = BackupFolder::whole(&args.target).is_ok();
+    match install(&args, client, output).await {
+        Ok(schedule) => {
+            if !has_backup && let Err(error) = schedule.start(true).await {
+                output.warning(format!("the first backup has failed: {}", error.message));
+            }
+            format!(
+                "The metadata is backed up daily into {DEFAULT_FOLDER}, which is lost with this machine. For a copy of everything\n\
+                 elsewhere: dfsctl cluster backup-schedule add --content s3://BUCKET/PREFIX --s3-credentials FILE"
+            )
+        }
+        Err(error) => {
+            output.warning(format!("no backup is scheduled: {}", error.message));
+            "No backup is scheduled: dfsctl cluster backup-schedule add FOLDER".to_owned()
+        }
+    }
+}
+
+async fn records(client: &Client) -> Result<Option<Vec<v1::BackupRecord>>, CliError> {
+    Ok(client.status().await?.backups.filter(|backups| backups.is_recorded).map(|backups| backups.records))
+}
+
+async fn add(args: &AddArgs, context: &Context) -> Result<(), CliError> {
+    super::must_fit_kind(&args.target, args.content, &args.s3)?;
+    let job = record::job(&args.target, args.content, Some(args.every), args.name.as_deref());
+    let (name, times) = (&job.name, calendar(&job.name, job.period_ms)?);
+    require_systemd().await?;
+    let client = context.client().await?;
+    let known = records(&client).await?.unwrap_or_default();
+    let former = known
+        .iter()
+        .map(v1::BackupRecord::job)
+        .find(|former| former.name == *name && !former.has_target_of(&job));
+    if let Some(former) = former.filter(|_| !LocalSchedule::read(name).is_ok_and(|local| local.is_some())) {
+        let message =
+            format!("the schedule {name} exists on {}, and backs up to {}", former.machine, former.target);
+        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
+            "give this one another --name, or end that one with `dfsctl cluster backup-schedule rm {name}`"
+        )));
+    }
+    context.set_interrupt_message("interrupted; give the same command again");
+    let schedule = install(args, &client, context.output).await?;
+    // The first content backup can take days.
+    schedule.start(!args.content).await.map_err(|error| CliError {
+        message: format!("{name} is scheduled, but its first run has failed: {}", error.message),
+        ..error
+    })?;
+    let unit = schedule.unit("service");
+    let value = json!({
+        "name": name,
+        "content": job.content,
+        "target": job.target,
+        "every_seconds": job.period_ms / 1000,
+        "calendar": times,
+        "unit": unit,
+    });
+    context.output.result(&value, || {
+        let instead = former.map(|former| format!(", and not to {} any more", former.target)).unwrap_or_default();
+        let first = if job.content { format!("has begun: `journalctl -fu {unit}` follows it") } else { "is complete".to_owned() };
+        format!("The schedule {name} backs up to {} every {} ({times}){instead}.\nThe first backup {first}.\n{KEEP}", job.target, job.period())
+    })
+}
+
+/// Tries the target, and then writes the schedule.
+async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<LocalSchedule, CliError> {
+    let job = record::job(&args.target, args.content, Some(args.every), args.name.as_deref());
+    let mut schedule = LocalSchedule {
+        name: job.name.clone(),
+        target: record::full_target(&args.target),
+        content: args.content,
+        period_ms: args.every,
+        keep_last: args.keep_last,
+        s3_virtual_hosted: args.s3.s3_virtual_hosted,
+        s3_retry_time: args.s3.s3_retry_time,
+        credential_id: String::new(),
+    };
+    let s3 = if args.content { Some(try_bucket(&schedule.target, &args.s3, output).await?) } else { None };
+    if !args.content {
+        try_folder(&schedule.target, client)?;
+    }
+    let former = LocalSchedule::read(&job.name).ok().flatten();
+    let label = format!("backup schedule {}", job.name);
+    let key =
+        client.create_api_key(&ApiKeyOptions { label, ..Default::default() }, "").await.map_err(|error| {
+            CliError::from(error)
+                .with_hint("a schedule gets an API key of its own: run this with an administrator's API key")
+        })?;
+    schedule.credential_id = hex(&key.credential_id);
+    let api_key = Zeroizing::new(key.api_key);
+    let files = s3
+        .as_ref()
+        .map(|(credentials, ca)| S3Files { credentials, ca_pem: ca.as_ref().map(|pem| pem.as_str()) });
+    schedule.install(client, &api_key, files).await?;
+    if let Some(former) = former {
+        revoke_key(client, &former, output).await;
+    }
+    record::tell(client, &job, BackupEvent::Scheduled, "", output).await;
+    Ok(schedule)
+}
+
+fn try_folder(target: &str, client: &Client) -> Result<(), CliError> {
+    if target.contains(|c: char| c.is_control() || "\"\\\u{fffd}".contains(c)) || target.contains("/../") {
+        return Err(CliError::usage(
+            "systemd needs a folder without quotes, backslashes, control characters and `..` in its path",
+        ));
+    }
+    match BackupFolder::open_or_make(Path::new(target))?.last()? {
+        Some(last) if last.cluster_id != client.config().cluster_id.to_string() => {
+            let message = format!("{target} has a backup of another cluster, {}", last.cluster_id);
+            Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
+                .with_hint("name another folder"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Lists the bucket with exactly what the service will have. Returns its credentials file and its CA.
+async fn try_bucket(
+    target: &str,
+    flags: &S3Flags,
+    output: Output,
+) -> Result<(Zeroizing<String>, Option<Zeroizing<String>>), CliError> {
+    let exported = flags.options().export()?;
+    if exported.is_temporary {
+        output.warning("these S3 credentials have a session token, so the backups fail once it has expired");
+    }
+    let writing = |error| CliError::io("writing the S3 credentials", error);
+    let mut file = tempfile::NamedTempFile::new_in("/run").map_err(writing)?;
+    file.write_all(exported.text.as_bytes()).map_err(writing)?;
+    let flags = S3Flags {
+        s3_credentials: Some(file.path().to_owned()),
+        s3_ca: exported.ca.clone(),
+        // Somebody waits for this command, and a mistyped address looks like an outage.
+        s3_retry_time: flags.s3_retry_time.or(Some(10)),
+        ..flags.clone()
+    };
+    Repository::open(target, flags.open(output)).await?.has_snapshots().await?;
+    Ok((exported.text, exported.ca.as_deref().map(text_file::read).transpose()?))
+}
+
+async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
+    let Some(id) = from_hex::<16>(&schedule.credential_id) else { return };
+    match client.revoke_api_key(&id).await {
+        Err(error) if Exit::from(error.code) != Exit::NotFound => {
+            output.warning(format!(
+                "the API key {} of the schedule is not revoked: {}",
+                format::id(&id),
+                error.message
+            ));
+        }
+        _ => {}
+    }
+}
+
+async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
+    let (client, local) = (context.client().await?, LocalSchedule::read(name)?);
+    let known = records(&client).await?.unwrap_or_default();
+    let job = known.iter().map(v1::BackupRecord::job).find(|job| job.name == name);
+    if let Some(local) = &local {
+        if context
+            .read_config(&local.config_file())
+            .is_ok_and(|own| own.cluster_id != client.config().cluster_id)
+        {
+            return Err(CliError {
+                exit: Exit::Conflict,
+                ..CliError::failed(format!("this machine's schedule {name} is of another cluster"))
+            }
+            .with_hint(format!("name that cluster with --config {}", local.config_file().display())));
+        }
+        require_systemd().await?;
+        local.uninstall().await?;
+    } else if job.is_none() {
+        return Err(no_schedule(name));
+    }
+    if let Some(job) = job {
+        let forgotten = client.record_backup(job, BackupEvent::Unscheduled, "").await;
+        forgotten.map_err(|error| {
+            CliError::from(error).with_hint("give the same command again, as an administrator")
+        })?;
+    }
+    if let Some(local) = &local {
+        revoke_key(&client, local, context.output).await;
+    }
+    context.output.result(&json!({ "name": name, "timer_removed": local.is_some() }), || match job.filter(|_| local.is_none()) {
+        None => format!("The schedule {name} has ended. Its backups stay."),
+        Some(job) => format!(
+            "The cluster has forgotten the schedule {name}, which ran on {}. If its timer, cron job or CronJob still exists, end\n\
+             it there, or its next run brings the schedule back. If that machine is gone, revoke the API key \"backup schedule {name}\".",
+            job.machine
+        ),
+    })
+}
+
+fn no_schedule(name: &str) -> CliError {
+    CliError { exit: Exit::NotFound, ..CliError::failed(format!("this machine has no schedule {name}")) }
+        .with_hint("`dfsctl cluster backup-schedule ls` shows the schedules and their machines")
+}
+
+async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
+    let schedule = LocalSchedule::read(name)?.ok_or_else(|| no_schedule(name))?;
+    let args = BackupJobArgs {
+        verify: false,
+        content: schedule.content,
+        keep_last: schedule.keep_last,
+        every: Some(schedule.period_ms),
+        name: Some(schedule.name.clone()),
+        s3: schedule.s3_flags(),
+    };
+    let own = context.of_cluster(Some(schedule.config_file()), None);
+    let outcome = super::back_up_and_record(Path::new(&schedule.target), &args, &own).await;
+    own.keep_known_servers();
+    outcome
+}
+
+async fn list(context: &Context) -> Result<(), CliError> {
+    let all = match records(&context.client().await?).await? {
+        Some(records) => records,
+        None => {
+            context.output.warning("the cluster records backups from feature level 10 on: these are only the schedules of this machine");
+            let unrecorded = |local: LocalSchedule| v1::BackupRecord {
+                job: Some(record::job(
+                    Path::new(&local.target),
+                    local.content,
+                    Some(local.period_ms),
+                    Some(&local.name),
+                )),
+                ..Default::default()
+            };
+            LocalSchedule::all().into_iter().map(unrecorded).collect()
+        }
+    };
+    context.output.result(&json!({ "backups": all.iter().map(record_json).collect::<Vec<_>>() }), || {
+        if all.is_empty() {
+            return "no backup is scheduled or recorded".to_owned();
+        }
+        let row = |record: &v1::BackupRecord| {
+            let job = record.job();
+            let (name, every) = if record.is_scheduled() {
+                (job.name.clone(), job.period())
+            } else {
+                ("(by hand)".to_owned(), "-".to_owned())
+            };
+            let (target, machine) = (format::printable(&job.target), format::printable(&job.machine));
+            [name, job.kind().to_owned(), every, target, machine, format::time(record.success_unix_ms)]
+        };
+        let header = ["NAME", "KIND", "EVERY", "TARGET", "MACHINE", "LAST SUCCESS"];
+        let mut text = table::table(header, &["KIND", "MACHINE"], all.iter().map(row));
+        for record in all.iter().filter(|record| record.last_run_failed) {
+            let ([name, ..], at) = (row(record), format::time(record.failure_unix_ms));
+            text += &format!("\n\n{name} failed at {at}: {}", format::printable(&record.error));
+        }
+        text
+    })
+}
+
+fn record_json(record: &v1::BackupRecord) -> Value {
+    let (job, time) = (record.job(), |unix_ms: u64| (unix_ms != 0).then(|| format::time(unix_ms)));
+    json!({
+        "name": record.is_scheduled().then_some(&job.name),
+        "content": job.content,
+        "target": job.target,
+        "machine": job.machine,
+        "every_seconds": record.is_scheduled().then_some(job.period_ms / 1000),
+        "last_success": time(record.success_unix_ms),
+        "last_failure": time(record.failure_unix_ms),
+        "error": record.last_run_failed.then_some(&record.error),
+    })
+}
