@@ -1,0 +1,193 @@
+//! Findings about single members, chunk servers and gateways.
+
+use dfs_proto::v1;
+
+use crate::machines::machine_of;
+use crate::{Finding, text};
+
+pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
+    let members = status.members.iter().flat_map(of_member);
+    let nodes = status.nodes.iter().flat_map(of_node);
+    members.chain(nodes).chain(status.gateways.iter().filter_map(of_gateway)).collect()
+}
+
+pub fn distrust_remedy(name: &str) -> String {
+    format!("`dfsctl node drain {name}`, or remove the cause and `dfsctl node trust {name}`")
+}
+
+/// The end of a remedy, for a server of a machine that has joined.
+fn if_machine_is_lost(server: &str) -> String {
+    machine_of(server).map_or_else(String::new, |machine| {
+        format!(
+            ". If the whole machine is lost, join another with `dfsctl cluster token create HOST --replaces {machine}`, and then \
+             `dfsctl machine remove {machine}`"
+        )
+    })
+}
+
+fn of_member(member: &v1::Member) -> Vec<Finding> {
+    let name = &member.name;
+    let mut found = Vec::new();
+    if member.waits_to_be_added {
+        let message = format!("metadata server {name} runs with an empty disk and takes no part");
+        found.push(Finding::problem("member_waits", message, format!("`dfsctl cluster members add {name}`")));
+    } else if !member.reachable {
+        let remedy = format!(
+            "start it, or take it out with `dfsctl cluster members remove {name}`{}",
+            if_machine_is_lost(name)
+        );
+        found.push(Finding::problem(
+            "member_down",
+            format!("metadata server {name} does not answer"),
+            remedy,
+        ));
+    }
+    if let Some(disk) = member.disk.filter(|disk| disk.free < disk.reserve) {
+        let message = format!("metadata server {name} has only {} of free space", text::size(disk.free));
+        let remedy = format!(
+            "free at least {} on its disk; until then no new data is taken",
+            text::size(disk.reserve - disk.free)
+        );
+        found.push(Finding::problem("member_disk_full", message, remedy));
+    }
+    if let Some(keys) = member.keys.as_ref().filter(|keys| !keys.trouble.is_empty()) {
+        let message = format!("metadata server {name} does not use its master key file: {}", keys.trouble);
+        let remedy = "put the right file there; `dfsctl key status` shows what is needed";
+        found.push(Finding::problem("master_key_file", message, remedy));
+    }
+    found
+}
+
+fn of_node(node: &v1::NodeInfo) -> Vec<Finding> {
+    let name = &node.node_id;
+    let has_joined = machine_of(name).is_some();
+    let mut found: Vec<Finding> = of_node_state(node).into_iter().collect();
+    if node.distrusted {
+        let message = format!("chunk server {name} has failed a proof of possession");
+        found.push(Finding::problem("node_distrusted", message, distrust_remedy(name)));
+    }
+    if node.absence_held {
+        let message =
+            format!("chunk server {name} lacked {} chunks at its last inventory", node.absent_chunks);
+        let remedy = format!("bring its disk back, or `dfsctl node confirm-loss {name}`");
+        found.push(Finding::problem("loss_unconfirmed", message, remedy));
+    }
+    match node.disk_state() {
+        v1::DiskState::ReadOnly => {
+            let how = if has_joined {
+                format!(" with `dfsctl disk replace {name}` on its machine")
+            } else {
+                String::new()
+            };
+            let remedy =
+                format!("repair the disk, or `dfsctl node drain {name} --wait` and then replace it{how}");
+            found.push(Finding::problem(
+                "disk_read_only",
+                format!("the disk of chunk server {name} takes no writes"),
+                remedy,
+            ));
+        }
+        v1::DiskState::Full if node.state() == v1::NodeState::Up => {
+            let more = if has_joined { "a disk with `dfsctl disk add DIR`" } else { "a chunk server" };
+            let remedy =
+                format!("add {more}, or free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`");
+            found.push(Finding::problem("node_full", format!("chunk server {name} is full"), remedy));
+        }
+        _ => {}
+    }
+    found
+}
+
+fn of_node_state(node: &v1::NodeInfo) -> Option<Finding> {
+    let name = &node.node_id;
+    if !node.waits_for.is_empty() {
+        return Some(Finding::problem(
+            "node_waits",
+            format!("chunk server {name} is not accepted"),
+            &node.waits_for,
+        ));
+    }
+    let is_down = format!("chunk server {name} is down");
+    match node.state() {
+        v1::NodeState::Draining if node.chunks == 0 => Some(Finding::problem(
+            "node_drained",
+            format!("chunk server {name} is drained"),
+            format!("`dfsctl node remove {name}`"),
+        )),
+        v1::NodeState::Down if node.maintenance_until_unix_ms > 0 => {
+            let remedy = format!(
+                "start it before its maintenance ends at {}",
+                text::time(node.maintenance_until_unix_ms)
+            );
+            Some(Finding::warning("node_down", is_down, remedy))
+        }
+        v1::NodeState::Down => {
+            let way_out = match machine_of(name) {
+                Some(_) => format!("`dfsctl disk replace {name}` on its machine starts it on a new one"),
+                None => format!("`dfsctl node remove {name}` takes it out"),
+            };
+            let remedy = format!(
+                "start it; if its disk is lost, `dfsctl node show {name}` says what only it has, and {way_out}{}",
+                if_machine_is_lost(name)
+            );
+            Some(Finding::problem("node_down", is_down, remedy))
+        }
+        _ => None,
+    }
+}
+
+/// One that was stopped in order is no problem: gateways come and go with the load.
+fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
+    let v1::GatewayInfo { name, address, .. } = gateway;
+    match gateway.state() {
+        v1::GatewayState::Down => {
+            let message = format!(
+                "gateway {name} at {address} has been silent since {}",
+                text::time(gateway.last_seen_unix_ms)
+            );
+            let remedy = format!(
+                "start it; if it is lost, revoke its certificate (`dfsctl cluster certificates ls`), or wait 25 hours{}",
+                if_machine_is_lost(name)
+            );
+            Some(Finding::problem("gateway_down", message, remedy))
+        }
+        v1::GatewayState::Up if gateway.version.is_empty() => {
+            let message =
+                format!("gateway {name} at {address} runs an older release than the metadata servers");
+            Some(Finding::problem(
+                "gateway_outdated",
+                message,
+                "install the new release there, and restart it",
+            ))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Severity;
+
+    #[test]
+    fn a_gateway_that_names_no_version_is_outdated() {
+        let gateway = v1::GatewayInfo { state: v1::GatewayState::Up.into(), ..Default::default() };
+        assert_eq!(of_gateway(&gateway).unwrap().code, "gateway_outdated");
+    }
+
+    #[test]
+    fn the_remedy_for_a_node_that_is_down_fits_how_it_was_set_up() {
+        let down = |name: &str, maintenance_until_unix_ms| {
+            let state = v1::NodeState::Down.into();
+            let node =
+                v1::NodeInfo { node_id: name.into(), state, maintenance_until_unix_ms, ..Default::default() };
+            of_node_state(&node).unwrap()
+        };
+        let (joined, by_hand) = (down("b-disk2", 0).remedy, down("n1", 0).remedy);
+        assert!(
+            joined.contains("`dfsctl disk replace b-disk2`") && joined.contains("`dfsctl machine remove b`")
+        );
+        assert!(by_hand.contains("`dfsctl node remove n1`") && !by_hand.contains("machine"));
+        assert_eq!([down("n1", 0).severity, down("n1", 5).severity], [Severity::Problem, Severity::Warning]);
+    }
+}
