@@ -65,10 +65,7 @@ pub(crate) fn obstacle_text(obstacle: &v1::CodingObstacle) -> String {
 }
 
 pub(crate) fn obstacles_json(obstacles: &[v1::CodingObstacle]) -> Value {
-    obstacles
-        .iter()
-        .map(|one| json!({ "code": one.code, "message": one.message, "remedy": one.remedy }))
-        .collect()
+    obstacles.iter().map(|one| json!(admin_json::CodingObstacle::from(one))).collect()
 }
 
 /// Chunks that wait to be encoded or decoded.

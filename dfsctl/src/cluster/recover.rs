@@ -272,18 +272,6 @@ pub(super) fn described(open: &v1::OpenRecovery, nodes: usize) -> String {
     )
 }
 
-pub(super) fn recovery_json(open: &v1::OpenRecovery) -> serde_json::Value {
-    json!({
-        "position": open.position,
-        "from_position": open.from_position,
-        "from_backup": open.from_backup,
-        "begun": format::time(open.unix_ms),
-        "kept_copies": open.kept_copies,
-        "kept_bytes": open.kept_bytes,
-        "nodes_counted": open.nodes_counted,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

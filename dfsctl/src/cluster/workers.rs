@@ -71,7 +71,7 @@ pub(super) async fn run(args: WorkersArgs, client: &Client, context: &Context) -
     };
     let value = json!({
         "servers": list.servers.iter().map(server_json).collect::<Vec<_>>(),
-        "paused": pauses_json(&list.paused),
+        "paused": list.paused.iter().map(admin_json::WorkerPause::from).collect::<Vec<_>>(),
     });
     context.output.result(&value, || text(&list))
 }
@@ -123,13 +123,6 @@ fn server_json(server: &v1::ServerWorkers) -> Value {
         "error": unless_empty(&server.error),
         "workers": workers.collect::<Vec<_>>(),
     })
-}
-
-pub(super) fn pauses_json(pauses: &[v1::WorkerPause]) -> Vec<Value> {
-    pauses
-        .iter()
-        .map(|pause| json!({ "name": pause.name, "node_id": unless_empty(&pause.node_id) }))
-        .collect()
 }
 
 /// `repair, scrub on n2`. None if nothing is paused.

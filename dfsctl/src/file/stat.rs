@@ -1,5 +1,6 @@
 //! `dfsctl stat`.
 
+pub(crate) use admin_json::node_state as state;
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, v1};
 use dfs_types::ids::hex;
 use serde_json::{Value, json};
@@ -168,18 +169,6 @@ fn place(location: &v1::Location) -> String {
         format!("{} [{}]", location.node_id, location.domain)
     } else {
         format!("{} [{}, {state}{doubt}]", location.node_id, location.domain)
-    }
-}
-
-/// The word for a node's state.
-pub(crate) fn state(state: i32) -> &'static str {
-    match v1::NodeState::try_from(state) {
-        Ok(v1::NodeState::Up) => "up",
-        Ok(v1::NodeState::Suspect) => "suspect",
-        Ok(v1::NodeState::Down) => "down",
-        Ok(v1::NodeState::Draining) => "draining",
-        Ok(v1::NodeState::Removed) => "removed",
-        Ok(v1::NodeState::Unspecified) | Err(_) => "unknown",
     }
 }
 

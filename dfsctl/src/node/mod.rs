@@ -3,6 +3,7 @@
 mod drain;
 
 use clap::Subcommand;
+use cluster_health::distrust_remedy;
 use dfs_client::v1;
 use serde_json::{Value, json};
 
@@ -124,6 +125,7 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
         "CAPACITY",
         "FILL",
         "CHUNKS",
+        "VERSION",
     ];
     let less = ["RECLAIMABLE", "ZONE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
     let row = |node: &v1::NodeInfo| {
@@ -139,6 +141,7 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
             format::size(node.capacity),
             format::percent(taken(node), node.capacity),
             node.chunks.to_string(),
+            shown_version(&node.version, node.program_replaced),
         ]
     };
     let mut lines = table::table(header, &less, nodes.iter().map(row));
@@ -171,7 +174,7 @@ fn shown_state(node: &v1::NodeInfo) -> &'static str {
 }
 
 /// Bytes that new chunks cannot have: chunks, other files on the disk, and the store's headroom.
-fn taken(node: &v1::NodeInfo) -> u64 {
+pub(crate) fn taken(node: &v1::NodeInfo) -> u64 {
     let free = node.free.filter(|_| node.disk_state() != v1::DiskState::ReadOnly);
     free.map_or(node.used, |free| node.capacity.saturating_sub(free))
 }
@@ -187,34 +190,14 @@ pub(crate) fn missing_chunks(node: &v1::NodeInfo) -> Option<String> {
     })
 }
 
-pub(crate) fn distrust_remedy(name: &str) -> String {
-    format!("`dfsctl node drain {name}`, or remove the cause and `dfsctl node trust {name}`")
+/// `0.10.0`, with a note if a restart would run another program.
+pub(crate) fn shown_version(version: &str, program_replaced: bool) -> String {
+    let version = if version.is_empty() { "-".to_owned() } else { format::printable(version) };
+    if program_replaced { format!("{version} (replaced)") } else { version }
 }
 
 pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
-    json!({
-        "node_id": node.node_id,
-        "address": node.address,
-        "incarnation": format::id(&node.incarnation),
-        "domain": node.domain,
-        "zone": node.zone,
-        "state": state(node.state),
-        "is_alive": node.is_alive,
-        "last_heartbeat": format::time(node.last_heartbeat_unix_ms),
-        "capacity": node.capacity,
-        "used": node.used,
-        "free": node.free,
-        "reclaimable": node.reclaimable,
-        "disk_state": node.disk_state().word(),
-        "chunks": node.chunks,
-        "chunks_only_here": node.chunks_only_here,
-        "absent_chunks": node.absent_chunks,
-        "absence_held": node.absence_held,
-        "distrusted": node.distrusted,
-        "last_proof": (node.proved_unix_ms > 0).then(|| format::time(node.proved_unix_ms)),
-        "version": node.version,
-        "waits_for": node.waits_for,
-    })
+    json!(admin_json::Node::new(node, admin_json::Dialect::Dfsctl))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `/nodes`, `/chunks`, `/cluster` and `/whoami`.
 
+use admin_json::{ClusterStatus, Dialect, Member, Node};
 use axum::Json;
 use dfs_proto::v1;
 use dfs_proto::v1::file_selector::By;
@@ -10,14 +11,15 @@ use super::Answer;
 use super::asked::{Asked, Body, InPath, Plain};
 use super::input::invalid;
 use super::problems::{OfChunkLook, OfLocationPut, OfLook, OfNodeLook};
-use super::shapes::{Caller, ClusterStatus, Locations, Member, MemberList, Node, NodeList, PutLocation};
+use super::shapes::{Caller, Locations, MemberList, NodeList, PutLocation};
 
 /// List nodes
 #[utoipa::path(get, path = "/nodes", tag = "cluster", operation_id = "list_nodes",
     responses((status = 200, description = "All nodes.", body = NodeList), OfLook))]
 pub async fn list_nodes(Plain(asked): Plain) -> Answer<NodeList> {
     let list = asked.call(v1::ListNodesRequest {}).await?;
-    Ok(Json(NodeList { nodes: list.nodes.into_iter().map(Node::from).collect(), position: list.position }))
+    let nodes = list.nodes.iter().map(|node| Node::new(node, Dialect::Rest)).collect();
+    Ok(Json(NodeList { nodes, position: list.position }))
 }
 
 /// Show a node
@@ -26,7 +28,7 @@ pub async fn list_nodes(Plain(asked): Plain) -> Answer<NodeList> {
     responses((status = 200, description = "The node.", body = Node), OfNodeLook))]
 pub async fn get_node(Plain(asked): Plain, InPath(id): InPath<NodeId>) -> Answer<Node> {
     let node = asked.call(v1::GetNodeRequest { node_id: id.to_string() }).await?;
-    Ok(Json(node.into()))
+    Ok(Json(Node::new(&node, Dialect::Rest)))
 }
 
 fn selector(
@@ -90,7 +92,8 @@ pub async fn put_location(
 #[utoipa::path(get, path = "/cluster", tag = "cluster", operation_id = "cluster_status",
     responses((status = 200, description = "The state of the cluster.", body = ClusterStatus), OfLook))]
 pub async fn cluster_status(Plain(asked): Plain) -> Answer<ClusterStatus> {
-    Ok(Json(asked.call(v1::ClusterStatusRequest {}).await?.into()))
+    let status = asked.call(v1::ClusterStatusRequest {}).await?;
+    Ok(Json(ClusterStatus::new(&status, &cluster_health::report_of(&status), Dialect::Rest)))
 }
 
 /// List the metadata servers
@@ -99,7 +102,7 @@ pub async fn cluster_status(Plain(asked): Plain) -> Answer<ClusterStatus> {
 pub async fn list_members(Plain(asked): Plain) -> Answer<MemberList> {
     let list = asked.call(v1::ListMembersRequest {}).await?;
     Ok(Json(MemberList {
-        members: list.members.into_iter().map(Member::from).collect(),
+        members: list.members.iter().map(|member| Member::new(member, Dialect::Rest)).collect(),
         position: list.position,
     }))
 }

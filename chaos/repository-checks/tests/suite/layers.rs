@@ -16,6 +16,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("chunk-format", 2, &["dfs-types"]),
     ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
     ("cluster-health", 2, &["dfs-types", "dfs-proto"]),
+    ("admin-json", 3, &["dfs-types", "dfs-proto", "cluster-health"]),
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("admission", 1, &["dfs-types"]),
@@ -39,6 +40,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "metadata-core",
             "metadata-raft",
             "cluster-health",
+            "admin-json",
             "chunk-format",
             "s3-protocol",
             "admission",
@@ -110,6 +112,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-sync",
             "dfs-transfer",
             "cluster-health",
+            "admin-json",
             "atomic-file",
             "dfs-types",
             "dfs-proto",

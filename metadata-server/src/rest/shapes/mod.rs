@@ -27,9 +27,7 @@ pub use workers::*;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use dfs_types::{
-    BucketId, ChunkId, ClusterId, DfsError, FileId, Incarnation, PrincipalId, RealmId, UploadId,
-};
+use dfs_types::{BucketId, ChunkId, DfsError, FileId, PrincipalId, RealmId, UploadId};
 use serde::Deserializer;
 use serde::de::{Error, MapAccess, Visitor};
 
@@ -48,10 +46,8 @@ id_text! {
     upload_id, UploadId;
     realm_id, RealmId;
     principal_id, PrincipalId;
-    incarnation, Incarnation;
     chunk_id, ChunkId;
     bucket_id, BucketId;
-    cluster_id, ClusterId;
 }
 
 /// An object of texts. A name that occurs twice is refused, because nobody could say which of the two counts.

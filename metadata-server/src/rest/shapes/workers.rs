@@ -1,5 +1,6 @@
 //! Background workers and their pauses.
 
+use admin_json::WorkerPause;
 use dfs_proto::v1;
 use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
@@ -43,14 +44,6 @@ pub struct Worker {
     pub last_error_at: Option<String>,
 }
 
-/// An operator has paused this worker.
-#[derive(Serialize, ToSchema)]
-pub struct WorkerPause {
-    pub name: String,
-    /// Null: wherever it runs.
-    pub node_id: Option<String>,
-}
-
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(example = json!({"paused": false}))]
@@ -78,10 +71,7 @@ impl From<v1::ListWorkersResponse> for WorkerList {
             error: unless_empty(server.error),
             workers: server.workers.into_iter().map(Worker::from).collect(),
         });
-        let paused = list
-            .paused
-            .into_iter()
-            .map(|pause| WorkerPause { name: pause.name, node_id: unless_empty(pause.node_id) });
+        let paused = list.paused.iter().map(WorkerPause::from);
         Self { servers: servers.collect(), paused: paused.collect(), position: list.position }
     }
 }

@@ -1,0 +1,38 @@
+//! The values that REST and dfsctl write differently. Programs rely on both forms.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Times have milliseconds, a missing heartbeat is null, and Raft ids are decimal.
+    Rest,
+    /// Times have seconds, a missing heartbeat is `-`, and Raft ids are hexadecimal.
+    Dfsctl,
+}
+
+impl Dialect {
+    pub(crate) fn time(self, unix_ms: u64) -> String {
+        let seconds = match self {
+            Self::Rest => SecondsFormat::Millis,
+            Self::Dfsctl if unix_ms == 0 => return "-".to_owned(),
+            Self::Dfsctl => SecondsFormat::Secs,
+        };
+        let time = i64::try_from(unix_ms).ok().and_then(DateTime::from_timestamp_millis);
+        time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(seconds, true)
+    }
+
+    pub(crate) fn time_if_any(self, unix_ms: u64) -> Option<String> {
+        (unix_ms > 0).then(|| self.time(unix_ms))
+    }
+
+    pub(crate) fn heartbeat(self, unix_ms: u64) -> Option<String> {
+        (unix_ms > 0 || self == Self::Dfsctl).then(|| self.time(unix_ms))
+    }
+
+    pub(crate) fn raft_id(self, id: u64) -> String {
+        match self {
+            Self::Rest => id.to_string(),
+            Self::Dfsctl => format!("{id:016x}"),
+        }
+    }
+}
