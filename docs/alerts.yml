@@ -12,6 +12,20 @@ groups:
         annotations:
           summary: No metadata server leads
           description: Nothing can be written or read. A majority of the metadata servers must be up and reach each other.
+      - alert: DfsProblem
+        expr: max by (code) (fs_health_findings{severity="problem"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster needs an operator: {{ $labels.code }}"
+          description: "`dfsctl cluster check`, run by an administrator, names it and its remedy."
+      - alert: DfsWarning
+        expr: max by (code) (fs_health_findings{severity="warning"}) > 0
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "A warning has lasted for hours: {{ $labels.code }}"
+          description: "`dfsctl cluster check`, run by an administrator, names it and its remedy."
       - alert: DfsServerNotReady
         expr: min by (node) (fs_node_health_status) < 1
         for: 1m

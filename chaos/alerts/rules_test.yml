@@ -19,6 +19,32 @@ tests:
               summary: "No metadata server leads"
               description: "Nothing can be written or read. A majority of the metadata servers must be up and reach each other."
       - {eval_time: 11m, alertname: DfsNoLeader, exp_alerts: []}
+  - name: a problem lasts
+    interval: 1m
+    input_series:
+      - {series: 'fs_health_findings{node="m1",code="node_down",severity="problem"}', values: '0x4 1x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: DfsProblem, exp_alerts: []}
+      - eval_time: 20m
+        alertname: DfsProblem
+        exp_alerts:
+          - exp_labels: {severity: warning, code: node_down}
+            exp_annotations:
+              summary: "The cluster needs an operator: node_down"
+              description: "`dfsctl cluster check`, run by an administrator, names it and its remedy."
+  - name: a warning lasts
+    interval: 1m
+    input_series:
+      - {series: 'fs_health_findings{node="m1",code="backup_missing",severity="warning"}', values: '1x400'}
+    alert_rule_test:
+      - {eval_time: 5h, alertname: DfsWarning, exp_alerts: []}
+      - eval_time: 370m
+        alertname: DfsWarning
+        exp_alerts:
+          - exp_labels: {severity: info, code: backup_missing}
+            exp_annotations:
+              summary: "A warning has lasted for hours: backup_missing"
+              description: "`dfsctl cluster check`, run by an administrator, names it and its remedy."
   - name: a leader of release 0.8 has lost both followers
     interval: 1m
     input_series:

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-use dfs_proto::v1::NodeState;
+use dfs_proto::v1::{HealthFinding, NodeState};
 use dfs_types::DfsError;
 use metadata_core::query;
 use metrics::{counter, gauge};
@@ -70,7 +70,24 @@ fn forget_leader() {
         gauge!("fs_repair_queue_chunks", "class" => class).set(0.0);
     }
     replication_factor(0.0, 0.0);
+    findings(&[]);
     forget_nodes_except(&BTreeSet::new());
+}
+
+/// The code and severity of every finding that this member has shown. Codes are a fixed set of words.
+static FINDINGS_SHOWN: Mutex<BTreeSet<(String, &str)>> = Mutex::new(BTreeSet::new());
+
+/// A finding that has gone is 0. One series always exists, so that a query over all of them gives 0 and not nothing.
+pub fn findings(all: &[HealthFinding]) {
+    let key = |finding: &HealthFinding| (finding.code.clone(), admin_json::Finding::from(finding).severity);
+    let now: Vec<_> = all.iter().map(key).collect();
+    let mut shown = FINDINGS_SHOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    shown.insert((cluster_health::ADMIN_ONLY.to_owned(), "problem"));
+    shown.extend(now.iter().cloned());
+    for series in shown.iter() {
+        let count = now.iter().filter(|other| *other == series).count();
+        gauge!("fs_health_findings", "code" => series.0.clone(), "severity" => series.1).set(count as f64);
+    }
 }
 
 /// Neither a former leader nor a removed node may keep an alert firing with the last state that was shown.

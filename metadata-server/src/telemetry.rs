@@ -292,6 +292,12 @@ pub const METRICS: &[Metric] = &[
         &["target", "outcome"],
         "Leader: requests with bucket notifications that were `delivered`, have `failed` and wait for a retry, or reported a `gap`",
     ),
+    Metric::new(
+        "fs_health_findings",
+        Gauge,
+        &["code", "severity"],
+        "Leader: findings of `dfsctl cluster check`, each a `problem` or a `warning`",
+    ),
     Metric::new("fs_nodes", Gauge, &["state"], "Leader: chunk servers by state"),
 ];
 

@@ -39,6 +39,7 @@ pub const LEADER: WorkerSet = WorkerSet {
         "feeds",
         "floor",
         "gauges",
+        "health",
         "inventory",
         "liveness",
         "lost-chunks",

@@ -39,6 +39,9 @@ const QUIET: Duration = Duration::from_secs(10);
 /// to it, and that alert then stays for five minutes.
 const OF_THE_DISK: [&str; 3] = ["DfsChunkServerFull", "DfsMetadataDiskLow", "DfsRaftSlowDisk"];
 
+/// They repeat what other alerts say, and this cluster has no backup. So they are asked for by their code.
+const OF_FINDINGS: [&str; 2] = ["DfsProblem", "DfsWarning"];
+
 struct Prometheus {
     child: Child,
     promtool: PathBuf,
@@ -87,7 +90,10 @@ impl Prometheus {
     fn alerts(&self) -> Result<BTreeSet<String>> {
         let said = self.query("ALERTS")?;
         let names = said.split("alertname=\"").skip(1).filter_map(|rest| rest.split('"').next());
-        Ok(names.filter(|name| !OF_THE_DISK.contains(name)).map(str::to_owned).collect())
+        Ok(names
+            .filter(|name| !OF_THE_DISK.contains(name) && !OF_FINDINGS.contains(name))
+            .map(str::to_owned)
+            .collect())
     }
 
     /// Waits until a query gives so many series.
@@ -196,7 +202,10 @@ fn alerts_walk(context: &Context) -> Result<()> {
 
     cluster.kill_and_wait("n1")?;
     prometheus.says(&["DfsChunksUnderTarget", "DfsServerNotReady"])?;
+    let node_down = "ALERTS{alertname='DfsProblem',code='node_down'}";
+    prometheus.has(node_down, 1)?;
     cluster.start_process("n1")?;
+    prometheus.has(node_down, 0)?;
     silence()?;
 
     // The leader keeps its role, although it can commit nothing.

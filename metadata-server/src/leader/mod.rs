@@ -13,6 +13,7 @@ pub mod convert;
 pub mod copying;
 mod domain_balance;
 mod feed_retention;
+mod health;
 pub mod housekeeping;
 pub mod inventory;
 mod inventory_walk;
@@ -268,6 +269,7 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     chore!(workers, "changes", operations, timing, housekeeping::forget_changes);
     chore!(workers, "state-scrub", operations, timing, scrub::step);
     chore!(workers, "rebuild", operations, timing, rebuild::step);
+    chore!(workers, "health", operations, timing, health::step);
     chore!(workers, "gauges", operations, timing, measure);
 }
 

@@ -61,6 +61,19 @@ impl Noted {
         Arc::new(Self::of_method(call, request.method(), request.about()))
     }
 
+    /// For a session that serves no call, of which nothing is recorded.
+    pub(super) fn without_call() -> Arc<Self> {
+        Arc::new(Self {
+            operation: "",
+            about: About::default(),
+            address: None,
+            request_id: String::new(),
+            path: OnceLock::new(),
+            new_file: OnceLock::new(),
+            is_recorded: AtomicBool::new(true),
+        })
+    }
+
     fn of_method(call: &Call, method: Method, about: About) -> Self {
         let noted = Self::of(call, method.as_str(), about);
         match method {

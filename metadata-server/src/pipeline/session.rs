@@ -49,6 +49,8 @@ pub struct Session {
 enum Admitted {
     Principal(Box<Viewer>),
     Node(NodeId),
+    /// A worker of the leader.
+    Cluster,
 }
 
 impl Session {
@@ -104,6 +106,29 @@ impl Session {
         })
     }
 
+    /// For the leader's own reads of what it has applied. It has no user, so handlers show it what they show everybody.
+    pub(crate) fn of_cluster(operations: &Operations, deadline: Instant) -> Self {
+        Self {
+            operations: operations.clone(),
+            who: Admitted::Cluster,
+            deadline,
+            barrier: Some(ReadBarrier::Leader),
+            batch_call: None,
+            noted: Noted::without_call(),
+            compared: ComparedTags::new(&operations.parts),
+            sealed_headers: Arc::default(),
+            fingerprint: bytes::Bytes::new(),
+        }
+    }
+
+    pub(super) fn is_of_cluster(&self) -> bool {
+        matches!(self.who, Admitted::Cluster)
+    }
+
+    pub(crate) fn is_admin(&self) -> bool {
+        self.viewer().is_ok_and(Viewer::is_admin)
+    }
+
     pub(crate) fn parts(&self) -> &Parts {
         &self.operations.parts
     }
@@ -118,6 +143,7 @@ impl Session {
             Admitted::Node(node) => {
                 Err(DfsError::new(ErrorCode::PermissionDenied, format!("node {node} may not call this")))
             }
+            Admitted::Cluster => Err(DfsError::new(ErrorCode::PermissionDenied, "only users may call this")),
         }
     }
 

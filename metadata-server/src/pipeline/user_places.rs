@@ -101,8 +101,12 @@ impl Session {
 
     /// Each type of task is a lot of code, so there is only one.
     async fn scan_any(&self, look: Box<dyn FnOnce(&Session) -> Found + Send>) -> Result<Found, DfsError> {
-        let viewer = self.viewer()?;
-        let user = if viewer.has_link() { LINK_USERS } else { viewer.id() };
+        let user = match self.viewer() {
+            Ok(viewer) if viewer.has_link() => LINK_USERS,
+            Ok(viewer) => viewer.id(),
+            Err(_) if self.is_of_cluster() => PrincipalId([0; 16]),
+            Err(error) => return Err(error),
+        };
         let place = self.operations.place_to_scan(user, self.deadline).await?;
         let session = self.clone();
         let looking = tokio::task::spawn_blocking(move || {

@@ -18,6 +18,7 @@ mod enrollment;
 mod erasure;
 mod follower_reads;
 mod gateway;
+mod health;
 mod heartbeats;
 mod inconsistent;
 mod links;

@@ -326,6 +326,7 @@ impl RaftRpc for RaftService {
 
     async fn hello(&self, request: Request<v1::HelloRequest>) -> Result<Response<v1::HelloResponse>, Status> {
         let name = member(&request)?.id.clone();
+        let peer = request.extensions().get::<transport::PeerAddress>().copied();
         let request = request.into_inner();
         let caller = request.raft_id;
         let local = &self.local;
@@ -336,6 +337,9 @@ impl RaftRpc for RaftService {
         let members_are_known = membership.nodes().next().is_some();
         let caller_is_no_member = members_are_known && membership.get_node(&caller).is_none();
         let is_itself = membership.get_node(&caller).is_some_and(|node| node.name == name.as_str());
+        if is_itself && let Some((node, peer)) = membership.get_node(&caller).zip(peer) {
+            local.greeter.peers.note_caller(&node.address, peer);
+        }
         if request.damaged && is_itself {
             let members = Arc::clone(&local.membership);
             tokio::spawn(async move { members.remove_damaged_voter(caller).await });

@@ -88,7 +88,7 @@ impl Operations {
         *self.rotation_trouble() = trouble;
     }
 
-    fn rotation_trouble(&self) -> std::sync::MutexGuard<'_, String> {
+    pub(super) fn rotation_trouble(&self) -> std::sync::MutexGuard<'_, String> {
         self.parts.admin.rotation_trouble.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 }

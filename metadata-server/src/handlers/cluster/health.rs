@@ -1,0 +1,76 @@
+//! The findings in the status. `cluster-health` decides them, and this collects what they need beside the status.
+
+use std::sync::{MutexGuard, PoisonError};
+
+use cluster_health::{Audience, HealthFacts, HostNames};
+use dfs_proto::v1;
+use dfs_types::{DfsError, NodeId};
+use metadata_core::query;
+
+use crate::pipeline::session::Session;
+use crate::pipeline::{Method, Operations};
+
+/// What other servers said last. The status is asked for often, so it does not call every chunk server.
+#[derive(Default)]
+pub(super) struct HealthNotes {
+    /// Only workers that have failed.
+    workers: Vec<v1::ServerWorkers>,
+    member_hosts: HostNames,
+}
+
+impl Operations {
+    pub(crate) fn note_failed_workers(&self, mut servers: Vec<v1::ServerWorkers>) {
+        servers.retain_mut(|server| {
+            server.workers.retain(|worker| worker.state == "failed");
+            !server.workers.is_empty()
+        });
+        self.health_notes().workers = servers;
+    }
+
+    /// Host names are not in the status, which every user may see.
+    pub(super) fn note_member_hosts(&self, hosts: impl Iterator<Item = (String, String)>) {
+        self.health_notes().member_hosts = hosts.filter(|(_, host)| !host.is_empty()).collect();
+    }
+
+    fn health_notes(&self) -> MutexGuard<'_, HealthNotes> {
+        self.parts.admin.health.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Session {
+    /// Never fails, because the status is needed most when something cannot be read.
+    pub(super) async fn health(&self, status: &v1::ClusterStatusResponse) -> v1::HealthReport {
+        let mut facts = {
+            let notes = self.operations.health_notes();
+            HealthFacts {
+                workers: notes.workers.clone(),
+                host_names: notes.member_hosts.clone(),
+                ..Default::default()
+            }
+        };
+        facts.host_names.extend(status.nodes.iter().filter_map(|node| {
+            let life = self.parts().registry.life(&NodeId::new(node.node_id.as_str()).ok()?)?;
+            (!life.machine.is_empty()).then(|| (node.node_id.clone(), life.machine))
+        }));
+        if let Err(error) = Session::of_cluster(&self.operations, self.deadline).read_facts(&mut facts).await
+        {
+            facts.read_error = error.message;
+        }
+        let audience = if self.may_administer().is_ok() { Audience::Admin } else { Audience::Observer };
+        cluster_health::evaluate(status, &facts, audience, self.operations.unix_millis())
+    }
+
+    /// The role alone does not say, because an administrator's credential may be restricted.
+    fn may_administer(&self) -> Result<(), DfsError> {
+        Method::GetEnrollment.require(&self.local()?, self.viewer()?)
+    }
+
+    async fn read_facts(&self, facts: &mut HealthFacts) -> Result<(), DfsError> {
+        if query::master_key(&self.local()?)?.is_some_and(|row| row.done_position == 0) {
+            facts.rotation_trouble.clone_from(&self.operations.rotation_trouble());
+        }
+        facts.certificates = self.list_certificates(v1::ListCertificatesRequest {}).await?.certificates;
+        facts.enrollment = self.get_enrollment(v1::GetEnrollmentRequest {}).await?;
+        Ok(())
+    }
+}
