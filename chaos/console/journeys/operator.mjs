@@ -113,7 +113,8 @@ await journey({
     await dfsctl("bucket", "create", "data");
     await dfsctl("put", localFile("data", randomBytes(12 << 20)), "dfs://data/");
     await link(admin, "Cluster").click();
-    await sees(admin, "Healthy.");
+    await sees(admin, "No problems.");
+    await sees(region(admin, "Survives the loss of"), "0 machines");
     await sees(region(admin, "Scrub"), "Oldest full pass");
     await sees(region(admin, "Nodes"), /[1-9]\d % in /);
     const { nodeId } = (await api(admin, "ClusterStatus", {})).nodes.find((node) => node.chunks !== "0");
@@ -122,6 +123,8 @@ await journey({
     await dfsctl("dev", "kill", nodeId);
     await sees(row(admin, nodeId), "Down");
     await sees(region(admin, "Repair"), "to repair");
+    await sees(admin, "Needs attention.");
+    await sees(admin, "dfsctl cluster workers resume repair");
     await checkView(admin);
     await dfsctl("cluster", "workers", "resume", "repair");
     await sees(region(admin, "Repair"), "Idle");

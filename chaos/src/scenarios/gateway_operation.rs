@@ -199,6 +199,13 @@ fn cluster_check(cluster: &Cluster, settings: &[(String, String)]) -> Result<()>
                 "{}: {report}",
                 output.status
             );
+            let all: Vec<&Value> =
+                problems.iter().chain(report["warnings"].as_array().context("warnings")?).collect();
+            let status = cluster.json(["cluster", "status"])?;
+            let rest: Value = serde_json::from_slice(&cluster.dfsctl(["curl", "/cluster"])?)?;
+            for other in [status, rest] {
+                ensure!(other["findings"] == serde_json::json!(all), "{report} but {other}");
+            }
             Ok(report)
         })
     };

@@ -1,10 +1,12 @@
 //! `dfsctl cluster status`.
 
+use admin_json::{ClusterStatus, Dialect, free_bytes, reclaimable_bytes};
+use cluster_health::machines::distinct_file_systems;
 use dfs_client::{Client, ErrorCode, v1};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{level, member_json, members, public_access, recover, workers};
-use crate::bucket_conversion::{obstacle_text, obstacles_json};
+use super::{health, level, members, public_access, recover, workers};
+use crate::bucket_conversion::obstacle_text;
 use crate::{CliError, Context, format, node, table};
 
 pub(super) async fn ask(client: &Client) -> Result<v1::ClusterStatusResponse, CliError> {
@@ -18,90 +20,21 @@ pub(super) async fn ask(client: &Client) -> Result<v1::ClusterStatusResponse, Cl
 
 pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {
     let status = ask(client).await?;
-    let value = json!({
-        "cluster_id": format::id(&status.cluster_id),
-        "leader": status.leader,
-        "term": status.term,
-        "position": status.position,
-        "cluster_time_ms": status.cluster_time_ms,
-        "epoch_floor": status.epoch_floor,
-        "members": status.members.iter().map(member_json).collect::<Vec<_>>(),
-        "nodes": status.nodes.iter().map(node::node_json).collect::<Vec<_>>(),
-        "gateways": status.gateways.iter().map(gateway_json).collect::<Vec<_>>(),
-        "files": status.files,
-        "chunks": status.chunks,
-        "deficits": status.deficits,
-        "coded_chunks": status.coded_chunks,
-        "chunks_to_recode": status.chunks_to_recode,
-        "coding_obstacles": obstacles_json(&status.coding_obstacles),
-        "uploads": status.uploads,
-        "trash_chunks": status.trash_chunks,
-        "pending_purges": status.pending_purges,
-        "trash_bytes": status.trash_bytes,
-        "kept_bytes": status.kept_bytes,
-        "free_bytes": free_bytes(&status),
-        "reclaimable_bytes": reclaimable_bytes(&status),
-        "chunks_by_copies": status.lacking
-            .iter()
-            .map(|count| json!({ "present": count.present, "wanted": count.wanted, "chunks": count.chunks }))
-            .collect::<Vec<_>>(),
-        "chunks_by_copies_partial": status.lacking_partial,
-        "fault_tolerance": status.fault_tolerance.as_ref().map(tolerance_json),
-        "feature_level": status.feature_level,
-        "feature_level_supported": status.feature_level_supported,
-        "public_access": !status.strangers_forbidden,
-        "paused_workers": workers::pauses_json(&status.paused_workers),
-        "inconsistent_rows": status.inconsistent_count,
-        "inconsistent": status.inconsistent.iter().map(inconsistent_json).collect::<Vec<_>>(),
-        "recovery": status.recovery.as_ref().map(recover::recovery_json),
-    });
-    context.output.result(&value, || text(&status))
+    let report = health::report(client, &status).await;
+    let value = json!(ClusterStatus::new(&status, &report, Dialect::Dfsctl));
+    context.output.result(&value, || text(&status, &report))
 }
 
-fn gateway_json(gateway: &v1::GatewayInfo) -> Value {
-    json!({
-        "name": gateway.name,
-        "address": gateway.address,
-        "state": gateway.state().as_str(),
-        "version": gateway.version,
-        "last_seen": format::time(gateway.last_seen_unix_ms),
-    })
-}
-
-fn tolerance_json(may: &v1::FaultTolerance) -> Value {
-    json!({ "disks": may.disks, "machines": may.machines, "zones": may.zones, "age_ms": may.age_ms })
-}
-
-fn inconsistent_json(found: &v1::InconsistentRow) -> Value {
-    json!({
-        "row": found.row,
-        "because_of": found.because_of,
-        "missing": found.missing,
-        "commands": found.commands,
-        "first": found.first,
-        "last": found.last,
-    })
-}
-
-fn text(status: &v1::ClusterStatusResponse) -> String {
+fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String {
     let leader = if status.leader.is_empty() { "none" } else { &status.leader };
-    let up = status.nodes.iter().filter(|node| node.is_alive).count();
-    let (used, capacity) =
-        status.nodes.iter().fold((0, 0), |(used, all), node| (used + node.used, all + node.capacity));
-    let space = format!(
-        "{} of {} used ({}) on {up} of {} nodes up",
-        format::size(used),
-        format::size(capacity),
-        format::percent(used, capacity),
-        status.nodes.len()
-    );
     let head = [
         ("cluster", format::id(&status.cluster_id)),
         ("leader", format!("{leader} (term {})", status.term)),
+        ("health", health::summary(&report.findings)),
         ("files", status.files.to_string()),
         ("chunks", chunks(status)),
-        ("may fail", may_fail(status)),
-        ("space", space),
+        ("may fail", health::may_fail(status, report)),
+        ("space", space(status)),
         ("free", free(status)),
         ("kept", kept(status)),
         ("trash", trash(status)),
@@ -113,8 +46,12 @@ fn text(status: &v1::ClusterStatusResponse) -> String {
     let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
     let head = head.chain(status.coding_obstacles.iter().map(|one| ("coding waits", obstacle_text(one))));
     let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));
+    let findings = match report.findings.as_slice() {
+        [] => String::new(),
+        all => format!("\n\n{}", health::text(all)),
+    };
     format!(
-        "{}\n\n{}\n\n{}{}{}",
+        "{}\n\n{}\n\n{}{}{}{findings}",
         table::fields(head.map(|(name, says)| [name.to_owned(), says])),
         members(&status.members),
         node::listed(&status.nodes),
@@ -130,8 +67,9 @@ fn gateways(all: &[v1::GatewayInfo]) -> String {
     }
     let rows = all.iter().map(|gateway| {
         let version = if gateway.version.is_empty() { "0.8 or older" } else { &gateway.version };
+        let version = node::shown_version(version, gateway.program_replaced);
         let last_seen = format::time(gateway.last_seen_unix_ms);
-        [&gateway.name, &gateway.address, gateway.state().as_str(), version, &last_seen]
+        [gateway.name.as_str(), &gateway.address, gateway.state().as_str(), &version, &last_seen]
             .map(format::printable)
     });
     format!("\n\n{}", table::table(["GATEWAY", "ADDRESS", "STATE", "VERSION", "LAST SEEN"], &[], rows))
@@ -163,31 +101,21 @@ fn chunks(status: &v1::ClusterStatusResponse) -> String {
     parts.join("; ")
 }
 
-/// `2 disks or 1 machine`, and zones if there are any.
-fn may_fail(status: &v1::ClusterStatusResponse) -> String {
-    let Some(may) = &status.fault_tolerance else {
-        return if status.chunks > status.trash_chunks { "not counted yet" } else { "no chunks are stored" }
-            .to_owned();
+/// `76% of 1.00 TiB is taken, 2.00 GiB by chunks; 3 of 3 nodes up`. Taken is what the column FILL counts.
+fn space(status: &v1::ClusterStatusResponse) -> String {
+    let sum = |nodes: &[&v1::NodeInfo], of: fn(&v1::NodeInfo) -> u64| {
+        nodes.iter().map(|node| of(node)).fold(0, u64::saturating_add)
     };
-    let count = |count: u32, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-    let mut says = format!("{} or {}", count(may.disks, "disk"), count(may.machines, "machine"));
-    if status.nodes.iter().any(|node| !node.zone.is_empty()) {
-        says += &format!(" or {}", count(may.zones, "zone"));
-    }
-    if may.age_ms > 0 {
-        says += &format!(" (counted within the last {} min)", may.age_ms.div_ceil(60_000));
-    }
-    says
-}
-
-/// What new chunks may take on the nodes that are up. None if no node has a current figure.
-fn free_bytes(status: &v1::ClusterStatusResponse) -> Option<u64> {
-    let up = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Up);
-    up.filter_map(|node| node.free).reduce(u64::saturating_add)
-}
-
-fn reclaimable_bytes(status: &v1::ClusterStatusResponse) -> u64 {
-    status.nodes.iter().map(|node| node.reclaimable).fold(0, u64::saturating_add)
+    let (all, disks): (Vec<_>, _) = (status.nodes.iter().collect(), distinct_file_systems(&status.nodes));
+    let (capacity, used) = (sum(&disks, |node| node.capacity), sum(&all, |node| node.used));
+    format!(
+        "{} of {} is taken, {} by chunks; {} of {} nodes up",
+        format::percent(sum(&disks, node::taken), capacity),
+        format::size(capacity),
+        format::size(used),
+        all.iter().filter(|node| node.is_alive).count(),
+        all.len()
+    )
 }
 
 /// `1.00 GiB; compaction can reclaim 2.00 MiB; 3 of 4 nodes are full`
@@ -279,18 +207,20 @@ mod tests {
         assert_eq!(free(&v1::ClusterStatusResponse::default()), "unknown");
     }
 
+    /// Other files had filled the disks, and the line said `0%` above nodes at `76%`.
     #[test]
-    fn what_may_fail_is_said_only_when_it_is_known() {
-        let mut status = v1::ClusterStatusResponse::default();
-        assert_eq!(may_fail(&status), "no chunks are stored");
-        status.chunks = 7;
-        assert_eq!(may_fail(&status), "not counted yet");
-        let may = v1::FaultTolerance { disks: 2, machines: 1, zones: 0, age_ms: 0 };
-        status.fault_tolerance = Some(may);
-        assert_eq!(may_fail(&status), "2 disks or 1 machine");
-        status.nodes.push(v1::NodeInfo { zone: "east".into(), ..Default::default() });
-        status.fault_tolerance = Some(v1::FaultTolerance { age_ms: 61_000, ..may });
-        assert_eq!(may_fail(&status), "2 disks or 1 machine or 0 zones (counted within the last 2 min)");
+    fn space_counts_what_the_nodes_count_and_each_file_system_once() {
+        let node = |file_system: &str| v1::NodeInfo {
+            is_alive: true,
+            capacity: 100,
+            used: 1,
+            free: Some(24),
+            file_system: file_system.into(),
+            ..Default::default()
+        };
+        let status =
+            v1::ClusterStatusResponse { nodes: vec![node("a"), node("a"), node("b")], ..Default::default() };
+        assert_eq!(space(&status), "76% of 200 B is taken, 3 B by chunks; 3 of 3 nodes up");
     }
 
     #[test]

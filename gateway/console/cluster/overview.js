@@ -1,43 +1,15 @@
 // The cluster at a glance: what needs attention, capacity, and the background work.
 import { call } from "../lib/api.js";
-import { bytes, count, plural, stateName, sum } from "../lib/format.js";
+import { bytes, plural, stateName, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { report } from "../ui/overlays.js";
-import { button, meter, notice, pageHeader, whenLoaded } from "../ui/widgets.js";
+import { button, meter, pageHeader, whenLoaded } from "../ui/widgets.js";
+import { healthNotice } from "./findings.js";
 import { loadStatus, POLL_MS, sparkline, timeLeft } from "./samples.js";
-import { age, gatewayCard, hasDiskTrouble, memberCard, zoneCards } from "./servers.js";
+import { age, freeBytes, gatewayCard, memberCard, zoneCards } from "./servers.js";
 
 /** @import { Children } from "../lib/html.js" */
-
-/** @param {dfs.ClusterStatusResponse} status @param {dfs.NodeInfo[]} nodes */
-function health(status, nodes) {
-  const unreadable = sum(status.lacking, ({ present, chunks }) => (present ? 0 : chunks));
-  /** @type {[string, string | number][]} */
-  const counts = [
-    ["Unreadable chunks", unreadable],
-    ["Inconsistent metadata rows", status.inconsistentCount],
-    ["Members unreachable", status.members.filter(({ reachable }) => !reachable).length],
-    [
-      "Members short of disk",
-      status.members.filter(({ disk }) => disk && Number(disk.free) < Number(disk.reserve)).length,
-    ],
-    ["Nodes not responding", nodes.filter(({ isAlive }) => !isAlive).length],
-    ["Nodes missing chunks", nodes.filter(({ absenceHeld }) => absenceHeld).length],
-    ["Nodes that failed a proof", nodes.filter(({ distrusted }) => distrusted).length],
-    ["Disks full or read-only", nodes.filter(hasDiskTrouble).length],
-    ["Gateways down", status.gateways.filter(({ state }) => state === "GATEWAY_STATE_DOWN").length],
-    ["Chunks lacking copies", status.deficits],
-    ["Workers paused", status.pausedWorkers.length],
-  ];
-  const problems = counts.filter(([, amount]) => Number(amount)).map(([what, amount]) => `${what}: ${count(amount)}`);
-  if (status.recovery) problems.push("A recovery is open");
-  for (const { message } of status.codingObstacles) problems.push(`Coding waits: ${message}`);
-  if (!nodes.length) problems.push("There are no chunk servers");
-  if (!problems.length)
-    return notice("ok", html`<strong>Healthy.</strong> All servers respond, and every chunk has all its copies.`);
-  return notice(unreadable ? "bad" : "warn", html`<strong>Needs attention.</strong> ${problems.join(" · ")}`);
-}
 
 /** @type {(title: string, figure: string, detail: string, chart?: Children) => Children} */
 const tile = (title, figure, detail, chart) =>
@@ -55,21 +27,21 @@ function scrubTile(nodes) {
   );
 }
 
-/** @param {dfs.FaultTolerance | undefined} survived @param {boolean} hasZones */
-function toleranceTile(survived, hasZones) {
-  if (!survived) return tile("Survives the loss of", "Unknown", "No chunks were counted yet");
-  const zones = hasZones ? ` or ${plural(survived.zones, "zone")}` : "";
+/** @param {dfs.FailuresSurvived | undefined} survived */
+function toleranceTile(survived) {
+  if (!survived) return tile("Survives the loss of", "Unknown", "The chunks were not counted yet");
+  const zones = survived.zones === undefined ? "" : ` or ${plural(survived.zones, "zone")}`;
   return tile(
     "Survives the loss of",
-    plural(survived.disks, "disk"),
-    `or ${plural(survived.machines, "machine")}${zones} at once`,
+    plural(survived.machines, "machine"),
+    `or ${plural(survived.disks, "disk")}${zones} or ${plural(survived.metadataServers, "metadata server")} at once`,
   );
 }
 
 /** @param {Awaited<ReturnType<typeof loadStatus>>} loaded @param {boolean} isStale */
 function dashboard({ status, balance }, isStale) {
   const nodes = status.nodes.filter(({ state }) => state !== "NODE_STATE_REMOVED");
-  const [used, free] = [sum(nodes, (node) => node.used), sum(nodes, (node) => node.free)];
+  const [used, free] = [sum(nodes, (node) => node.used), freeBytes(nodes)];
   const alive = nodes.filter(({ isAlive }) => isAlive).length;
   const reachable = status.members.filter((member) => member.reachable).length;
   const members = `and ${reachable} of ${plural(status.members.length, "metadata server")}`;
@@ -84,13 +56,10 @@ function dashboard({ status, balance }, isStale) {
       ? "Nothing has to move"
       : `${bytes(balance.bytesToMove)} to move${timeLeft("rebalancing")}`;
   return html`
-    ${!isStale && health(status, nodes)}
+    ${!isStale && healthNotice(status.health)}
     <div class="tiles">
       ${tile("Capacity", `${bytes(free)} free`, `${bytes(used)} used`, meter("Capacity used", used, used + free))}
-      ${toleranceTile(
-        status.faultTolerance,
-        nodes.some(({ zone }) => zone),
-      )}
+      ${toleranceTile(status.health?.failuresSurvived)}
       ${tile("Nodes up", `${alive} of ${nodes.length}`, members, html`<div class="node-strip">${strip}</div>`)}
       ${tile("Stored", plural(status.files, "file"), plural(status.chunks, "chunk"))}
       ${backlog("Repair", "repair", status.deficits, "to repair", "No chunk lacks a copy")}

@@ -6,8 +6,17 @@ import { confirmByName, report } from "../ui/overlays.js";
 import { badge, button, card, meter, table } from "../ui/widgets.js";
 
 /** @param {dfs.NodeInfo} node */
-export const hasDiskTrouble = ({ diskState }) =>
-  diskState === "DISK_STATE_FULL" || diskState === "DISK_STATE_READ_ONLY";
+const hasDiskTrouble = ({ diskState }) => diskState === "DISK_STATE_FULL" || diskState === "DISK_STATE_READ_ONLY";
+
+/** Nodes on one file system share its free space. @param {dfs.NodeInfo[]} nodes */
+export function freeBytes(nodes) {
+  const up = nodes.filter(({ state }) => state === "NODE_STATE_UP");
+  const disks = [...Map.groupBy(up, (node) => node.fileSystem || node.nodeId).values()];
+  return sum(disks, (sharing) => Math.max(...sharing.map((node) => Number(node.free ?? 0))));
+}
+
+/** @param {{version: string, programReplaced: boolean}} server */
+const version = (server) => [server.version, server.programReplaced && badge("Replaced", "warn")];
 
 /** @param {dfs.NodeInfo} node */
 function nodeState(node) {
@@ -60,13 +69,14 @@ export function zoneCards(all) {
       ["Chunks", (node) => count(node.chunks), "number wide"],
       ["Disk", disk, "number wide"],
       ["Scrub", scrub, "wide"],
+      ["Version", version, "wide"],
       ["Actions", drainButton, "actions"],
     ]);
     const domains = plural(new Set(nodes.map((node) => node.domain)).size, "failure domain");
     return card(
       zone ? `Zone ${zone}` : "Nodes",
       rows,
-      html`<small>${domains} · ${bytes(sum(nodes, (node) => node.free))} free</small>`,
+      html`<small>${domains} · ${bytes(freeBytes(nodes))} free</small>`,
     );
   });
 }
@@ -81,6 +91,7 @@ export const memberCard = (members) =>
     table(members, (member) => member.raftId, [
       ["Member", serverName, "grow"],
       ["Role", ({ leader, voter }) => (leader ? "Leader" : voter ? "Follower" : "Learner")],
+      ["Version", version, "wide"],
       ["Disk free", ({ disk }) => disk && bytes(disk.free), "number wide"],
       ["State", ({ reachable }) => (reachable ? badge("Up", "ok") : badge("Unreachable", "bad"))],
     ]),
@@ -92,7 +103,7 @@ export const gatewayCard = (gateways) =>
     "Gateways",
     table(gateways, ({ name, address }) => name + address, [
       ["Gateway", serverName, "grow"],
-      ["Version", ({ version }) => version, "wide"],
+      ["Version", version, "wide"],
       ["State", ({ state }) => badge(stateName(state), state === "GATEWAY_STATE_UP" ? "ok" : "warn")],
     ]),
   );
