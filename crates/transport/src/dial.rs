@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_types::cache::LruCache;
 use dfs_types::{NodeId, limits};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -19,8 +20,15 @@ use tower::service_fn;
 
 use crate::buffers::ReadAhead;
 use crate::error::TransportError;
-use crate::identity::{Identity, Role};
+use crate::identity::{Identity, PeerAddress, Role};
 use crate::tls::{Tls, identity_of};
+
+/// Far more than a cluster has members.
+const MAX_CALLERS: usize = 64;
+/// Members call each other every second. An older address would only delay the failure of a call to a dead one.
+const CALLER_LIFETIME: Duration = Duration::from_secs(5);
+/// The name is tried first, so a second connection is rare where DNS is right.
+const NAME_HEAD_START: Duration = Duration::from_millis(200);
 
 /// The server that a caller expects. It is always one of the caller's own cluster.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -49,12 +57,24 @@ impl Expect {
 pub struct Dialer {
     tls: Tls,
     pub(crate) deadline: Duration,
+    /// By `host:port`: from where that server has called, and when.
+    callers: Arc<LruCache<String, (SocketAddr, Instant)>>,
 }
 
 impl Dialer {
     /// Connects within five seconds or not at all: resolving, TCP and handshake together.
     pub fn new(tls: Tls) -> Self {
-        Self { tls, deadline: Duration::from_millis(limits::CONNECT_DEADLINE_MS) }
+        let callers = Arc::new(LruCache::with_max_entries(MAX_CALLERS));
+        Self { tls, deadline: Duration::from_millis(limits::CONNECT_DEADLINE_MS), callers }
+    }
+
+    /// The server known as `address` (`host:port`) has just called from `peer`. New connections to it also try there, because
+    /// DNS caches keep the old address of a replaced pod. Whatever answers must still show the expected certificate.
+    pub fn note_caller(&self, address: &str, peer: PeerAddress) {
+        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        if let Some(port) = port.filter(|_| address.parse::<SocketAddr>().is_err()) {
+            self.callers.insert(address.to_owned(), (SocketAddr::new(peer.0, port), Instant::now()));
+        }
     }
 
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
@@ -91,12 +111,12 @@ impl Dialer {
         alpn: &[&[u8]],
     ) -> Result<TlsStream<ReadAhead>, TransportError> {
         let config = self.tls.current().client_config(expect, alpn)?;
+        let connector = TlsConnector::from(Arc::new(config));
         let attempt = async {
-            let socket = connect_tcp(address).await?;
-            socket.set_nodelay(true)?;
-            // The API needs a name. It is neither sent nor looked at (see `verify.rs`).
-            let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
-            TlsConnector::from(Arc::new(config)).connect(name, ReadAhead::new(socket)).await
+            match self.callers.get(address).filter(|(_, at)| at.elapsed() < CALLER_LIFETIME) {
+                Some((caller, _)) => Box::pin(connect_either(&connector, address, caller)).await,
+                None => connect_tls(&connector, address).await,
+            }
         };
         match timeout(self.deadline, attempt).await {
             Ok(Ok(stream)) => Ok(stream),
@@ -131,6 +151,38 @@ impl Dialer {
             rustls::Error::AlertReceived(alert) => Some(format!("{alert:?}")),
             _ => None,
         }
+    }
+}
+
+async fn connect_tls(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<ReadAhead>> {
+    let socket = connect_tcp(address).await?;
+    socket.set_nodelay(true)?;
+    // The API needs a name. It is neither sent nor looked at (see `verify.rs`).
+    let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
+    connector.connect(name, ReadAhead::new(socket)).await
+}
+
+/// The first handshake that succeeds. If both fail, the error is that of the name.
+async fn connect_either(
+    connector: &TlsConnector,
+    address: &str,
+    caller: SocketAddr,
+) -> io::Result<TlsStream<ReadAhead>> {
+    let caller = caller.to_string();
+    let mut by_name = std::pin::pin!(connect_tls(connector, address));
+    let mut by_caller = std::pin::pin!(async {
+        sleep(NAME_HEAD_START).await;
+        connect_tls(connector, &caller).await
+    });
+    tokio::select! {
+        named = &mut by_name => match named {
+            Ok(stream) => Ok(stream),
+            Err(error) => by_caller.await.map_err(|_| error),
+        },
+        called = &mut by_caller => match called {
+            Ok(stream) => Ok(stream),
+            Err(_) => by_name.await,
+        },
     }
 }
 

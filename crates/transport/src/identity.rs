@@ -2,6 +2,7 @@
 //! its certificate. Users never hold certificates of the cluster's authority.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId};
@@ -113,6 +114,10 @@ pub(crate) fn authority_cluster(uri: &str) -> Option<ClusterId> {
 /// who must show an API key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerIdentity(pub Option<Identity>);
+
+/// Request extension: the IP address from which a server with a certificate calls.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerAddress(pub IpAddr);
 
 impl PeerIdentity {
     /// The peer, if it is a server of `role`; the cluster was checked at the handshake.

@@ -78,7 +78,7 @@ pub use certificate::Certificate;
 pub use connections::{Caller, RequestUser, admit, admit_user, serve_for};
 pub use dial::{Dialer, Expect};
 pub use error::TransportError;
-pub use identity::{Identity, PeerIdentity, Role, require_peer};
+pub use identity::{Identity, PeerAddress, PeerIdentity, Role, require_peer};
 #[cfg(feature = "authority")]
 pub use issuer::{ChainSummary, IssuingCa};
 #[cfg(feature = "server")]

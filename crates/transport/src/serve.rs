@@ -198,6 +198,7 @@ async fn connection(
             request.extensions_mut().insert(ConnectInfo::<SocketAddr>(info.remote));
             if let Some(certificate) = info.certificate {
                 request.extensions_mut().insert(certificate);
+                request.extensions_mut().insert(crate::PeerAddress(info.remote.ip().to_canonical()));
             }
             request.extensions_mut().insert(Arc::clone(&connection));
             if request.headers().contains_key(UPGRADE) {

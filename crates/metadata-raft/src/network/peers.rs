@@ -9,7 +9,7 @@ use dfs_proto::v1::raft_client::RaftClient;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use dfs_types::{DfsError, NodeId};
 use tonic::transport::Channel;
-use transport::{ChannelPool, Expect, Role};
+use transport::{ChannelPool, Expect, PeerAddress, Role};
 
 use crate::types::{LogId, Vote};
 
@@ -45,6 +45,11 @@ impl Peers {
     /// Forgets raft ids that belong to no member any more.
     pub fn keep_only(&self, members: &std::collections::BTreeSet<u64>) {
         lock(&self.peers).retain(|raft_id, _| members.contains(raft_id));
+    }
+
+    /// The member known as `address` has called from `peer`. All channels share one dialer.
+    pub fn note_caller(&self, address: &str, peer: PeerAddress) {
+        self.pool.dialer().note_caller(address, peer);
     }
 
     /// Makes the next call to the member open a new connection.

@@ -45,6 +45,31 @@ async fn a_caller_without_credentials_learns_which_server_answers() {
     serving.stop().await;
 }
 
+/// A replaced metadata pod was unready until DNS caches had forgotten its old address.
+#[tokio::test]
+async fn a_server_is_found_where_it_has_called_from() {
+    let cluster = Cluster::new(1);
+    let server = cluster.server(Role::MetadataServer, "m2");
+    // The name leads to a socket that never answers.
+    let (old, listener) = loop {
+        let old = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let moved = format!("127.0.0.2:{}", old.local_addr().unwrap().port());
+        if let Ok(listener) = TlsListener::bind(&moved, server.clone(), ListenLimits::default()).await {
+            break (old, listener);
+        }
+    };
+    let serving = bench::start_on(listener, cluster.client(), axum::Router::new(), Default::default());
+    let name = format!("localhost:{}", serving.address.port());
+    let dialer = Dialer::new(cluster.server(Role::MetadataServer, "m1")).with_deadline(DEADLINE);
+    let peer = transport::PeerAddress(serving.address.ip());
+    dialer.note_caller(&name, peer);
+    assert!(dialer.open(&name, &metadata("m2"), &[b"h2"]).await.is_ok());
+    drop(old);
+    dialer.note_caller(&name, peer);
+    assert!(dialer.open(&name, &metadata("m3"), &[b"h2"]).await.is_err(), "the certificate decides");
+    serving.stop().await;
+}
+
 #[tokio::test]
 async fn another_role_or_id_than_meant_is_refused_by_the_dialler() {
     let cluster = Cluster::new(1);
