@@ -38,6 +38,9 @@ enum KeyCommand {
     Prune {
         /// The file [default: that of the dev cluster]
         file: Option<PathBuf>,
+        /// What `dfsctl key status --output json` has printed, for a machine that cannot reach the cluster
+        #[arg(long, value_name = "FILE")]
+        status: Option<PathBuf>,
     },
     /// List the generations in a master key file, without the keys
     Ls {
@@ -65,14 +68,25 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 )
             })
         }
-        KeyCommand::Prune { file } => {
+        KeyCommand::Prune { file, status } => {
             let file = given_or_dev(file, context)?;
-            let info = context.client().await?.master_key().await?;
-            if let Some(why) = still_needed(&info) {
+            let (generation, key_id, needed) = match status {
+                Some(saved) => saved_status(&crate::text_file::read(&saved)?).ok_or_else(|| {
+                    CliError::usage(format!(
+                        "{} is not the output of `dfsctl key status --output json`",
+                        saved.display()
+                    ))
+                })?,
+                None => {
+                    let info = context.client().await?.master_key().await?;
+                    (info.generation, info.key_id.to_vec(), still_needed(&info))
+                }
+            };
+            if let Some(why) = needed {
                 let message = format!("the old master key is still needed: {why}");
                 return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
             }
-            let removed = file::prune(&file, info.generation, &info.key_id)?;
+            let removed = file::prune(&file, generation, &key_id)?;
             context.output.result(&json!({ "file": file, "removed": removed }), || match removed.as_slice() {
                 [] => format!("{} has no old generation", file.display()),
                 removed => format!("removed {} from {}", generations(removed), file.display()),
@@ -111,6 +125,15 @@ fn given_or_dev(file: Option<PathBuf>, context: &Context) -> Result<PathBuf, Cli
 fn generations(some: &[u32]) -> String {
     let numbers: Vec<String> = some.iter().map(u32::to_string).collect();
     format!("generation{} {}", if some.len() == 1 { "" } else { "s" }, numbers.join(", "))
+}
+
+/// The generation that wraps, its id, and why older ones are still needed, from what [`info_json`] has printed.
+fn saved_status(text: &str) -> Option<(u32, Vec<u8>, Option<String>)> {
+    let status: Value = serde_json::from_str(text).ok()?;
+    let generation = u32::try_from(status["generation"].as_u64()?).ok()?;
+    let key_id = dfs_types::ids::from_hex::<16>(status["key_id"].as_str()?)?;
+    let needed = status["old_keys_needed"].as_bool()?.then(|| "`dfsctl key status` says why".to_owned());
+    Some((generation, key_id.to_vec(), needed))
 }
 
 /// Why the generations before the present one cannot go yet.
@@ -261,6 +284,17 @@ mod tests {
             members: ["m1", "m2"].into_iter().zip(erased).map(member).collect(),
             ..Default::default()
         }
+    }
+
+    #[test]
+    fn a_saved_status_says_the_same_as_the_cluster() {
+        let saved = |erased| {
+            let info = v1::MasterKeyInfo { key_id: vec![7; 16].into(), ..info(5, erased) };
+            saved_status(&info_json(&info).to_string()).unwrap()
+        };
+        assert_eq!(saved([5, 9]), (2, vec![7; 16], None));
+        assert!(saved([5, 4]).2.is_some());
+        assert!(["", "{}", "[]"].into_iter().all(|text| saved_status(text).is_none()));
     }
 
     #[test]
