@@ -26,6 +26,7 @@ mod key;
 mod key_file;
 mod key_pair;
 mod known_servers;
+mod kubernetes;
 mod lifecycle;
 mod link;
 mod login;
@@ -159,6 +160,9 @@ enum Command {
     Node(node::NodeArgs),
     Cluster(cluster::ClusterArgs),
     Join(machine::join::JoinArgs),
+    Leave(machine::leave::LeaveArgs),
+    Machine(machine::command::MachineCommandArgs),
+    Disk(machine::disk_command::DiskArgs),
     Chunk(chunk::ChunkArgs),
     User(user::UserArgs),
     Group(user::GroupArgs),
@@ -174,6 +178,7 @@ enum Command {
     Curl(curl::CurlArgs),
     Bench(bench::BenchArgs),
     Pki(pki::PkiArgs),
+    Kubernetes(kubernetes::KubernetesArgs),
     Explain(explain::ExplainArgs),
     Dev(dev::DevArgs),
     Context(context_command::ContextArgs),
@@ -298,6 +303,9 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Node(args) => node::run(args, &context).await,
         Command::Cluster(args) => cluster::run(args, &context).await,
         Command::Join(args) => machine::join::run(args, &context).await,
+        Command::Leave(args) => machine::leave::run(args, &context).await,
+        Command::Machine(args) => machine::command::run(args, &context).await,
+        Command::Disk(args) => machine::disk_command::run(args, &context).await,
         Command::Chunk(args) => chunk::run(args, &context).await,
         Command::User(args) => user::run(args, &context).await,
         Command::Group(args) => user::run_group(args, &context).await,
@@ -311,6 +319,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Curl(args) => curl::run(args, &context).await,
         Command::Bench(args) => bench::run(args, &context).await,
         Command::Pki(args) => pki::run(args, &context).await,
+        Command::Kubernetes(args) => kubernetes::run(args, &context).await,
         Command::Explain(args) => explain::run(args, &context),
         Command::Dev(args) => dev::run(args, &context).await,
         Command::Context(args) => context_command::run(args, &context).await,
