@@ -18,9 +18,9 @@ use zeroize::Zeroizing;
 use super::enrollment::EnrollmentCaller;
 use super::install::{Installation, server_table};
 use super::plan::{MachineArgs, MachinePlan};
-use super::renew;
 use super::staging::StagedKeys;
 use super::system::ServiceUser;
+use super::{adoption, renew};
 use crate::cluster::token::parse_role;
 use crate::join_token::{JoinToken, MAX_TEXT_BYTES};
 use crate::{CliError, Context, Output, text_file};
@@ -36,7 +36,8 @@ Examples:
 /// Make this machine part of a cluster, with a token of `dfsctl cluster init` or `dfsctl cluster token create`
 ///
 /// It makes a key for each server, gets their certificates, writes their settings and enables their units. With a metadata
-/// server or a gateway it waits for `dfsctl cluster approve`. After an interruption, the same command goes on. Needs root.
+/// server or a gateway it waits for `dfsctl cluster approve`. A disk that has chunks of this cluster is adopted with them.
+/// After an interruption, the same command goes on. Needs root.
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct JoinArgs {
@@ -65,7 +66,11 @@ pub(crate) async fn run(args: JoinArgs, context: &Context) -> Result<(), CliErro
     let plan = args.machine.plan(user, &staged, Some(token.cluster), &token.offer, &roles).await?;
     context.set_interrupt_message("interrupted; the same command goes on with the join");
 
-    let installation = enroll(&token, plan, &staged.envelope_key()?, context.output).await?;
+    let ask = async |fingerprint: [u8; 16], has_issuer: bool| {
+        ask_for_approval(&hex(&fingerprint), has_issuer, context.output);
+        Ok::<_, CliError>(())
+    };
+    let installation = enroll(&token, plan, &staged.envelope_key()?, ask, context.output).await?;
     installation.write(None)?;
     let servers = installation.start(context.output).await?;
     renew::after_setup(context.output).await;
@@ -90,11 +95,13 @@ fn read_token(file: &Path) -> Result<Zeroizing<String>, CliError> {
     read().map_err(|error| CliError::io(format!("reading {}", file.display()), error))
 }
 
-/// Spends the token, and polls until the cluster has given all that the plan needs.
-async fn enroll(
+/// Spends the token, and polls until the cluster has given all that the plan needs. `get_approval` is given the fingerprint of a
+/// join that waits, and whether the cluster has an issuing CA.
+pub(super) async fn enroll(
     token: &JoinToken,
     plan: MachinePlan,
     envelope_key: &EnvelopeKey,
+    get_approval: impl AsyncFnOnce([u8; 16], bool) -> Result<(), CliError>,
     output: Output,
 ) -> Result<Installation, CliError> {
     let request = signed_request(token, &plan, envelope_key)?;
@@ -113,7 +120,7 @@ async fn enroll(
             || (needs_master_key && response.envelope.is_empty())
     };
     if waits(&response) {
-        ask_for_approval(&hex(&fingerprint), response.has_issuer, output);
+        get_approval(fingerprint, response.has_issuer).await?;
     }
     let mut is_failing = false;
     while waits(&response) {
@@ -133,6 +140,7 @@ async fn enroll(
         master_key =
             text_file::decode(&opened).map_err(|error| CliError::io("reading the master key file", error))?;
     }
+    adoption::hand_over(&plan, output).await?;
     let names: Vec<_> =
         claim.servers.into_iter().map(|server| NodeId::new(server.name)).collect::<Result<_, _>>()?;
     let certificates = names.into_iter().zip(response.certificates).collect();
@@ -168,7 +176,8 @@ fn signed_request(
     for server in &plan.servers {
         let (public_key, signature) =
             (server.key.public().0.to_vec().into(), server.key.sign(&transcript)?.into());
-        request.keys.push(v1::JoinKey { role: server.role.into(), public_key, signature });
+        let adopts = server.adopts.as_ref().map(NodeId::to_string).unwrap_or_default();
+        request.keys.push(v1::JoinKey { role: server.role.into(), public_key, signature, adopts });
     }
     Ok(request)
 }
@@ -180,9 +189,19 @@ fn own_claim(request: &v1::JoinRequest, response: &v1::JoinResponse) -> Result<v
         claim.envelope_key == request.envelope_key
             && claim.servers.iter().map(|server| (server.role, server.public_key.clone())).eq(sent)
     });
-    claim.ok_or_else(|| {
+    let claim = claim.ok_or_else(|| {
         CliError::failed("the cluster has recorded other keys than this machine sent: approve nothing")
-    })
+    })?;
+    let mut named = request.keys.iter().zip(&claim.servers);
+    if let Some((key, _)) = named.find(|(key, server)| !key.adopts.is_empty() && key.adopts != server.name) {
+        let message = format!(
+            "this token was not spent for the disk of node {}: nothing was changed on it",
+            key.adopts
+        );
+        return Err(CliError::failed(message)
+            .with_hint("join with a new token; adopting a disk needs feature level 10"));
+    }
+    Ok(claim)
 }
 
 /// Also with `--quiet`, because nothing goes on without it.
@@ -202,6 +221,8 @@ fn ask_for_approval(fingerprint: &str, has_issuer: bool, output: Output) {
 fn with_remedy(error: DfsError) -> CliError {
     let hint = if error.is_retryable() {
         "check that the cluster runs, that this machine reaches it, and that the clocks are right; then give the same command again"
+    } else if error.code == dfs_client::ErrorCode::FailedPrecondition {
+        "the token is not spent: mend that or leave the disk out, and give the command again"
     } else if error.message.contains("used already") {
         "if that was this machine, name the same roles and as many disks as then. If it is none of yours, the token was stolen: \
          see docs/operations/joining.md"

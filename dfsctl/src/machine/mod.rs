@@ -1,4 +1,5 @@
 //! Commands that root runs on a machine of a cluster: `cluster init`, `join` and `pki renew` (docs/operations/joining.md).
+//! Beside them are `disk` and `leave`, and `machine`, which an administrator runs anywhere (docs/operations/nodes.md).
 //!
 //! ```text
 //! /etc/dfs/
@@ -13,20 +14,29 @@
 
 pub(crate) mod backup_timer;
 pub(crate) mod client_config;
+pub(crate) mod command;
+pub(crate) mod disk_command;
+pub(crate) mod disks;
 pub(crate) mod enrollment;
 pub(crate) mod init;
 pub(crate) mod installed;
 pub(crate) mod join;
+pub(crate) mod leave;
+pub(crate) mod offer;
 pub(crate) mod renew;
 pub(crate) mod restart;
 
 mod admin;
 mod adoption;
-mod disks;
 mod install;
+mod local;
 mod network;
 mod plan;
+mod removal_plan;
+mod remove;
+mod select;
 mod staging;
+mod stop;
 mod system;
 
 const SETTINGS_DIR: &str = "/etc/dfs";

@@ -18,9 +18,8 @@ use crate::{CliError, Exit, text_file};
 
 #[derive(clap::Args, Debug)]
 pub(super) struct MachineArgs {
-    /// An empty directory for chunks, usually the mount point of a disk. Give it once for each disk
-    #[arg(long = "disk", value_name = "DIR")]
-    pub disks: Vec<PathBuf>,
+    #[command(flatten)]
+    pub disks: disks::DiskList,
     /// The gateway's port for S3
     #[arg(long, value_name = "PORT", default_value_t = 9000)]
     s3_port: u16,
@@ -70,7 +69,7 @@ impl MachineArgs {
         }
         let mut wanted = vec![(ServerRole::Metadata, Some(METADATA_DIR.into())), (ServerRole::Gateway, None)];
         wanted.retain(|(role, _)| roles.contains(role));
-        for disk in &self.disks {
+        for disk in self.disks.iter() {
             wanted.push((ServerRole::Chunk, Some(disks::resolve(disk)?)));
         }
         Ok(wanted)
@@ -123,7 +122,14 @@ impl MachineArgs {
                     self.ports(role, offer, &mut allocator)?
                 }
             };
-            servers.push(PlannedServer { role, key, data_dir, ports, is_installed: earlier.is_some(), adopts });
+            servers.push(PlannedServer {
+                role,
+                key,
+                data_dir,
+                ports,
+                is_installed: earlier.is_some(),
+                adopts,
+            });
         }
         if let Some(port) =
             servers.iter().filter(|server| !server.is_installed).find_map(|server| server.ports.first())
@@ -171,7 +177,7 @@ fn servers_of(cluster: Option<ClusterId>) -> Result<Vec<(InstalledServer, Certif
             );
             return Err(conflict(
                 message,
-                "`dfsctl cluster token create` adds machines or disks to that cluster",
+                "`dfsctl disk add` adds a disk to that cluster, and `dfsctl leave` takes this machine out of it",
             ));
         }
         all.push((server, certificate));

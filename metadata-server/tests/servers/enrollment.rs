@@ -52,6 +52,7 @@ async fn join(
         role: ServerRole::Metadata.into(),
         public_key: key.public().0.to_vec().into(),
         signature,
+        ..Default::default()
     });
     Ok(EnrollmentClient::new(server.channel(server.anonymous())).join(request).await?.into_inner())
 }

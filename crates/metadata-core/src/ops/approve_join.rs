@@ -3,7 +3,8 @@
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
 
-use super::ctx::{Ctx, OpResult, refuse};
+use super::ctx::{Ctx, Fault, OpResult, refuse};
+use super::revoke_certificate;
 use crate::query;
 use crate::rights::Operation;
 use crate::rows::enrollment::JoinTokens;
@@ -39,7 +40,24 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ApproveJoin) -> OpResult {
         return refuse(ErrorCode::FailedPrecondition, message);
     }
     token.certificates.clone_from(&c.certificates);
+    revoke_replaced_keys(ctx, &token)?;
     enrollment::admit(ctx, &mut token)?;
     ctx.put::<JoinTokens>(&id, &token);
     Ok(v1::CommandResult { count: 1, ..Default::default() })
+}
+
+/// A name has one key. The machine with the old one may still turn up, or be in other hands.
+fn revoke_replaced_keys(ctx: &mut Ctx<'_>, token: &v1::JoinTokenRow) -> Result<(), Fault> {
+    let servers = token.claim.iter().flat_map(|claim| &claim.servers);
+    for server in servers.filter(|server| token.reused_names.contains(&server.name)) {
+        let old = query::enrolled_server(ctx.kv(), &server.name)?;
+        let Some(old) = old.filter(|old| old.fingerprint != server.fingerprint) else { continue };
+        let certificate = Some(v1::ServerCertificate {
+            server: format!("{}/{}", old.role().word(), old.name),
+            fingerprint: old.fingerprint,
+            expires_unix_ms: 0,
+        });
+        revoke_certificate::apply(ctx, &v1::RevokeCertificate { certificate })?;
+    }
+    Ok(())
 }

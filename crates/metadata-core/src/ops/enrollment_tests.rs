@@ -64,7 +64,7 @@ fn spend(n: u8, key: u8, roles: &[ServerRole]) -> Kind {
     let servers =
         roles.iter().zip(key..).map(|(role, key)| server(*role, "chosen-by-the-joiner", key)).collect();
     let claim = v1::JoinClaim { servers, envelope_key: hash(key), address: format!("10.0.0.{key}") };
-    Kind::SpendJoinToken(v1::SpendJoinToken { secret_hash: hash(n), claim: Some(claim) })
+    Kind::SpendJoinToken(v1::SpendJoinToken { secret_hash: hash(n), claim: Some(claim), adopted: Vec::new() })
 }
 
 fn approve(world: &World, n: u8) -> Kind {
@@ -214,4 +214,75 @@ fn only_finished_tokens_are_evicted() {
     assert!(
         query::join_token(&world.kv, &hash(7)).is_err() && query::join_token(&world.kv, &hash(1)).is_ok()
     );
+}
+
+fn adopting(n: u8, key: u8, roles: &[ServerRole], names: &[&str]) -> Kind {
+    let Kind::SpendJoinToken(spend) = spend(n, key, roles) else { unreachable!() };
+    let adopted = names.iter().map(|name| (*name).to_owned()).collect();
+    Kind::SpendJoinToken(v1::SpendJoinToken { adopted, ..spend })
+}
+
+/// The machine `b` has joined with the keys 10 to 12.
+fn joined_at_level(level: u32) -> World {
+    let mut world = World::at_level(level);
+    world.ok(world.admin, issuer(200));
+    world.ok(world.admin, token(1, true, HOUR_MS));
+    world.ok(CLUSTER, spend(1, 10, &[Metadata, Gateway, Chunk]));
+    world.ok(world.admin, approve(&world, 1));
+    world.node("b-disk1", "b");
+    world
+}
+
+fn revoked_keys(world: &World) -> Vec<u8> {
+    let revoked = query::revoked_certificates(&world.kv).unwrap().certificates;
+    revoked.into_iter().map(|one| one.certificate.unwrap().fingerprint[0]).collect()
+}
+
+#[test]
+fn in_a_recovery_a_machine_gets_its_names_again_and_the_old_keys_are_revoked() {
+    let mut world = joined_at_level(10);
+    world.fails(world.admin, token(2, true, HOUR_MS), AlreadyExists);
+    world.ok(CLUSTER, Kind::BeginRecovery(v1::BeginRecovery::default()));
+    world.ok(world.admin, token(2, true, HOUR_MS));
+    world.ok(CLUSTER, spend(2, 20, &[Metadata, Gateway, Chunk]));
+    assert!(revoked_keys(&world).is_empty());
+    world.ok(world.admin, approve(&world, 2));
+    assert_eq!(enrolled(&world), ["b-disk1=", "b-disk2=", "b-gateway=b.example", "b-meta=b.example"]);
+    assert_eq!(revoked_keys(&world), [10, 11]);
+    let is_new = |name: &str| query::has_joined_anew(&world.kv, name).unwrap();
+    assert!(is_new("b-disk2") && !is_new("b-disk1"));
+}
+
+#[test]
+fn a_disk_is_adopted_only_with_approval() {
+    let mut world = joined_at_level(10);
+    world.ok(world.admin, token(2, false, HOUR_MS));
+    world.fails(
+        CLUSTER,
+        adopting(2, 20, &[Chunk; 2], &["b-disk1"; 2]),
+        dfs_types::ErrorCode::InvalidArgument,
+    );
+    world.ok(CLUSTER, enroll(server(Gateway, "g1", 40)));
+    world.fails(CLUSTER, adopting(2, 20, &[Chunk], &["g1"]), FailedPrecondition);
+    world.ok(CLUSTER, adopting(2, 20, &[Chunk; 2], &["", "b-disk1"]));
+    let key = |world: &World| query::enrolled_server(&world.kv, "b-disk1").unwrap().unwrap().fingerprint[0];
+    assert_eq!((key(&world), revoked_keys(&world)), (12, Vec::new()));
+    world.ok(world.admin, approve(&world, 2));
+    assert_eq!((key(&world), revoked_keys(&world)), (21, vec![12]));
+    assert!(!query::has_joined_anew(&world.kv, "b-disk1").unwrap());
+
+    world.set_state("b-disk1", v1::NodeState::Down);
+    world.ok(world.admin, Kind::DropNode(v1::DropNode { node_id: "b-disk1".into() }));
+    world.ok(world.admin, token(3, false, HOUR_MS));
+    world.fails(CLUSTER, adopting(3, 30, &[Chunk], &["b-disk1"]), FailedPrecondition);
+}
+
+#[test]
+fn at_level_9_no_name_is_given_twice() {
+    let mut world = joined_at_level(9);
+    world.ok(CLUSTER, Kind::BeginRecovery(v1::BeginRecovery::default()));
+    world.fails(world.admin, token(2, true, HOUR_MS), AlreadyExists);
+    world.ok(world.admin, token(2, false, HOUR_MS));
+    world.ok(CLUSTER, adopting(2, 20, &[Chunk], &["b-disk1"]));
+    assert!(enrolled(&world).contains(&"b-disk2=".to_owned()) && revoked_keys(&world).is_empty());
 }

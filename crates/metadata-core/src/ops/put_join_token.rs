@@ -38,8 +38,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutJoinToken) -> OpResult {
         return refuse(ErrorCode::AlreadyExists, "there is a join token with this id already");
     }
     for role in [ServerRole::Metadata, ServerRole::Gateway] {
-        if offer.allowance(role) > 0 {
-            enrollment::must_be_free(ctx, &offer.server_name(role, 0))?;
+        let name = offer.server_name(role, 0);
+        if offer.allowance(role) > 0 && !enrollment::may_reuse(ctx, role, &name)? {
+            enrollment::must_be_free(ctx, &name)?;
         }
     }
     evict(ctx)?;

@@ -2,7 +2,7 @@
 //! joiners that race, one gets nothing.
 //!
 //! Chunk servers hold only ciphertext, and are enrolled at once. A join with any other role waits for ApproveJoin, and so does
-//! every join of a cluster without an issuing CA.
+//! every join of a cluster without an issuing CA, and one that takes over the name of another key.
 
 use dfs_proto::v1::{self, ServerRole};
 use dfs_types::ErrorCode;
@@ -12,6 +12,7 @@ use crate::query;
 use crate::rights::Operation;
 use crate::rows::enrollment::JoinTokens;
 use crate::rules::enrollment;
+use crate::rules::features::RELEASE_0_10;
 use crate::rules::forms::{self, Check};
 
 pub(super) fn check(c: &v1::SpendJoinToken) -> Check {
@@ -38,10 +39,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SpendJoinToken) -> OpResult {
     }
     let offer = token.offer.clone().unwrap_or_default();
     must_be_offered(&offer, &claim)?;
-    assign_names(ctx, &offer, &mut claim)?;
+    let adopted: &[String] = if ctx.feature_level()? >= RELEASE_0_10 { &c.adopted } else { &[] };
+    token.reused_names = assign_names(ctx, &offer, adopted, &mut claim)?;
     let only_chunk_servers = claim.servers.iter().all(|server| server.role() == ServerRole::Chunk);
     token.claim = Some(claim);
-    if only_chunk_servers && query::issuer(ctx.kv())?.is_some() {
+    if only_chunk_servers && token.reused_names.is_empty() && query::issuer(ctx.kv())?.is_some() {
         enrollment::admit(ctx, &mut token)?;
     }
     ctx.put::<JoinTokens>(&token.id(), &token);
@@ -61,19 +63,50 @@ fn must_be_offered(offer: &v1::JoinOffer, claim: &v1::JoinClaim) -> Result<(), F
     Ok(())
 }
 
-/// A chunk server gets the machine's next free number, so a second token adds disks.
-fn assign_names(ctx: &Ctx<'_>, offer: &v1::JoinOffer, claim: &mut v1::JoinClaim) -> Result<(), Fault> {
-    let mut disk = 0;
-    for server in &mut claim.servers {
+/// A chunk server gets the machine's next free number, so a second token adds disks. One that brings a data directory keeps the
+/// name in it. Returns the names that another key may have.
+fn assign_names(
+    ctx: &Ctx<'_>,
+    offer: &v1::JoinOffer,
+    adopted: &[String],
+    claim: &mut v1::JoinClaim,
+) -> Result<Vec<String>, Fault> {
+    let (mut disk, mut reused) = (0, Vec::new());
+    for (index, server) in claim.servers.iter_mut().enumerate() {
         let role = server.role();
+        (server.hosts, server.report) = (offer.hosts(role), None);
+        if let Some(name) = adopted.get(index).filter(|name| !name.is_empty()) {
+            forms::node_id(name)?;
+            let is_offered = |role| *name == offer.server_name(role, 0);
+            if role != ServerRole::Chunk
+                || reused.contains(name)
+                || is_offered(ServerRole::Metadata)
+                || is_offered(ServerRole::Gateway)
+            {
+                return refuse(
+                    ErrorCode::InvalidArgument,
+                    format!("only one chunk server of a join can be {name}"),
+                );
+            }
+            server.name.clone_from(name);
+            enrollment::must_be_replaceable(ctx, server)?;
+            reused.push(name.clone());
+            continue;
+        }
         if role == ServerRole::Chunk {
             disk += 1;
-            while enrollment::is_taken(ctx, &offer.server_name(role, disk))? {
+            while adopted.contains(&offer.server_name(role, disk))
+                || enrollment::is_taken(ctx, &offer.server_name(role, disk))?
+            {
                 disk += 1;
             }
         }
-        (server.name, server.hosts, server.report) = (offer.server_name(role, disk), offer.hosts(role), None);
-        enrollment::must_be_free(ctx, &server.name)?;
+        server.name = offer.server_name(role, disk);
+        if enrollment::may_reuse(ctx, role, &server.name)? {
+            reused.push(server.name.clone());
+        } else {
+            enrollment::must_be_free(ctx, &server.name)?;
+        }
     }
-    Ok(())
+    Ok(reused)
 }

@@ -64,3 +64,12 @@ pub fn must_be_certifiable(
     }
     Ok(())
 }
+
+/// Whether a join since the last recovery has made this name up. Such a server has no data directory from before.
+pub fn has_joined_anew(kv: &dyn KvRead, name: &str) -> Result<bool, DfsError> {
+    Ok(join_tokens(kv)?.iter().any(|token| {
+        token.admitted
+            && !token.reused_names.iter().any(|reused| reused == name)
+            && token.claim.iter().flat_map(|claim| &claim.servers).any(|server| server.name == name)
+    }))
+}

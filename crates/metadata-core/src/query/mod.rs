@@ -81,7 +81,8 @@ pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
 pub use enrollment::{
-    enrolled_server, enrolled_servers, is_revoked, issuer, join_token, join_tokens, must_be_certifiable,
+    enrolled_server, enrolled_servers, has_joined_anew, is_revoked, issuer, join_token, join_tokens,
+    must_be_certifiable,
 };
 pub use feed::{FeedPage, notification_cursors, notifications, oldest_cursor};
 #[cfg(test)]
@@ -100,7 +101,8 @@ pub use master_key::{
     to_erase,
 };
 pub use nodes::{
-    NodeView, is_in_maintenance, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
+    NodeView, is_in_maintenance, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck,
+    redundancy, zone_to_store,
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,

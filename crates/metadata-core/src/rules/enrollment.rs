@@ -4,6 +4,7 @@ use dfs_proto::join::MAX_DISKS;
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
 
+use super::features::RELEASE_0_10;
 use super::forms::{self, Check, invalid};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::query;
@@ -75,6 +76,31 @@ pub(crate) fn must_be_free(ctx: &Ctx<'_>, name: &str) -> Result<(), Fault> {
     Ok(())
 }
 
+/// During a recovery, a machine that replaces a lost one may give its metadata server and its gateway their old names.
+pub(crate) fn may_reuse(ctx: &Ctx<'_>, role: v1::ServerRole, name: &str) -> Result<bool, Fault> {
+    Ok(role != v1::ServerRole::Chunk
+        && ctx.feature_level()? >= RELEASE_0_10
+        && query::open_recovery(ctx.kv())?.is_some()
+        && query::enrolled_server(ctx.kv(), name)?.is_some_and(|old| old.role() == role))
+}
+
+/// Whether a new key may take this name over, if the operator approves.
+pub(crate) fn must_be_replaceable(ctx: &Ctx<'_>, server: &v1::EnrolledServer) -> Result<(), Fault> {
+    let name = &server.name;
+    if query::enrolled_server(ctx.kv(), name)?.is_some_and(|old| old.role != server.role) {
+        return refuse(
+            ErrorCode::FailedPrecondition,
+            format!("{name} is the name of a server with another role"),
+        );
+    }
+    if ctx.get::<Nodes>(&Tail(name.clone()))?.is_some_and(|node| node.state() == v1::NodeState::Removed) {
+        let message =
+            format!("node {name} was removed from the cluster, and its data directory cannot come back");
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
+    Ok(())
+}
+
 pub(crate) fn must_have_space(ctx: &Ctx<'_>, servers: usize) -> Result<(), Fault> {
     if query::enrolled_servers(ctx.kv())?.len() + servers > MAX_ENROLLED_SERVERS {
         let message = format!(
@@ -90,7 +116,11 @@ pub(crate) fn admit(ctx: &mut Ctx<'_>, token: &mut v1::JoinTokenRow) -> Result<(
     let servers = token.claim.as_ref().map_or(&[][..], |claim| &claim.servers);
     must_have_space(ctx, servers.len())?;
     for server in servers {
-        must_be_free(ctx, &server.name)?;
+        if token.reused_names.contains(&server.name) {
+            must_be_replaceable(ctx, server)?;
+        } else {
+            must_be_free(ctx, &server.name)?;
+        }
         ctx.put::<EnrolledServers>(&Tail(server.name.clone()), server);
     }
     token.admitted = true;

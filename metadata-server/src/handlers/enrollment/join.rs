@@ -7,6 +7,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::ids::hex;
 use dfs_types::{DfsError, ErrorCode};
+use metadata_core::apply::{RELEASE_0_10, require_level};
 use metadata_core::query;
 use transport::PublicKey;
 
@@ -23,7 +24,8 @@ impl EnrollmentSession<'_> {
         let claim = self.claim(&request)?;
         // A joiner that waits for its approval polls, and that writes nothing.
         if !token.claim.as_ref().is_some_and(|first| first.has_same_keys(&claim)) {
-            self.spend(&token, claim).await?;
+            let adopted = self.adopted(&request)?;
+            self.spend(&token, claim, adopted).await?;
             self.view = self.operations.parts.consensus.read(self.deadline).await?;
             token = query::join_token(&self.view, &hash)?;
         }
@@ -65,10 +67,40 @@ impl EnrollmentSession<'_> {
         })
     }
 
-    async fn spend(&self, token: &v1::JoinTokenRow, claim: v1::JoinClaim) -> Result<(), DfsError> {
+    /// The nodes whose disks the joiner brings. None may run elsewhere: the approval would revoke its key.
+    fn adopted(&self, request: &v1::JoinRequest) -> Result<Vec<String>, DfsError> {
+        let names: Vec<String> = request.keys.iter().map(|key| key.adopts.clone()).collect();
+        if names.iter().all(String::is_empty) {
+            return Ok(Vec::new());
+        }
+        require_level(&self.view, RELEASE_0_10).map_err(|error| error.context("adopting a disk"))?;
+        for name in names.iter().filter(|name| !name.is_empty()) {
+            let Some(found) = query::node(&self.view, name)? else { continue };
+            let at = self.operations.node_at(found.row)?;
+            // A new leader calls nodes alive that it has not heard yet.
+            if at.alive
+                && self.operations.parts.registry.life(&at.node).is_some_and(|life| life.heard.is_some())
+            {
+                let message = format!(
+                    "node {name} runs at {}, so this disk is a copy of its data directory",
+                    at.row.address
+                );
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+            }
+        }
+        Ok(names)
+    }
+
+    async fn spend(
+        &self,
+        token: &v1::JoinTokenRow,
+        claim: v1::JoinClaim,
+        adopted: Vec<String>,
+    ) -> Result<(), DfsError> {
         let kind = Kind::SpendJoinToken(v1::SpendJoinToken {
             secret_hash: token.secret_hash.clone(),
             claim: Some(claim),
+            adopted,
         });
         let spent = self.operations.propose_as_cluster(kind, self.deadline).await;
         let machine = token.offer.as_ref().map_or("", |offer| &offer.machine);
@@ -100,7 +132,14 @@ impl EnrollmentSession<'_> {
         let now = self.operations.moment(&self.view)?;
         let members: BTreeSet<_> = self.operations.parts.consensus.addresses().into_iter().collect();
         let open = query::join_tokens(&self.view)?.into_iter().filter(|token| !token.has_expired(now));
-        let expected: BTreeSet<_> = open.filter_map(|token| token.offer?.metadata_address()).collect();
+        let mut expected = BTreeSet::new();
+        for offer in open.filter_map(|token| token.offer) {
+            // Only a member can report. So one that has reported is not about to join: it is a member, or was removed.
+            let server = query::enrolled_server(&self.view, &offer.server_name(v1::ServerRole::Metadata, 0))?;
+            if server.is_none_or(|server| server.report.is_none()) {
+                expected.extend(offer.metadata_address());
+            }
+        }
         Ok(members.iter().chain(expected.difference(&members)).cloned().collect())
     }
 }

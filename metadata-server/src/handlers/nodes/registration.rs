@@ -131,8 +131,10 @@ impl Session {
             query::may_return(&known.row, cluster_row(&view)?.feature_level)?;
             query::may_be_replaced(&known.row, known.incarnation.chunks)?;
         }
+        let may_have_chunks = query::open_recovery(&view)?.is_some()
+            && (known.is_some() || !query::has_joined_anew(&view, node.as_str())?);
         let given_up = known.is_some_and(|known| known.row.given_up);
-        if let Some(why) = why_not_format(empty, given_up, query::open_recovery(&view)?.is_some()) {
+        if let Some(why) = why_not_format(empty, given_up, may_have_chunks) {
             let message = format!("the data directory of node {node} is empty{why}");
             return Err(DfsError::new(ErrorCode::NodeConflict, message));
         }
@@ -233,7 +235,7 @@ impl Session {
     ) -> Result<v1::RegisterNodeResponse, DfsError> {
         let incarnation = Incarnation::from_slice(&request.incarnation)?;
         let bounded = request.address.len() <= MAX_ADDRESS_BYTES
-            && [&request.domain, &request.zone, &request.machine]
+            && [&request.domain, &request.zone, &request.machine, &request.device, &request.file_system]
                 .iter()
                 .all(|label| label.len() <= MAX_DOMAIN_BYTES);
         if !bounded || request.address.is_empty() || incarnation == Incarnation::default() {

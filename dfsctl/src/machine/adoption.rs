@@ -1,0 +1,73 @@
+//! Disks that have outlived their machine. The new chunk server takes the name in the data directory, and with it the chunks.
+
+use std::path::Path;
+
+use dfs_types::{ClusterId, NodeId};
+use serde::Deserialize;
+use tokio::process::Command;
+
+use super::plan::MachinePlan;
+use super::system;
+use crate::{CliError, Exit, Output};
+
+/// What a set-up needs of a chunk server's file `IDENTITY`.
+#[derive(Deserialize)]
+struct DiskIdentity {
+    node_id: String,
+    cluster_id: Option<String>,
+}
+
+/// The node whose data directory this is. None if no cluster has registered it. `cluster` is None if it does not exist yet.
+pub(super) fn node_in(dir: &Path, cluster: Option<ClusterId>) -> Result<Option<NodeId>, CliError> {
+    let file = dir.join("IDENTITY");
+    let bytes = match std::fs::read(&file) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(|error| CliError::io(format!("reading {}", file.display()), error))?,
+    };
+    let Ok(DiskIdentity { node_id, cluster_id: Some(of) }) = serde_json::from_slice(&bytes) else {
+        return Ok(None);
+    };
+    let (node, of) = (NodeId::new(node_id)?, of.parse::<ClusterId>()?);
+    if Some(of) == cluster {
+        return Ok(Some(node));
+    }
+    let error = CliError::failed(format!(
+        "{} is not empty: it has the chunks of node {node} of cluster {of}",
+        dir.display()
+    ));
+    Err(CliError { exit: Exit::Conflict, ..error }
+        .with_hint("nothing was changed. `dfsctl cluster init --restore` brings that cluster back from its backup, with this disk"))
+}
+
+/// The user `dfs` may have had another id on the old machine.
+pub(super) async fn hand_over(plan: &MachinePlan, output: Output) -> Result<(), CliError> {
+    let owner = format!("{}:{}", plan.user.uid, plan.user.gid);
+    for (node, dir) in
+        plan.servers.iter().filter_map(|server| server.adopts.as_ref().zip(server.data_dir.as_ref()))
+    {
+        output.note(format!("adopting {} with the chunks of node {node}", dir.display()));
+        system::output(Command::new("chown").args(["-hR", &owner]).arg(dir)).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_disk_of_this_cluster_is_adopted() {
+        let (disk, cluster) = (tempfile::tempdir().unwrap(), ClusterId([1; 16]));
+        let write = |text: String| std::fs::write(disk.path().join("IDENTITY"), text).unwrap();
+        assert_eq!(node_in(disk.path(), Some(cluster)).unwrap(), None);
+        for unregistered in ["{", r#"{"format":1,"node_id":"a-disk1","cluster_id":null}"#] {
+            write(unregistered.to_owned());
+            assert_eq!(node_in(disk.path(), Some(cluster)).unwrap(), None);
+        }
+        write(format!(r#"{{"format":1,"node_id":"a-disk1","incarnation":"x","cluster_id":"{cluster}"}}"#));
+        assert_eq!(node_in(disk.path(), Some(cluster)).unwrap().unwrap().as_str(), "a-disk1");
+        for other in [None, Some(ClusterId([2; 16]))] {
+            assert!(node_in(disk.path(), other).unwrap_err().hint.unwrap().contains("--restore"));
+        }
+    }
+}
