@@ -14,7 +14,7 @@ use crate::{content, disks};
 
 pub const ABSENT_SHARDS: Scenario = Scenario {
     name: "absent-shards",
-    about: "One of three nodes goes back to a disk without its shards. The status says that no disk may fail, also under the \
+    about: "One of three nodes goes back to a disk without its shards. The status says that no node may fail, also under the \
             next leader. The shards are rebuilt without an operator, and the file survives another node.",
     run: absent_shards,
 };
@@ -52,7 +52,7 @@ fn absent_shards(context: &Context) -> Result<()> {
     disks::copy_tree(&snapshot, &data)?;
     cluster.start_process("n1")?;
     let may_fail =
-        || cluster.json(["cluster", "status"]).map(|status| status["fault_tolerance"]["disks"].clone());
+        || cluster.json(["cluster", "status"]).map(|status| status["fault_tolerance"]["nodes"].clone());
     for leader in ["first", "next"] {
         let node = node_where(&cluster, "n1", |node| node["absence_held"] == true)?;
         ensure!(node["chunks"] == 3, "the {leader} leader has struck shards off: {node}");

@@ -213,8 +213,9 @@ impl Heartbeats {
         // Once, because the pool's threads may all wait for a sick disk when a new leader wants a registration.
         if self.backing.is_none() {
             let path = data_dir.lock().expect("no panic while the identity is held").path().to_owned();
-            self.backing =
-                Some(self.membership.pool.run(move || Ok(super::device::backing_of(&path))).await?);
+            self.backing = Some(
+                self.membership.pool.run(move || Ok::<_, DfsError>(super::device::backing_of(&path))).await?,
+            );
         }
         let backing = self.backing.clone().unwrap_or_default();
         let capacity = self.usage.capacity;

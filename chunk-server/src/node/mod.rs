@@ -2,6 +2,7 @@
 //! answered to heartbeats. Only the heartbeat worker writes the latter.
 
 pub mod clock;
+mod device;
 mod disk_state;
 pub mod domain;
 pub mod faults;

@@ -39,6 +39,21 @@ pub fn unmounted_above(data_dir: &Path, fstab: &Path) -> Result<Option<PathBuf>,
     Ok(expected.into_iter().find(|point| !is_mounted(point, &mountinfo)))
 }
 
+/// `MAJOR:MINOR` of the file system that has `data_dir`, or its ZFS pool, whose datasets share their space. Blocks on the disk.
+pub fn file_system_of(data_dir: &Path) -> Option<String> {
+    file_system_in(&fs::canonicalize(data_dir).ok()?, &read(Path::new(MOUNTINFO)).ok()?)
+}
+
+fn file_system_in(data_dir: &Path, mountinfo: &str) -> Option<String> {
+    let mounts = mountinfo.lines().filter_map(|line| Some((Mount::parse(line)?, line)));
+    // Of several at one point the last is on top.
+    let (mount, line) = mounts
+        .filter(|(mount, _)| data_dir.starts_with(&mount.point))
+        .max_by_key(|(mount, _)| mount.point.as_os_str().len())?;
+    let pool = line.split_once(" - zfs ").and_then(|(_, source)| source.split(['/', ' ']).next());
+    Some(pool.map_or_else(|| mount.device.to_owned(), |pool| format!("zfs:{pool:.64}")))
+}
+
 fn read(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_TABLE_BYTES).read_to_end(&mut bytes)?;
@@ -143,6 +158,14 @@ mod tests {
         assert!(unmounted_above(&disk, &top).unwrap_err().message.contains("--format-empty"));
         fs::write(&fstab, "proc /proc proc defaults").unwrap();
         assert_eq!(unmounted_above(Path::new("/proc/self"), &fstab).unwrap(), None);
+    }
+
+    #[test]
+    fn the_innermost_mount_is_the_file_system() {
+        let mountinfo = "1 1 8:1 / / rw - ext4 /dev/sda1 rw\n2 1 8:16 / /a rw - xfs /dev/sdb rw\n\
+                         3 1 0:50 / /z rw - zfs tank/one rw";
+        let found = ["/ab", "/a/b", "/z"].map(|dir| file_system_in(Path::new(dir), mountinfo).unwrap());
+        assert_eq!(found, ["8:1", "8:16", "zfs:tank"]);
     }
 
     #[test]

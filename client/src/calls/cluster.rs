@@ -62,6 +62,23 @@ impl Client {
         self.change(build).await
     }
 
+    /// Admin: holds repair and automatic drains for these nodes of `machine`, for at most 24 hours. 0 ends that. A chunk with
+    /// one copy left is repaired anyway. It needs feature level 10.
+    pub async fn set_maintenance(
+        &self,
+        machine: &str,
+        node_ids: &[String],
+        lifetime_ms: u64,
+    ) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetMaintenanceRequest {
+            mutation: Some(mutation),
+            name: machine.to_owned(),
+            node_ids: node_ids.to_vec(),
+            lifetime_ms,
+        };
+        self.change(build).await
+    }
+
     /// Each node's share of the stored bytes, and what rebalancing does.
     pub async fn balance(&self) -> Result<v1::BalanceReport> {
         self.plan_balance(Vec::new(), Vec::new()).await

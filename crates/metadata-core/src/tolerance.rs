@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What a disk fails together with.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DiskLabels {
+    /// Several nodes may have their directories on one.
+    pub device: String,
     pub machine: String,
     pub domain: String,
     pub zone: String,
@@ -17,6 +19,8 @@ pub type ReadableDisks = BTreeMap<u32, DiskLabels>;
 /// So many of one kind may fail at once, whichever they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tolerance {
+    pub nodes: u32,
+    /// By devices.
     pub disks: u32,
     /// By host names or by failure domains, whichever gives less. Containers on one machine have different host names,
     /// and an operator may have given each disk a domain.
@@ -31,7 +35,8 @@ impl Tolerance {
         let spare = placed.len().saturating_sub(needed);
         let by = |label: fn(&DiskLabels) -> &str| groups_within(placed.iter().map(|disk| label(disk)), spare);
         Self {
-            disks: spare as u32,
+            nodes: spare as u32,
+            disks: by(|disk| &disk.device),
             machines: by(|disk| &disk.machine).min(by(|disk| &disk.domain)),
             zones: by(|disk| &disk.zone),
         }
@@ -40,6 +45,7 @@ impl Tolerance {
     /// What holds for all of these.
     pub fn least(all: impl IntoIterator<Item = Self>) -> Option<Self> {
         all.into_iter().reduce(|a, b| Self {
+            nodes: a.nodes.min(b.nodes),
             disks: a.disks.min(b.disks),
             machines: a.machines.min(b.machines),
             zones: a.zones.min(b.zones),
@@ -53,7 +59,8 @@ impl Tolerance {
         };
         let machines = distinct(|disk| &disk.machine).max(distinct(|disk| &disk.domain));
         Self {
-            disks: self.disks.saturating_sub(lost.len() as u32),
+            nodes: self.nodes.saturating_sub(lost.len() as u32),
+            disks: self.disks.saturating_sub(distinct(|disk| &disk.device)),
             machines: self.machines.saturating_sub(machines),
             zones: self.zones.saturating_sub(distinct(|disk| &disk.zone)),
         }
@@ -80,12 +87,13 @@ mod tests {
 
     /// A word for each piece, with a letter each for its machine, domain and zone.
     fn disks(words: &str) -> Vec<DiskLabels> {
-        let disk = |word: &str| DiskLabels {
+        let disk = |(number, word): (usize, &str)| DiskLabels {
+            device: number.to_string(),
             machine: word[..1].into(),
             domain: word[1..2].into(),
             zone: word[2..].into(),
         };
-        words.split_whitespace().map(disk).collect()
+        words.split_whitespace().enumerate().map(disk).collect()
     }
 
     fn figures(tolerance: Tolerance) -> [u32; 3] {
@@ -112,6 +120,14 @@ mod tests {
             let placed: Vec<&DiskLabels> = disks.iter().collect();
             assert_eq!(figures(Tolerance::of(&placed, needed)), expected, "{needed} of {pieces:?}");
         }
+    }
+
+    #[test]
+    fn nodes_on_one_device_are_one_disk() {
+        let mut disks = disks("aa aa bb");
+        disks[1].device = "0".to_owned();
+        let tolerance = Tolerance::of(&disks.iter().collect::<Vec<_>>(), 1);
+        assert_eq!((tolerance.nodes, tolerance.disks), (2, 1));
     }
 
     #[test]

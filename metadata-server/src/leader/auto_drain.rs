@@ -93,12 +93,14 @@ impl AutoDrain {
         Self { operations, timing, disks: BTreeMap::new(), dry_run: None }
     }
 
-    /// The history of a draining node is dropped, so an operator who resumes it gets a whole period.
-    fn observe(&mut self, table: &NodeTable, now: MonotonicMillis) {
+    /// The history of a draining node is dropped, so an operator who resumes it gets a whole period. The same holds
+    /// for a node in maintenance.
+    fn observe(&mut self, table: &NodeTable, moment: v1::Moment, now: MonotonicMillis) {
         let mut before = std::mem::take(&mut self.disks);
         for at in table
             .iter()
             .filter(|at| !matches!(at.row.state(), v1::NodeState::Draining | v1::NodeState::Removed))
+            .filter(|at| !query::is_in_maintenance(&at.row, moment))
         {
             let Some(life) = self.operations.parts.registry.life(&at.node) else { continue };
             let mut history = before.remove(&at.incarnation).unwrap_or_default();
@@ -155,7 +157,7 @@ impl Work for AutoDrain {
         let (began, now) = (Instant::now(), self.operations.now());
         let view = self.operations.parts.consensus.local_view()?;
         let table = NodeTable::load(&self.operations, &view)?;
-        self.observe(&table, now);
+        self.observe(&table, self.operations.moment(&view)?, now);
         let Some(mut run) = self.dry_run.take().or_else(|| self.next_dry_run(&table, now)) else {
             return Ok(self.timing.pause());
         };

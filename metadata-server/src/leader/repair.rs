@@ -95,7 +95,7 @@ impl Repair {
     /// The deficits to work at now, most urgent first: those at the top of the list, and one more page of a walk down
     /// the list, because some nodes can do nothing for the chunks at the top. Also answers whether the walk goes on.
     fn due(&mut self, view: &StateView, table: &NodeTable) -> Result<(Vec<Deficit>, bool), DfsError> {
-        let now_ms = query::clock(view)?.cluster_ms;
+        let now = self.operations.moment(view)?;
         let round = (table.iter().count() * ROUND_PER_NODE).clamp(LEAST_ROUND, LARGEST_ROUND);
         let place = |deficit: &Deficit| (deficit.priority, deficit.chunk.key);
         let behind = |page: &[Deficit]| page.last().filter(|_| page.len() == round).map(place);
@@ -110,7 +110,7 @@ impl Repair {
         } else {
             self.after = None;
         }
-        let waits = |deficit: &Deficit| waits(deficit, table, now_ms, self.timing.repair_delay_ms);
+        let waits = |deficit: &Deficit| waits(deficit, table, now, self.timing.repair_delay_ms);
         page.retain(|deficit| self.may_try(&deficit.chunk.key) && !waits(deficit));
         Ok((page, self.after.is_some()))
     }
@@ -308,16 +308,23 @@ impl Work for Repair {
     }
 }
 
-/// Whether to wait, because the chunk has enough copies if the nodes come back that have just gone down. Never if only
-/// one copy is left.
-fn waits(deficit: &Deficit, table: &NodeTable, now_ms: u64, delay_ms: u64) -> bool {
+/// Whether to wait, because the chunk has enough copies if the nodes come back that have just gone down, or are in
+/// maintenance. Never if only one copy is left.
+fn waits(deficit: &Deficit, table: &NodeTable, now: v1::Moment, delay_ms: u64) -> bool {
+    let chunk = &deficit.chunk;
+    // A maintenance lasts hours, which is too long for replicas that are all on one machine.
+    let is_spread = || {
+        let counting = chunk.copies.iter().filter(|copy| copy.counts());
+        chunk.stripe.is_some() || counting.map(|copy| &copy.holder.domain).collect::<BTreeSet<_>>().len() > 1
+    };
     let back_soon = |copy: &CopyView| {
         let down = |at: &NodeAt| {
-            at.row.state() == NodeState::Down && now_ms < at.row.state_since_ms.saturating_add(delay_ms)
+            let is_recent = now.cluster_ms < at.row.state_since_ms.saturating_add(delay_ms);
+            at.row.state() == NodeState::Down
+                && (is_recent || (query::is_in_maintenance(&at.row, now) && is_spread()))
         };
         !copy.doubted && table.holder(copy).is_some_and(down)
     };
-    let chunk = &deficit.chunk;
     let hoped = chunk.copies_where(|_, copy| copy.counts() || back_soon(copy));
     // A shard costs k reads. With a third of the nodes down that would load the others most when they can take it least.
     let in_state = |state| table.iter().filter(|at| at.row.state() == state).count();

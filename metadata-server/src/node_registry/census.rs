@@ -51,9 +51,18 @@ mod tests {
 
     #[test]
     fn a_disk_that_went_away_counts_before_the_next_walk() {
-        let disk =
-            |n: u32| (n, DiskLabels { machine: n.to_string(), domain: n.to_string(), zone: String::new() });
-        let figures = |n| Some(Tolerance { disks: n, machines: n, zones: 0 });
+        let disk = |n: u32| {
+            (
+                n,
+                DiskLabels {
+                    device: n.to_string(),
+                    machine: n.to_string(),
+                    domain: n.to_string(),
+                    zone: String::new(),
+                },
+            )
+        };
+        let figures = |n| Some(Tolerance { nodes: n, disks: n, machines: n, zones: 0 });
         let mut census = Census::new(0);
         census.add(figures(2), &[1, 2, 3].map(disk).into());
         census.add(figures(3), &[1, 2, 3, 4].map(disk).into());

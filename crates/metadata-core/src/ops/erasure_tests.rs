@@ -470,11 +470,12 @@ fn the_status_counts_the_failures_that_a_stripe_survives() {
     let cluster = Cluster::coded("a a b b c c");
     let labels = |node: query::NodeView| {
         let domain = node.row.domain;
-        (node.row.incarnation_number, DiskLabels { machine: domain.clone(), domain, zone: String::new() })
+        let (device, machine) = (node.row.node_id, domain.clone());
+        (node.row.incarnation_number, DiskLabels { device, machine, domain, zone: String::new() })
     };
     let disks = query::nodes(&cluster.world.kv).unwrap().into_iter().map(labels).collect();
     let least = query::tolerance_page(&cluster.world.kv, &disks, None).unwrap().least;
-    assert_eq!(least, Some(Tolerance { disks: 2, machines: 1, zones: 0 }));
+    assert_eq!(least, Some(Tolerance { nodes: 2, disks: 2, machines: 1, zones: 0 }));
 }
 
 #[test]

@@ -37,6 +37,11 @@ pub fn node(kv: &dyn KvRead, node_id: &str) -> Result<Option<NodeView>, DfsError
     }
 }
 
+/// Whether an operator has announced that this node may be away now.
+pub fn is_in_maintenance(node: &v1::NodeRow, now: v1::Moment) -> bool {
+    node.maintenance_until.is_some_and(|end| now.cluster_ms < end.cluster_ms && now.unix_ms < end.unix_ms)
+}
+
 /// What the state would store of the zone that a node names: nothing below feature level 9.
 pub fn zone_to_store<'a>(kv: &dyn KvRead, zone: &'a str) -> Result<&'a str, DfsError> {
     Ok(if zone.is_empty() || features::level(kv)? < RELEASE_0_9 { "" } else { zone })

@@ -81,5 +81,5 @@ fn of_row(
         placed.extend(readable(&row.unwrap_or_default()).into_iter().find(|number| !placed.contains(number)));
     }
     let stripe = of(&placed, code.data_shards());
-    Ok(Some(if stripe.disks > replicas.disks { stripe } else { replicas }))
+    Ok(Some(if stripe.nodes > replicas.nodes { stripe } else { replicas }))
 }

@@ -10,8 +10,8 @@ use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 
 impl Operations {
-    /// The time by which tokens expire.
-    pub(super) fn moment(&self, kv: &dyn KvRead) -> Result<v1::Moment, DfsError> {
+    /// The time by which tokens and maintenances expire.
+    pub(crate) fn moment(&self, kv: &dyn KvRead) -> Result<v1::Moment, DfsError> {
         Ok(v1::Moment { cluster_ms: query::clock(kv)?.cluster_ms, unix_ms: self.unix_millis() })
     }
 }

@@ -15,9 +15,12 @@ impl Operations {
     pub(crate) fn readable_disks(&self, table: &NodeTable) -> ReadableDisks {
         let readable = table.iter().filter(|at| at.alive && at.row.state() != v1::NodeState::Removed);
         let disks = readable.map(|at| {
-            let host = self.parts.registry.life(&at.node).map(|life| life.machine);
+            let (host, device) =
+                self.parts.registry.life(&at.node).map(|life| (life.machine, life.device)).unzip();
+            let device = device.filter(|device| !device.is_empty()).unwrap_or_else(|| at.row.node_id.clone());
             let machine = host.filter(|host| !host.is_empty()).unwrap_or_else(|| at.row.domain.clone());
-            let labels = DiskLabels { machine, domain: at.row.domain.clone(), zone: at.row.zone.clone() };
+            let labels =
+                DiskLabels { device, machine, domain: at.row.domain.clone(), zone: at.row.zone.clone() };
             (at.row.incarnation_number, labels)
         });
         disks.collect()
@@ -36,7 +39,8 @@ impl Operations {
                 self.now().saturating_sub(census.began),
             )
         };
-        Ok(least.map(|Tolerance { disks, machines, zones }| v1::FaultTolerance {
+        Ok(least.map(|Tolerance { nodes, disks, machines, zones }| v1::FaultTolerance {
+            nodes: Some(nodes),
             disks,
             machines,
             zones,

@@ -10,6 +10,7 @@ pub(crate) mod grants;
 mod check_copies;
 mod coding_obstacles;
 mod fault_tolerance;
+mod maintenance;
 mod manage;
 mod registration;
 mod verify_copies;
