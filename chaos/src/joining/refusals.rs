@@ -10,6 +10,7 @@ pub(super) fn run(site: &Site, [a, b, _]: &[Machine; 3]) -> Result<()> {
     let d = site.boot("d")?;
     bad_tokens(a, b, &d)?;
     approval(a, &d)?;
+    a_member_comes_and_goes(a, &d)?;
     // Servers that are taken out get no further certificate.
     a.run("dfsctl node drain d-disk1 --wait && dfsctl node remove d-disk1")?;
     d.run("cp /etc/dfs/d-gateway/cert.pem $SHARED/stolen.pem")?;
@@ -17,14 +18,40 @@ pub(super) fn run(site: &Site, [a, b, _]: &[Machine; 3]) -> Result<()> {
     d.refuses("dfsctl pki renew", "d-disk1 gets no certificate: it was removed")?;
     d.refuses("dfsctl pki renew", "d-gateway gets no certificate: its key was revoked")?;
     a.refuses("dfsctl cluster token create d.example --roles gateway", "has or had a server d-gateway")?;
+    documented(&d, "leave", "")?;
+    d.run("test -z \"$(find /etc/dfs -name '*.toml' -o -name 'd-*')\" && test -e /mnt/disk1/IDENTITY")?;
     drop(d);
 
     // A second disk, in the failure domain of the first.
+    b.refuses("dfsctl disk add '/mnt/disk 2'", "token create b=b.example --disk '/mnt/disk 2'")?;
     b.run(&format!("dfsctl join {} --disk '/mnt/disk 2/'", token(a, "b.example")?))?;
     let node = a.json("dfsctl node show b-disk2")?;
     ensure!(node["domain"] == "b" && node["address"] == "b.example:3002", "{node}");
     verify_units(b)?;
+    b.refuses("dfsctl leave b-disk2", "dfsctl machine remove b-disk2")?;
+    a_disk_comes_and_goes(a)?;
     await_healthy(a)
+}
+
+/// Its token, which has not expired, must not keep it among the members that renewals hand out.
+fn a_member_comes_and_goes(a: &Machine, d: &Machine) -> Result<()> {
+    let join =
+        WaitingJoin::start(d, &format!("dfsctl join {}", token(a, "d.example --roles metadata-server")?))?;
+    documented(a, "cluster approve", &join.fingerprint)?;
+    join.finish()?;
+    ensure!(documented(a, "machine remove", "d-meta")?["members"][0] == "d-meta");
+    a.run("dfsctl pki renew && ! grep d.example /etc/dfs/gateway.toml").map(drop)
+}
+
+fn a_disk_comes_and_goes(a: &Machine) -> Result<()> {
+    documented(a, "disk add", "'/mnt/disk 2'")?;
+    a.refuses("dfsctl disk replace a-disk2", "nothing was replaced")?;
+    a.run("systemctl stop dfs-chunk-server@a-disk2 && rm -r '/mnt/disk 2' && mkdir '/mnt/disk 2'")?;
+    documented(a, "disk replace", "a-disk2 --on-root")?;
+    until("a to be ok to stop", PATIENCE, || documented(a, "machine ok-to-stop", "a"))?;
+    let removal = documented(a, "machine remove", "a-disk2")?;
+    ensure!(removal["nodes"][0] == "a-disk2" && removal["revoked"][0] == "a-disk2", "{removal}");
+    documented(a, "leave", "a-disk2").map(drop)
 }
 
 fn bad_tokens(a: &Machine, b: &Machine, d: &Machine) -> Result<()> {

@@ -36,7 +36,7 @@ for unit; do
   case $verb in
     cat) text "$unit" ;;
     enable) /usr/bin/systemctl --quiet --root=/ enable "$unit"; start "$unit" ;;
-    disable) /usr/bin/systemctl --quiet --root=/ disable "$unit" ;;
+    disable) /usr/bin/systemctl --quiet --root=/ disable "$unit"; if [[ " $* " == *" --now "* ]]; then stop "$unit"; fi ;;
     start) start "$unit" ;;
     stop) stop "$unit" ;;
     restart) stop "$unit"; start "$unit" ;;

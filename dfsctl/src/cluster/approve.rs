@@ -96,6 +96,7 @@ pub(crate) async fn approve(
         )));
         machines.push(json!({ "machine": offer.machine, "used_from": claim.address, "servers": servers }));
     }
+    lines.extend(crate::machine::offer::after_approval(client).await);
     context.output.result(&json!({ "machines": machines }), || lines.join("\n"))
 }
 

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use chunk_format::keys::random_secret;
+use cluster_health::machines::machines;
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS};
@@ -14,31 +15,14 @@ use serde_json::json;
 use transport::{ChainSummary, Tls};
 
 use crate::join_token::JoinToken;
+use crate::machine::disks;
+use crate::machine::offer::{Predecessor, extend, removal_line};
 use crate::pki::split_address;
-use crate::{CliError, Context, format, table};
+use crate::{CliError, Context, Exit, format, table};
 
 #[derive(clap::Subcommand, Debug)]
 pub(super) enum TokenCommand {
-    /// Print a join line for one machine: a new one, or one that gets more disks or roles
-    #[command(
-        after_help = "Examples:\n  dfsctl cluster token create d.example --disks 4\n  dfsctl cluster token create e=10.0.0.5 --roles metadata-server,gateway"
-    )]
-    Create {
-        /// The machine. PORT is that of its metadata server [default: 8080]
-        #[arg(value_name = "[NAME=]HOST[:PORT]")]
-        machine: String,
-        /// Of metadata-server, chunk-server and gateway
-        #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = parse_role, default_value = "chunk-server")]
-        roles: Vec<ServerRole>,
-        /// How many disks it may bring
-        #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_DISKS)))]
-        disks: u32,
-        /// The failure domain of its chunk servers [default: the machine's name]
-        #[arg(long, value_name = "NAME")]
-        domain: Option<String>,
-        #[command(flatten)]
-        offer: OfferArgs,
-    },
+    Create(CreateArgs),
     /// List the tokens, and what became of each
     #[command(after_help = "Example: dfsctl cluster token ls")]
     Ls,
@@ -50,8 +34,40 @@ pub(super) enum TokenCommand {
     },
 }
 
-/// What `cluster init` and `token create` both say about machines.
+const CREATE_EXAMPLES: &str = "\
+Examples:
+  dfsctl cluster token create d.example --disks 4
+  dfsctl cluster token create b.example --replaces b
+  dfsctl cluster token create e=10.0.0.5 --roles metadata-server,gateway";
+
+/// Print a join line for one machine: a new one, a replacement, or one that gets more disks or roles
 #[derive(clap::Args, Debug)]
+#[command(after_help = CREATE_EXAMPLES)]
+pub(super) struct CreateArgs {
+    /// The machine. PORT is that of its metadata server [default: 8080]
+    #[arg(value_name = "[NAME=]HOST[:PORT]")]
+    machine: String,
+    /// Of metadata-server, chunk-server and gateway [default: chunk-server]
+    #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = parse_role)]
+    roles: Vec<ServerRole>,
+    /// How many disks it may bring [default: 1]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_DISKS)))]
+    disks: Option<u32>,
+    /// In place of --disks: the directory of each disk on that machine, for the join line
+    #[arg(long = "disk", value_name = "DIR", conflicts_with = "disks")]
+    dirs: Vec<PathBuf>,
+    /// Give it a free name, and the roles, number of disks, failure domain and zone of this machine
+    #[arg(long, value_name = "MACHINE")]
+    replaces: Option<String>,
+    /// The failure domain of its chunk servers [default: the machine's name]
+    #[arg(long, value_name = "NAME")]
+    domain: Option<String>,
+    #[command(flatten)]
+    offer: OfferArgs,
+}
+
+/// What `cluster init` and `token create` both say about machines.
+#[derive(clap::Args, Debug, Default)]
 pub(crate) struct OfferArgs {
     /// Another host name or IP address for the certificates of gateways
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
@@ -133,7 +149,10 @@ pub(crate) struct CreatedToken {
     host: String,
     disks: u32,
     expires_at: String,
-    token: String,
+    pub token: String,
+    /// So many the machine has, and the join line must not suggest one of them.
+    #[serde(skip)]
+    disks_before: u32,
 }
 
 impl CreatedToken {
@@ -141,7 +160,7 @@ impl CreatedToken {
     pub fn instructions(&self, disks: &[PathBuf]) -> String {
         let disk = |number: u32| match disks.get(number as usize) {
             Some(dir) => format!(" --disk {}", crate::file::interrupted::quoted(&dir.display().to_string())),
-            None => format!(" --disk /mnt/disk{}", number + 1),
+            None => format!(" --disk /mnt/disk{}", self.disks_before + number + 1),
         };
         let flags: String = (0..self.disks).map(disk).collect();
         format!(
@@ -174,29 +193,52 @@ pub(crate) async fn create(
         disks: offer.disks,
         expires_at,
         token: token.text(),
+        disks_before: 0,
+    })
+}
+
+async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Result<(), CliError> {
+    let (status, dirs, is_named) =
+        (client.status().await?, disks::split(&args.dirs), args.machine.contains('='));
+    let old = match &args.replaces {
+        Some(typed) => Some(Predecessor::find(typed, &status, client).await?),
+        None => None,
+    };
+    let roles = match (args.roles.is_empty(), &old) {
+        (false, _) => args.roles,
+        (true, Some(old)) => old.roles.clone(),
+        (true, None) => vec![ServerRole::Chunk],
+    };
+    let count = args.disks.or(Some(dirs.len() as u32).filter(|count| *count > 0));
+    let mut offer =
+        args.offer.offer(&args.machine, &roles, count.or(old.as_ref().map(|old| old.disks)).unwrap_or(1))?;
+    let disks_before = match &old {
+        Some(old) => old.hand_down(&mut offer, is_named).map(|()| 0)?,
+        None => extend(&mut offer, &status, is_named),
+    };
+    offer.domain = args.domain.map_or(offer.domain, |domain| domain.trim().to_owned());
+    let same = machines(&status).into_iter().find(|machine| machine.name == offer.machine);
+    let replace = format!("to replace that machine, add `--replaces {}`", offer.machine);
+    if same.as_ref().is_some_and(|machine| machine.is_down()) {
+        context.output.warning(format!("this token adds to {}, which is down: {replace}", offer.machine));
+    }
+    let root = context.read_config(&context.config_file()?)?.ca_pem;
+    let created = create(client, &String::from_utf8_lossy(&root), &offer, args.offer.expires).await;
+    let created = created.map_err(|error| match error.exit {
+        Exit::Conflict if same.is_some() => error.with_hint(replace),
+        _ => error,
+    })?;
+    let created = CreatedToken { disks_before, ..created };
+    context.output.result(&created, || {
+        let last =
+            old.map(|old| format!("\n\nWhen it has joined, here:\n\n  {}", removal_line(&old.machine)));
+        created.instructions(&dirs) + last.as_deref().unwrap_or_default()
     })
 }
 
 pub(super) async fn run(command: TokenCommand, client: &Client, context: &Context) -> Result<(), CliError> {
     match command {
-        TokenCommand::Create { machine, roles, disks, domain, offer: args } => {
-            let mut offer = args.offer(&machine, &roles, disks)?;
-            // The disks of one machine fail together, whatever this token calls it.
-            let nodes = client.nodes().await?.nodes;
-            let sibling = nodes
-                .into_iter()
-                .find(|node| split_address(&node.address).is_some_and(|(host, _)| host == offer.host));
-            if let Some(sibling) = sibling {
-                offer.domain = sibling.domain;
-                if args.zone.is_none() {
-                    offer.zone = sibling.zone;
-                }
-            }
-            offer.domain = domain.map_or(offer.domain, |domain| domain.trim().to_owned());
-            let root = context.read_config(&context.config_file()?)?.ca_pem;
-            let created = create(client, &String::from_utf8_lossy(&root), &offer, args.expires).await?;
-            context.output.result(&created, || created.instructions(&[]))
-        }
+        TokenCommand::Create(args) => create_for(args, client, context).await,
         TokenCommand::Ls => {
             let status = client.enrollment().await?;
             let mut tokens: Vec<_> = status
@@ -270,6 +312,14 @@ impl ListedToken {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_join_line_for_one_more_disk_names_none_that_is_in_use() {
+        let [id, host, expires_at, token] = ["1", "b.example", "then", "TOKEN"].map(str::to_owned);
+        let created = CreatedToken { id, host, disks: 1, expires_at, token, disks_before: 1 };
+        assert!(created.instructions(&[]).ends_with("TOKEN --disk /mnt/disk2"));
+        assert!(created.instructions(&["/a b".into()]).ends_with("TOKEN --disk '/a b'"));
+    }
 
     #[test]
     fn a_machine_is_named_as_people_type_it() {

@@ -152,9 +152,8 @@ impl Installation {
 
     /// Gives a disk to the service user, and opens it in the unit's sandbox.
     fn hand_over(&self, disk: &Path, name: &NodeId) -> Result<(), CliError> {
-        let (user, path) = (self.plan.user, disk.display());
-        std::os::unix::fs::chown(disk, Some(user.uid), Some(user.gid))
-            .map_err(|error| CliError::io(format!("giving {path} to dfs"), error))?;
+        super::disks::give_to(self.plan.user, disk)?;
+        let path = disk.display();
         let drop_ins = PathBuf::from(format!("/etc/systemd/system/{}.d", unit(ServerRole::Chunk, name)));
         make_dir(&drop_ins, 0o755)?;
         let text = format!(
@@ -163,8 +162,24 @@ impl Installation {
         write_public(&drop_ins.join("disk.conf"), &text)
     }
 
+    fn warn_of_disks(&self, output: Output) -> Result<(), CliError> {
+        let chunk_servers = self.plan.servers.iter().filter(|server| server.role == ServerRole::Chunk);
+        let new: Vec<PathBuf> = chunk_servers.filter_map(|server| server.data_dir.clone()).collect();
+        let old: Vec<PathBuf> = installed::settings_files()?
+            .iter()
+            .filter(|file| **file != installed::metadata_settings())
+            .filter_map(|file| installed::InstalledServer::read(file).ok()?.data_dir)
+            .filter(|dir| !new.contains(dir))
+            .collect();
+        for warning in super::disks::warnings(&new, &old) {
+            output.warning(warning);
+        }
+        Ok(())
+    }
+
     /// Enables every unit before it waits for any, so that a slow server leaves no other one stopped.
     pub async fn start(&self, output: Output) -> Result<Vec<StartedServer>, CliError> {
+        self.warn_of_disks(output)?;
         systemctl(&["daemon-reload"]).await?;
         let units: Vec<_> = self.servers().map(|(server, name, _)| unit(server.role, name)).collect();
         let enable = ["enable", "--now", RENEWAL_TIMER].into_iter().chain(units.iter().map(String::as_str));

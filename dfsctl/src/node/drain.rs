@@ -33,7 +33,11 @@ pub(super) async fn run(client: &Client, node: &str, wait: bool, context: &Conte
 }
 
 /// Until nothing is left on the node.
-async fn follow(client: &Client, begun: v1::NodeInfo, output: Output) -> Result<v1::NodeInfo, CliError> {
+pub(crate) async fn follow(
+    client: &Client,
+    begun: v1::NodeInfo,
+    output: Output,
+) -> Result<v1::NodeInfo, CliError> {
     let bar = bar(output, begun.chunks);
     let (mut least, mut since, mut told) = (begun.chunks, Instant::now(), false);
     loop {

@@ -1,6 +1,6 @@
 //! `dfsctl node`.
 
-mod drain;
+pub(crate) mod drain;
 
 use clap::Subcommand;
 use cluster_health::distrust_remedy;

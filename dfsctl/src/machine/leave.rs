@@ -1,0 +1,188 @@
+//! `dfsctl leave`: takes servers off this machine, once the cluster does without them. It never touches a data directory.
+
+use std::path::{Path, PathBuf};
+
+use dfs_client::{Client, ErrorCode};
+use dfs_types::{Clock as _, SystemClock};
+use serde_json::json;
+use transport::Role;
+
+use super::enrollment::EnrollmentCaller;
+use super::install::MANAGED_MARK;
+use super::local::{LocalServer, needs_admin};
+use super::removal_plan::RemovalPlan;
+use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
+use super::{RECOVERY_KIT, SETTINGS_DIR, remove, renew};
+use crate::{CliError, Context, Exit, format, text_file};
+
+const EXAMPLES: &str = "\
+Examples:
+  dfsctl leave
+  dfsctl leave b-disk2        only this server
+  dfsctl leave --force        the cluster is gone";
+
+/// Take this machine out of its cluster: disable its servers, and delete their settings and keys. Needs root
+///
+/// With an admin key it first does what `dfsctl machine remove` does. Without one, that command must have run elsewhere. Data
+/// directories stay as they are.
+#[derive(clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct LeaveArgs {
+    /// Only these servers [default: all of this machine]
+    #[arg(value_name = "SERVER", value_delimiter = ',')]
+    servers: Vec<String>,
+    /// Do not ask the cluster. Settings and keys are moved to /etc/dfs/former/ and not deleted
+    #[arg(long)]
+    force: bool,
+}
+
+pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
+    let all = LocalServer::all()?;
+    let named: Vec<String> = args.servers.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
+    if let Some(unknown) = named.iter().find(|name| all.iter().all(|server| server.name() != name.as_str())) {
+        let names: Vec<&str> = all.iter().map(LocalServer::name).collect();
+        let error = CliError::failed(format!("this machine has no server {unknown:?}"));
+        return Err(
+            CliError { exit: Exit::NotFound, ..error }.with_hint(format!("it has {}", names.join(", ")))
+        );
+    }
+    let is_leaving =
+        |server: &&LocalServer| named.is_empty() || named.iter().any(|name| name == server.name());
+    let leaving: Vec<&LocalServer> = all.iter().filter(is_leaving).collect();
+    if !args.force {
+        let (own, others): (Vec<&LocalServer>, Vec<&LocalServer>) =
+            leaving.iter().copied().partition(|server| has_own_certificate(server));
+        for server in others {
+            context.output.warning(format!(
+                "the certificate of {} stays valid: other machines may use it",
+                server.name()
+            ));
+        }
+        match all[0].admin(context).await? {
+            Some(client) => take_out(&own, &client, context).await?,
+            None => must_be_out(&own, &all).await?,
+        }
+    }
+    let is_whole = leaving.len() == all.len();
+    let former = args
+        .force
+        .then(|| Path::new(SETTINGS_DIR).join(format!("former/{}", SystemClock::new().unix_millis())));
+    let units =
+        leaving.iter().map(|server| server.settings.unit.as_str()).chain(is_whole.then_some(RENEWAL_TIMER));
+    systemctl(&["disable", "--now"].into_iter().chain(units).collect::<Vec<_>>()).await?;
+    let mut kept: Vec<PathBuf> = Vec::new();
+    for server in &leaving {
+        kept.extend(server.disk().or_else(|| server.settings.data_dir.clone()));
+        uninstall(server, former.as_deref())?;
+        kept.extend([server.settings.key.clone()].into_iter().chain(server.settings.master_key_file.clone()));
+    }
+    if is_whole {
+        system::remove_file(&Path::new(SETTINGS_DIR).join("dfsctl.toml"))?;
+        kept.extend([Path::new(SETTINGS_DIR).join("admin"), RECOVERY_KIT.into()]);
+    }
+    systemctl(&["daemon-reload"]).await?;
+    kept.extend(former);
+    kept.retain(|path| path.exists());
+    let names: Vec<&str> = leaving.iter().map(|server| server.name()).collect();
+    context.output.result(&json!({ "servers": names, "kept": kept }), || {
+        let mut text = format!("Stopped and taken off this machine: {}", names.join(", "));
+        if !kept.is_empty() {
+            text += "\n\nThese were kept. A join takes only empty data directories.\n";
+            text.extend(
+                kept.iter().map(|path| format!("\n  {}", format::printable(&path.display().to_string()))),
+            );
+        }
+        text
+    })
+}
+
+/// Gateways and bridges that were set up by hand may share theirs.
+fn has_own_certificate(server: &LocalServer) -> bool {
+    matches!(server.identity.role, Role::MetadataServer | Role::ChunkServer)
+        || text_file::read(&server.settings.file).is_ok_and(|text| text.contains(MANAGED_MARK))
+}
+
+async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) -> Result<(), CliError> {
+    let (status, certificates) = (client.status().await?, client.certificates().await?.certificates);
+    // After a recovery another machine may have the name of a server whose key is revoked.
+    let is_superseded = |server: &LocalServer| {
+        let mut revoked =
+            certificates.iter().filter(|info| info.revoked_unix_ms > 0).flat_map(|info| &info.certificate);
+        server.identity.role != Role::ChunkServer
+            && revoked.any(|one| one.fingerprint == server.certificate.fingerprint.to_vec())
+    };
+    let names: Vec<String> = servers
+        .iter()
+        .filter(|server| !is_superseded(server))
+        .map(|server| server.name().to_owned())
+        .collect();
+    let (plan, _) = RemovalPlan::named(&names, &status, &certificates)?;
+    context.output.note(remove::carry_out(&plan, client, false, context).await?.text());
+    Ok(())
+}
+
+/// The cluster renews the certificate of every server that it still counts on, and says so to the holder of the key.
+async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<(), CliError> {
+    let mut addresses: Vec<String> = all.iter().flat_map(|server| server.settings.metadata.clone()).collect();
+    let own_member = all.iter().filter(|server| server.identity.role == Role::MetadataServer);
+    // Last, because a member that was removed reaches no leader.
+    for own in own_member.filter_map(|server| server.settings.advertise.clone()) {
+        addresses.retain(|address| *address != own);
+        addresses.push(own);
+    }
+    let mut caller = EnrollmentCaller::new(&text_file::read(&all[0].settings.ca)?, addresses)?;
+    for server in servers {
+        let request = renew::request(&server.settings, &text_file::read(&server.settings.cert)?)?;
+        match caller.renew(&request).await {
+            Err(error)
+                if error.code == ErrorCode::PermissionDenied
+                    && error.message.contains("gets no certificate") => {}
+            Err(error) if error.code == ErrorCode::Unauthenticated && error.message.contains("revoked") => {}
+            Err(error) => {
+                let message = format!(
+                    "cannot tell whether the cluster still needs {}: {}",
+                    server.name(),
+                    error.message
+                );
+                let hint = "nothing was changed. If `dfsctl machine ls` does not list it, or the cluster is gone: --force";
+                return Err(CliError { message, ..CliError::from(error) }.with_hint(hint));
+            }
+            Ok(_) => {
+                let names: Vec<&str> = servers.iter().map(|server| server.name()).collect();
+                let message = format!(
+                    "{} is still part of the cluster, so it must be removed before it leaves",
+                    server.name()
+                );
+                return Err(needs_admin(message, &format!("dfsctl machine remove {}", names.join(" "))));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Only what a join writes. Keys elsewhere are the operator's own files.
+fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError> {
+    let keys = Path::new(SETTINGS_DIR).join(server.name());
+    let drop_ins = PathBuf::from(format!("/etc/systemd/system/{}.d", server.settings.unit));
+    let mut paths = vec![drop_ins.join("disk.conf"), server.settings.file.clone()];
+    if server.settings.key == keys.join("key.pem") {
+        paths.extend(
+            ["master.key", "key.pem", "cert.pem", "cert.reload", "ca.pem"].map(|file| keys.join(file)),
+        );
+    }
+    for path in paths.iter().filter(|path| path.exists()) {
+        let done = match former {
+            Some(former) => {
+                let target = former.join(server.name());
+                make_dir(former, 0o700)?;
+                make_dir(&target, 0o700)?;
+                std::fs::rename(path, target.join(path.file_name().unwrap_or_default()))
+            }
+            None => std::fs::remove_file(path),
+        };
+        done.map_err(|error| CliError::io(format!("removing {}", path.display()), error))?;
+    }
+    // They stay if the operator has put other files there.
+    let _ = [keys, drop_ins].map(std::fs::remove_dir);
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! `dfsctl machine ok-to-stop` and `dfsctl machine maintenance`: before a machine goes away for a while.
+
+use cluster_health::Finding;
+use cluster_health::machines::{Machine, machines};
+use dfs_client::v1::ServerRole;
+use serde_json::json;
+
+use super::select;
+use crate::{CliError, Context, Exit, format};
+
+/// Members below it do not know the command.
+const MAINTENANCE_LEVEL: u32 = 10;
+
+/// Say whether the cluster goes on serving without these machines. The exit code is 1 if it does not
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  dfsctl machine ok-to-stop b && ssh b.example reboot\n  dfsctl machine ok-to-stop b-disk2 c-gateway"
+)]
+pub(super) struct OkToStopArgs {
+    /// Machines, hosts or servers that would be stopped together
+    #[arg(required = true, value_name = "NAME", value_delimiter = ',')]
+    names: Vec<String>,
+}
+
+/// Hold repair and automatic drains while a machine is away
+///
+/// Its chunks are not copied elsewhere, unless one more failure would lose them. The maintenance ends by itself. It is refused
+/// if the machine is not ok to stop.
+#[derive(clap::Args)]
+#[command(
+    after_help = "Examples:\n  dfsctl machine maintenance b --for 2h\n  dfsctl machine maintenance b --end"
+)]
+pub(super) struct MaintenanceArgs {
+    /// A machine, a host or a chunk server
+    name: String,
+    /// How long, from now; at most 24h
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_lifetime, required_unless_present = "end")]
+    lifetime: Option<u64>,
+    /// End it now
+    #[arg(long, conflicts_with_all = ["lifetime", "force"])]
+    end: bool,
+    /// Begin it although the machine is not ok to stop
+    #[arg(long)]
+    force: bool,
+}
+
+fn parse_lifetime(text: &str) -> Result<u64, String> {
+    match format::parse_duration_ms(text)? {
+        0 => Err("a maintenance lasts more than 0 seconds; --end ends one".to_owned()),
+        lifetime_ms => Ok(lifetime_ms),
+    }
+}
+
+fn server_names(machine: &Machine) -> Vec<String> {
+    machine.servers.iter().map(|server| server.name.clone()).collect()
+}
+
+fn reasons(findings: &[Finding]) -> String {
+    let line = |finding: &Finding| format::printable(&format!("{}: {}", finding.message, finding.remedy));
+    findings.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+pub(super) async fn ok_to_stop(args: OkToStopArgs, context: &Context) -> Result<(), CliError> {
+    let status = context.client().await?.status().await?;
+    let (all, mut stopping) = (machines(&status), Vec::new());
+    for typed in &args.names {
+        for server in select::find_to_stop(&all, typed)?.servers {
+            if !stopping.contains(&server) {
+                stopping.push(server);
+            }
+        }
+    }
+    let servers: Vec<String> = stopping.into_iter().map(|server| server.name).collect();
+    let findings = cluster_health::ok_to_stop(&status, &servers);
+    let problems: Vec<_> = findings
+        .iter()
+        .map(|one| json!({ "code": one.code, "message": one.message, "remedy": one.remedy }))
+        .collect();
+    let (ok, names) = (findings.is_empty(), servers.join(", "));
+    context.output.result(&json!({ "ok": ok, "servers": servers, "problems": problems }), || {
+        if ok { format!("ok to stop {names}") } else { reasons(&findings) }
+    })?;
+    if ok { Ok(()) } else { Err(CliError::failed(format!("it is not ok to stop {names}"))) }
+}
+
+pub(super) async fn maintenance(args: MaintenanceArgs, context: &Context) -> Result<(), CliError> {
+    let client = context.client().await?;
+    let status = client.status().await?;
+    let machine = select::find_to_stop(&machines(&status), &args.name)?;
+    let name = format::printable(&machine.name);
+    let conflict = |message: String| CliError { exit: Exit::Conflict, ..CliError::failed(message) };
+    if status.feature_level < MAINTENANCE_LEVEL {
+        let level = status.feature_level;
+        return Err(conflict(format!("a maintenance needs feature level {MAINTENANCE_LEVEL}, and the cluster is at {level}"))
+            .with_hint("upgrade all metadata servers, then `dfsctl cluster feature-level raise`. A machine may be stopped without it"));
+    }
+    let findings = cluster_health::ok_to_stop(&status, &server_names(&machine));
+    if !args.end && !args.force && !findings.is_empty() {
+        let hint = format!("{}\n--force begins the maintenance anyway", reasons(&findings));
+        return Err(conflict(format!("it is not ok to stop {name}")).with_hint(hint));
+    }
+    let nodes: Vec<String> = machine.with_role(ServerRole::Chunk).map(|server| server.name.clone()).collect();
+    let mut until = None;
+    if let Some(first) = nodes.first() {
+        client.set_maintenance(&machine.name, &nodes, args.lifetime.unwrap_or(0)).await?;
+        until = Some(client.node(first).await?.maintenance_until_unix_ms)
+            .filter(|end| *end > 0)
+            .map(format::time);
+    }
+    context.output.result(&json!({ "machine": machine.name, "nodes": nodes, "until": until }), || match &until {
+        Some(end) => format!(
+            "{name} is in maintenance until {end}. When it is back:\n\n  dfsctl machine maintenance {name} --end"
+        ),
+        None if nodes.is_empty() => format!("{name} has no chunk server, so there is no repair to hold"),
+        None => format!("{name} is not in maintenance"),
+    })
+}
