@@ -48,6 +48,29 @@ impl S3Flags {
         }
     }
 
+    /// `source` and these flags, for a shell in any folder.
+    pub fn with_source(&self, source: &std::path::Path) -> String {
+        let path = |path: &std::path::Path| {
+            std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
+        };
+        let named = source.to_string_lossy();
+        let mut words = vec![if dfs_transfer::backup::is_s3_url(&named) {
+            named.trim().to_owned()
+        } else {
+            path(source)
+        }];
+        for (flag, value) in [
+            ("--s3-endpoint", self.s3_endpoint.clone()),
+            ("--s3-region", self.s3_region.clone()),
+            ("--s3-ca", self.s3_ca.as_deref().map(path)),
+            ("--s3-credentials", self.s3_credentials.as_deref().map(path)),
+        ] {
+            words.extend(value.into_iter().flat_map(|value| [flag.to_owned(), value]));
+        }
+        words.extend(self.s3_virtual_hosted.then(|| "--s3-virtual-hosted".to_owned()));
+        words.iter().map(|word| crate::file::interrupted::quoted(word)).collect::<Vec<_>>().join(" ")
+    }
+
     /// Reads the credentials and the CAs. It sends nothing yet.
     pub async fn open(&self, output: Output) -> Result<S3Client, CliError> {
         let client = self.options().open().await?;

@@ -4,6 +4,7 @@ mod backups;
 mod offline;
 mod refusals;
 mod renewal;
+pub mod restoring;
 mod restart;
 
 use std::io::{BufRead as _, BufReader, Read as _};

@@ -160,6 +160,7 @@ const NOT_SHOWN: &[&str] = &[
     "cluster check",
     "apikey recover",
     "cluster init",
+    "cluster init --restore",
     "cluster token create",
     "cluster token ls",
     "cluster token rm",

@@ -9,3 +9,10 @@ pub const JOIN: Scenario = Scenario {
             Certificates renew under a new CA and after 400 days without power. A cluster that was set up by hand opts in.",
     run: |context| joining::walk(context.seed),
 };
+
+pub const INIT_RESTORE: Scenario = Scenario {
+    name: "init-restore",
+    about: "With the master key and the root's key alone, a cluster comes back after the loss of its metadata, of its machines, and \
+            of its disks too. The last takes at most 8 commands, each printed by the one before.",
+    run: |context| joining::restoring::restore(context.seed),
+};

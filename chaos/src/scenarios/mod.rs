@@ -101,6 +101,7 @@ mod store_once;
 mod sync_trees;
 mod sync_watch;
 mod syncs;
+mod systemd;
 mod traced;
 mod unmounted;
 mod upgrade;
@@ -191,6 +192,7 @@ pub const SCENARIOS: &[Scenario] = &[
     check_config::CHECK_CONFIG,
     packages::PACKAGES,
     join::JOIN,
+    join::INIT_RESTORE,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,
@@ -308,6 +310,7 @@ pub const SCENARIOS: &[Scenario] = &[
     snapshots::SNAPSHOT_INSTALL_KILLED,
     start_order::START_ORDER,
     store_once::SAME_CONTENT_TWICE,
+    systemd::SYSTEMD_WALK,
     traced::ONE_TRACE,
     unmounted::UNMOUNTED_DISKS,
     upgrade::UPGRADE,
@@ -327,6 +330,7 @@ pub const LONGEST: &[&str] = &[
     "kill-everything-mid-put",
     "s3",
     "s3-tools",
+    "systemd-walk",
 ];
 
 /// Scenarios that run alone, because they measure memory or time, or need what they start to be undisturbed.
@@ -387,6 +391,7 @@ pub const BUSY: &[&str] = &[
     "silent-peer",
     "small-files",
     "snapshot-install-killed",
+    "systemd-walk",
     "wiped-member-catches-up",
 ];
 

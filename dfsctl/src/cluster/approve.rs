@@ -97,6 +97,7 @@ pub(crate) async fn approve(
         machines.push(json!({ "machine": offer.machine, "used_from": claim.address, "servers": servers }));
     }
     lines.extend(crate::machine::offer::after_approval(client).await);
+    lines.extend(super::restore_steps::ask_next(client).await.map(|next| format!("\n{next}")));
     context.output.result(&json!({ "machines": machines }), || lines.join("\n"))
 }
 

@@ -4,9 +4,16 @@ use dfs_client::Client;
 use dfs_transfer::backup::{self, Losses, Repository};
 use serde_json::{Value, json};
 
+use super::topology;
 use crate::{CliError, Exit, Output, format, table};
 
-pub(super) async fn list_snapshots(repository: &Repository, output: Output) -> Result<(), CliError> {
+/// Also the machines of the snapshot `chosen`, or of the newest that can be read. `source` is for [`topology::to_text`].
+pub(super) async fn list_snapshots(
+    repository: &Repository,
+    chosen: Option<&str>,
+    source: &str,
+    output: Output,
+) -> Result<(), CliError> {
     let list = backup::list_snapshots(repository, &output).await?;
     let rows = list.snapshots.iter().map(|snapshot| {
         [
@@ -18,7 +25,16 @@ pub(super) async fn list_snapshots(repository: &Repository, output: Output) -> R
         ]
     });
     let header = ["SNAPSHOT", "FILES", "CONTENT", "MISSING CHUNKS", "MASTER KEY"];
-    output.result(&list, || table::table(header, &["MASTER KEY"], rows))?;
+    let described = match chosen.or(list.snapshots.last().map(|newest| newest.name.as_str())) {
+        Some(name) => Some(backup::describe_snapshot(repository, Some(name)).await?.1),
+        None => None,
+    };
+    let mut value = json!(list);
+    add_fields(&mut value, topology::to_json(described.as_ref()));
+    output.result(&value, || {
+        let machines = described.iter().map(|backup| format!("\n\n{}", topology::to_text(backup, source)));
+        table::table(header, &["MASTER KEY"], rows) + &machines.collect::<String>()
+    })?;
     match &list.unreadable[..] {
         [] => Ok(()),
         names => Err(integrity(format!("{} snapshots cannot be read: {}", names.len(), names.join(", ")))),

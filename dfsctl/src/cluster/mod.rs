@@ -10,9 +10,11 @@ mod fsck;
 pub(crate) mod health;
 pub(crate) mod join;
 mod recover;
-mod restore;
+pub(crate) mod restore;
+pub(crate) mod restore_steps;
 mod status;
 pub(crate) mod token;
+mod topology;
 mod workers;
 
 use clap::Subcommand;
@@ -138,6 +140,11 @@ pub(crate) async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliE
     }
     if let ClusterCommand::BackupSchedule { command } = args.command {
         return backup::run_schedule(command, context).await;
+    }
+    if let ClusterCommand::Restore(args) = &args.command
+        && args.list
+    {
+        return restore::list(args, context).await;
     }
     let client = context.client().await?;
     match args.command {

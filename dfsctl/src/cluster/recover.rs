@@ -211,8 +211,14 @@ pub(crate) async fn end(_: EndRecoveryArgs, context: &Context) -> Result<(), Cli
         "nodes_not_counted": down,
     });
     context.output.result(&value, || {
+        let next = match down.is_empty() {
+            true => "",
+            false => {
+                "\n\nIf the nodes that are down are lost for good, next:\n\n  dfsctl machine remove --absent"
+            }
+        };
         format!(
-            "the recovery is over: the cluster deletes again what no file refers to ({} on {} nodes)",
+            "the recovery is over: the cluster deletes again what no file refers to ({} on {} nodes){next}",
             format::size(open.kept_bytes),
             open.nodes_counted,
         )

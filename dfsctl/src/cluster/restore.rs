@@ -19,9 +19,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use transport::{Dialer, Expect, Role, Tls};
 
-use super::content_report::{list_snapshots, restore_chunks};
-use super::join;
+use super::content_report::{add_fields, list_snapshots, restore_chunks};
 use super::recover::is_denied;
+use super::{join, restore_steps, topology};
 use crate::progress::Bar;
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, format};
@@ -41,7 +41,8 @@ Examples:
 
 /// Restore a backup into new metadata servers, after all of them were lost
 ///
-/// Start new metadata servers with empty data directories first, with the old master key file and certificates of the
+/// On machines with systemd, `dfsctl cluster init --restore` does all of this. Otherwise start
+/// new metadata servers with empty data directories first, with the old master key file and certificates of the
 /// old authority, and wait until they are ready. Chunk servers find them by themselves and keep everything that
 /// was written after the backup, until `dfsctl cluster end-recovery`. From a content backup, they also get the
 /// chunks that they lack.
@@ -54,9 +55,9 @@ pub(crate) struct RestoreArgs {
     /// The admin key with which the new metadata servers were started, if your own API key is another one
     #[arg(long, value_name = "FILE")]
     admin_key_file: Option<PathBuf>,
-    /// Only list the snapshots of a content backup
-    #[arg(long, conflicts_with_all = ["snapshot", "replace_nodes", "chunks_only"])]
-    list: bool,
+    /// Only show the machines of the backup, and the snapshots of a content backup. It needs no cluster and no key
+    #[arg(long, conflicts_with_all = ["replace_nodes", "chunks_only"])]
+    pub list: bool,
     /// The snapshot of a content backup to restore [default: the newest]
     #[arg(long, value_name = "NAME")]
     snapshot: Option<String>,
@@ -94,7 +95,6 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let own = context.client().await?;
     context.set_interrupt_message("interrupted; run the same command again, it goes on where it stopped");
     if is_s3_url(&args.dir.to_string_lossy())
-        || args.list
         || args.chunks_only
         || args.replace_nodes
         || args.snapshot.is_some()
@@ -115,13 +115,40 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     })
 }
 
+pub(super) async fn list(args: &RestoreArgs, context: &Context) -> Result<(), CliError> {
+    let mut source = args.s3.with_source(&args.dir);
+    if !is_s3_url(&args.dir.to_string_lossy()) {
+        let (_, backup) = BackupFolder::whole(&args.dir)?;
+        let mut value = json!({ "snapshots": [], "unreadable": [] });
+        add_fields(&mut value, topology::to_json(Some(&backup)));
+        return context.output.result(&value, || topology::to_text(&backup, &source));
+    }
+    let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open(context.output)).await?;
+    if let Some(name) = &args.snapshot {
+        source += &format!(" --snapshot {}", crate::file::interrupted::quoted(name.trim()));
+    }
+    list_snapshots(repository, args.snapshot.as_deref(), &source, context.output).await
+}
+
+/// Restores the metadata into `founder`, the only member of an empty cluster.
+pub(crate) async fn fill_founder(
+    client: &Client,
+    founder: &str,
+    source: &StateSource<'_>,
+    context: &Context,
+) -> Result<(), CliError> {
+    fill(client, founder, &[], source, context).await.map(drop)
+}
+
 async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) -> Result<(), CliError> {
     let repository = &Repository::open(&args.dir.to_string_lossy(), args.s3.open(context.output)).await?;
-    if args.list {
-        return list_snapshots(repository, context.output).await;
-    }
     if args.chunks_only {
-        return restore_chunks(repository, own, json!({}), "", context.output).await;
+        restore_steps::await_joined(own, context.output).await?;
+        let next = match own.status().await?.recovery {
+            Some(_) => "\n\nUnless a newer backup may turn up, next:\n\n  dfsctl cluster end-recovery",
+            None => "",
+        };
+        return restore_chunks(repository, own, json!({}), next, context.output).await;
     }
     let (client, status) = admitted(own, args.admin_key_file.as_deref(), context).await?;
     let snapshot = OpenSnapshot::open(repository, args.snapshot.as_deref(), &client).await?;
@@ -189,7 +216,8 @@ async fn restore_state(
             for (name, address) in &others {
                 until_ready(own.config(), name, address, context).await?;
             }
-            let keys = " Yours is not an administrator's among them: name one of those as api_key_file in dfsctl.toml.";
+            let keys = " Yours is not an administrator's among them: name one of those as api_key_file in dfsctl.toml, \
+                        or make one with `dfsctl apikey recover`.";
             (backup.user_files, others.len() + 1, keys)
         }
         Err(error) => return Err(error),
@@ -215,7 +243,7 @@ async fn admitted(
         Ok(status) => Ok((client, status)),
         Err(error) if is_denied(&error) => Err(CliError::from(error).with_hint(
             "new metadata servers know only the key with which they were started: name it with --admin-key-file. \
-             Servers that have taken the backup know only the keys that were valid when it was made",
+             Servers that have taken the backup know only the keys that were valid when it was made; `dfsctl apikey recover` makes another",
         )),
         Err(error) => Err(error.into()),
     }

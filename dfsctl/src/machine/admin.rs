@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use dfs_client::config::contexts_file;
 use dfs_client::contexts::Contexts;
-use dfs_client::v1::ServerRole;
 use dfs_client::{ApiKeyOptions, Client};
 use dfs_proto::join::address;
 use dfs_types::ClusterId;
@@ -13,6 +12,7 @@ use zeroize::Zeroizing;
 
 use super::SETTINGS_DIR;
 use super::install::{Installation, setting};
+use super::installed::InstalledServer;
 use super::system::{make_dir, write_public};
 use crate::s3key::Environment;
 use crate::{CliError, Output, private_file};
@@ -27,8 +27,10 @@ pub(super) fn root_file() -> PathBuf {
     Path::new(SETTINGS_DIR).join("admin/ca.pem")
 }
 
+/// `user` gets the keys; empty: that of `client`.
 pub(super) async fn set_up(
     client: &Client,
+    user: &str,
     cluster: ClusterId,
     installation: &Installation,
     output: Output,
@@ -38,7 +40,11 @@ pub(super) async fn set_up(
         |name: &str, text: &str| private_file::replace(&dir.join(name), text.as_bytes(), private_file::OWNER);
     make_dir(&dir, 0o700)?;
     write_public(&root_file(), &installation.root_pem)?;
-    let options = ApiKeyOptions { label: "made by dfsctl cluster init".to_owned(), ..Default::default() };
+    let options = ApiKeyOptions {
+        user: user.to_owned(),
+        label: "made by dfsctl cluster init".to_owned(),
+        ..Default::default()
+    };
     write("api.key", &Zeroizing::new(client.create_api_key(&options, "").await?.api_key))?;
     let mut settings = [
         setting("cluster_id", cluster.to_string()),
@@ -48,8 +54,8 @@ pub(super) async fn set_up(
     ]
     .concat();
     let mut files = AdminFiles { config: dir.join("dfsctl.toml"), s3_env: None };
-    let gateway = installation.plan.servers.iter().find(|server| server.role == ServerRole::Gateway);
-    if let Some(&[s3, web]) = gateway.map(|gateway| &gateway.ports[..]) {
+    let gateway = InstalledServer::read(&Path::new(SETTINGS_DIR).join("gateway.toml"));
+    if let [s3, web] = gateway.map(|gateway| gateway.ports()).unwrap_or_default()[..] {
         let url = |port: u16| format!("https://{}", address(&offer.host, port.into()));
         settings += &setting("web_url", url(web));
         let key = client.create_s3_key(&options, "").await?;

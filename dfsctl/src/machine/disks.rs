@@ -17,7 +17,7 @@ fn refuse(dir: &Path, why: impl std::fmt::Display, hint: &str) -> CliError {
 
 /// The values of `--disk`. It is no plain list with a delimiter, because a directory may have a comma in its name.
 #[derive(Debug)]
-pub(super) struct DiskList(Vec<PathBuf>);
+pub(super) struct DiskList(pub Vec<PathBuf>);
 
 impl std::ops::Deref for DiskList {
     type Target = [PathBuf];

@@ -12,7 +12,7 @@ use super::install::{Installation, server_table};
 use super::plan::{MachineArgs, MachinePlan};
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, write_public};
-use super::{RECOVERY_KIT, admin, renew};
+use super::{RECOVERY_KIT, admin, renew, restore};
 use crate::cluster::token::{self, OfferArgs};
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, text_file};
@@ -23,12 +23,15 @@ const METADATA_SERVERS: usize = 3;
 const EXAMPLES: &str = "\
 Examples:
   dfsctl cluster init a.example b.example c.example --disk /mnt/disk1
-  dfsctl cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --disk /mnt/disk1 --disk /mnt/disk2 --also s3.example";
+  dfsctl cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --disk /mnt/disk1 --disk /mnt/disk2 --also s3.example
+  dfsctl cluster init a.example b.example c.example --disk /mnt/disk1 --restore /mnt/backup/dfs --kit recovery-kit
+  dfsctl cluster init a.example b.example c.example --disk /mnt/disk1 --restore s3://backups/dfs --s3-credentials offsite.env --kit recovery-kit";
 
 /// Make a new cluster on this machine, and print a join line for each other one
 ///
 /// The first three machines get a metadata server, a gateway, and a chunk server for each disk. Further ones get only chunk
-/// servers. After an interruption, the same command goes on. Needs root.
+/// servers. With --restore it is the cluster of a backup, and disks that have its chunks are adopted.
+/// After an interruption, the same command goes on. Needs root.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct InitArgs {
@@ -37,15 +40,17 @@ pub(crate) struct InitArgs {
     machines: Vec<String>,
     /// The roles of the first three machines; metadata-server is always among them
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = token::parse_role, default_value = "metadata-server,chunk-server,gateway")]
-    roles: Vec<ServerRole>,
+    pub(super) roles: Vec<ServerRole>,
     #[command(flatten)]
-    machine: MachineArgs,
+    pub(super) machine: MachineArgs,
     #[command(flatten)]
-    offer: OfferArgs,
+    pub(super) offer: OfferArgs,
+    #[command(flatten)]
+    pub(super) restore: restore::RestoreOptions,
 }
 
 impl InitArgs {
-    fn offers(&self, roles: &[ServerRole]) -> Result<Vec<v1::JoinOffer>, CliError> {
+    pub(super) fn offers(&self, roles: &[ServerRole]) -> Result<Vec<v1::JoinOffer>, CliError> {
         let mut offers: Vec<v1::JoinOffer> = Vec::new();
         for machine in self.machines.iter().filter(|machine| !machine.trim().is_empty()) {
             let roles = if offers.len() < METADATA_SERVERS { roles } else { &[ServerRole::Chunk] };
@@ -72,6 +77,9 @@ impl InitArgs {
 }
 
 pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
+    if let Some((backup, kit)) = args.restore.restore.clone().zip(args.restore.kit.clone()) {
+        return Box::pin(restore::run(args, &backup, &kit, context)).await;
+    }
     let roles = [&[ServerRole::Metadata], &args.roles[..]].concat();
     let offers = args.offers(&roles)?;
     let (own, others) = offers.split_first().ok_or_else(|| CliError::usage("name this machine's host"))?;
@@ -104,7 +112,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<(), CliErro
     if status.issuer.is_none() {
         kit.install_issuer(&client, &status).await?;
     }
-    let admin = admin::set_up(&client, cluster, &installation, context.output).await?;
+    let admin = admin::set_up(&client, "", cluster, &installation, context.output).await?;
     let mut tokens = Vec::new();
     for offer in others {
         tokens.push(token::create(&client, &root_pem, offer, args.offer.expires).await?);
@@ -138,7 +146,7 @@ pub(crate) async fn run(args: InitArgs, context: &Context) -> Result<(), CliErro
     })
 }
 
-fn certify(
+pub(super) fn certify(
     plan: MachinePlan,
     offer: &v1::JoinOffer,
     kit: &RecoveryKit,

@@ -34,6 +34,7 @@ mod network;
 mod plan;
 mod removal_plan;
 mod remove;
+mod restore;
 mod select;
 mod staging;
 mod stop;

@@ -4,6 +4,7 @@ mod balance;
 mod blank_files;
 mod input;
 mod ipfs;
+mod restoring;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

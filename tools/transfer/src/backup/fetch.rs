@@ -48,7 +48,7 @@ pub async fn fetch_state(
                 if let Some(last) = last.as_ref().filter(|last| !backup.may_replace(last)) {
                     return Err(not_continued(target, last));
                 }
-                return Ok((backup, fetched));
+                return Ok((Backup { topology: super::topology::of_cluster(&status), ..backup }, fetched));
             }
             // Another server may have a better disk, or newer data.
             Err(Failed::Server(error)) if may_pass(error.code) => failed = Some(CliError::from(error)),

@@ -23,6 +23,9 @@ pub struct Backup {
     pub position: u64,
     pub user_files: u64,
     pub files: Vec<StateFile>,
+    /// Empty in backups that a release before 0.10 made.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topology: Vec<super::topology::ServerRecord>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

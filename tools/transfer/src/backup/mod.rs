@@ -18,6 +18,7 @@ mod run;
 mod snapshot;
 mod state;
 mod state_source;
+mod topology;
 mod transfer;
 
 pub use drill::{DrillFailure, DrillOptions, DrillReport, drill};
@@ -33,3 +34,4 @@ pub use restore::{
 pub use restore_nodes::await_chunk_servers;
 pub use run::{BackupOptions, BackupReport, back_up};
 pub use state_source::StateSource;
+pub use topology::{ServerRecord, describe_snapshot};

@@ -1,0 +1,102 @@
+//! The backup of a `cluster init --restore`. It is read and compared with the kit before the machine is changed.
+
+use std::path::Path;
+
+use chunk_format::keys::Masters;
+use dfs_client::Client;
+use dfs_transfer::backup::{
+    Backup, BackupFolder, OpenSnapshot, Repository, StateSource, describe_snapshot, is_s3_url,
+};
+use dfs_types::ids::hex;
+use transport::ChainSummary;
+
+use super::RestoreOptions;
+use crate::cluster::restore::fill_founder;
+use crate::pki::kit::RecoveryKit;
+use crate::{CliError, Context, Exit, format, text_file};
+
+pub(super) struct Source<'a> {
+    pub backup: Backup,
+    path: &'a Path,
+    /// With the name of the snapshot.
+    content: Option<(Repository, String)>,
+}
+
+impl<'a> Source<'a> {
+    pub async fn open(path: &'a Path, options: &RestoreOptions, context: &Context) -> Result<Self, CliError> {
+        if !is_s3_url(&path.to_string_lossy()) {
+            if options.snapshot.is_some() {
+                return Err(CliError::usage("only a content backup at s3://BUCKET has snapshots"));
+            }
+            return Ok(Self { backup: BackupFolder::whole(path)?.1, path, content: None });
+        }
+        let repository = Repository::open(&path.to_string_lossy(), options.s3.open(context.output)).await?;
+        let (name, backup) = describe_snapshot(&repository, options.snapshot.as_deref()).await?;
+        Ok(Self { backup, path, content: Some((repository, name)) })
+    }
+
+    pub fn has_content(&self) -> bool {
+        self.content.is_some()
+    }
+
+    /// Tells it from other backups of the same cluster.
+    pub fn label(&self) -> String {
+        format::printable(&format!("{} (position {})", self.backup.taken, self.backup.position))
+    }
+
+    pub fn must_open_with(&self, kit: &RecoveryKit) -> Result<(), CliError> {
+        let refuse = |message: String, hint: &str| {
+            Err(CliError { exit: Exit::Conflict, ..CliError::failed(format::printable(&message)) }
+                .with_hint(hint))
+        };
+        let (backup, file) = (&self.backup, kit.master_key_file());
+        if backup.cluster_id != format::id(kit.root.cluster().as_bytes()) {
+            let message =
+                format!("the backup is of cluster {}, the kit of {}", backup.cluster_id, kit.root.cluster());
+            return refuse(message, "name the recovery kit of the backup's cluster");
+        }
+        let masters = Masters::parse(&text_file::read(&file)?)
+            .map_err(|error| CliError::usage(format!("{}: {error}", file.display())))?;
+        let mut needed = std::iter::once(&backup.master_key_id).chain(&backup.other_master_key_ids);
+        if let Some(id) = needed.find(|id| !masters.iter().any(|master| hex(&master.id()) == **id)) {
+            return refuse(
+                format!("{} lacks the master key {id}, which the backup needs", file.display()),
+                "the key was rotated between the two: add its line from another copy of the file (`dfsctl key ls FILE` shows the \
+                 ids), or restore another backup",
+            );
+        }
+        if !ChainSummary::read(kit.root.cert_pem())?.allows_issuer {
+            return refuse(
+                "this root's certificate allows no issuing CA, which joining machines need".to_owned(),
+                "run `dfsctl pki renew-root` on the kit first, and give the new ca.pem to all clients",
+            );
+        }
+        Ok(())
+    }
+
+    /// `client` is one of the empty cluster that has only the member `founder`.
+    pub async fn restore_into(
+        &self,
+        client: &Client,
+        founder: &str,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        let state = match &self.content {
+            Some((repository, name)) => {
+                let snapshot = OpenSnapshot::open(repository, Some(name), client).await?;
+                if snapshot.missing_chunks() > 0 {
+                    let missing = snapshot.missing_chunks();
+                    context
+                        .output
+                        .warning(format!("the backup of this snapshot could not copy {missing} chunks"));
+                }
+                StateSource::S3(snapshot)
+            }
+            None => {
+                let (folder, backup) = BackupFolder::whole(self.path)?;
+                StateSource::Folder(folder, backup)
+            }
+        };
+        fill_founder(client, founder, &state, context).await
+    }
+}
