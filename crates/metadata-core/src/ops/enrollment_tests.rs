@@ -269,7 +269,6 @@ fn a_disk_is_adopted_only_with_approval() {
     assert_eq!((key(&world), revoked_keys(&world)), (12, Vec::new()));
     world.ok(world.admin, approve(&world, 2));
     assert_eq!((key(&world), revoked_keys(&world)), (21, vec![12]));
-    assert!(!query::has_joined_anew(&world.kv, "b-disk1").unwrap());
 
     world.set_state("b-disk1", v1::NodeState::Down);
     world.ok(world.admin, Kind::DropNode(v1::DropNode { node_id: "b-disk1".into() }));

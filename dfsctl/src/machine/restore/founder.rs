@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use dfs_client::Client;
 use dfs_types::{NodeId, SystemClock};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -151,6 +152,25 @@ impl Founder {
         self.rewrite(&lines.map(|line| format!("{} {FOUNDING_MARK}\n", line.trim_end())).concat())?;
         systemctl(&["stop", METADATA_UNIT]).await?;
         systemctl(&["enable", "--now", RENEWAL_TIMER, METADATA_UNIT]).await?;
+        self.await_until(dialer, |condition| condition == Condition::Ready).await
+    }
+
+    /// The server starts again with the backup, and until then its `/ready` may be that of the empty cluster. `founding` has the
+    /// key of that cluster.
+    pub async fn await_restored(&self, founding: &Client, dialer: &Dialer) -> Result<(), CliError> {
+        let end = Instant::now() + START_LIMIT;
+        while !founding.status().await.is_err_and(|error| Exit::from(error.code) == Exit::Denied) {
+            if Instant::now() >= end {
+                let error = CliError::failed(format!(
+                    "{} has taken the backup, and does not start with it",
+                    self.name
+                ));
+                return Err(error.with_hint(format!(
+                    "`journalctl -u {METADATA_UNIT}` has its log. The same command goes on"
+                )));
+            }
+            sleep(POLL).await;
+        }
         self.await_until(dialer, |condition| condition == Condition::Ready).await
     }
 

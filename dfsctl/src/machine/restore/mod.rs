@@ -106,14 +106,9 @@ pub(super) async fn run(
     let founder = Founder::installed(&own_address)?;
     let founding_key = access::founding_key(&staged)?;
     founder.found(&founding_key, user, &dialer).await?;
-    restore_once(
-        &source,
-        &founder,
-        &access::connect(&kit, &founder.address, &founding_key).await?,
-        &staged,
-        context,
-    )
-    .await?;
+    let founding = access::connect(&kit, &founder.address, &founding_key).await?;
+    restore_once(&source, &founder, &founding, &staged, context).await?;
+    founder.await_restored(&founding, &dialer).await?;
     founder.end_founding()?;
 
     let client = access::recovered_admin(&kit, &founder.address, &staged).await?;
@@ -169,7 +164,6 @@ pub(super) async fn run(
         parts.extend((!servers.is_empty()).then(|| server_table(&servers)));
         parts.extend(added.iter().map(|name| format!("{name} still ran, and is a member again. Its machine needs no join.")));
         parts.push(backups);
-        parts.extend(source.has_content().then(|| "When all is back, schedule content backups again: `dfsctl cluster backup-schedule add --help`".to_owned()));
         parts.extend(tokens.iter().map(|token| token.instructions(&suggested_disks)));
         parts.extend(restore_steps::next(&status, &enrollment));
         parts.join("\n\n")
