@@ -305,6 +305,11 @@ fn text(report: &Report) -> String {
     if !report.then.is_empty() {
         lines.push("Start each new metadata server without --initial-members. Then:".to_owned());
         lines.extend(report.then.iter().map(|command| format!("  {command}")));
+        lines.push(
+            "That is for a cluster that runs. If all its metadata servers are lost, use `dfsctl cluster init --restore`;\n\
+             without systemd, start the new ones with --initial-members, and run `dfsctl cluster restore`."
+                .to_owned(),
+        );
     }
     lines.join("\n")
 }
