@@ -57,8 +57,11 @@ FROM ${BINARIES} AS binaries
 
 FROM ${BINARIES}-bridge AS bridge-binary
 
-# ---- the common base of all images: a user, and folders for data and keys
+# ---- the common base of all images: CA certificates, a user, and folders for data and keys
 FROM ${BASE} AS base
+# For S3 servers, identity providers and webhooks with publicly trusted certificates.
+RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
+ || { apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 RUN groupadd --gid 10001 dfs \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin dfs \
  && install -d -o 10001 -g 10001 -m 0700 /data \
@@ -91,7 +94,7 @@ FROM base AS gateway
 COPY --from=binaries /out/gateway /usr/local/bin/gateway
 ENV DFS_S3_LISTEN=0.0.0.0:9000 DFS_WEB_LISTEN=0.0.0.0:9001 DFS_LOG_FORMAT=json \
     DFS_CA=/etc/dfs/ca.pem DFS_CERT=/etc/dfs/cert.pem DFS_KEY=/etc/dfs/key.pem
-EXPOSE 9000 9001
+EXPOSE 9000 9001 9002
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["gateway", "--probe", "health"]
 ENTRYPOINT ["gateway"]
 
@@ -106,6 +109,8 @@ ENTRYPOINT ["ipfs-bridge"]
 
 # dfsctl notes interrupted uploads in /tmp. Mount a volume there if they should go on in another container.
 FROM base AS dfsctl
+# `dfsctl cluster backup drill` opens a backup with it. The layer is the one of that server's image.
+COPY --from=binaries /out/metadata-server /usr/local/bin/metadata-server
 COPY --from=binaries /out/dfsctl /usr/local/bin/dfsctl
 ENV DFSCTL_CONFIG=/etc/dfs/dfsctl.toml HOME=/tmp
 ENTRYPOINT ["dfsctl"]

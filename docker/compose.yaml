@@ -3,8 +3,8 @@
 # With IPFS=1 there is a bridge to IPFS too.
 #
 # Works with `docker compose` and with docker-compose 1.29. The REST interface is on
-# https://localhost:${DFS_PORT}, S3 on ${DFS_S3_PORT} and files over HTTP on ${DFS_WEB_PORT}. dfsctl is a container too, because
-# it talks to chunk servers directly, and their names exist only in this network.
+# https://localhost:${DFS_PORT}, S3 on ${DFS_S3_PORT}, files over HTTP on ${DFS_WEB_PORT} and the console on ${DFS_CONSOLE_PORT}.
+# dfsctl is a container too, because it talks to chunk servers directly, and their names exist only in this network.
 
 x-server: &server
   restart: unless-stopped
@@ -141,10 +141,16 @@ services:
       DFS_ID: g1
       DFS_METADATA: m1:8080,m2:8080,m3:8080
       DFS_LOG_LEVEL: ${DFS_LOG_LEVEL:-info}
+      DFS_CONSOLE_LISTEN: 0.0.0.0:9002
+      DFS_CONSOLE_URL: https://localhost:${DFS_CONSOLE_PORT:-9002}
+      DFS_WEB_URL: https://localhost:${DFS_WEB_PORT:-9001}
       # b1:9002 if the bridge runs, else nothing.
       DFS_BRIDGE: ${DFS_BRIDGE:-}
     volumes: ["g1-credentials:/etc/dfs:ro"]
-    ports: ["127.0.0.1:${DFS_S3_PORT:-9000}:9000", "127.0.0.1:${DFS_WEB_PORT:-9001}:9001"]
+    ports:
+      - "127.0.0.1:${DFS_S3_PORT:-9000}:9000"
+      - "127.0.0.1:${DFS_WEB_PORT:-9001}:9001"
+      - "127.0.0.1:${DFS_CONSOLE_PORT:-9002}:9002"
 
   # The bridge to IPFS. Starts only with the profile `ipfs`, and talks to no other peer before DFS_BOOTSTRAP names some.
   b1:

@@ -103,7 +103,7 @@ need_base() { # IMAGE RELEASE
     tar -C "$work/root" --exclude=./var/cache/apt/archives/'*' --exclude=./var/lib/apt/lists/'*' -cf "$work/root.tar" .
     mv "$work/root.tar" "$tar"
   fi
-  docker import "$tar" "$1" >/dev/null
+  docker import "$(with_system_cas "$tar")" "$1" >/dev/null
 }
 
 # Makes rust:VERSION-RELEASE with only what the slim form of that image has.
@@ -140,7 +140,7 @@ docker_alone() {
   done
   env -i "PATH=$work/path" "HOME=$work/home" "DOCKER_HOST=${DOCKER_HOST:-}" "TMPDIR=$work" \
     COMPOSE_PROJECT_NAME="dfs-source-$$" DFS_IMAGE_TAG="source-$$" DFS_PORT=0 DFS_S3_PORT=0 DFS_WEB_PORT=0 \
-    DFS_PEER_ADDRESS=127.0.0.1:0 "IPFS=${IPFS:-0}" "$@"
+    DFS_CONSOLE_PORT=0 DFS_PEER_ADDRESS=127.0.0.1:0 "IPFS=${IPFS:-0}" "$@"
 }
 
 from_source() {

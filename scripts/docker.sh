@@ -136,6 +136,10 @@ through_gateway() { # SHA256
   printf 'authorization: Bearer %s\n' "$(client_file admin.key)" > "$work/header"
   same "$1" "$(ask_gateway b/demo/file | sum)"
   printf 'get  sha256 %s  through the gateway\n' "$1"
+  # The console answers only to the host of its URL, whatever port Docker has picked.
+  curl -sSf -o "$work/console.html" --cacert "$work/ca.pem" -H "host: localhost:${DFS_CONSOLE_PORT:-9002}" \
+    "https://$(docker port "$(container g1)" 9002 | head -n 1)/" && grep -qi '<html' "$work/console.html" ||
+    die "the gateway serves no console"
   if [ "${IPFS:-0}" = 1 ]; then
     local peer
     peer=$(bridge_id)
@@ -225,6 +229,10 @@ The cluster is up: https://localhost:${DFS_PORT:-8080} and, with dfsctl,
   dfsctl put - dfs://demo/notes.txt < notes.txt
   dfsctl ls -l dfs://demo/
 
+The console is at https://localhost:${DFS_CONSOLE_PORT:-9002}. Log in as admin, after you have set a password:
+
+  dfsctl user password admin --password-file - < FILE
+
 For S3 tools:
 
   ${compose[*]} run --rm -T --entrypoint cat dfsctl /etc/dfs/ca.pem > ca.pem
@@ -237,7 +245,7 @@ LINES
   down) down ;;
   test)
     export COMPOSE_PROJECT_NAME=dfs-test-$$ DFS_IMAGE_TAG=test-$$ DFS_PORT=0 DFS_S3_PORT=0 DFS_WEB_PORT=0
-    export DFS_PEER_ADDRESS=127.0.0.1:0
+    export DFS_CONSOLE_PORT=0 DFS_PEER_ADDRESS=127.0.0.1:0
     tag=$DFS_IMAGE_TAG
     clean() {
       status=$?

@@ -146,3 +146,13 @@ median() { sort -n | awk '{ all[NR] = $1 } END { print all[int(NR / 2) + 1] }'; 
 
 # All numbers with this name in the JSON on standard input, one a line.
 json_field() { grep -o "\"$1\": *[0-9][0-9.]*" | sed 's/.*: *//'; }
+
+# Prints a copy of the root file system TAR that has this machine's CA certificates, so that building images needs no network.
+with_system_cas() { # TAR
+  local copy=${1%.tar}-cas.tar
+  if [ ! -f "$copy" ]; then
+    cp "$1" "$copy.$$" && tar -C / -rf "$copy.$$" --no-recursion ./etc/ssl ./etc/ssl/certs ./etc/ssl/certs/ca-certificates.crt &&
+      mv "$copy.$$" "$copy" || { rm -f "$copy.$$"; lack "this machine has no CA certificates: apt-get install ca-certificates"; }
+  fi
+  printf '%s\n' "$copy"
+}
