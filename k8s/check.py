@@ -226,7 +226,8 @@ class Checker:
 
         policy = self.named("NetworkPolicy", "bridge")
         if policy:
-            gateways = [{"podSelector": {"matchLabels": {"app.kubernetes.io/component": "gateway"}}}]
+            gateways = [{"podSelector": {"matchLabels": {"app.kubernetes.io/name": "distribute",
+                                                         "app.kubernetes.io/component": "gateway"}}}]
             callers = [rule.get("from") for rule in policy["spec"]["ingress"]
                        if any(p["port"] == 9002 for p in rule["ports"])]
             self.want(callers == [gateways], place, "others than gateways reach its port for gateways")
@@ -281,7 +282,8 @@ class Checker:
         for variable in container["env"]:
             env[variable["name"]] = variable.get("value", variable.get("valueFrom"))
         for variable in env:
-            self.want(variable in self.known[program], place, f"{program} has no setting {variable}")
+            self.want(variable in self.known[program] | {"K8S_NODE_NAME"}, place,
+                      f"{program} has no setting {variable}")
         for setting in REQUIRED[program]:
             self.want("DFS_" + setting in env, place, f"DFS_{setting} is missing")
         return env
@@ -301,6 +303,8 @@ class Checker:
         ports = {p["name"]: p["containerPort"] for p in container["ports"]}
         self.want(ports == {port_name: port, "metrics": 9090}, place, f"declares ports {ports}")
         self.want(env.get("DFS_METRICS_LISTEN") == "0.0.0.0:9090", place, "serves metrics elsewhere")
+        if program == "chunk-server":
+            self.domain(place, env)
         if program == "metadata-server":
             want = ",".join(f"metadata-{i}={address}" for i, address in enumerate(MEMBERS))
             self.want(env.get("DFS_INITIAL_MEMBERS") == want and replicas >= 3, place,
@@ -340,6 +344,13 @@ class Checker:
         self.want(get == {"path": "/health", "port": port_name, "scheme": "HTTPS"}, place, f"startupProbe asks {get}")
         self.want(startup.get("periodSeconds", 0) * startup.get("failureThreshold", 0) >= 120, place,
                   "is killed while it opens its data")
+
+    def domain(self, place, env):
+        """The cluster must not count pods of one machine as machines, nor miss that its domains are zones."""
+        zone = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
+        self.want(env.get("DFS_DOMAIN") == {"fieldRef": {"fieldPath": "spec.nodeName"}} or
+                  env.get("DFS_DOMAIN") == env.get("DFS_ZONE") == zone, place,
+                  "its failure domain is neither its machine nor its DFS_ZONE")
 
     def service_monitor(self, monitor):
         expression = monitor["spec"]["selector"]["matchExpressions"][0]
@@ -387,6 +398,7 @@ def breakages(documents):
         "namespace": lambda d: d.append({"kind": "Namespace", "metadata": {"name": NAMESPACE, "namespace": NAMESPACE}}),
         "misspelt setting": lambda d: kind(d, "ConfigMap")["data"].update(DFS_CAPACTIY="1"),
         "wrong name": lambda d: env(d, "DFS_ID", {"valueFrom": {"fieldRef": {"fieldPath": "metadata.uid"}}}),
+        "each pod a machine": lambda d: env(d, "DFS_DOMAIN", {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}),
         "wrong address": lambda d: env(d, "DFS_ADVERTISE", {"value": "chunk:3001"}),
         "wrong certificate": lambda d: container(d)["volumeMounts"][2].update(subPathExpr="chunk-0.pem"),
         "siblings' keys": lambda d: container(d)["volumeMounts"].append({"name": "tls", "mountPath": "/all"}),

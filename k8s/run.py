@@ -116,10 +116,6 @@ class Cluster:
                 path, kind = self.work / "data" / name, "Directory"
                 path.mkdir(parents=True, exist_ok=True)
                 os.chown(path, UID, UID)
-            elif "emptyDir" in volume:
-                path, kind = self.work / "empty" / name, "Directory"
-                path.mkdir(parents=True, exist_ok=True)
-                os.chown(path, UID, UID)
             else:
                 path, kind = self.secret_folder(namespace, volume["secret"]["secretName"], name), "Directory"
                 if key:
@@ -226,6 +222,9 @@ def walk(cluster, podman, client):
     cluster.dfsctl("put", "-", "dfs://demo/file", stdin=data)
     assert digest(cluster.dfsctl("cat", "dfs://demo/file")) == digest(data), "the file came back different"
     say(f"sha256 {digest(data)}")
+    say("== The script of `helm test`")
+    say(podman("exec", "dfsctl-dfsctl", "bash", "-c", pathlib.Path("k8s/chart/files/put-and-get.sh").read_text()).stdout.decode())
+    assert b"helm-test" not in cluster.dfsctl("bucket", "ls"), "the test has left its bucket"
     key = base64.b64decode(cluster.secrets["dfs-client", "dfsctl"]["admin.key"]).decode().strip()
     for name in ("gateway-0", "gateway-1"):
         status, got = cluster.get(name, "web", "/b/demo/file", {"authorization": f"Bearer {key}"}, PATIENCE)
@@ -291,7 +290,7 @@ def main():
                               env=dict(os.environ, DFSCTL=str(args.bin / "dfsctl")), capture_output=True)
         keys = [d for d in yaml.safe_load_all(made.stdout) if d]
         documents = [d for d in yaml.safe_load_all(args.rendered.read_text()) if d]
-        client = next(d for d in yaml.safe_load_all(pathlib.Path("k8s/client/pod.yaml").read_text()) if d["kind"] == "Pod")
+        client = yaml.safe_load(pathlib.Path("k8s/client/deployment.yaml").read_text())["spec"]["template"]
         walk(Cluster(podman, documents, keys, args.work), podman, client)
     finally:
         podman.remove_everything()

@@ -4,7 +4,7 @@
 #   scripts/k8s-secrets.sh init FOLDER [CHUNK_SERVERS [HOST..]]   dfsctl pki init with the pods' names, then as below. Clients
 #                                                                 outside of Kubernetes reach the gateways at HOST
 #   scripts/k8s-secrets.sh update FOLDER [CHUNK_SERVERS [HOST..]] the same for a cluster that exists: never makes a new master key
-#   scripts/k8s-secrets.sh print FOLDER                           the Secrets | kubectl apply -f -
+#   scripts/k8s-secrets.sh print FOLDER                           the Secrets | kubectl apply --server-side --force-conflicts -f -
 set -euo pipefail
 usage() { sed -n '2,7s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 case ${1:-} in init | update | print) ;; *) usage ;; esac
@@ -53,7 +53,7 @@ if [ "$1" != print ]; then
     for server in ${posing//,/ }; do cp "$folder/${server%=*}"/{cert.pem,replaced.pem}; done
     "$dfsctl" pki issue "$folder" --renew --chunk-server "$posing" --without "$api" >&2
     echo "k8s-secrets.sh: replaced the certificates of chunk servers that were valid for $api. Apply the Secrets, restart" \
-      "the chunk servers, and revoke $folder/chunk-*/replaced.pem: docs/operations/kubernetes.md, Upgrade" >&2
+      "the chunk servers, and revoke $folder/chunk-*/replaced.pem: docs/operations/kustomize.md, Upgrade" >&2
   fi
   # The bridge to IPFS asks the cluster and answers gateways as one of them.
   "$dfsctl" pki init "$folder" --keep --metadata "${metadata#,}" --gateway bridge=bridge.dfs.svc >&2

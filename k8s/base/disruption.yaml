@@ -1,32 +1,55 @@
-# Lets Kubernetes take down only one pod of each kind at a time. Two of three metadata servers must agree, and a chunk with one
-# copy away still has two. There are always two gateways or more.
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: metadata
-spec:
-  maxUnavailable: 1
-  # Pods that are not ready may be moved too, if enough others are healthy.
-  unhealthyPodEvictionPolicy: IfHealthyBudget
-  selector:
-    matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: metadata-server }
+# Made by scripts/k8s.sh render out of k8s/chart/templates/disruption.yaml. Do not edit.
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: chunk
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: chunk-server
+    app.kubernetes.io/part-of: distribute
 spec:
   maxUnavailable: 1
+  # Pods that are not ready may be moved too, if enough others are healthy.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
-    matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: chunk-server }
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      app.kubernetes.io/component: chunk-server
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: gateway
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
 spec:
   maxUnavailable: 1
+  # Pods that are not ready may be moved too, if enough others are healthy.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
-    matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      app.kubernetes.io/component: gateway
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: metadata
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: metadata-server
+    app.kubernetes.io/part-of: distribute
+spec:
+  maxUnavailable: 1
+  # Pods that are not ready may be moved too, if enough others are healthy.
+  unhealthyPodEvictionPolicy: IfHealthyBudget
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      app.kubernetes.io/component: metadata-server

@@ -1,57 +1,83 @@
-# Gateways: S3 on port 9000, files over HTTP on port 9001. A gateway keeps no data, so any of them serves any request, and
-# their number follows the load. All have the same name and certificate.
-#
-# One address for all clients in the Kubernetes cluster. To let others in, make it a LoadBalancer or put an Ingress before it:
-# see docs/operations/kubernetes.md.
-apiVersion: v1
-kind: Service
-metadata:
-  name: gateway
-  labels: { app.kubernetes.io/component: gateway }
-spec:
-  selector: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
-  ports:
-    - { name: s3, port: 9000, targetPort: s3 }
-    - { name: web, port: 9001, targetPort: web }
----
-# Only Prometheus uses this one. So metrics are not offered to clients, whatever the Service above becomes.
-apiVersion: v1
-kind: Service
-metadata:
-  name: gateway-metrics
-  labels: { app.kubernetes.io/component: gateway }
-spec:
-  clusterIP: None
-  selector: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
-  ports:
-    - { name: metrics, port: 9090, targetPort: metrics }
+# Made by scripts/k8s.sh render out of k8s/chart/templates/gateway.yaml. Do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: gateway
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
 automountServiceAccountToken: false
 ---
-# The number of replicas is not here, because the autoscaler sets it. An apply would set it back.
+# A gateway keeps no data, so any of them serves any request.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gateway
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
+spec:
+  selector:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+  ports:
+    - { name: s3, port: 9000, targetPort: s3 }
+    - { name: web, port: 9001, targetPort: web }
+---
+# Only Prometheus uses this one. So metrics are not offered to clients, whatever the other Service becomes.
+apiVersion: v1
+kind: Service
+metadata:
+  name: gateway-metrics
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
+spec:
+  clusterIP: None
+  selector:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+  ports:
+    - { name: metrics, port: 9090, targetPort: metrics }
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: gateway
-  labels: { app.kubernetes.io/component: gateway }
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
 spec:
   # New pods are ready before old ones stop.
   strategy: { type: RollingUpdate, rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
-    matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      app.kubernetes.io/component: gateway
   template:
     metadata:
-      labels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
+      labels:
+        app.kubernetes.io/name: distribute
+        app.kubernetes.io/component: gateway
+        app.kubernetes.io/part-of: distribute
+        app.kubernetes.io/instance: "dfs"
+      annotations:
+        kubectl.kubernetes.io/default-container: gateway
+        checksum/settings: "29b247604729f3a470ec9092ba97d7a4cb37174a5b1dde50b1fc60afe1a0afa8"
     spec:
       serviceAccountName: gateway
       automountServiceAccountToken: false
-      enableServiceLinks: false
-      # After SIGTERM, requests get as long as DFS_DRAIN_SECONDS says.
       terminationGracePeriodSeconds: 60
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -66,50 +92,56 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
+                  matchLabels:
+                    app.kubernetes.io/name: distribute
+                    app.kubernetes.io/component: gateway
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: { app.kubernetes.io/name: distribute, app.kubernetes.io/component: gateway }
+            matchLabels:
+              app.kubernetes.io/name: distribute
+              app.kubernetes.io/component: gateway
       containers:
         - name: gateway
-          image: distribute/gateway
+          image: "distribute/gateway:0.10.0"
           imagePullPolicy: IfNotPresent
-          env:
-            # Not the pod's name: the autoscaler makes pods with names for which nobody has made a certificate.
-            - { name: DFS_ID, value: gateway }
-            - { name: DFS_DOMAIN, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
-            - { name: DFS_CA, value: /etc/dfs/ca.pem }
-            - { name: DFS_CERT, value: /etc/dfs/cert.pem }
-            - { name: DFS_KEY, value: /etc/dfs/key.pem }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
           envFrom:
             - configMapRef: { name: gateway-settings }
-          ports:
-            - { name: s3, containerPort: 9000 }
-            - { name: web, containerPort: 9001 }
-            - { name: metrics, containerPort: 9090 }
           livenessProbe:
             httpGet: { path: /health, port: web, scheme: HTTPS }
             periodSeconds: 10
             failureThreshold: 6
             timeoutSeconds: 5
-          # A gateway is ready while a metadata server answers it.
           readinessProbe:
             httpGet: { path: /ready, port: web, scheme: HTTPS }
             periodSeconds: 5
             failureThreshold: 2
             timeoutSeconds: 5
+          resources:
+            limits:
+              memory: 768Mi
+            requests:
+              cpu: 500m
+              memory: 256Mi
+          env:
+            # Not the pod's name: the autoscaler makes pods with names for which there is no certificate.
+            - { name: DFS_ID, value: gateway }
+            - { name: DFS_DOMAIN, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: DFS_CA, value: /etc/dfs/ca.pem }
+            - { name: DFS_CERT, value: /etc/dfs/cert.pem }
+            - { name: DFS_KEY, value: /etc/dfs/key.pem }
+          ports:
+            - { name: s3, containerPort: 9000 }
+            - { name: web, containerPort: 9001 }
+            - { name: metrics, containerPort: 9090 }
           # Gives the Service time to drop this pod before it takes no more requests.
           lifecycle: { preStop: { sleep: { seconds: 3 } } }
-          resources:
-            requests: { cpu: 500m, memory: 256Mi }
-            limits: { memory: 768Mi }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: tls, mountPath: /etc/dfs, readOnly: true }
       volumes:
@@ -120,7 +152,11 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:
   name: gateway
-  labels: { app.kubernetes.io/component: gateway }
+  namespace: "dfs"
+  labels:
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/component: gateway
+    app.kubernetes.io/part-of: distribute
 spec:
   scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: gateway }
   minReplicas: 2

@@ -1,6 +1,7 @@
 # A pod with dfsctl for an administrator: kubectl apply -f k8s/client/pod.yaml, then
 #   kubectl -n dfs-client exec -it dfsctl -- dfsctl cluster status
-# Make its Namespace and the Secret dfsctl first: see docs/operations/kubernetes.md.
+# It is for scripts that need a pod of this name. Prefer deployment.yaml: `kubectl drain` refuses this pod.
+# Make its Namespace and the Secret dfsctl first: see docs/operations/kustomize.md.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -4,6 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -14,6 +15,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -24,6 +26,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: ipfs-bridge
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: ipfs-bridge
@@ -34,6 +37,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -50,6 +54,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: ipfs-bridge
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: bridge-settings
@@ -67,6 +72,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-settings
@@ -85,6 +91,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway-settings
@@ -100,6 +107,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-settings
@@ -276,8 +284,12 @@ spec:
     type: RollingUpdate
   template:
     metadata:
+      annotations:
+        checksum/settings: 29b247604729f3a470ec9092ba97d7a4cb37174a5b1dde50b1fc60afe1a0afa8
+        kubectl.kubernetes.io/default-container: gateway
       labels:
         app.kubernetes.io/component: gateway
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -401,8 +413,12 @@ spec:
   serviceName: bridge
   template:
     metadata:
+      annotations:
+        checksum/settings: 243d678b0df4107b50a454cad63d64a3f680f7e063dd34bb34accfd209ef9d0c
+        kubectl.kubernetes.io/default-container: ipfs-bridge
       labels:
         app.kubernetes.io/component: ipfs-bridge
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -526,8 +542,12 @@ spec:
   serviceName: chunk
   template:
     metadata:
+      annotations:
+        checksum/settings: 4a4b9967961716ca83c24d7a5b6ab24bf61a21b0e33b157309e761c1ef2999f3
+        kubectl.kubernetes.io/default-container: chunk-server
       labels:
         app.kubernetes.io/component: chunk-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -553,7 +573,7 @@ spec:
         - name: DFS_DOMAIN
           valueFrom:
             fieldRef:
-              fieldPath: metadata.name
+              fieldPath: spec.nodeName
         - name: DFS_DATA_DIR
           value: /data
         - name: DFS_CA
@@ -562,6 +582,10 @@ spec:
           value: /etc/dfs/cert.pem
         - name: DFS_KEY
           value: /etc/dfs/key.pem
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         envFrom:
         - configMapRef:
             name: chunk-settings
@@ -688,8 +712,12 @@ spec:
   serviceName: metadata
   template:
     metadata:
+      annotations:
+        checksum/settings: 7fabe25a6412ccae6335f894d3d27f6261e78a8667deb74ab4e041870a31772e
+        kubectl.kubernetes.io/default-container: metadata-server
       labels:
         app.kubernetes.io/component: metadata-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -724,6 +752,10 @@ spec:
           value: /etc/dfs-keys/master.key
         - name: DFS_ADMIN_KEY_FILE
           value: /etc/dfs-keys/admin.key
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         envFrom:
         - configMapRef:
             name: metadata-settings
@@ -842,6 +874,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk
@@ -858,6 +891,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -874,6 +908,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata
@@ -921,6 +956,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: bridge
@@ -934,6 +970,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -941,6 +978,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   - to:
     - ipBlock:
         cidr: 0.0.0.0/0
@@ -960,6 +998,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     ports:
     - port: 9002
       protocol: TCP
@@ -978,6 +1017,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: ipfs-bridge
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -986,6 +1026,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: bridge-to-chunk-server
@@ -996,12 +1037,14 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: ipfs-bridge
+          app.kubernetes.io/name: distribute
     ports:
     - port: 3001
       protocol: TCP
   podSelector:
     matchLabels:
       app.kubernetes.io/component: chunk-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
 ---
@@ -1009,6 +1052,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: bridge-to-metadata-server
@@ -1019,12 +1063,14 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: ipfs-bridge
+          app.kubernetes.io/name: distribute
     ports:
     - port: 8080
       protocol: TCP
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
 ---
@@ -1032,6 +1078,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -1045,6 +1092,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -1052,21 +1100,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -1082,6 +1137,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: chunk-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -1090,6 +1146,26 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/part-of: distribute
+  name: clients
+  namespace: dfs
+spec:
+  egress:
+  - {}
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      dfs/client: "true"
+  policyTypes:
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: deny
@@ -1104,6 +1180,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -1117,6 +1194,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -1124,6 +1202,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - ports:
     - port: 9000
@@ -1140,6 +1219,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: gateway
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -1148,6 +1228,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway-to-bridge
@@ -1161,9 +1242,11 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: ipfs-bridge
+          app.kubernetes.io/name: distribute
   podSelector:
     matchLabels:
       app.kubernetes.io/component: gateway
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Egress
 ---
@@ -1171,6 +1254,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: identity-provider
@@ -1187,6 +1271,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Egress
 ---
@@ -1194,6 +1279,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -1207,6 +1293,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -1214,21 +1301,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -1244,6 +1338,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -1252,6 +1347,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: resolve-names

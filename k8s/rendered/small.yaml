@@ -4,6 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -14,6 +15,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -24,6 +26,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -41,6 +44,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-settings
@@ -58,6 +62,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway-settings
@@ -73,6 +78,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-settings
@@ -203,8 +209,12 @@ spec:
     type: RollingUpdate
   template:
     metadata:
+      annotations:
+        checksum/settings: 29b247604729f3a470ec9092ba97d7a4cb37174a5b1dde50b1fc60afe1a0afa8
+        kubectl.kubernetes.io/default-container: gateway
       labels:
         app.kubernetes.io/component: gateway
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -330,8 +340,12 @@ spec:
   serviceName: chunk
   template:
     metadata:
+      annotations:
+        checksum/settings: 4a4b9967961716ca83c24d7a5b6ab24bf61a21b0e33b157309e761c1ef2999f3
+        kubectl.kubernetes.io/default-container: chunk-server
       labels:
         app.kubernetes.io/component: chunk-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -357,7 +371,7 @@ spec:
         - name: DFS_DOMAIN
           valueFrom:
             fieldRef:
-              fieldPath: metadata.name
+              fieldPath: spec.nodeName
         - name: DFS_DATA_DIR
           value: /data
         - name: DFS_CA
@@ -366,6 +380,10 @@ spec:
           value: /etc/dfs/cert.pem
         - name: DFS_KEY
           value: /etc/dfs/key.pem
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         envFrom:
         - configMapRef:
             name: chunk-settings
@@ -492,8 +510,12 @@ spec:
   serviceName: metadata
   template:
     metadata:
+      annotations:
+        checksum/settings: 7fabe25a6412ccae6335f894d3d27f6261e78a8667deb74ab4e041870a31772e
+        kubectl.kubernetes.io/default-container: metadata-server
       labels:
         app.kubernetes.io/component: metadata-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -528,6 +550,10 @@ spec:
           value: /etc/dfs-keys/master.key
         - name: DFS_ADMIN_KEY_FILE
           value: /etc/dfs-keys/admin.key
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         envFrom:
         - configMapRef:
             name: metadata-settings
@@ -646,6 +672,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk
@@ -662,6 +689,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -678,6 +706,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata
@@ -725,6 +754,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -738,6 +768,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -745,21 +776,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -775,6 +813,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: chunk-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -783,6 +822,26 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/part-of: distribute
+  name: clients
+  namespace: dfs
+spec:
+  egress:
+  - {}
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      dfs/client: "true"
+  policyTypes:
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: deny
@@ -797,6 +856,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -810,6 +870,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -817,6 +878,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - ports:
     - port: 9000
@@ -833,6 +895,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: gateway
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -841,6 +904,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: identity-provider
@@ -857,6 +921,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Egress
 ---
@@ -864,6 +929,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -877,6 +943,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -884,21 +951,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -914,6 +988,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -922,6 +997,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: resolve-names

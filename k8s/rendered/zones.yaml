@@ -4,6 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -14,6 +15,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -24,6 +26,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -40,6 +43,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-settings
@@ -57,6 +61,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway-settings
@@ -72,6 +77,7 @@ data:
 kind: ConfigMap
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-settings
@@ -202,8 +208,12 @@ spec:
     type: RollingUpdate
   template:
     metadata:
+      annotations:
+        checksum/settings: 29b247604729f3a470ec9092ba97d7a4cb37174a5b1dde50b1fc60afe1a0afa8
+        kubectl.kubernetes.io/default-container: gateway
       labels:
         app.kubernetes.io/component: gateway
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -329,8 +339,12 @@ spec:
   serviceName: chunk
   template:
     metadata:
+      annotations:
+        checksum/settings: 4a4b9967961716ca83c24d7a5b6ab24bf61a21b0e33b157309e761c1ef2999f3
+        kubectl.kubernetes.io/default-container: chunk-server
       labels:
         app.kubernetes.io/component: chunk-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -363,6 +377,14 @@ spec:
           value: /etc/dfs/cert.pem
         - name: DFS_KEY
           value: /etc/dfs/key.pem
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
+        - name: DFS_ZONE
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.labels['topology.kubernetes.io/zone']
         envFrom:
         - configMapRef:
             name: chunk-settings
@@ -489,8 +511,12 @@ spec:
   serviceName: metadata
   template:
     metadata:
+      annotations:
+        checksum/settings: 7fabe25a6412ccae6335f894d3d27f6261e78a8667deb74ab4e041870a31772e
+        kubectl.kubernetes.io/default-container: metadata-server
       labels:
         app.kubernetes.io/component: metadata-server
+        app.kubernetes.io/instance: dfs
         app.kubernetes.io/name: distribute
         app.kubernetes.io/part-of: distribute
     spec:
@@ -523,6 +549,10 @@ spec:
           value: /etc/dfs-keys/master.key
         - name: DFS_ADMIN_KEY_FILE
           value: /etc/dfs-keys/admin.key
+        - name: K8S_NODE_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: spec.nodeName
         envFrom:
         - configMapRef:
             name: metadata-settings
@@ -641,6 +671,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: chunk-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk
@@ -657,6 +688,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: gateway
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -673,6 +705,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   labels:
+    app.kubernetes.io/component: metadata-server
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata
@@ -720,6 +753,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   labels:
+    app.kubernetes.io/component: monitoring
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: distribute
@@ -741,11 +775,14 @@ spec:
       - chunk-server
       - gateway
       - ipfs-bridge
+    matchLabels:
+      app.kubernetes.io/name: distribute
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: chunk-server
@@ -759,6 +796,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -766,21 +804,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -796,6 +841,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: chunk-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -804,6 +850,26 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
+    app.kubernetes.io/name: distribute
+    app.kubernetes.io/part-of: distribute
+  name: clients
+  namespace: dfs
+spec:
+  egress:
+  - {}
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/name: distribute
+      dfs/client: "true"
+  policyTypes:
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: deny
@@ -818,6 +884,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: gateway
@@ -831,6 +898,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -838,6 +906,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - ports:
     - port: 9000
@@ -854,6 +923,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: gateway
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -862,6 +932,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: identity-provider
@@ -878,6 +949,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Egress
 ---
@@ -885,6 +957,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: metadata-server
@@ -898,6 +971,7 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
   - ports:
     - port: 3001
       protocol: TCP
@@ -905,21 +979,28 @@ spec:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
   ingress:
   - from:
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: metadata-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: chunk-server
+          app.kubernetes.io/name: distribute
     - podSelector:
         matchLabels:
           app.kubernetes.io/component: gateway
+          app.kubernetes.io/name: distribute
     - namespaceSelector:
         matchLabels:
           dfs/client: "true"
       podSelector:
+        matchLabels:
+          dfs/client: "true"
+    - podSelector:
         matchLabels:
           dfs/client: "true"
     ports:
@@ -935,6 +1016,7 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: metadata-server
+      app.kubernetes.io/name: distribute
   policyTypes:
   - Ingress
   - Egress
@@ -943,6 +1025,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   labels:
+    app.kubernetes.io/component: network
     app.kubernetes.io/name: distribute
     app.kubernetes.io/part-of: distribute
   name: resolve-names

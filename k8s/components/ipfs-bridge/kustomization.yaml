@@ -1,4 +1,4 @@
-# A bridge to IPFS, and gateways that know it. It talks to no other peer before you name some: see docs/operations/kubernetes.md.
+# A bridge to IPFS, and gateways that know it. It talks to no other peer before you name some: see docs/operations/kustomize.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

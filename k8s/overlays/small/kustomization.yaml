@@ -1,5 +1,4 @@
-# A small cluster for trying it out, also on one machine, with little memory and small volumes. Each pod counts as its own
-# failure domain here, although copies on one machine do not protect against its loss.
+# A small cluster for trying it out, also on one machine, with little memory and small volumes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -21,12 +20,6 @@ patches:
       - op: replace
         path: /spec/volumeClaimTemplates/0/spec/resources/requests/storage
         value: 5Gi
-      - op: test
-        path: /spec/template/spec/containers/0/env/2/name
-        value: DFS_DOMAIN
-      - op: replace
-        path: /spec/template/spec/containers/0/env/2/valueFrom
-        value: { fieldRef: { fieldPath: metadata.name } }
   # Segments of 1 GiB would be too large for a small volume.
   - target: { kind: ConfigMap, name: chunk-settings }
     patch: |-

@@ -1,7 +1,7 @@
 //! The rendered manifests of k8s/, read into the typed bindings of the Kubernetes API and written again:
 //! whatever the types do not know (a misspelt field, a value of another type) is lost on the way or
 //! refused, so what comes out must say what went in. `scripts/k8s.sh check` does the rest: schemas of three
-//! versions, rules of our own, and that these files are what the overlays render to.
+//! versions, rules of our own, and that these files are what the chart and the overlays render to.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// What people apply, below k8s/.
 const FILES: &[&str] = &[
@@ -21,6 +21,7 @@ const FILES: &[&str] = &[
     "rendered/production.yaml",
     "rendered/zones.yaml",
     "rendered/ipfs.yaml",
+    "client/deployment.yaml",
     "client/pod.yaml",
     NAMESPACES,
 ];
@@ -71,7 +72,7 @@ fn manifests_say_the_same_after_the_typed_bindings() {
         }
     }
     assert_eq!(kinds["StatefulSet"], 9, "{kinds:?}");
-    assert_eq!(kinds["Deployment"], 4, "{kinds:?}");
+    assert_eq!(kinds["Deployment"], 5, "{kinds:?}");
     assert_eq!(kinds["PodDisruptionBudget"], 12, "{kinds:?}");
     assert!(!kinds.contains_key("Secret"), "no key is kept in a manifest");
 }
@@ -128,5 +129,46 @@ fn images_have_the_version_of_this_source() {
             let image = pod["containers"][0]["image"].as_str().unwrap();
             assert!(image.ends_with(&tag), "{file}: {image}");
         }
+    }
+}
+
+/// Kubernetes refuses to change these fields, and claims and Secrets are found by these names.
+#[test]
+fn an_installation_of_a_release_keeps_its_names_selectors_claims_and_secrets() {
+    let all = documents(&folder().join("rendered/ipfs.yaml"));
+    for (name, component, secrets) in [
+        ("metadata", "metadata-server", vec!["metadata-tls", "cluster-keys"]),
+        ("chunk", "chunk-server", vec!["chunk-tls"]),
+        ("bridge", "ipfs-bridge", vec!["bridge-tls"]),
+        ("gateway", "gateway", vec!["gateway-tls"]),
+    ] {
+        let has_pods = |document: &&Value| document["spec"]["template"].is_object();
+        let owner = all.iter().filter(has_pods).find(|document| document["metadata"]["name"] == name);
+        let spec = &owner.unwrap()["spec"];
+        let selected =
+            json!({ "app.kubernetes.io/name": "distribute", "app.kubernetes.io/component": component });
+        assert_eq!(spec["selector"], json!({ "matchLabels": selected }));
+        let volumes = spec["template"]["spec"]["volumes"].as_array().unwrap();
+        let mounted: Vec<&str> =
+            volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str()).collect();
+        assert_eq!(mounted, secrets);
+        if name != "gateway" {
+            assert_eq!(spec["serviceName"], name);
+            let labels =
+                json!({ "app.kubernetes.io/name": "distribute", "app.kubernetes.io/part-of": "distribute" });
+            let claim = &spec["volumeClaimTemplates"][0]["metadata"];
+            assert_eq!(*claim, json!({ "name": "data", "labels": labels }));
+        }
+    }
+}
+
+#[test]
+fn the_chart_has_the_version_the_alerts_and_the_dashboard_of_this_source() {
+    let chart = &documents(&folder().join("chart/Chart.yaml"))[0];
+    assert_eq!(chart["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(chart["appVersion"], env!("CARGO_PKG_VERSION"));
+    for file in ["alerts.yml", "grafana-dashboard.json"] {
+        let read = |within: &str| std::fs::read(folder().join(within).join(file)).unwrap();
+        assert!(read("chart/files") == read("../docs"), "{file} has changed: scripts/k8s.sh render");
     }
 }

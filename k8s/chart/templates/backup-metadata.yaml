@@ -1,0 +1,82 @@
+{{- /* list ROOT NAME, where NAME is a section of "backup". A CronJob up to its pod's containers and volumes. */}}
+{{- define "dfs.backupCronJob" -}}
+{{- $component := list (first .) (print "backup-" (last .)) -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "dfs.metadata" (append $component (last $component)) | nindent 2 }}
+spec:
+  schedule: {{ (get (first .).Values.backup (last .)).schedule | quote }}
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      template:
+        {{- include "dfs.clientPod" $component | nindent 8 }}
+          restartPolicy: Never
+{{- end }}
+
+{{- $backup := .Values.backup.metadata }}
+{{- if $backup.enabled }}
+{{- $claim := $backup.storage.existingClaim | default (include "dfs.name" (list . "backup")) | quote }}
+{{- if not $backup.storage.existingClaim }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  {{- include "dfs.metadata" (list . "backup" "backup") | nindent 2 }}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
+spec:
+  {{- include "dfs.claimSpec" $backup.storage | nindent 2 }}
+{{- end }}
+---
+# Holds the volume, for drills and for copying backups out. Without a pod the claim might stay Pending, and
+# `helm install --wait` would not end.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "dfs.metadata" (list . "backup" "backup") | nindent 2 }}
+spec:
+  replicas: 1
+  strategy: { type: Recreate }
+  selector:
+    matchLabels:
+      {{- include "dfs.selector" (list . "backup") | nindent 6 }}
+  template:
+    {{- include "dfs.clientPod" (list . "backup") | nindent 4 }}
+      containers:
+        - name: dfsctl
+          {{- include "dfs.clientContainer" (list . .Values.backup.resources) | nindent 10 }}
+          {{ include "dfs.idleCommand" . }}
+          volumeMounts:
+            - { name: config, mountPath: /etc/dfs, readOnly: true }
+            - { name: keys, mountPath: /etc/dfs-keys, readOnly: true }
+            - { name: backup, mountPath: /backup }
+      volumes:
+        {{- include "dfs.clientVolume" . | nindent 8 }}
+        - { name: keys, secret: { secretName: {{ include "dfs.clusterKeys" . | quote }}, defaultMode: 256, optional: true } }
+        - { name: backup, persistentVolumeClaim: { claimName: {{ $claim }} } }
+---
+{{ include "dfs.backupCronJob" (list . "metadata") }}
+          # Only pods of one node can share the volume.
+          affinity:
+            podAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                - topologyKey: kubernetes.io/hostname
+                  labelSelector:
+                    matchLabels:
+                      {{- include "dfs.selector" (list . "backup") | nindent 22 }}
+          containers:
+            - name: dfsctl
+              {{- include "dfs.clientContainer" (list . .Values.backup.resources) | nindent 14 }}
+              args: [cluster, backup, /backup/metadata, --every, {{ quote $backup.every }}]
+              volumeMounts:
+                - { name: config, mountPath: /etc/dfs, readOnly: true }
+                - { name: backup, mountPath: /backup }
+          volumes:
+            {{- include "dfs.clientVolume" . | nindent 12 }}
+            - { name: backup, persistentVolumeClaim: { claimName: {{ $claim }} } }
+{{- end }}

@@ -1,0 +1,30 @@
+{{- $pod := include "dfs.clientPod" (list . "test") | fromYaml -}}
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "dfs.name" (list . "put-and-get") }}
+  namespace: {{ quote .Release.Namespace }}
+  labels:
+    {{- toYaml $pod.metadata.labels | nindent 4 }}
+  annotations:
+    helm.sh/hook: test
+    # It stays after the test, because `helm test --logs` reads it then.
+    helm.sh/hook-delete-policy: before-hook-creation
+spec:
+  {{- toYaml $pod.spec | nindent 2 }}
+  restartPolicy: Never
+  containers:
+    - name: dfsctl
+      {{- include "dfs.clientContainer" (list . .Values.dfsctl.resources) | nindent 6 }}
+      command:
+        - bash
+        - -c
+        - |
+          {{- .Files.Get "files/put-and-get.sh" | trim | nindent 10 }}
+      env:
+        # The servers may have only just started.
+        - { name: DFSCTL_TIMEOUT, value: "60" }
+      volumeMounts:
+        - { name: config, mountPath: /etc/dfs, readOnly: true }
+  volumes:
+    {{- include "dfs.clientVolume" . | nindent 4 }}

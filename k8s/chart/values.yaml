@@ -1,0 +1,188 @@
+# docs/operations/kubernetes.md explains each topic. values-small.yaml and values-production.yaml are starting points.
+
+# Put before the name of every object. By default the release "dfs" has none, and any other has "RELEASE-". Claims and
+# Secrets are found by name, so never change it for a cluster that exists.
+namePrefix: null
+
+image:
+  # The images are REGISTRY/metadata-server, REGISTRY/chunk-server, and so on.
+  registry: distribute
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+logLevel: info
+
+keys:
+  # A Secret of your own with master.key and admin.key. No job then makes a root, so yours can stay offline, and the
+  # Secrets with the certificates are yours to make too.
+  existingSecret: ""
+
+tls:
+  # A sidecar hands each metadata and chunk server its own certificate whenever the Secret changes.
+  # false: no sidecar, and a new certificate needs a new pod.
+  reload: true
+
+# The jobs that make keys and certificates, drain, replace pods, and make buckets. Without them, those steps are yours.
+hooks:
+  enabled: true
+  # A job fails when nothing has moved for so long. Give helm a --timeout that is longer than the whole rollout.
+  patienceSeconds: 1800
+  # Replaces a pod only when `dfsctl machine ok-to-stop` agrees, which it never does while a file has only one copy.
+  # false: as soon as all other pods of its kind are ready.
+  okToStop: true
+  # When certificates that are due are renewed, beside each upgrade. Empty: only then.
+  renewSchedule: "17 4 * * 1"
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+    limits: { memory: 256Mi }
+
+zones:
+  # Spreads copies over zones first. Pods must have the label topology.kubernetes.io/zone: Kubernetes 1.35 sets it, and
+  # 1.33 and 1.34 do with the feature gate PodTopologyLabelsAdmission.
+  enabled: false
+
+metadata:
+  # 3 members survive the loss of one, and 5 that of two.
+  replicas: 3
+  # "required" never puts two on one machine. A pod can then move only to a spare machine.
+  antiAffinity: preferred
+  storage: { size: 20Gi, className: "" }
+  resources:
+    requests: { cpu: 500m, memory: 1Gi }
+    limits: { memory: 2Gi }
+  # Any setting of the program, such as DFS_BLOCK_CACHE_BYTES: 1073741824.
+  settings: {}
+  # Every kind of server takes these.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+  extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+
+chunk:
+  replicas: 3
+  antiAffinity: preferred
+  # What fails together: "node" or "zone".
+  failureDomain: node
+  storage: { size: 100Gi, className: "" }
+  resources:
+    requests: { cpu: 500m, memory: 512Mi }
+    limits: { memory: 1Gi }
+  settings: {}
+
+gateway:
+  # Without autoscaling, there are minReplicas gateways.
+  autoscaling: { enabled: true, minReplicas: 2, maxReplicas: 10, cpuPercent: 80 }
+  antiAffinity: preferred
+  service: { type: ClusterIP, annotations: {} }
+  # More names and IP addresses for the gateways' certificate, for clients that come through a load balancer.
+  hosts: []
+  # A Secret of the type kubernetes.io/tls, such as one of cert-manager, which clients get instead of that certificate.
+  publicTlsSecret: ""
+  # Networks of proxies whose X-Forwarded-For and X-Forwarded-Proto count.
+  trustedProxies: []
+  # With which share links begin. Default: https:// and ingress.hosts.web.
+  webUrl: ""
+  resources:
+    requests: { cpu: 500m, memory: 256Mi }
+    limits: { memory: 768Mi }
+  settings: {}
+
+console:
+  enabled: true
+  # As browsers reach it. Default: https:// and ingress.hosts.console. Without both, only `kubectl port-forward` does.
+  url: ""
+
+ingress:
+  enabled: false
+  className: ""
+  # Each that is set gets a rule.
+  hosts: { s3: "", web: "", console: "" }
+  # The Secret with the certificate for these hosts. Default: the controller's own.
+  tlsSecret: ""
+  # The controller must speak HTTPS to the gateways, and stream bodies of any length.
+  annotations:
+    nginx.ingress.kubernetes.io/backend-protocol: HTTPS
+    nginx.ingress.kubernetes.io/proxy-body-size: "0"
+    nginx.ingress.kubernetes.io/proxy-request-buffering: "off"
+    nginx.ingress.kubernetes.io/proxy-buffering: "off"
+
+# "every" is the longest time between two runs of "schedule". The cluster reports a backup that is overdue by it.
+backup:
+  # Into the claim "backup", which `helm uninstall` keeps.
+  metadata:
+    enabled: true
+    schedule: "17 2 * * *"
+    every: 1d
+    storage: { size: 40Gi, className: "", existingClaim: "" }
+  # The whole cluster, to an S3 server elsewhere.
+  content:
+    enabled: false
+    schedule: "17 3 * * *"
+    every: 1d
+    # s3://BUCKET/PREFIX
+    target: ""
+    # Has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and may have AWS_ENDPOINT_URL and AWS_REGION.
+    credentialsSecret: ""
+    endpoint: ""
+    # Has ca.pem, for a server with a private CA.
+    caSecret: ""
+    # 0 keeps all snapshots.
+    keepLast: 14
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+    limits: { memory: 1Gi }
+
+# The first two need the Prometheus operator. Their labels are those by which your Prometheus selects them.
+monitoring:
+  serviceMonitor: { enabled: false, interval: 15s, labels: {} }
+  prometheusRule: { enabled: false, labels: {} }
+  # A ConfigMap for Grafana's sidecar.
+  dashboard: { enabled: false, labels: { grafana_dashboard: "1" } }
+
+# Made if they are missing, and never deleted. For example:
+#   - { name: photos, versioning: "on", keep: 7d }
+#   - { name: archive, erasure: 4+2 }
+buckets: []
+
+# S3 keys, each in a Secret that a pod can take with envFrom. For example:
+#   - { secretName: photos-s3, buckets: [photos], access: write }
+s3Keys: []
+
+# A bridge to IPFS.
+bridge:
+  enabled: false
+  # Peers through which all others are found. Without any, the bridge calls nobody but the cluster.
+  bootstrap: []
+  # The addresses at which other peers reach it.
+  advertise: []
+  # For other peers.
+  service: { type: ClusterIP, annotations: {} }
+  # Only for its key. Many kinds of storage have no smaller volumes.
+  storage: { size: 1Gi, className: "" }
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 768Mi }
+  settings: {}
+
+# A pod for `kubectl exec deploy/dfsctl -- dfsctl`, with the first admin's key.
+dfsctl:
+  enabled: true
+  resources:
+    requests: { cpu: 50m, memory: 64Mi }
+    limits: { memory: 1Gi }
+
+networkPolicy:
+  enabled: true
+  # Also isolates the pods in the namespace that are not of this release.
+  wholeNamespace: false
+  # Where the cluster's DNS is, as peers of a NetworkPolicy.
+  dns:
+    - namespaceSelector: { matchLabels: { kubernetes.io/metadata.name: kube-system } }
+      podSelector: { matchLabels: { k8s-app: kube-dns } }
+  # More egress rules for metadata servers, which call identity providers and webhooks.
+  metadataEgress: []
