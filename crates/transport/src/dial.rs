@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -27,7 +27,7 @@ use crate::tls::{Tls, identity_of};
 const MAX_CALLERS: usize = 64;
 /// Members call each other every second. An older address would only delay the failure of a call to a dead one.
 const CALLER_LIFETIME: Duration = Duration::from_secs(5);
-/// The name is tried first, so a second connection is rare where DNS is right.
+/// Behind NAT the name is right, and the address of a call is not.
 const NAME_HEAD_START: Duration = Duration::from_millis(200);
 
 /// The server that a caller expects. It is always one of the caller's own cluster.
@@ -77,6 +77,12 @@ impl Dialer {
         }
     }
 
+    /// From where the server has just called, unless its name leads there too.
+    fn caller_elsewhere(&self, address: &str, named: &[SocketAddr]) -> Option<SocketAddr> {
+        let (caller, at) = self.callers.get(address)?;
+        (at.elapsed() < CALLER_LIFETIME && !named.contains(&caller)).then_some(caller)
+    }
+
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
@@ -113,10 +119,17 @@ impl Dialer {
         let config = self.tls.current().client_config(expect, alpn)?;
         let connector = TlsConnector::from(Arc::new(config));
         let attempt = async {
-            match self.callers.get(address).filter(|(_, at)| at.elapsed() < CALLER_LIFETIME) {
-                Some((caller, _)) => Box::pin(connect_either(&connector, address, caller)).await,
-                None => connect_tls(&connector, address).await,
+            let named = resolve(address).await;
+            let Some(caller) = self.caller_elsewhere(address, named.as_deref().unwrap_or_default()) else {
+                return connect_tls(&connector, &named?).await;
+            };
+            let by_name = async { connect_tls(&connector, &named?).await };
+            let stream = Box::pin(connect_either(by_name, connect_tls(&connector, &[caller]))).await;
+            if stream.is_err() {
+                // Calls wait for their attempts one after the other, so a dead member must not slow down each of them.
+                self.callers.remove(&address.to_owned());
             }
+            stream
         };
         match timeout(self.deadline, attempt).await {
             Ok(Ok(stream)) => Ok(stream),
@@ -154,44 +167,46 @@ impl Dialer {
     }
 }
 
-async fn connect_tls(connector: &TlsConnector, address: &str) -> io::Result<TlsStream<ReadAhead>> {
-    let socket = connect_tcp(address).await?;
+async fn connect_tls(connector: &TlsConnector, addresses: &[SocketAddr]) -> io::Result<TlsStream<ReadAhead>> {
+    let socket = connect_any(addresses).await?;
     socket.set_nodelay(true)?;
     // The API needs a name. It is neither sent nor looked at (see `verify.rs`).
     let name = ServerName::IpAddress(IpAddr::V4(Ipv4Addr::from([127, 0, 0, 1])));
     connector.connect(name, ReadAhead::new(socket)).await
 }
 
-/// The first handshake that succeeds. If both fail, the error is that of the name.
-async fn connect_either(
-    connector: &TlsConnector,
-    address: &str,
-    caller: SocketAddr,
-) -> io::Result<TlsStream<ReadAhead>> {
-    let caller = caller.to_string();
-    let mut by_name = std::pin::pin!(connect_tls(connector, address));
-    let mut by_caller = std::pin::pin!(async {
-        sleep(NAME_HEAD_START).await;
-        connect_tls(connector, &caller).await
-    });
-    tokio::select! {
-        named = &mut by_name => match named {
-            Ok(stream) => Ok(stream),
-            Err(error) => by_caller.await.map_err(|_| error),
+/// The first attempt that succeeds. If both fail, the error is that of the name.
+async fn connect_either<T>(
+    by_name: impl Future<Output = io::Result<T>>,
+    by_caller: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let (mut by_name, mut by_caller) = (std::pin::pin!(by_name), std::pin::pin!(by_caller));
+    let named = match timeout(NAME_HEAD_START, &mut by_name).await {
+        Ok(named) => named,
+        Err(_) => tokio::select! {
+            named = &mut by_name => named,
+            called = &mut by_caller => return if called.is_ok() { called } else { by_name.await },
         },
-        called = &mut by_caller => match called {
-            Ok(stream) => Ok(stream),
-            Err(_) => by_name.await,
-        },
+    };
+    match named {
+        Ok(stream) => Ok(stream),
+        Err(error) => by_caller.await.map_err(|_| error),
     }
 }
 
-/// Tries the addresses of a name one after the other. One that does not answer costs at most two seconds.
+async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    Ok(lookup_host(address).await?.collect())
+}
+
 pub(crate) async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
-    let addresses: Vec<SocketAddr> = lookup_host(address).await?.collect();
+    connect_any(&resolve(address).await?).await
+}
+
+/// Tries the addresses of a name one after the other. One that does not answer costs at most two seconds.
+async fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let each = Duration::from_millis(limits::CONNECT_ATTEMPT_DEADLINE_MS);
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for address in addresses {
+    for &address in addresses {
         match timeout(each, TcpStream::connect(address)).await {
             Ok(Ok(socket)) => return Ok(socket),
             Ok(Err(error)) => last = error,
@@ -221,6 +236,21 @@ fn endpoint(address: &str) -> Result<Endpoint, TransportError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A pause before the second address would delay each call to a member that has just died.
+    #[tokio::test]
+    async fn a_name_that_fails_gives_way_at_once() {
+        let fails = |why: &'static str| std::future::ready(Err::<u8, _>(io::Error::other(why)));
+        let at_once = async |attempt: std::future::Ready<io::Result<u8>>| {
+            tokio::select! {
+                biased;
+                done = connect_either(fails("name"), attempt) => done,
+                () = std::future::ready(()) => panic!("it waits"),
+            }
+        };
+        assert_eq!(at_once(std::future::ready(Ok(2))).await.unwrap(), 2);
+        assert_eq!(at_once(fails("caller")).await.unwrap_err().to_string(), "name");
+    }
 
     #[test]
     fn an_address_is_a_host_and_a_port() {
