@@ -46,8 +46,8 @@ spec:
   podManagementPolicy: Parallel
   # A RollingUpdate would stop a pod while one with a lower number is down.
   updateStrategy: { type: OnDelete }
-  # Longer than it takes until a restarted node counts as up.
-  minReadySeconds: 20
+  # Cluster DNS may give out the old address of a replaced pod for so long, so the next one must not stop sooner.
+  minReadySeconds: 30
   selector:
     matchLabels:
       app.kubernetes.io/name: distribute

@@ -529,7 +529,7 @@ metadata:
   name: chunk
   namespace: dfs
 spec:
-  minReadySeconds: 20
+  minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -699,7 +699,7 @@ metadata:
   name: metadata
   namespace: dfs
 spec:
-  minReadySeconds: 10
+  minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain

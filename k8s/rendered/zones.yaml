@@ -326,7 +326,7 @@ metadata:
   name: chunk
   namespace: dfs
 spec:
-  minReadySeconds: 20
+  minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -498,7 +498,7 @@ metadata:
   name: metadata
   namespace: dfs
 spec:
-  minReadySeconds: 10
+  minReadySeconds: 30
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain

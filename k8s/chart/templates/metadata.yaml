@@ -37,7 +37,8 @@ spec:
   podManagementPolicy: Parallel
   # With Parallel, a RollingUpdate stops a pod while one with a lower number is down or lags, and the majority is gone.
   updateStrategy: { type: OnDelete }
-  minReadySeconds: 10
+  # Cluster DNS may give out the old address of a replaced pod for so long, so the next one must not stop sooner.
+  minReadySeconds: 30
   selector:
     matchLabels:
       {{- include "dfs.selector" $component | nindent 6 }}
