@@ -1,6 +1,8 @@
 //! Completes the Secrets of a release: root, master key, certificates, and what dfsctl needs. No private key is ever replaced, and
 //! a renewed certificate is for the key that is there. All is decided in memory before the first Secret is stored.
 
+use std::time::Duration;
+
 use chunk_format::keys::Masters;
 use dfs_client::{Client, Config};
 use dfs_types::{ClusterId, NodeId, SystemClock};
@@ -54,11 +56,13 @@ impl ReleaseSecrets {
     }
 
     /// With the admin key of the client's Secret, which an operator can replace. It does not connect yet.
-    pub async fn client(&self, release: &Release) -> Result<Client, CliError> {
+    pub async fn client(&self, release: &Release, timeout: Duration) -> Result<Client, CliError> {
         let secret = self.named(&release.client_secret);
         let (ca, key) = (secret.require("ca.pem")?, secret.require("admin.key")?);
         let cluster = Tls::client(ca.as_bytes(), None)?.cluster();
-        let config = Config::new(cluster, addresses(release), ca.as_bytes().to_vec(), key.trim().to_owned());
+        let mut config =
+            Config::new(cluster, addresses(release), ca.as_bytes().to_vec(), key.trim().to_owned());
+        config.set_timeout(timeout);
         Ok(Client::connect(config).await?)
     }
 

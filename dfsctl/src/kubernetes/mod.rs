@@ -15,6 +15,7 @@ mod secret;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use dfs_client::{Client, DfsError, v1};
 use dfs_types::{Clock as _, SystemClock};
 use serde::Serialize;
 
@@ -26,6 +27,10 @@ use release::Release;
 use rollout::RolloutScope;
 
 const POLL: Duration = Duration::from_secs(2);
+/// For the calls of a rollout, which are repeated.
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
+/// For calls whose failure ends the job. It outlasts an election, and a DNS cache with a pod's old address.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The code of an error that no waiting ends.
 const REFUSED: &str = "conflict";
 
@@ -103,7 +108,7 @@ pub(crate) async fn run(args: KubernetesArgs, context: &Context) -> Result<(), C
             let mut job = Job::new(&args, context)?;
             let claims = Claim::list(&job.api, &job.release).await?;
             let secrets = job.complete_secrets(!claims.is_empty()).await?;
-            let client = secrets.client(&job.release).await?;
+            let client = secrets.client(&job.release, CALL_TIMEOUT).await?;
             scale_down::run(&mut job, &client, &claims).await?;
             job.end()
         }
@@ -116,8 +121,8 @@ pub(crate) async fn run(args: KubernetesArgs, context: &Context) -> Result<(), C
                 names.extend(release.sets().map(|set| set.secret.as_str()));
             }
             let secrets = ReleaseSecrets::load(&job.api, &release.namespace, &names).await?;
-            let client = secrets.client(&job.release).await?;
-            rollout::run(&mut job, &client, &secrets, RolloutScope::Everything).await?;
+            rollout::run(&mut job, &secrets, RolloutScope::Everything).await?;
+            let client = secrets.client(&job.release, CALL_TIMEOUT).await?;
             provision::run(&mut job, &client).await?;
             job.end()
         }
@@ -125,8 +130,7 @@ pub(crate) async fn run(args: KubernetesArgs, context: &Context) -> Result<(), C
             let mut job = Job::new(&args, context)?;
             let secrets = job.complete_secrets(true).await?;
             if !job.release.reloads_certificates {
-                let client = secrets.client(&job.release).await?;
-                rollout::run(&mut job, &client, &secrets, RolloutScope::Certificates).await?;
+                rollout::run(&mut job, &secrets, RolloutScope::Certificates).await?;
             }
             job.end()
         }
@@ -135,6 +139,17 @@ pub(crate) async fn run(args: KubernetesArgs, context: &Context) -> Result<(), C
 
 fn refusal(message: impl Into<String>) -> CliError {
     CliError { exit: Exit::Conflict, code: REFUSED, ..CliError::failed(message) }
+}
+
+/// The status alone lacks chunk servers that run and are not let in.
+async fn status_with_waiting_nodes(client: &Client) -> Result<v1::ClusterStatusResponse, DfsError> {
+    let mut status = client.status().await?;
+    for node in client.nodes().await?.nodes {
+        if !status.nodes.iter().any(|known| known.node_id == node.node_id) {
+            status.nodes.push(node);
+        }
+    }
+    Ok(status)
 }
 
 impl Job {

@@ -1,7 +1,7 @@
 //! What the chart tells its jobs: all names and numbers of one Helm release, as JSON.
 
 use dfs_client::ErasureCode;
-use dfs_types::Actions;
+use dfs_types::{Actions, BucketName};
 use serde::Deserialize;
 
 use crate::{CliError, format};
@@ -104,6 +104,7 @@ impl Release {
             if release.buckets[..at].iter().any(|other| other.name == bucket.name) {
                 return Err(bucket.invalid("it is named twice"));
             }
+            BucketName::new(bucket.name.as_str()).map_err(|error| bucket.invalid(error.message))?;
             bucket.keep_ms()?;
             if bucket.code()?.is_some() && bucket.copies.is_some() {
                 return Err(bucket.invalid("give copies or erasure, not both"));
@@ -111,6 +112,11 @@ impl Release {
         }
         let own = release.secret_names();
         for (at, key) in release.s3_keys.iter().enumerate() {
+            if key.prefix.contains('*') || key.prefix.contains("://") {
+                let message =
+                    format!("s3Keys: {}: prefix is the beginning of the keys, such as app/", key.secret_name);
+                return Err(CliError::usage(message));
+            }
             let is_own = key.namespace == release.namespace && own.contains(&key.secret_name.as_str());
             if is_own || release.s3_keys[..at].iter().any(|other| other.label() == key.label()) {
                 let name = &key.secret_name;
@@ -233,11 +239,15 @@ pub(super) mod tests {
     #[test]
     fn mistakes_in_the_values_are_found_before_anything_changes() {
         let key = |name: &str| json!({ "secretName": name, "namespace": "dfs", "buckets": [], "access": "read", "prefix": "" });
+        let mut address = key("app");
+        address["prefix"] = json!("s3://photos/app/");
         for (field, value, says) in [
+            ("s3Keys", json!([address]), "beginning of the keys"),
             ("buckets", json!([{ "name": "abc", "erasure": "four" }]), "buckets: abc"),
             ("buckets", json!([{ "name": "abc", "keep": "soon" }]), "buckets: abc"),
             ("buckets", json!([{ "name": "abc", "erasure": "4+2", "copies": 2 }]), "not both"),
             ("buckets", json!([{ "name": "abc" }, { "name": "abc" }]), "twice"),
+            ("buckets", json!([{ "name": "My Photos" }]), "buckets: My Photos"),
             ("s3Keys", json!([key("cluster-keys")]), "another use"),
             ("s3Keys", json!([key("app"), key("app")]), "another use"),
         ] {

@@ -16,7 +16,7 @@ use super::keys::ReleaseSecrets;
 use super::release::ServerSet;
 use super::rollout_plan::{Pod, PodSet, RolloutStep, is_rolled_out, next_step};
 use super::scale_down::is_in_cluster;
-use super::{Job, refusal};
+use super::{Job, POLL_TIMEOUT, refusal, status_with_waiting_nodes};
 use crate::cluster::join::take_in;
 use crate::rest_connection::dialer;
 use crate::{CliError, Exit};
@@ -47,10 +47,10 @@ struct Rollout<'r> {
 
 pub(super) async fn run(
     job: &mut Job,
-    client: &Client,
     secrets: &ReleaseSecrets,
     scope: RolloutScope,
 ) -> Result<(), CliError> {
+    let client = &secrets.client(&job.release, POLL_TIMEOUT).await?;
     let (old_certificates, replaced, allowed) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     let mut rollout = Rollout { job, client, secrets, scope, old_certificates, replaced, allowed };
     loop {
@@ -68,7 +68,7 @@ impl Rollout<'_> {
     async fn round(&mut self) -> Result<Round, CliError> {
         let release = self.job.release.clone();
         // It can take as long as a call's deadline, so the pods are read after it.
-        let status = self.client.status().await;
+        let status = status_with_waiting_nodes(self.client).await;
         let sets = [
             self.pods(&release.metadata, Role::MetadataServer).await?,
             self.pods(&release.chunk, Role::ChunkServer).await?,
@@ -95,7 +95,9 @@ impl Rollout<'_> {
                     let findings = cluster_health::ok_to_stop(&status?, std::slice::from_ref(&pod.name));
                     if let Some(finding) = findings.first() {
                         let (name, why, remedy) = (&pod.name, &finding.message, &finding.remedy);
-                        return Ok(Round::Waiting(format!("{name} to be safe to stop: {why} ({remedy})")));
+                        return Ok(Round::Waiting(format!(
+                            "{name} to be safe to stop: {why} ({remedy}; hooks.okToStop=false does not ask)"
+                        )));
                     }
                 }
                 self.replace(pod, true).await
@@ -181,9 +183,8 @@ impl Rollout<'_> {
         members: &PodSet,
     ) -> Result<bool, CliError> {
         let release = self.job.release.clone();
-        // The status lacks servers that wait under the name of a removed node.
-        let nodes = self.client.nodes().await?.nodes;
-        let waiting = nodes.iter().filter(|node| !is_in_cluster(node) && release.chunk.keeps(&node.node_id));
+        let waiting =
+            status.nodes.iter().filter(|node| !is_in_cluster(node) && release.chunk.keeps(&node.node_id));
         for node in waiting {
             if !self.allowed.contains(&node.node_id) {
                 match self.client.allow_node(&node.node_id).await {
@@ -230,7 +231,7 @@ impl Rollout<'_> {
     }
 
     /// All pods are ready. The cluster must see them too, and the gateways must serve.
-    async fn settled(&self, status: &v1::ClusterStatusResponse) -> Result<Round, CliError> {
+    async fn settled(&mut self, status: &v1::ClusterStatusResponse) -> Result<Round, CliError> {
         let release = &self.job.release;
         let is_up = |pod: &str| {
             let serves =
@@ -247,12 +248,24 @@ impl Rollout<'_> {
                 return Ok(Round::Waiting(format!("the pods of {name} to be up to date and ready")));
             }
         }
+        let warnings = abandoned_drains(&release.chunk, status);
+        self.job.report.warnings.extend(warnings);
         Ok(Round::Done)
     }
 }
 
 fn votes(status: &v1::ClusterStatusResponse, name: &str) -> bool {
     status.members.iter().any(|member| member.name == name && member.voter)
+}
+
+/// An upgrade that lowered `replicas` and was given up leaves its drains running.
+fn abandoned_drains(chunk: &ServerSet, status: &v1::ClusterStatusResponse) -> Vec<String> {
+    let draining = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Draining);
+    let kept = draining.map(|node| &node.node_id).filter(|name| chunk.keeps(name));
+    kept.map(|name| {
+        format!("{name} drains, and takes no new chunks. To end that: `dfsctl node resume {name}`")
+    })
+    .collect()
 }
 
 /// What a server with a lost volume waits for. Only an operator knows that the volume is lost, so no job does it.
@@ -264,4 +277,20 @@ fn operator_step(status: &v1::ClusterStatusResponse) -> Option<String> {
         ));
     }
     status.nodes.iter().find(|node| !node.waits_for.is_empty()).map(|node| node.waits_for.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::release::tests::release;
+    use super::*;
+
+    #[test]
+    fn a_drain_of_a_pod_that_stays_is_reported() {
+        let state = v1::NodeState::Draining.into();
+        let node = |name: &str| v1::NodeInfo { node_id: name.into(), state, ..Default::default() };
+        let status =
+            v1::ClusterStatusResponse { nodes: vec![node("chunk-3"), node("n7")], ..Default::default() };
+        assert!(abandoned_drains(&release(3, 3).chunk, &status).is_empty());
+        assert!(abandoned_drains(&release(3, 4).chunk, &status)[0].contains("node resume chunk-3"));
+    }
 }

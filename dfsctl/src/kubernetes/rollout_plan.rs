@@ -82,7 +82,11 @@ impl PodSet {
             [pod] if pod.outdated => RolloutStep::Evict(pod),
             _ => {
                 let names: Vec<&str> = unready.iter().map(|pod| pod.name.as_str()).collect();
-                RolloutStep::Wait(format!("{} to be ready", names.join(", ")))
+                let way_out = match unready.iter().any(|pod| pod.outdated) {
+                    true => " (if the new values are their repair, delete these pods)",
+                    false => "",
+                };
+                RolloutStep::Wait(format!("{} to be ready{way_out}", names.join(", ")))
             }
         }
     }

@@ -5,7 +5,7 @@ use dfs_client::{Client, Policy, v1};
 use super::api::{apps_path, number};
 use super::claims::Claim;
 use super::release::Release;
-use super::{Job, refusal};
+use super::{Job, refusal, status_with_waiting_nodes};
 use crate::{CliError, format};
 
 /// The servers of the cluster that would lose their pods.
@@ -27,7 +27,7 @@ pub(super) async fn run(job: &mut Job, client: &Client, claims: &[Claim]) -> Res
     let reused: Vec<&Claim> =
         claims.iter().filter(|claim| claim.retired && release.chunk.keeps(&claim.pod)).collect();
     if runs && (falls || !left_behind.is_empty() || !reused.is_empty()) {
-        let status = client.status().await.map_err(|error| {
+        let status = status_with_waiting_nodes(client).await.map_err(|error| {
             CliError::from(error.context("the cluster must answer before the number of its servers changes"))
                 .with_hint("upgrade with the former replicas until it is healthy")
         })?;
@@ -38,19 +38,8 @@ pub(super) async fn run(job: &mut Job, client: &Client, claims: &[Claim]) -> Res
         if falls || !left_behind.is_empty() {
             retire(job, client, &status, &left_behind).await?;
         }
-    } else if let Some(claim) = left_behind.last() {
-        return Err(refusal(format!(
-            "the claim {} may have data, and these replicas give it no pod",
-            claim.name
-        ))
-        .with_hint("install with as many replicas as the cluster had. An upgrade can then lower them"));
     } else {
-        job.report.warnings.extend(reused.iter().map(|claim| {
-            format!(
-                "{} was removed from the cluster, and does not start on its old claim {}",
-                claim.pod, claim.name
-            )
-        }));
+        check_former_replicas(&left_behind, &reused)?;
     }
     for claim in claims.iter().filter(|claim| claim.retired && release.metadata.keeps(&claim.pod)) {
         claim.set_retired(&job.api, &release, false).await?;
@@ -62,6 +51,25 @@ pub(super) async fn run(job: &mut Job, client: &Client, claims: &[Claim]) -> Res
 fn left_behind<'c>(release: &Release, claims: &'c [Claim]) -> Vec<&'c Claim> {
     let is_dropped = |claim: &Claim| release.sets().iter().any(|set| set.drops(&claim.pod));
     claims.iter().filter(|claim| claim.has_volume && !claim.retired && is_dropped(claim)).collect()
+}
+
+/// A cluster that does not run can neither drain a server nor say that one was removed, so it starts as it ended.
+fn check_former_replicas(left_behind: &[&Claim], reused: &[&Claim]) -> Result<(), CliError> {
+    let message = match (left_behind.last(), reused.first()) {
+        (Some(claim), _) => {
+            format!("the claim {} may have data, and these replicas give it no pod", claim.name)
+        }
+        (None, Some(claim)) => {
+            format!(
+                "{} was removed from the cluster, and cannot start on its claim {}",
+                claim.pod, claim.name
+            )
+        }
+        (None, None) => return Ok(()),
+    };
+    Err(refusal(message).with_hint(
+        "run `helm upgrade` with the replicas that the cluster had last. The next upgrade can change them",
+    ))
 }
 
 /// A server that only waits under a name is listed too, without a state.
@@ -103,6 +111,11 @@ fn surplus(
         .iter()
         .filter(|node| is_in_cluster(node))
         .partition(|node| release.chunk.drops(&node.node_id));
+    // As after the loss of all metadata volumes. The claims would be labelled as drained.
+    if leaving.is_empty() && staying.is_empty() && !status.nodes.is_empty() {
+        return Err(refusal("the cluster has let none of the chunk servers in, so it cannot drain any")
+            .with_hint("keep the replicas; `dfsctl node ls` says what they wait for"));
+    }
     let up = staying.iter().filter(|node| node.is_alive && node.state() == v1::NodeState::Up).count();
     let width = |bucket: &v1::Bucket| match bucket.policy.and_then(|policy| policy.erasure()) {
         Some(code) => code.shards(),
@@ -143,14 +156,15 @@ async fn retire(
     if !nodes.is_empty() {
         drain(job, client, status, &nodes).await?;
     }
-    for node in &nodes {
-        client.remove_node(node).await?;
-        job.done(format!("drained and removed {node}"));
-    }
-    // Before the members go, because the label keeps the job of an earlier upgrade from adding them again.
+    // Before any server goes. When helm stops waiting it takes the job's rights away, and the job then ends here with nothing
+    // removed. The label also keeps the job of an earlier upgrade from adding a member again.
     for claim in claims {
         claim.set_retired(&job.api, &release, true).await?;
         job.done(format!("labelled the claim {} as retired; it is kept", claim.name));
+    }
+    for node in &nodes {
+        client.remove_node(node).await?;
+        job.done(format!("drained and removed {node}"));
     }
     for member in members.iter().rev() {
         client.remove_member(member).await?;
@@ -267,6 +281,23 @@ mod tests {
             claim("metadata-3", true, false),
         ];
         assert_eq!(left_behind(&release(3, 3), &claims), [&claims[1], &claims[4]]);
+    }
+
+    #[test]
+    fn a_cluster_that_does_not_run_starts_with_its_former_replicas() {
+        check_former_replicas(&[], &[]).unwrap();
+        let (with_data, retired) = (claim("chunk-3", true, false), claim("chunk-3", true, true));
+        assert!(check_former_replicas(&[&with_data], &[]).unwrap_err().message.contains("may have data"));
+        assert!(check_former_replicas(&[], &[&retired]).unwrap_err().message.contains("was removed"));
+    }
+
+    #[test]
+    fn an_empty_cluster_in_front_of_old_volumes_retires_none() {
+        let mut status = cluster(3, 4);
+        status.nodes.iter_mut().for_each(|node| node.set_state(v1::NodeState::Unspecified));
+        assert!(
+            surplus(&release(3, 3), &status, &[]).unwrap_err().message.contains("none of the chunk servers")
+        );
     }
 
     #[test]

@@ -13,6 +13,17 @@ secret: {{ include "dfs.name" (list $root (print $kind "-tls")) | quote }}
 hosts: {{ toJson (last .) }}
 {{- end }}
 
+{{/* ROOT. A public certificate seldom has the name of the Service. */}}
+{{- define "dfs.hooks.s3Endpoint" -}}
+{{- $host := include "dfs.host" (list . "gateway") -}}
+{{- if .Values.gateway.publicTlsSecret -}}
+{{- range .Values.gateway.hosts | default list | reverse -}}
+{{- if not (regexMatch "[*:]" .) }}{{ $host = . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+https://{{ $host }}:9000
+{{- end }}
+
 {{/* ROOT. As dfsctl/src/kubernetes/release.rs reads it. */}}
 {{- define "dfs.hooks.release" -}}
 namespace: {{ .Release.Namespace | quote }}
@@ -34,7 +45,7 @@ gateways:
     hosts: [{{ include "dfs.host" (list . "bridge") | quote }}]
   {{- end }}
 gatewayDeployment: {{ include "dfs.name" (list . "gateway") | quote }}
-s3Endpoint: https://{{ include "dfs.host" (list . "gateway") }}:9000
+s3Endpoint: {{ include "dfs.hooks.s3Endpoint" . | quote }}
 s3Region: {{ get (.Values.gateway.settings | default dict) "DFS_REGION" | default "us-east-1" | quote }}
 {{- $buckets := list }}
 {{- range .Values.buckets }}
