@@ -14,6 +14,11 @@ use_quick_build
 use_rocksdb
 cd "$here"
 
+# systemd-walk upgrades from release 0.9, whose first build takes longer than a scenario may. If this fails, the scenario says why.
+if [[ $kind =~ ^(integration|chaos)$ && ${SET:-all} = all && systemd-walk == *"${T:-}"* && $(id -u) -eq 0 ]]; then
+  scripts/upgrade.sh --programs 2c9bb705 >/dev/null || true
+fi
+
 TMPDIR=$(mktemp -d /tmp/dfs-test.XXXXXX)
 # If a test writes into the user's folders by mistake, it is seen here.
 export TMPDIR XDG_STATE_HOME=$TMPDIR XDG_DATA_HOME=$TMPDIR XDG_CONFIG_HOME=$TMPDIR DFS_TEST_RUN=$TMPDIR

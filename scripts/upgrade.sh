@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the upgrade of a running cluster with the real programs of a former release: scripts/upgrade.sh [COMMIT]. The
 # scripts of that commit build them, and the build cache keeps them. Without COMMIT it starts from each release that
-# chaos/released/ records, one after the other.
+# chaos/released/ records, one after the other. `--programs COMMIT` tests nothing, and prints the folder of the programs.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -41,6 +41,11 @@ build() (
   mv "$work/clone/$built" "$programs"
 )
 
+only_programs=
+if [ "${1:-}" = --programs ]; then
+  only_programs=1
+  shift
+fi
 releases=("$@")
 if [ $# -eq 0 ]; then
   for recorded in "$here"/chaos/released/*/proto; do releases+=("$(basename "$(dirname "$recorded")")"); done
@@ -51,7 +56,11 @@ for release in "${releases[@]}"; do
     die "this copy has no commit $release: a former release can only be built where the whole history is"
   stage "The former release: $(repository log -1 --format='%h, %cs, %s' "$commit")"
   programs=$cache/releases/$(repository rev-parse --short=12 "$commit")
-  [ -d "$programs" ] || build
+  [ -d "$programs" ] || build >&2
+  if [ -n "$only_programs" ]; then
+    printf '%s\n' "$programs"
+    continue
+  fi
   CHAOS_FORMER_PROGRAMS=$programs "$here/scripts/test.sh" upgrade || failed+=("$release")
 done
 [ ${#failed[@]} -eq 0 ] || die "the upgrade failed from: ${failed[*]}"
