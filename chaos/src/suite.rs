@@ -142,7 +142,8 @@ mod tests {
     fn the_longest_come_first_and_those_alone_last() {
         let order: Vec<&str> = in_order(SCENARIOS.iter().collect()).iter().map(|one| one.name).collect();
         assert_eq!(order.len(), SCENARIOS.len());
-        assert_eq!(order[..LONGEST.len()], *LONGEST);
+        let first: Vec<&str> = LONGEST.iter().copied().filter(|name| !ALONE.contains(name)).collect();
+        assert_eq!(order[..first.len()], *first);
         assert!(order[order.len() - ALONE.len()..].iter().all(|name| ALONE.contains(name)));
     }
 }

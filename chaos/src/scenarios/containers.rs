@@ -1,6 +1,6 @@
 //! Runs the project's containers as a user would: the compose file with its images, and the pods of the Kubernetes manifests
-//! under podman. The steps are in the scripts that people run by hand too. Here each script has its own folder and must
-//! leave it empty.
+//! under podman, and the Helm chart on a real Kubernetes. The steps are in the scripts that people run by hand too. Here each
+//! script has its own folder and must leave it empty.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -32,8 +32,15 @@ pub const KUBERNETES_WALK: Scenario = Scenario {
     },
 };
 
+pub const HELM_WALK: Scenario = Scenario {
+    name: "helm-walk",
+    about: "On a real Kubernetes, as the manual says: the chart is installed, upgraded and scaled under load, a \
+            node dies, and after an uninstall and a new install every object reads back.",
+    run: |_: &Context| script("helm-walk.sh", &[]),
+};
+
 /// Runs a script of this project with the programs under test. If it fails, the error has all its output.
-fn script(name: &str, arguments: &[&str]) -> Result<()> {
+pub(super) fn script(name: &str, arguments: &[&str]) -> Result<()> {
     // This path is short, because the path of a socket has at most 107 bytes.
     let folder = tempfile::Builder::new().prefix("w-").tempdir()?;
     let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts").join(name));

@@ -164,6 +164,7 @@ pub const SCENARIOS: &[Scenario] = &[
     console::CONSOLE_SSO,
     console::CONSOLE_SCALE,
     containers::COMPOSE_WALK,
+    containers::HELM_WALK,
     containers::KUBERNETES_WALK,
     interrupted::INTERRUPTED_SCENARIO,
     interrupted::INTERRUPTED_WALKS,
@@ -320,10 +321,11 @@ pub const SCENARIOS: &[Scenario] = &[
     wire::SLOW_NODE,
 ];
 
-/// These begin first, because a suite lasts until its last scenario ends.
+/// These get more time. Unless they run alone they begin first, because a suite lasts until its last scenario ends.
 pub const LONGEST: &[&str] = &[
     "compose-walk",
     "kubernetes-walk",
+    "helm-walk",
     "growth",
     "key-rotation",
     "command-line",
@@ -338,6 +340,7 @@ pub const ALONE: &[&str] = &[
     "bounded-memory",
     "combined",
     "greedy-user",
+    "helm-walk",
     "interrupted-walks",
     "ipfs-peers",
     "openapi-walk",

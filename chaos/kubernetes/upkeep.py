@@ -1,0 +1,95 @@
+"""The steps of the walk that are an operator's work on a release that runs."""
+
+import json
+import re
+import tarfile
+
+import manual
+from release import is_ready
+from sandbox import NODES, until
+
+COMPONENT = "app.kubernetes.io/component"
+
+
+def keys(store):
+    """a new master key; a new certificate reaches its server without a restart"""
+    pod, secret = store.name("chunk-0"), store.name("chunk-tls")
+    before, old = store.pods()[pod], store.secret(secret)[f"{pod}.pem"]
+    store.kubectl(f"patch secret {secret} --type merge -p '{json.dumps({'data': {f'{pod}.key': None}})}'")
+    store.kubectl("delete job renew-now --ignore-not-found")
+    store.type(manual.inline("Keys", "cronjob/renew"))
+    store.kubectl("wait job/renew-now --for=condition=Complete --timeout=100s")
+    new = store.secret(secret)[f"{pod}.pem"]
+    assert new != old, "the job has made no certificate"
+
+    master = store.secret(store.name("cluster-keys"))["master.key"]
+    for command in manual.commands("Replace the master key", "key add"):
+        if "key rotate" in command:
+            until("the key to reach every member", lambda command=command: store.type(command) is not None)
+        else:
+            store.type(command)
+    assert store.secret(store.name("cluster-keys"))["master.key"] != master
+
+    def serves_new():
+        script = f"openssl s_client -connect {before['status']['podIP']}:3001 || true"
+        served = re.search(r"-+BEGIN CERT.*?END CERTIFICATE-+", store.sandbox.kube("on", "1", "sh", "-c", script), re.S)
+        return served and "".join(served[0].split()) in "".join(new.split())
+
+    until(f"{pod} to serve its new certificate", serves_new)
+    after = store.pods()[pod]["status"]["containerStatuses"][0]
+    assert after["containerID"] == before["status"]["containerStatuses"][0]["containerID"], f"{pod} has restarted"
+    store.read_back(20)
+
+
+def drain(store):
+    """no pod keeps kubectl drain from emptying a node"""
+    store.wait_healthy()
+    command = manual.inline("A machine goes away", "kubectl drain")
+    for number in range(1, NODES + 1):
+        store.type(command.replace("NODE", f"node-{number}") + " --dry-run=server --timeout 60s")
+
+
+def dead_node(store):
+    """a node loses its power and its disks; the cluster serves meanwhile, and gets its copies back"""
+    store.sandbox.revive()
+    store.wait_healthy()
+    on_node = {}
+    for name, pod in store.pods().items():
+        on_node.setdefault(pod["spec"]["nodeName"], {})[pod["metadata"]["labels"][COMPONENT]] = name
+    # Node 1 has the DNS.
+    both = [node for node, has in on_node.items() if node != "node-1" and {"chunk-server", "metadata-server"} <= {*has}]
+    node = max(both, key=lambda node: len(on_node[node]))
+    lost = on_node[node]
+    print(f"  {node} dies with {', '.join(lost.values())}")
+    store.sandbox.stop_node(node)
+    store.follow("A machine goes away", "out-of-service", node=node.removeprefix("node-"))
+    running = f"pods --field-selector spec.nodeName={node},status.phase=Running"
+    until("Kubernetes to give its pods up", lambda: not store.get(running)["items"])
+    store.read_back(20)
+
+    for kind in ("metadata", "chunk"):
+        name = lost[f"{kind}-server"]
+        until(f"{name} to be Pending", lambda name=name: name in store.pods())
+        delete, confirm = manual.commands("A volume is lost", f"data-{kind}-")
+        number = {kind: name.rsplit("-", 1)[1]}
+        store.type(delete, **number)
+        until(f"{name} to be taken in", lambda line=confirm, number=number: store.type(line, **number) is not None)
+    if "backup" in lost:
+        store.kubectl(f"delete pvc {store.name('backup')} --wait=false")
+        store.type(manual.inline("A volume is lost", "component=backup"))
+        store.upgrade({})
+    until("the new pods", lambda: all(map(is_ready, store.pods().values())))
+    status = store.wait_healthy()
+    assert [one["voter"] and one["reachable"] for one in status["members"]] == [True] * 3, status["members"]
+    until("copies on the new volume", lambda: store.nodes()[lost["chunk-server"]]["chunks"] > 0)
+
+
+def backup(store):
+    """the CronJob's backup, its drill, and a copy on the operator's machine"""
+    store.kubectl("delete job backup-now --ignore-not-found")
+    store.follow("Backups", "create job")
+    with tarfile.open(store.sandbox.folder / "metadata-backup.tar") as copy:
+        assert sum(member.size for member in copy) > 0, "the copy is empty"
+    assert store.dfsctl("cluster backup-schedule ls")["backups"], "the cluster does not know the schedule"
+    check = store.dfsctl("cluster check")
+    assert not [one for one in check["warnings"] if one["code"].startswith("backup_")], check
