@@ -142,7 +142,7 @@ fn sample(kv: &dyn KvRead, keyring: &Keyring, count: usize) -> Result<Vec<Candid
 fn path_of(kv: &dyn KvRead, file: FileId) -> Result<Option<String>, DfsError> {
     let Some(file) = rows::get::<Files>(kv, &file)?.filter(|file| !file.purged) else { return Ok(None) };
     let bucket = query::system::bucket_by_id(kv, BucketId::from_slice(&file.bucket_id)?)?;
-    Ok(bucket.map(|bucket| format!("/{}/{}", bucket.name, file.key)))
+    Ok(bucket.map(|bucket| format!("dfs://{}/{}", bucket.name, file.key)))
 }
 
 /// Goes the way of a read, from the master key down to the secrets of the chunks.

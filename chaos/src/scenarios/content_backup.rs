@@ -26,7 +26,7 @@ pub const TOTAL_LOSS: Scenario = Scenario {
 pub const UPKEEP: Scenario = Scenario {
     name: "content-backup-upkeep",
     about: "A lease holds back garbage collection. Pruning spares what kept snapshots need and what is not ours. Damage \
-            on either side is reported, and mended from the other.",
+            on either side is reported, also by a drill, and mended from the other.",
     run: upkeep,
 };
 
@@ -113,6 +113,14 @@ impl Sites {
         Ok(good)
     }
 
+    /// The line of a drill, for `run` and `expect`.
+    fn drill(&self, options: &str) -> String {
+        format!(
+            "backup drill {options} --master-key-file {}",
+            self.cluster.data_dir().join("master.key").display()
+        )
+    }
+
     fn has_trash(&self, chunks: u64) -> Result<()> {
         let status = self.cluster.json(["cluster", "status"])?;
         ensure!(status["trash_chunks"] == chunks && status["pending_purges"] == 0, "{status}");
@@ -161,7 +169,7 @@ fn total_loss(context: &Context) -> Result<()> {
     cluster.kill_these(&cluster.ids()?)?;
     // No server runs. The sample is every version.
     let master_key = cluster.data_dir().join("master.key").display().to_string();
-    let drill = format!("backup drill --master-key-file {master_key}");
+    let drill = sites.drill("--sample 6");
     documented("cluster backup drill", &sites.expect(&drill, 0, &[("sampled", 6), ("verified", 6)])?)?;
     let drilled = cluster.json(["cluster", "backup", "drill", &folder, "--master-key-file", &master_key])?;
     ensure!(drilled["verified"] == 2 && drilled["metadata_only"] == 4, "{drilled}");
@@ -232,17 +240,26 @@ fn upkeep(context: &Context) -> Result<()> {
     );
 
     // The oldest kept snapshot, beside chunk servers that have purged its chunk.
-    let restore = format!("restore --snapshot {}", wanted["snapshot"].as_str().context("a name")?);
+    let snapshot = format!("--snapshot {}", wanted["snapshot"].as_str().context("a name")?);
+    let (restore, drill) = (format!("restore {snapshot}"), sites.drill(&snapshot));
     sites.run(&restore, 4)?;
     replace_all_members(cluster)?;
     sites.run("restore --snapshot yesterday", 3)?;
     let pieces = sites.objects("metadata")?;
     let good = pieces.iter().map(|piece| sites.damage(piece)).collect::<Result<Vec<_>>>()?;
     sites.run(&restore, 7)?;
+    sites.run(&drill, 7)?;
     pieces.iter().zip(good).try_for_each(|(piece, good)| sites.overwrite(piece, &good))?;
     let good = sites.damage(&chunk)?;
     sites.expect(&restore, 7, &[("missing_chunks", 1), ("restored_chunks", 0), ("members", 3)])?;
+    // The listing shows nothing wrong with a flipped bit.
+    let drilled = sites.expect(&drill, 7, &[("sampled", 1), ("verified", 0), ("missing_chunks", 0)])?;
+    documented("cluster backup drill", &drilled)?;
+    ensure!(drilled["ok"] == false && drilled["failures"][0]["path"] == purged.path.as_str(), "{drilled}");
+    sites.minio.curl(&chunk, &["-X", "DELETE"])?;
+    sites.expect(&drill, 7, &[("verified", 0), ("missing_chunks", 1)])?;
     sites.overwrite(&chunk, &good)?;
+    sites.expect(&drill, 0, &[("verified", 1)])?;
     documented(
         "cluster restore --chunks-only",
         &sites.expect("restore --chunks-only", 0, &[("restored_chunks", 1)])?,

@@ -148,6 +148,10 @@ fn open_whole(release: &Path, cluster: &Cluster, seed: u64) -> Result<()> {
 
     let backup = cluster.data_dir().join("backup");
     if backup.is_dir() {
+        let (folder, key) =
+            (backup.display().to_string(), cluster.data_dir().join("master.key").display().to_string());
+        let drilled = cluster.json(["cluster", "backup", "drill", &folder, "--master-key-file", &key])?;
+        ensure!(drilled["verified"].as_u64() > Some(0), "{drilled}");
         for member in cluster.role("metadata-server")? {
             std::fs::remove_dir_all(member.data_dir)?;
         }

@@ -3,8 +3,10 @@
 //! cluster its outcome.
 
 mod drill;
+mod list;
 mod record;
 mod schedule;
+mod target;
 
 use std::path::{Path, PathBuf};
 
@@ -74,18 +76,21 @@ struct BackupJobArgs {
     /// The name under which it does that [default: metadata, or content]
     #[arg(long, requires = "every", value_parser = record::parse_name)]
     name: Option<String>,
+    /// A schedule's folder must still be on this mount.
+    #[arg(skip)]
+    mount_point: Option<PathBuf>,
     #[command(flatten)]
     s3: S3Flags,
 }
+
+/// A backup is complete also if its result cannot be printed.
+type Printed = Result<(), CliError>;
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
     match args.command {
         None => back_up_and_record(&args.dir.unwrap_or_default(), &args.job, context).await,
         // The same words name a backup into the folder `drill`, and a cron job that makes one must go on.
         Some(BackupCommand::Drill(line)) if line.is_bare() && (line.verify || Path::new(DRILL).is_dir()) => {
-            context.output.warning(
-                "backing up into the folder ./drill; for a drill, name the backup, or change the directory",
-            );
             let job = BackupJobArgs { verify: line.verify, ..BackupJobArgs::default() };
             back_up_and_record(Path::new(DRILL), &job, context).await
         }
@@ -111,6 +116,12 @@ fn must_fit_kind(target: &Path, content: bool, s3: &S3Flags) -> Result<(), CliEr
 
 async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Context) -> Result<(), CliError> {
     must_fit_kind(target, args.content, &args.s3)?;
+    if target.as_os_str() == DRILL {
+        context.output.warning(
+            "this is a backup into the folder ./drill, and no drill. For one, write `dfsctl cluster backup drill BACKUP`, with \
+             all options behind it",
+        );
+    }
     let (client, job) =
         (context.client().await?, record::job(target, args.content, args.every, args.name.as_deref()));
     // First, so that a run which is killed every time shows as old.
@@ -120,18 +131,19 @@ async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Conte
     let outcome = if args.content {
         back_up_content(target, args, &client, context).await
     } else {
-        back_up_metadata(target, args.verify, &client, context).await
+        back_up_metadata(target, args, &client, context).await
     };
-    record::tell_outcome(&client, &job, &outcome, context.output).await;
-    outcome
+    record::tell_outcome(&client, &job, outcome.as_ref().err(), context.output).await;
+    outcome?
 }
 
 async fn back_up_metadata(
     dir: &Path,
-    verify: bool,
+    args: &BackupJobArgs,
     client: &Client,
     context: &Context,
-) -> Result<(), CliError> {
+) -> Result<Printed, CliError> {
+    args.mount_point.as_deref().map_or(Ok(()), target::must_be_mounted)?;
     let target = dir.to_string_lossy();
     let mut folder = BackupFolder::open_or_make(dir)?;
     let last = folder.last()?;
@@ -139,11 +151,11 @@ async fn back_up_metadata(
         Some(last) => format!("interrupted; the backup of {} is as it was", last.taken),
         None => "interrupted; there is no backup yet".to_owned(),
     });
-    let have = folder.have(verify)?;
+    let have = folder.have(args.verify)?;
     let (backup, fetched) =
         fetch_state(client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
-    report(dir, &backup, fetched, context)
+    Ok(report(dir, &backup, fetched, context))
 }
 
 async fn back_up_content(
@@ -151,7 +163,7 @@ async fn back_up_content(
     args: &BackupJobArgs,
     client: &Client,
     context: &Context,
-) -> Result<(), CliError> {
+) -> Result<Printed, CliError> {
     let repository = &Repository::open(&url.to_string_lossy(), args.s3.open(context.output)).await?;
     context.set_interrupt_message(
         "interrupted; earlier backups are whole, and the same command sends only what is still missing",
@@ -190,7 +202,7 @@ async fn back_up_content(
         }
         text + &sentence(state, done.fetched_bytes) + &losses_text(&done.losses, "not backed up")
     });
-    verdict(done).and(printed)
+    verdict(done).map(|()| printed)
 }
 
 fn verdict(done: BackupReport) -> Result<(), CliError> {
@@ -216,7 +228,7 @@ fn verdict(done: BackupReport) -> Result<(), CliError> {
     Err(CliError { message: format!("snapshot {name} is complete, but {what}: {}", error.message), ..error })
 }
 
-fn report(dir: &Path, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {
+fn report(dir: &Path, backup: &Backup, fetched: u64, context: &Context) -> Printed {
     let value = json!({
         "dir": dir,
         "taken": backup.taken,

@@ -20,6 +20,7 @@ use crate::{CliError, Exit, private_file, text_file};
 
 const UNITS_DIR: &str = "/etc/systemd/system";
 const SCHEDULE_FILE: &str = "schedule.json";
+const CA: &str = "ca.pem";
 const S3_ENV: &str = "s3.env";
 const S3_CA: &str = "s3-ca.pem";
 const MINUTE_MS: u64 = 60_000;
@@ -32,6 +33,8 @@ pub(crate) struct LocalSchedule {
     pub content: bool,
     pub period_ms: u64,
     pub keep_last: Option<u16>,
+    /// Of the folder's file system, unless that is the root's.
+    pub mount_point: Option<PathBuf>,
     pub s3_virtual_hosted: bool,
     pub s3_retry_time: Option<u32>,
     /// Of its API key, in hex.
@@ -63,6 +66,16 @@ pub(crate) async fn require_systemd() -> Result<(), CliError> {
     })
 }
 
+/// Gives the renewed root certificate to the schedules that have the former one.
+pub(super) fn follow_root(former: &str, renewed: &str) -> Result<(), CliError> {
+    for file in LocalSchedule::all().iter().map(|schedule| schedule.dir().join(CA)) {
+        if text_file::read(&file).is_ok_and(|copy| copy.trim() == former.trim()) {
+            private_file::replace(&file, renewed.as_bytes(), private_file::OWNER)?;
+        }
+    }
+    Ok(())
+}
+
 /// The value of `OnCalendar`. The name chooses the minute, because a metadata server gives one backup at a time.
 pub(crate) fn calendar(name: &str, period_ms: u64) -> Result<String, CliError> {
     let (minutes, minute) = (period_ms / MINUTE_MS, blake3::hash(name.as_bytes()).as_bytes()[0] % 60);
@@ -87,8 +100,10 @@ impl LocalSchedule {
         if !exists {
             return Ok(None);
         }
-        let read: Self = serde_json::from_str(&text_file::read(&file)?)
-            .map_err(|error| CliError::failed(format!("{}: {error}", file.display())))?;
+        let read: Self = serde_json::from_str(&text_file::read(&file)?).map_err(|error| {
+            CliError::failed(format!("{}: {error}", file.display()))
+                .with_hint("`dfsctl cluster backup-schedule add` writes it again")
+        })?;
         Ok(Some(Self { name: name.to_owned(), ..read }))
     }
 
@@ -142,12 +157,12 @@ impl LocalSchedule {
         let write =
             |name: &str, bytes: &[u8]| private_file::replace(&dir.join(name), bytes, private_file::OWNER);
         make_dir(&dir, 0o700)?;
-        write("ca.pem", &config.ca_pem)?;
+        write(CA, &config.ca_pem)?;
         write("api.key", api_key.as_bytes())?;
         let settings = [
             setting("cluster_id", config.cluster_id.to_string()),
             setting("metadata", client.metadata_servers()),
-            setting("ca", "ca.pem"),
+            setting("ca", CA),
             setting("api_key_file", "api.key"),
         ];
         write("dfsctl.toml", settings.concat().as_bytes())?;
@@ -159,7 +174,7 @@ impl LocalSchedule {
                 None => super::system::remove_file(&dir.join(name))?,
             }
         }
-        // Without its mount, the backup would fill the root file system and look fine.
+        // A run at boot waits for the folder's file system.
         let mount = if self.content {
             String::new()
         } else {
@@ -188,10 +203,15 @@ impl LocalSchedule {
             .map_err(|error| error.with_hint(format!("`journalctl -u {unit}` has the cause")))
     }
 
+    /// Ends a run. Earlier backups stay whole.
+    pub async fn stop(&self) -> Result<(), CliError> {
+        systemctl(&["stop", &self.unit("service")]).await
+    }
+
     /// The backup itself stays.
     pub async fn uninstall(&self) -> Result<(), CliError> {
         systemctl(&["disable", "--now", &self.unit("timer")]).await?;
-        systemctl(&["stop", &self.unit("service")]).await?;
+        self.stop().await?;
         // It fails for a unit that has not failed.
         drop(systemctl(&["reset-failed", &self.unit("service")]).await);
         for file in ["service", "timer"].map(|kind| self.drop_in(kind)) {

@@ -79,6 +79,11 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
     if is_whole {
         system::remove_file(&Path::new(SETTINGS_DIR).join("dfsctl.toml"))?;
         kept.extend([Path::new(SETTINGS_DIR).join("admin"), RECOVERY_KIT.into()]);
+        for super::backup_timer::LocalSchedule { name, .. } in super::backup_timer::LocalSchedule::all() {
+            context.output.warning(format!(
+                "this machine goes on with the backup {name}, and keeps an admin key for it: `dfsctl cluster backup-schedule rm {name}` ends both"
+            ));
+        }
     }
     systemctl(&["daemon-reload"]).await?;
     kept.extend(former);

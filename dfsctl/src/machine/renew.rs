@@ -123,6 +123,7 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
         if text_file::read(&admin::root_file()).is_ok_and(|copy| copy == root) {
             write_public(&admin::root_file(), &renewed)?;
         }
+        super::backup_timer::follow_root(&root, &renewed)?;
         replace_and_reload(server, &server.ca, &renewed).await?;
     }
     if response.chain_pem.is_empty() {

@@ -26,3 +26,34 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordKit) -> OpResult {
     ctx.put::<BackupRecords>(&Field, &row);
     Ok(v1::CommandResult::default())
 }
+
+#[cfg(test)]
+mod tests {
+    use dfs_proto::v1::command::Kind;
+    use dfs_types::ErrorCode;
+
+    use super::*;
+    use crate::query;
+    use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
+    use crate::testing::World;
+
+    fn kit(keys: usize) -> Kind {
+        let kit = v1::KitRecord { master_key_ids: vec![vec![1; 16].into(); keys], ..Default::default() };
+        Kind::RecordKit(v1::RecordKit { kit: Some(kit) })
+    }
+
+    #[test]
+    fn the_last_check_of_an_admin_is_kept_from_level_10_on() {
+        let mut old = World::at_level(RELEASE_0_9);
+        old.fails(old.admin, kit(1), ErrorCode::FailedPrecondition);
+        let mut world = World::at_level(RELEASE_0_10);
+        let (admin, ann) = (world.admin, world.user("ann"));
+        world.ok(admin, kit(2));
+        world.ok(admin, kit(1));
+        world.fails(ann, kit(2), ErrorCode::PermissionDenied);
+        for keys in [0, MAX_KIT_KEYS + 1] {
+            world.fails(admin, kit(keys), ErrorCode::InvalidArgument);
+        }
+        assert_eq!(query::backup_records(&world.kv).unwrap().kit.unwrap().master_key_ids.len(), 1);
+    }
+}

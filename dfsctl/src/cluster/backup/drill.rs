@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use chunk_format::keys::Masters;
+use dfs_client::v1;
 use dfs_transfer::backup::{
     Backup, BackupFolder, DrillOptions, DrillReport, OpenSnapshot, Repository, StateSource, drill, is_s3_url,
 };
 use serde_json::json;
 
 use super::super::content_report::{add_fields, integrity};
-use super::record::parse_name;
+use super::record::{full_target, parse_name, records};
 use crate::machine::backup_timer::LocalSchedule;
 use crate::pki::kit::RecoveryKit;
 use crate::pki::kit_check::local_master_key_file;
@@ -76,15 +77,16 @@ impl DrillArgs {
     async fn locate(&self, context: &Context) -> Result<(PathBuf, S3Flags), CliError> {
         let mut local = LocalSchedule::all();
         local.retain(|schedule| match (&self.backup, &self.name) {
-            (Some(backup), _) => schedule.target == super::record::full_target(backup),
+            (Some(backup), _) => schedule.target == full_target(backup),
             (None, name) => name.as_ref().is_none_or(|name| *name == schedule.name),
         });
         if let Some(schedule) = local.iter().min_by_key(|schedule| !schedule.content) {
-            let s3 = if self.names_s3_server() { self.s3.clone() } else { schedule.s3_flags() };
+            let mut s3 = if self.names_s3_server() { self.s3.clone() } else { schedule.s3_flags() };
+            s3.s3_retry_time = self.s3.s3_retry_time.or(s3.s3_retry_time);
             return Ok((schedule.target.clone().into(), s3));
         }
         let found = match (&self.backup, &self.name) {
-            (None, None) => last_recorded(context).await,
+            (None, None) => last_recorded(context).await.map(reachable).transpose()?,
             (backup, _) => backup.clone(),
         };
         let backup = found.ok_or_else(|| {
@@ -95,11 +97,21 @@ impl DrillArgs {
     }
 }
 
-async fn last_recorded(context: &Context) -> Option<PathBuf> {
-    let records = context.client().await.ok()?.status().await.ok()?.backups?.records;
+async fn last_recorded(context: &Context) -> Option<v1::BackupJob> {
+    let records = records(&context.client().await.ok()?).await.ok()??;
     let known =
-        records.iter().filter(|record| record.success_unix_ms != 0 && !record.job().target.is_empty());
-    Some(known.max_by_key(|record| record.success_unix_ms)?.job().target.clone().into())
+        records.into_iter().filter(|record| record.success_unix_ms != 0 && !record.job().target.is_empty());
+    known.max_by_key(|record| record.success_unix_ms)?.job
+}
+
+fn reachable(job: v1::BackupJob) -> Result<PathBuf, CliError> {
+    if job.content || Path::new(&job.target).try_exists().unwrap_or(true) {
+        return Ok(job.target.into());
+    }
+    let message =
+        format!("the last backup went into {} on {}, and that folder is not here", job.target, job.machine);
+    Err(CliError { exit: Exit::NotFound, ..CliError::failed(format::printable(&message)) }
+        .with_hint("run the drill on that machine, or name a copy of the folder"))
 }
 
 pub(super) async fn run(args: &DrillArgs, context: &Context) -> Result<(), CliError> {

@@ -1,6 +1,6 @@
 //! Tells the cluster about backups, so that its findings can name one that is old or has failed.
 
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 
 use dfs_client::v1::{self, BackupEvent};
 use dfs_client::{Client, ErrorCode};
@@ -26,7 +26,17 @@ pub(super) fn full_target(target: &Path) -> String {
         return text.trim().trim_end_matches('/').to_owned();
     }
     let full = std::path::absolute(target).unwrap_or_else(|_| target.to_owned());
-    full.components().collect::<std::path::PathBuf>().to_string_lossy().into_owned()
+    let mut plain = PathBuf::new();
+    for component in full.components() {
+        plain.push(component);
+        // Only the file system knows where `..` leads behind a symbolic link.
+        if component == Component::ParentDir
+            && let Ok(real) = plain.canonicalize()
+        {
+            plain = real;
+        }
+    }
+    plain.to_string_lossy().into_owned()
 }
 
 /// Without a period it is a run by hand.
@@ -50,42 +60,39 @@ fn bounded(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_TEXT_BYTES)].to_owned()
 }
 
-/// A backup does not depend on its record, so this only warns. Returns whether the cluster has it.
+/// None below feature level 10.
+pub(super) async fn records(client: &Client) -> Result<Option<Vec<v1::BackupRecord>>, CliError> {
+    Ok(client.status().await?.backups.filter(|backups| backups.is_recorded).map(|backups| backups.records))
+}
+
+/// A backup does not depend on its record, so this only warns.
 pub(super) async fn tell(
     client: &Client,
     job: &v1::BackupJob,
     event: BackupEvent,
     error: &str,
     output: Output,
-) -> bool {
-    let Err(refusal) = client.record_backup(job, event, &bounded(error)).await else { return true };
+) {
+    let Err(refusal) = client.record_backup(job, event, &bounded(error)).await else { return };
     if !matches!(refusal.code, ErrorCode::Unimplemented | ErrorCode::FailedPrecondition) {
         output.warning(format!("the cluster has not recorded this backup: {}", refusal.message));
     } else if event == BackupEvent::Scheduled {
         output.warning("the cluster watches backups from feature level 10 on, so `dfsctl cluster check` does not know of this one yet");
     }
-    false
 }
 
 pub(super) async fn tell_outcome(
     client: &Client,
     job: &v1::BackupJob,
-    outcome: &Result<(), CliError>,
+    failure: Option<&CliError>,
     output: Output,
 ) {
-    match outcome {
-        // The backup is complete before its result is printed.
-        Err(error) if error.code != crate::error::BROKEN_PIPE => {
-            // A mistyped command is no backup, and a caller whom the cluster refuses can record nothing.
-            let is_noise = job.name.is_empty()
-                && (error.exit == Exit::Usage || (error.exit == Exit::Denied && !job.content));
-            if !is_noise {
-                tell(client, job, BackupEvent::Failed, &error.message, output).await;
-            }
-        }
-        _ => {
-            tell(client, job, BackupEvent::Succeeded, "", output).await;
-        }
+    let Some(error) = failure else { return tell(client, job, BackupEvent::Succeeded, "", output).await };
+    // A mistyped command is no backup, and a caller whom the cluster refuses can record nothing.
+    let is_noise =
+        job.name.is_empty() && (error.exit == Exit::Usage || (error.exit == Exit::Denied && !job.content));
+    if !is_noise {
+        tell(client, job, BackupEvent::Failed, &error.message, output).await;
     }
 }
 
@@ -97,6 +104,7 @@ mod tests {
     fn a_job_has_one_spelling_and_fits_its_record() {
         let target = |text: &str| job(Path::new(text), false, None, None).target;
         assert_eq!([target("/mnt//b/./"), target(" s3://b/dfs/ ")], ["/mnt/b", "s3://b/dfs"]);
+        assert_eq!(target("/proc/../mnt/b"), "/mnt/b");
         let long = target(&format!("/a\n{}", "é".repeat(MAX_TEXT_BYTES)));
         assert!(long.len() <= MAX_TEXT_BYTES && !long.contains('\n'));
         assert_eq!(job(Path::new("s3://b"), true, Some(MIN_PERIOD_MS), None).name, "content");

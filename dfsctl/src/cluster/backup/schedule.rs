@@ -1,22 +1,22 @@
-//! `dfsctl cluster backup-schedule`: backups that a systemd timer of this machine runs, and the cluster's records of all.
+//! `dfsctl cluster backup-schedule`: backups that a systemd timer of this machine runs.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use dfs_client::v1::{self, BackupEvent};
 use dfs_client::{ApiKeyOptions, Client};
-use dfs_transfer::backup::{BackupFolder, Repository};
+use dfs_transfer::backup::BackupFolder;
 use dfs_types::ids::{from_hex, hex};
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::record::{self, parse_name, parse_period};
+use super::record::{self, parse_name, parse_period, records};
+use super::target::{mount_point, try_bucket, try_folder};
 use super::{BackupJobArgs, KEEP};
 use crate::machine::backup_timer::{LocalSchedule, S3Files, calendar, require_systemd};
 use crate::pki::kit::RecoveryKit;
 use crate::pki::kit_check;
 use crate::s3_flags::S3Flags;
-use crate::{CliError, Context, Exit, Output, format, table, text_file};
+use crate::{CliError, Context, Exit, Output, format};
 
 /// Where `dfsctl cluster init` has the metadata backed up.
 const DEFAULT_FOLDER: &str = "/var/backups/dfs";
@@ -77,7 +77,7 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: ScheduleCommand, context: &Context) -> Result<(), CliError> {
     match command {
         ScheduleCommand::Add(args) => add(&args, context).await,
-        ScheduleCommand::Ls => list(context).await,
+        ScheduleCommand::Ls => super::list::run(context).await,
         ScheduleCommand::Rm { name } => remove(&name, context).await,
         ScheduleCommand::Run { name } => run_now(&name, context).await,
     }
@@ -117,10 +117,6 @@ pub(crate) async fn set_up(client: &Client, kit: &RecoveryKit, output: Output) -
             "No backup is scheduled: dfsctl cluster backup-schedule add FOLDER".to_owned()
         }
     }
-}
-
-async fn records(client: &Client) -> Result<Option<Vec<v1::BackupRecord>>, CliError> {
-    Ok(client.status().await?.backups.filter(|backups| backups.is_recorded).map(|backups| backups.records))
 }
 
 async fn add(args: &AddArgs, context: &Context) -> Result<(), CliError> {
@@ -175,11 +171,13 @@ async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<Loca
         keep_last: args.keep_last,
         s3_virtual_hosted: args.s3.s3_virtual_hosted,
         s3_retry_time: args.s3.s3_retry_time,
-        credential_id: String::new(),
+        ..LocalSchedule::default()
     };
-    let s3 = if args.content { Some(try_bucket(&schedule.target, &args.s3, output).await?) } else { None };
+    let s3 =
+        if args.content { Some(try_bucket(&schedule.target, &args.s3, client, output).await?) } else { None };
     if !args.content {
         try_folder(&schedule.target, client)?;
+        schedule.mount_point = mount_point(Path::new(&schedule.target));
     }
     let former = LocalSchedule::read(&job.name).ok().flatten();
     let label = format!("backup schedule {}", job.name);
@@ -188,57 +186,27 @@ async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<Loca
             CliError::from(error)
                 .with_hint("a schedule gets an API key of its own: run this with an administrator's API key")
         })?;
+    if key.expires_unix_ms != 0 {
+        output.warning(format!(
+            "the backups end at {}, because the schedule's API key expires with yours: add it with a key that does not expire",
+            format::time(key.expires_unix_ms)
+        ));
+    }
     schedule.credential_id = hex(&key.credential_id);
     let api_key = Zeroizing::new(key.api_key);
     let files = s3
         .as_ref()
         .map(|(credentials, ca)| S3Files { credentials, ca_pem: ca.as_ref().map(|pem| pem.as_str()) });
+    if let Some(former) = &former {
+        // A run would lose its key, and take the place of the first run with the new settings.
+        former.stop().await?;
+    }
     schedule.install(client, &api_key, files).await?;
     if let Some(former) = former {
         revoke_key(client, &former, output).await;
     }
     record::tell(client, &job, BackupEvent::Scheduled, "", output).await;
     Ok(schedule)
-}
-
-fn try_folder(target: &str, client: &Client) -> Result<(), CliError> {
-    if target.contains(|c: char| c.is_control() || "\"\\\u{fffd}".contains(c)) || target.contains("/../") {
-        return Err(CliError::usage(
-            "systemd needs a folder without quotes, backslashes, control characters and `..` in its path",
-        ));
-    }
-    match BackupFolder::open_or_make(Path::new(target))?.last()? {
-        Some(last) if last.cluster_id != client.config().cluster_id.to_string() => {
-            let message = format!("{target} has a backup of another cluster, {}", last.cluster_id);
-            Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
-                .with_hint("name another folder"))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Lists the bucket with exactly what the service will have. Returns its credentials file and its CA.
-async fn try_bucket(
-    target: &str,
-    flags: &S3Flags,
-    output: Output,
-) -> Result<(Zeroizing<String>, Option<Zeroizing<String>>), CliError> {
-    let exported = flags.options().export()?;
-    if exported.is_temporary {
-        output.warning("these S3 credentials have a session token, so the backups fail once it has expired");
-    }
-    let writing = |error| CliError::io("writing the S3 credentials", error);
-    let mut file = tempfile::NamedTempFile::new_in("/run").map_err(writing)?;
-    file.write_all(exported.text.as_bytes()).map_err(writing)?;
-    let flags = S3Flags {
-        s3_credentials: Some(file.path().to_owned()),
-        s3_ca: exported.ca.clone(),
-        // Somebody waits for this command, and a mistyped address looks like an outage.
-        s3_retry_time: flags.s3_retry_time.or(Some(10)),
-        ..flags.clone()
-    };
-    Repository::open(target, flags.open(output)).await?.has_snapshots().await?;
-    Ok((exported.text, exported.ca.as_deref().map(text_file::read).transpose()?))
 }
 
 async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
@@ -256,42 +224,47 @@ async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
 }
 
 async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
-    let (client, local) = (context.client().await?, LocalSchedule::read(name)?);
-    let known = records(&client).await?.unwrap_or_default();
-    let job = known.iter().map(v1::BackupRecord::job).find(|job| job.name == name);
-    if let Some(local) = &local {
-        if context
-            .read_config(&local.config_file())
-            .is_ok_and(|own| own.cluster_id != client.config().cluster_id)
-        {
-            return Err(CliError {
-                exit: Exit::Conflict,
-                ..CliError::failed(format!("this machine's schedule {name} is of another cluster"))
-            }
-            .with_hint(format!("name that cluster with --config {}", local.config_file().display())));
-        }
-        require_systemd().await?;
-        local.uninstall().await?;
-    } else if job.is_none() {
-        return Err(no_schedule(name));
+    let (client, local) = (context.client().await, LocalSchedule::read(name)?);
+    let Some(local) = local else {
+        let job = forget(&client?, name).await?.ok_or_else(|| no_schedule(name))?;
+        return context.output.result(&json!({ "name": name, "timer_removed": false }), || {
+            format!(
+                "The cluster has forgotten the schedule {name}, which ran on {}. If its timer, cron job or CronJob still exists, end\n\
+                 it there, or its next run brings the schedule back. If that machine is gone, revoke the API key \"backup schedule {name}\".",
+                format::printable(&job.machine)
+            )
+        });
+    };
+    require_systemd().await?;
+    let name_it = || format!("name the schedule's cluster with --config {}", local.config_file().display());
+    let client = client.map_err(|error| error.with_hint(name_it()))?;
+    if context.read_config(&local.config_file()).is_ok_and(|own| own.cluster_id != client.config().cluster_id)
+    {
+        let error = CliError::failed(format!("this machine's schedule {name} is of another cluster"));
+        return Err(CliError { exit: Exit::Conflict, ..error }.with_hint(name_it()));
     }
-    if let Some(job) = job {
-        let forgotten = client.record_backup(job, BackupEvent::Unscheduled, "").await;
-        forgotten.map_err(|error| {
-            CliError::from(error).with_hint("give the same command again, as an administrator")
-        })?;
-    }
-    if let Some(local) = &local {
-        revoke_key(&client, local, context.output).await;
-    }
-    context.output.result(&json!({ "name": name, "timer_removed": local.is_some() }), || match job.filter(|_| local.is_none()) {
-        None => format!("The schedule {name} has ended. Its backups stay."),
-        Some(job) => format!(
-            "The cluster has forgotten the schedule {name}, which ran on {}. If its timer, cron job or CronJob still exists, end\n\
-             it there, or its next run brings the schedule back. If that machine is gone, revoke the API key \"backup schedule {name}\".",
-            job.machine
-        ),
+    // First, because the cluster may be gone.
+    local.uninstall().await?;
+    forget(&client, name).await.map_err(|error| {
+        let message =
+            format!("the timer and its keys are removed, but the cluster was not told: {}", error.message);
+        CliError { message, ..error }
+            .with_hint("if the cluster still exists, give the same command again as its administrator")
+    })?;
+    revoke_key(&client, &local, context.output).await;
+    context.output.result(&json!({ "name": name, "timer_removed": true }), || {
+        format!("The schedule {name} has ended. Its backups stay.")
     })
+}
+
+/// Returns what the cluster had under this name.
+async fn forget(client: &Client, name: &str) -> Result<Option<v1::BackupJob>, CliError> {
+    let known = records(client).await?.unwrap_or_default();
+    let job = known.into_iter().filter_map(|record| record.job).find(|job| job.name == name);
+    if let Some(job) = &job {
+        client.record_backup(job, BackupEvent::Unscheduled, "").await?;
+    }
+    Ok(job)
 }
 
 fn no_schedule(name: &str) -> CliError {
@@ -302,70 +275,17 @@ fn no_schedule(name: &str) -> CliError {
 async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
     let schedule = LocalSchedule::read(name)?.ok_or_else(|| no_schedule(name))?;
     let args = BackupJobArgs {
-        verify: false,
+        // Each run builds on the files of earlier ones, so one that has rotted would spoil all later backups.
+        verify: !schedule.content && schedule.period_ms >= DAY_MS,
         content: schedule.content,
         keep_last: schedule.keep_last,
         every: Some(schedule.period_ms),
         name: Some(schedule.name.clone()),
+        mount_point: schedule.mount_point.clone(),
         s3: schedule.s3_flags(),
     };
     let own = context.of_cluster(Some(schedule.config_file()), None);
     let outcome = super::back_up_and_record(Path::new(&schedule.target), &args, &own).await;
     own.keep_known_servers();
     outcome
-}
-
-async fn list(context: &Context) -> Result<(), CliError> {
-    let all = match records(&context.client().await?).await? {
-        Some(records) => records,
-        None => {
-            context.output.warning("the cluster records backups from feature level 10 on: these are only the schedules of this machine");
-            let unrecorded = |local: LocalSchedule| v1::BackupRecord {
-                job: Some(record::job(
-                    Path::new(&local.target),
-                    local.content,
-                    Some(local.period_ms),
-                    Some(&local.name),
-                )),
-                ..Default::default()
-            };
-            LocalSchedule::all().into_iter().map(unrecorded).collect()
-        }
-    };
-    context.output.result(&json!({ "backups": all.iter().map(record_json).collect::<Vec<_>>() }), || {
-        if all.is_empty() {
-            return "no backup is scheduled or recorded".to_owned();
-        }
-        let row = |record: &v1::BackupRecord| {
-            let job = record.job();
-            let (name, every) = if record.is_scheduled() {
-                (job.name.clone(), job.period())
-            } else {
-                ("(by hand)".to_owned(), "-".to_owned())
-            };
-            let (target, machine) = (format::printable(&job.target), format::printable(&job.machine));
-            [name, job.kind().to_owned(), every, target, machine, format::time(record.success_unix_ms)]
-        };
-        let header = ["NAME", "KIND", "EVERY", "TARGET", "MACHINE", "LAST SUCCESS"];
-        let mut text = table::table(header, &["KIND", "MACHINE"], all.iter().map(row));
-        for record in all.iter().filter(|record| record.last_run_failed) {
-            let ([name, ..], at) = (row(record), format::time(record.failure_unix_ms));
-            text += &format!("\n\n{name} failed at {at}: {}", format::printable(&record.error));
-        }
-        text
-    })
-}
-
-fn record_json(record: &v1::BackupRecord) -> Value {
-    let (job, time) = (record.job(), |unix_ms: u64| (unix_ms != 0).then(|| format::time(unix_ms)));
-    json!({
-        "name": record.is_scheduled().then_some(&job.name),
-        "content": job.content,
-        "target": job.target,
-        "machine": job.machine,
-        "every_seconds": record.is_scheduled().then_some(job.period_ms / 1000),
-        "last_success": time(record.success_unix_ms),
-        "last_failure": time(record.failure_unix_ms),
-        "error": record.last_run_failed.then_some(&record.error),
-    })
 }
