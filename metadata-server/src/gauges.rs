@@ -82,7 +82,7 @@ pub fn findings(all: &[HealthFinding]) {
     let key = |finding: &HealthFinding| (finding.code.clone(), admin_json::Finding::from(finding).severity);
     let now: Vec<_> = all.iter().map(key).collect();
     let mut shown = FINDINGS_SHOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    shown.insert((cluster_health::ADMIN_ONLY.to_owned(), "problem"));
+    shown.insert(("node_down".to_owned(), "problem"));
     shown.extend(now.iter().cloned());
     for series in shown.iter() {
         let count = now.iter().filter(|other| *other == series).count();

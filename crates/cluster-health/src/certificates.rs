@@ -19,7 +19,17 @@ const OVERDUE_MS: u64 = 300 * DAY_MS;
 const ROOT_WARNING_MS: u64 = 365 * DAY_MS;
 
 /// Of each server the certificate that it has shown last counts.
-pub(crate) fn of_expiries(all: &[v1::CertificateInfo], now_ms: u64) -> Vec<Finding> {
+pub(crate) fn of_expiries(
+    all: &[v1::CertificateInfo],
+    status: &v1::ClusterStatusResponse,
+    now_ms: u64,
+) -> Vec<Finding> {
+    // The leader remembers the certificate of a server that was removed, so that it can be revoked.
+    let is_needed = |server: &str| match server.split_once('/') {
+        Some(("metadata-server", name)) => status.members.iter().any(|member| member.name == name),
+        Some(("chunk-server", name)) => status.nodes.iter().any(|node| node.node_id == name),
+        _ => true,
+    };
     let mut shown: Vec<_> =
         all.iter().filter(|info| info.revoked_unix_ms == 0 && info.shown_unix_ms > 0).collect();
     shown.sort_by_key(|info| info.shown_unix_ms);
@@ -28,10 +38,10 @@ pub(crate) fn of_expiries(all: &[v1::CertificateInfo], now_ms: u64) -> Vec<Findi
         certificates.map(|one| (one.server.as_str(), one.expires_unix_ms)).collect();
     let mut found = Vec::new();
     for (server, expires_ms) in expiries {
-        if (1..now_ms.saturating_add(CERTIFICATE_WARNING_MS)).contains(&expires_ms) {
+        if (1..now_ms.saturating_add(CERTIFICATE_WARNING_MS)).contains(&expires_ms) && is_needed(server) {
             let message = format!("the certificate of {server} expires at {}", text::time(expires_ms));
             let remedy = "on a machine that joined, run `dfsctl pki renew`; otherwise make a new one with \
-                          `dfsctl pki issue --renew`, copy it there, and send SIGHUP";
+                          `dfsctl pki issue --renew`, and copy it there";
             found.push(Finding::problem("certificate_expires", message, remedy));
         }
     }
@@ -110,8 +120,27 @@ mod tests {
             ..Default::default()
         };
         let (soon, late) = (CERTIFICATE_WARNING_MS, 2 * CERTIFICATE_WARNING_MS);
-        assert_eq!(codes(&of_expiries(&[shown(2, late), shown(1, soon)], 5)), [""; 0]);
-        assert_eq!(codes(&of_expiries(&[shown(1, late), shown(2, soon)], 5)), ["certificate_expires"]);
+        assert_eq!(codes(&of_expiries(&[shown(2, late), shown(1, soon)], &Default::default(), 5)), [""; 0]);
+        assert_eq!(
+            codes(&of_expiries(&[shown(1, late), shown(2, soon)], &Default::default(), 5)),
+            ["certificate_expires"]
+        );
+    }
+
+    #[test]
+    fn a_removed_server_need_not_renew() {
+        let status = crate::machines::tests::joined(&["a"]);
+        let is_due = |server: &str| {
+            let certificate = Some(v1::ServerCertificate {
+                server: server.into(),
+                expires_unix_ms: 9,
+                ..Default::default()
+            });
+            let shown = v1::CertificateInfo { certificate, shown_unix_ms: 1, ..Default::default() };
+            !of_expiries(&[shown], &status, 5).is_empty()
+        };
+        assert!(is_due("metadata-server/a-meta") && is_due("chunk-server/a-disk1"));
+        assert!(!is_due("metadata-server/b-meta") && !is_due("chunk-server/b-disk1"));
     }
 
     #[test]

@@ -18,7 +18,7 @@ mod versions;
 pub use certificates::RECOVERY_KIT;
 pub use finding::{Finding, Severity};
 pub use ok_to_stop::ok_to_stop;
-pub use report::{ADMIN_ONLY, Audience, HealthFacts, evaluate, report_of};
+pub use report::{Audience, HealthFacts, evaluate, report_of};
 pub use servers::distrust_remedy;
 pub use survival::HostNames;
 pub use versions::member_version;

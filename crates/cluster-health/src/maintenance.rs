@@ -7,6 +7,10 @@ use crate::{Finding, text};
 
 pub fn findings(status: &v1::ClusterStatusResponse, now_ms: u64) -> Vec<Finding> {
     let mut found = Vec::new();
+    // Every status comes here, and grouping thousands of nodes takes long.
+    if status.nodes.iter().all(|node| node.maintenance_until_unix_ms <= now_ms) {
+        return found;
+    }
     for machine in machines(status) {
         let ends = machine.nodes(status).into_iter().map(|node| node.maintenance_until_unix_ms);
         if let Some(end) = ends.max().filter(|end| *end > now_ms) {

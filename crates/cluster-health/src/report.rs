@@ -6,9 +6,6 @@ use crate::{
     Finding, HostNames, Severity, backups, certificates, cluster, maintenance, servers, survival, versions,
 };
 
-/// The code that stands for findings which the caller may not see.
-pub const ADMIN_ONLY: &str = "admin_only";
-
 /// What findings need beside the status. Only administrators may see the last four.
 #[derive(Default)]
 pub struct HealthFacts {
@@ -25,7 +22,7 @@ pub struct HealthFacts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
     Admin,
-    /// Other users, and the metrics.
+    /// Other users, and the metrics. They get the same codes, but no message that is made of those facts.
     Observer,
 }
 
@@ -37,7 +34,7 @@ pub fn evaluate(
 ) -> v1::HealthReport {
     let mut found = servers::findings(status);
     found.extend(cluster::findings(status));
-    let mut restricted = certificates::of_expiries(&facts.certificates, now_ms);
+    let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
     restricted.extend(cluster::of_workers(&facts.workers));
     restricted.extend(certificates::of_enrollment(&facts.enrollment));
     if !facts.read_error.is_empty() {
@@ -50,7 +47,7 @@ pub fn evaluate(
     }
     match audience {
         Audience::Admin => found.extend(restricted),
-        Audience::Observer => found.extend(concealed(&restricted)),
+        Audience::Observer => found.extend(restricted.into_iter().map(concealed)),
     }
     found.extend(cluster::of_rotation(&facts.rotation_trouble));
     found.extend(backups::findings(status, now_ms));
@@ -77,14 +74,13 @@ pub fn report_of(status: &v1::ClusterStatusResponse) -> v1::HealthReport {
     })
 }
 
-/// Says that there is something, so that nobody is told that all is well, and not what it is or how many.
-fn concealed(restricted: &[Finding]) -> Option<Finding> {
-    Some(Finding {
-        code: ADMIN_ONLY,
-        severity: restricted.iter().map(|finding| finding.severity).min()?,
-        message: "something needs an operator that only administrators may see".to_owned(),
+/// Without the names, addresses and errors in its texts.
+fn concealed(finding: Finding) -> Finding {
+    Finding {
+        message: format!("{}: only administrators see the details", finding.code),
         remedy: "run `dfsctl cluster check` as an administrator".to_owned(),
-    })
+        ..finding
+    }
 }
 
 fn message(finding: Finding) -> v1::HealthFinding {
@@ -97,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observer_learns_only_that_an_administrator_is_needed() {
+    fn an_observer_gets_the_same_codes_without_the_details() {
         let report = Some(v1::CertificateReport { has_recovery_kit: true, ..Default::default() });
         let servers = vec![v1::EnrolledServer { name: "vault-meta".into(), report, ..Default::default() }];
         let failed =
@@ -117,7 +113,7 @@ mod tests {
                 .collect()
         };
         assert_eq!(problems(Audience::Admin), ["worker_failed", "recovery_kit"]);
-        assert_eq!(problems(Audience::Observer), [ADMIN_ONLY]);
+        assert_eq!(problems(Audience::Observer), ["worker_failed", "recovery_kit"]);
         assert!(!format!("{:?}", seen_by(Audience::Observer)).contains("vault"));
     }
 }

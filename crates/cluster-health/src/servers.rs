@@ -7,7 +7,7 @@ use crate::{Finding, text};
 
 pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     let members = status.members.iter().flat_map(of_member);
-    let nodes = status.nodes.iter().flat_map(of_node);
+    let nodes = status.nodes.iter().flat_map(|node| of_node(node, status.recovery.is_some()));
     members.chain(nodes).chain(status.gateways.iter().filter_map(of_gateway)).collect()
 }
 
@@ -58,10 +58,10 @@ fn of_member(member: &v1::Member) -> Vec<Finding> {
     found
 }
 
-fn of_node(node: &v1::NodeInfo) -> Vec<Finding> {
+fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
     let name = &node.node_id;
     let has_joined = machine_of(name).is_some();
-    let mut found: Vec<Finding> = of_node_state(node).into_iter().collect();
+    let mut found: Vec<Finding> = of_node_state(node, in_recovery).into_iter().collect();
     if node.distrusted {
         let message = format!("chunk server {name} has failed a proof of possession");
         found.push(Finding::problem("node_distrusted", message, distrust_remedy(name)));
@@ -98,7 +98,7 @@ fn of_node(node: &v1::NodeInfo) -> Vec<Finding> {
     found
 }
 
-fn of_node_state(node: &v1::NodeInfo) -> Option<Finding> {
+fn of_node_state(node: &v1::NodeInfo, in_recovery: bool) -> Option<Finding> {
     let name = &node.node_id;
     if !node.waits_for.is_empty() {
         return Some(Finding::problem(
@@ -120,6 +120,12 @@ fn of_node_state(node: &v1::NodeInfo) -> Option<Finding> {
                 text::time(node.maintenance_until_unix_ms)
             );
             Some(Finding::warning("node_down", is_down, remedy))
+        }
+        // Its disk may have the only copies, and an empty one in its place would give them up.
+        v1::NodeState::Down if in_recovery => {
+            let remedy = "start it, or join its machine again with this disk. If the disk is lost, `dfsctl machine remove --absent` \
+                          retires it after the recovery";
+            Some(Finding::problem("node_down", is_down, remedy))
         }
         v1::NodeState::Down => {
             let way_out = match machine_of(name) {
@@ -181,7 +187,7 @@ mod tests {
             let state = v1::NodeState::Down.into();
             let node =
                 v1::NodeInfo { node_id: name.into(), state, maintenance_until_unix_ms, ..Default::default() };
-            of_node_state(&node).unwrap()
+            of_node_state(&node, false).unwrap()
         };
         let (joined, by_hand) = (down("b-disk2", 0).remedy, down("n1", 0).remedy);
         assert!(
@@ -189,5 +195,7 @@ mod tests {
         );
         assert!(by_hand.contains("`dfsctl node remove n1`") && !by_hand.contains("machine"));
         assert_eq!([down("n1", 0).severity, down("n1", 5).severity], [Severity::Problem, Severity::Warning]);
+        let absent = v1::NodeInfo { state: v1::NodeState::Down.into(), ..Default::default() };
+        assert!(of_node_state(&absent, true).unwrap().remedy.contains("--absent"));
     }
 }

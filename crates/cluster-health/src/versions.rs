@@ -1,6 +1,6 @@
 //! Warnings about an upgrade that is under way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_proto::v1;
 
@@ -27,12 +27,13 @@ pub fn member_version(member: &v1::Member) -> String {
 pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     let servers = running(status);
     let mut found = Vec::new();
+    let versions: BTreeSet<&str> = servers.iter().map(|server| server.version.as_str()).collect();
     let mut by_version: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for server in servers.iter().filter(|server| !server.version.is_empty()) {
         // `0.10` is the same as another server's `0.10.0`.
         let series = format!("{}.", server.version);
-        let exact = servers.iter().find(|other| other.version.starts_with(&series)).unwrap_or(server);
-        by_version.entry(&exact.version).or_default().push(server.name);
+        let exact = versions.iter().copied().find(|other| other.starts_with(&series));
+        by_version.entry(exact.unwrap_or(&server.version)).or_default().push(server.name);
     }
     if by_version.len() > 1 {
         let each: Vec<_> = by_version

@@ -8,9 +8,9 @@ use super::{health, status};
 use crate::{CliError, Context};
 
 pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {
+    // First, so that the status has the workers that have failed just now. Only administrators get this list.
+    let workers = client.workers(None, None).await.map_err(status::explained)?;
     let status = status::ask(client).await?;
-    // Only administrators get this, so nobody else gets exit code 0 for a check that was not whole.
-    let workers = client.workers(None, None).await?;
     crate::quick_builds::warn_of_servers(context, &workers, &status.gateways);
     let findings = health::report(client, &status).await.findings;
     let of_kind = |warning: bool| -> Vec<Finding> {

@@ -2,7 +2,7 @@
 
 use admin_json::{ClusterStatus, Dialect, free_bytes, reclaimable_bytes};
 use cluster_health::machines::distinct_file_systems;
-use dfs_client::{Client, ErrorCode, v1};
+use dfs_client::{Client, DfsError, ErrorCode, v1};
 use serde_json::json;
 
 use super::{health, level, members, public_access, recover, workers};
@@ -10,12 +10,16 @@ use crate::bucket_conversion::obstacle_text;
 use crate::{CliError, Context, format, node, table};
 
 pub(super) async fn ask(client: &Client) -> Result<v1::ClusterStatusResponse, CliError> {
-    client.status().await.map_err(|error| match error.code {
+    client.status().await.map_err(explained)
+}
+
+pub(super) fn explained(error: DfsError) -> CliError {
+    match error.code {
         ErrorCode::Unavailable | ErrorCode::Timeout => CliError::from(error).with_hint(
             "`dfsctl cluster recover` shows which metadata servers answer, and changes nothing; start the others",
         ),
         _ => error.into(),
-    })
+    }
 }
 
 pub(super) async fn run(client: &Client, context: &Context) -> Result<(), CliError> {

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
 
-use super::address::{Address, is_folder_marker};
+use super::address::{Address, is_folder_marker, is_s3};
 use super::batch::{Failure, Joined, PrintReport as _, Report, files, run_calls};
 use super::folder_links::LinkReport;
 use super::interrupted::quoted;
@@ -86,6 +86,11 @@ async fn is_empty_folder(client: &Client, address: &Address) -> Result<bool, Cli
 }
 
 pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError> {
+    // In `import` and in backups such an address means another server, which its user may want to empty afterwards.
+    if (args.recursive || args.purge) && args.files.iter().any(|file| is_s3(file)) {
+        return Err(CliError::usage("rm deletes in this cluster, and on no other S3 server")
+            .with_hint("with -r or --purge, write the address as dfs://BUCKET/KEY"));
+    }
     let client = context.client().await?;
     let addresses: Vec<Address> =
         args.files.iter().map(|file| Address::parse(file)).collect::<Result<_, _>>()?;

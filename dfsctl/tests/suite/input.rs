@@ -66,6 +66,8 @@ async fn addresses_are_taken_as_users_of_s3_type_them() {
     assert!(shell.fails(2, &["get", "dfs://bucket/x", "s3://bucket/"]).await.contains("local path"));
     assert!(shell.fails(2, &["sync", "dfs://bucket/", "s3://bucket/"]).await.contains("local directory"));
     assert!(!shell.path("s3:").exists());
+    assert!(shell.fails(2, &["rm", "-r", "s3://bucket/"]).await.contains("no other S3 server"));
+    shell.ok(&["rm", "s3://bucket/x"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,9 +13,8 @@ use super::Timing;
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 
-/// Between two rounds, as a multiple of an idle worker's pause: 10 s by default.
-const PAUSES_BETWEEN_ROUNDS: u64 = 10;
-const LEAST_PAUSE_MS: u64 = 1_000;
+/// A round costs a call to each server, and the bounded scans of one status.
+const BETWEEN_ROUNDS: Duration = Duration::from_secs(10);
 
 pub(super) async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
     if query::cluster(&operations.parts.consensus.local_view()?)?.is_none() {
@@ -23,9 +22,9 @@ pub(super) async fn step(operations: &Operations, timing: Timing) -> Result<Next
     }
     let session =
         || Session::of_cluster(operations, Instant::now() + Duration::from_millis(DEFAULT_DEADLINE_MS));
-    operations.note_failed_workers(session().list_workers(v1::ListWorkersRequest::default()).await?.servers);
+    // The leader remembers the failed ones for the status.
+    session().list_workers(v1::ListWorkersRequest::default()).await?;
     let status = session().cluster_status(v1::ClusterStatusRequest {}).await?;
     crate::gauges::findings(&status.health.unwrap_or_default().findings);
-    let pause_ms = timing.background_ms.saturating_mul(PAUSES_BETWEEN_ROUNDS).max(LEAST_PAUSE_MS);
-    Ok(Next::After(Duration::from_millis(pause_ms)))
+    Ok(timing.pause_at_least(BETWEEN_ROUNDS))
 }

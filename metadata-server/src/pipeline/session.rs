@@ -121,7 +121,7 @@ impl Session {
         }
     }
 
-    pub(super) fn is_of_cluster(&self) -> bool {
+    pub(crate) fn is_of_cluster(&self) -> bool {
         matches!(self.who, Admitted::Cluster)
     }
 

@@ -1,7 +1,9 @@
 //! The findings in the status, over gRPC and REST.
 
 use dfs_proto::v1;
+use dfs_types::NodeId;
 
+use crate::support::uploads::data_on;
 use crate::support::{TestCluster, TestServer, eventually, mutation};
 
 async fn health(server: &TestServer, key: &str) -> Option<v1::HealthReport> {
@@ -29,6 +31,26 @@ async fn grpc_and_rest_have_the_same_findings_with_problems_first() {
         let rest = server.rest("GET", "/cluster", Some(key), "").await.json;
         let expected: Vec<_> = findings.iter().map(admin_json::Finding::from).collect();
         assert_eq!(rest["findings"], serde_json::json!(expected));
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_administrators_read_why_a_worker_has_failed() {
+    let mut server = TestServer::start().await;
+    data_on(&mut server, &["n1", "n2", "n3"]).await;
+    let failed =
+        v1::WorkerInfo { state: "failed".into(), last_error: "/vault/file".into(), ..Default::default() };
+    let report = v1::WorkerReport { workers: vec![failed], ..Default::default() };
+    server.fleet.workers.lock().unwrap().insert(NodeId::new("n1").unwrap(), report);
+    let user = server.principal("ann", v1::Role::Readonly).await;
+    for (key, is_admin) in [(server.admin_key.as_str(), true), (user.as_str(), false)] {
+        let finding = eventually("the failed worker", || async {
+            server.admin().list_workers(v1::ListWorkersRequest::default()).await.ok()?;
+            health(&server, key).await?.findings.into_iter().find(|finding| finding.code == "worker_failed")
+        })
+        .await;
+        assert_eq!(finding.message.contains("/vault/file"), is_admin, "{finding:?}");
     }
     server.stop().await;
 }

@@ -19,12 +19,17 @@ pub(super) struct HealthNotes {
 }
 
 impl Operations {
-    pub(crate) fn note_failed_workers(&self, mut servers: Vec<v1::ServerWorkers>) {
-        servers.retain_mut(|server| {
-            server.workers.retain(|worker| worker.state == "failed");
-            !server.workers.is_empty()
+    pub(super) fn note_failed_workers(&self, servers: &[v1::ServerWorkers]) {
+        let with_failed = servers.iter().filter_map(|server| {
+            let workers: Vec<_> =
+                server.workers.iter().filter(|one| one.state == "failed").cloned().collect();
+            (!workers.is_empty()).then(|| v1::ServerWorkers {
+                server: server.server.clone(),
+                workers,
+                ..Default::default()
+            })
         });
-        self.health_notes().workers = servers;
+        self.health_notes().workers = with_failed.collect();
     }
 
     /// Host names are not in the status, which every user may see.

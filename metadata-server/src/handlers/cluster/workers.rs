@@ -45,7 +45,10 @@ impl Session {
         drop(view);
 
         let me = &self.parts().name;
-        let followers = self.parts().consensus.members().await.into_iter().map(|status| status.member.name);
+        let mut members = self.parts().consensus.members().await;
+        // The worker `health` does not wait for a member that is down, because a leader that stops waits for its workers.
+        members.retain(|status| status.reachable || !self.is_of_cluster());
+        let followers = members.into_iter().map(|status| status.member.name);
         let mut servers = vec![Server::Leader(me.clone())];
         servers.extend(followers.filter(|member| member != me).map(Server::Follower));
         let nodes = table.iter().filter(|at| at.row.state() != v1::NodeState::Removed);
@@ -63,7 +66,11 @@ impl Session {
         let reports: Vec<_> = stream::iter(reports).buffered(SERVERS_AT_ONCE).collect().await;
         let servers =
             servers.iter().zip(reports).map(|(server, report)| server.listed(report, name, &paused));
-        Ok(v1::ListWorkersResponse { servers: servers.collect(), paused, position })
+        let servers: Vec<_> = servers.collect();
+        if name.is_empty() && request.server.is_empty() {
+            self.operations.note_failed_workers(&servers);
+        }
+        Ok(v1::ListWorkersResponse { servers, paused, position })
     }
 
     fn report_of<'a>(&'a self, server: &'a Server) -> BoxFuture<'a, Result<v1::WorkerReport, DfsError>> {

@@ -1,6 +1,6 @@
 //! The cluster's issuing CA: installing one, signing with it, and when a former one may be revoked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chunk_format::join::issuer_key_id;
 use dfs_proto::v1;
@@ -66,8 +66,9 @@ pub(crate) fn list_enrolled(kv: &dyn KvRead, listed: &mut Vec<v1::CertificateInf
 /// Of the certificates of one key, the leader remembers the latest expiry. But the first machine begins with one for years
 /// from the root, and goes on with a shorter one from the issuing CA. Its renewal reports the one in use.
 fn take_reported_expiries(listed: &mut [v1::CertificateInfo], reported: &[v1::ServerCertificate]) {
+    let reported: BTreeMap<&[u8], _> = reported.iter().map(|one| (&one.fingerprint[..], one)).collect();
     for shown in listed.iter_mut().filter_map(|info| info.certificate.as_mut()) {
-        let report = reported.iter().find(|report| report.fingerprint == shown.fingerprint);
+        let report = reported.get(&shown.fingerprint[..]);
         if let Some(report) = report.filter(|report| report.expires_unix_ms > 0) {
             shown.expires_unix_ms = report.expires_unix_ms;
         }
