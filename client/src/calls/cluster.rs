@@ -1,6 +1,7 @@
 //! Calls about the cluster: its chunk servers and its metadata servers.
 
 use dfs_proto::v1;
+use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
 
 use crate::{Client, ErrorCode, Result};
 
@@ -10,7 +11,22 @@ impl Client {
     }
 
     pub async fn node(&self, node_id: &str) -> Result<v1::NodeInfo> {
-        self.ask(v1::GetNodeRequest { node_id: node_id.to_owned() }).await
+        self.ask(v1::GetNodeRequest { node_id: node_id.to_owned(), only_here_after: None }).await
+    }
+
+    /// Admin: how many of all replicas and shards of a node belong to a chunk that cannot be read from the other nodes. None if
+    /// servers of release 0.9 have found none among the first 10,000, and the node has more.
+    pub async fn chunks_only_on(&self, node_id: &str) -> Result<Option<u64>> {
+        let (mut count, mut only_here_after) = (0, Some(Default::default()));
+        loop {
+            let page = self.ask(v1::GetNodeRequest { node_id: node_id.to_owned(), only_here_after }).await?;
+            count += page.chunks_only_here;
+            only_here_after = match page.only_here_next {
+                Some(next) if !next.is_empty() => Some(next),
+                None if count == 0 && page.chunks > u64::from(MAX_LIST_ROWS_EXAMINED) => return Ok(None),
+                _ => return Ok(Some(count)),
+            };
+        }
     }
 
     /// Admin: moves all chunks of a node to others. The cluster does that in the background; [`Self::node`] shows how

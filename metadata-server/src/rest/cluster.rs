@@ -27,7 +27,7 @@ pub async fn list_nodes(Plain(asked): Plain) -> Answer<NodeList> {
     params(("id" = String, Path, description = "node id", example = "n1")),
     responses((status = 200, description = "The node.", body = Node), OfNodeLook))]
 pub async fn get_node(Plain(asked): Plain, InPath(id): InPath<NodeId>) -> Answer<Node> {
-    let node = asked.call(v1::GetNodeRequest { node_id: id.to_string() }).await?;
+    let node = asked.call(v1::GetNodeRequest { node_id: id.to_string(), only_here_after: None }).await?;
     Ok(Json(Node::new(&node, Dialect::Rest)))
 }
 

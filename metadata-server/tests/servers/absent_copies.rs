@@ -26,7 +26,11 @@ async fn cluster(nodes: &[&str]) -> (TestServer, Vec<Stored>) {
 
 async fn held(server: &TestServer, node: &str) -> v1::NodeInfo {
     eventually("the loss is held", || async {
-        let info = server.admin().get_node(v1::GetNodeRequest { node_id: node.into() }).await.unwrap();
+        let info = server
+            .admin()
+            .get_node(v1::GetNodeRequest { node_id: node.into(), only_here_after: None })
+            .await
+            .unwrap();
         Some(info.into_inner()).filter(|info| info.absence_held && info.absent_chunks == 3)
     })
     .await

@@ -31,7 +31,12 @@ async fn status(server: &TestServer) -> v1::ClusterStatusResponse {
 }
 
 async fn node(server: &TestServer, name: &str) -> v1::NodeInfo {
-    server.admin().get_node(v1::GetNodeRequest { node_id: name.into() }).await.unwrap().into_inner()
+    server
+        .admin()
+        .get_node(v1::GetNodeRequest { node_id: name.into(), only_here_after: None })
+        .await
+        .unwrap()
+        .into_inner()
 }
 
 async fn take_down(server: &TestServer, place: usize) {

@@ -68,6 +68,26 @@ async fn a_disk_in_maintenance_is_not_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn chunks_without_another_copy_are_counted_behind_a_cursor() {
+    let mut server = TestServer::start().await;
+    server.add_node("n1", "a").await;
+    let policy = Some(v1::Policy { target: 1, min_ack: 1, ..Default::default() });
+    let narrow =
+        v1::CreateBucketRequest { mutation: mutation(), name: "narrow".into(), policy, ..Default::default() };
+    server.admin().create_bucket(narrow).await.unwrap();
+    stored_file(&server, "/narrow/only", b"only", &["n1"]).await;
+    for (after, count) in
+        [(vec![], Some(1)), (vec![0; 48], Some(1)), (vec![0xff; 48], Some(0)), (vec![1], None)]
+    {
+        let request = v1::GetNodeRequest { node_id: "n1".into(), only_here_after: Some(after.into()) };
+        let page = server.admin().get_node(request).await.ok().map(tonic::Response::into_inner);
+        assert!(page.iter().all(|page| page.only_here_next.as_ref().is_some_and(|next| next.is_empty())));
+        assert_eq!(page.map(|page| page.chunks_only_here), count);
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_on_one_device_survive_no_disk() {
     let mut server = TestServer::start().await;
     bucket(&mut server.admin(), "data").await;

@@ -37,7 +37,7 @@ async fn with_nodes(count: usize, change: impl FnOnce(&mut Settings)) -> TestSer
 }
 
 async fn node(server: &TestServer, name: &str) -> v1::NodeInfo {
-    let request = v1::GetNodeRequest { node_id: name.into() };
+    let request = v1::GetNodeRequest { node_id: name.into(), only_here_after: None };
     server.admin().get_node(request).await.unwrap().into_inner()
 }
 

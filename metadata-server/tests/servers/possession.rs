@@ -37,7 +37,7 @@ fn lie(server: &TestServer, node: &str, files: &[Stored], fault: ReadFault) {
 
 async fn node_where(server: &TestServer, name: &str, holds: impl Fn(&v1::NodeInfo) -> bool) -> v1::NodeInfo {
     eventually("the node is as expected", || async {
-        let request = v1::GetNodeRequest { node_id: name.into() };
+        let request = v1::GetNodeRequest { node_id: name.into(), only_here_after: None };
         Some(server.admin().get_node(request).await.unwrap().into_inner()).filter(&holds)
     })
     .await

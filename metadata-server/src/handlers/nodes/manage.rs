@@ -3,11 +3,13 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
-use dfs_types::{DfsError, ErrorCode, NodeId};
+use dfs_types::{DfsError, ErrorCode, NodeId, RealmId};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, CopyView, NodeView};
+use metadata_core::rows::ChunkKey;
 
 use super::grants::NodeTable;
+use crate::pipeline::Method;
 use crate::pipeline::session::Session;
 
 /// So many rows of a node are read to count the chunks that only this node has.
@@ -20,15 +22,22 @@ pub(crate) fn find(kv: &dyn KvRead, id: &NodeId) -> Result<NodeView, DfsError> {
 
 impl Session {
     /// Replicas and shards on this incarnation whose chunk is wanted, and cannot be read from the other nodes in either form.
-    fn only_here(&self, kv: &dyn KvRead, number: u32) -> Result<u64, DfsError> {
+    /// It looks at one page, and also returns where the next one begins.
+    fn only_here(
+        &self,
+        kv: &dyn KvRead,
+        number: u32,
+        after: Option<ChunkKey>,
+    ) -> Result<(u64, Option<ChunkKey>), DfsError> {
         let table = NodeTable::load(&self.operations, kv)?;
         let elsewhere = |_, copy: &CopyView| {
             let drains =
                 copy.holder.leaves() && !copy.doubted && table.holder(copy).is_some_and(|at| at.alive);
             copy.holder.number != number && (copy.counts() || drains)
         };
-        let mut count = 0;
-        for piece in query::chunks_of_node(kv, number, None, MAX_LOOKED_AT)? {
+        let (mut count, page) = (0, query::chunks_of_node(kv, number, after, MAX_LOOKED_AT)?);
+        let next = page.last().filter(|_| page.len() == MAX_LOOKED_AT).map(|piece| piece.key);
+        for piece in page {
             let chunk = match piece.parent_stripe() {
                 Some(stripe) if stripe.copies_where(elsewhere) > 0 => continue,
                 // During a conversion the chunk has replicas too.
@@ -37,7 +46,7 @@ impl Session {
             };
             count += u64::from(chunk.wanted > 0 && chunk.copies_where(elsewhere) == 0);
         }
-        Ok(count)
+        Ok((count, next))
     }
 
     pub(crate) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
@@ -65,6 +74,7 @@ impl Session {
             distrusted: found.row.distrusted,
             proved_unix_ms: found.row.proved_unix_ms,
             chunks_only_here: 0,
+            only_here_next: None,
             device: life.as_ref().map(|life| life.device.clone()).unwrap_or_default(),
             file_system: life.as_ref().map(|life| life.file_system.clone()).unwrap_or_default(),
             maintenance_until_unix_ms: self.end_of_maintenance(&found.row)?,
@@ -106,7 +116,17 @@ impl Session {
         let found = find(&view, &id)?;
         let mut info = self.node_info(&found)?;
         let number = found.row.incarnation_number;
-        info.chunks_only_here = self.scan(move |session| session.only_here(&view, number)).await?;
+        let mut after = None;
+        if let Some(cursor) = &request.only_here_after {
+            // A cursor is the id of a chunk, which says what others have stored.
+            Method::ReplaceNode.require(&view, self.viewer()?)?;
+            let (realm, id) = cursor.split_at(cursor.len().min(size_of::<RealmId>()));
+            after = (!cursor.is_empty()).then(|| ChunkKey::from_slices(realm, id)).transpose()?;
+        }
+        let (count, next) = self.scan(move |session| session.only_here(&view, number, after)).await?;
+        let next = next.map(|key| [key.realm.to_vec(), key.chunk.to_vec()].concat()).unwrap_or_default();
+        info.chunks_only_here = count;
+        info.only_here_next = request.only_here_after.is_some().then(|| next.into());
         Ok(info)
     }
 
@@ -237,7 +257,7 @@ impl Session {
         }
         let alive = self.operations.node_at(found.row.clone())?.alive;
         let (chunks, only_here) =
-            (found.incarnation.chunks, self.only_here(&view, found.row.incarnation_number)?);
+            (found.incarnation.chunks, self.only_here(&view, found.row.incarnation_number, None)?.0);
         let draining = found.row.state() == v1::NodeState::Draining;
         let holds = match only_here {
             0 => format!("node {id} still holds {chunks} chunks"),
