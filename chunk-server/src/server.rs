@@ -69,6 +69,8 @@ pub struct Setup {
     /// Whether to format an empty data directory. None: unless a recovery is open or `fstab` shows a missing mount.
     pub format_empty: Option<bool>,
     pub fstab: PathBuf,
+    /// The setting `capacity` gives it a share of its file system, which adds up with those of other nodes there.
+    pub has_own_capacity: bool,
     pub listen: String,
     /// If none is given, the address that the server listens on.
     pub advertise: Option<String>,
@@ -185,6 +187,7 @@ impl ChunkServer {
             formatted,
             format_empty: setup.format_empty,
             fstab: setup.fstab,
+            has_own_capacity: setup.has_own_capacity,
             metadata,
             advertise: setup.advertise.unwrap_or_else(|| address.to_string()),
             domain: setup.domain,

@@ -209,6 +209,7 @@ impl Settings {
             store: self.store,
             format_empty: self.format_empty,
             fstab: PathBuf::from("/etc/fstab"),
+            has_own_capacity: self.capacity.is_some_and(|bytes| bytes > 0),
             listen,
             advertise: self.advertise.clone(),
             domain,

@@ -58,6 +58,7 @@ pub struct Membership {
     /// Whether to format an empty data directory. None: unless a recovery is open or `fstab` shows a missing mount.
     pub format_empty: Option<bool>,
     pub fstab: PathBuf,
+    pub has_own_capacity: bool,
     pub metadata: MetadataServers,
     /// host:port under which others reach this node.
     pub advertise: String,
@@ -227,7 +228,7 @@ impl Heartbeats {
             zone: self.membership.zone.clone(),
             machine: server_kit::machine::name().unwrap_or_default(),
             device: backing.device,
-            file_system: backing.file_system,
+            file_system: if self.membership.has_own_capacity { String::new() } else { backing.file_system },
             capacity,
             used: self.usage.used,
             version: env!("CARGO_PKG_VERSION").to_owned(),

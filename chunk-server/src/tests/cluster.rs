@@ -157,6 +157,7 @@ impl TestCluster {
             store: None,
             format_empty: self.format_empty,
             fstab: self.fstab.clone(),
+            has_own_capacity: false,
             listen: "127.0.0.1:0".to_owned(),
             advertise: None,
             domain: format!("rack-{id}"),
