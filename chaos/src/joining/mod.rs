@@ -1,6 +1,7 @@
 //! Set-up by joining, on machines that have only the .deb (docs/operations/joining.md).
 
 mod backups;
+mod leaving;
 mod offline;
 mod refusals;
 mod renewal;

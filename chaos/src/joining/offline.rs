@@ -53,5 +53,6 @@ fn interrupted_init(site: &Site) -> Result<()> {
     g.run("chmod 755 /usr/bin/gateway")?;
     g.refuses("dfsctl cluster init other=g.example --disk /mnt/disk1", "an earlier run")?;
     documented(&g, "cluster init", arguments)?;
-    g.run("dfsctl bucket create photos --copies 1; . /etc/dfs/admin/s3.env; aws --endpoint-url $AWS_ENDPOINT_URL s3 cp $SHARED/holiday.jpg s3://photos/").map(drop)
+    g.run("dfsctl bucket create photos --copies 1; . /etc/dfs/admin/s3.env; aws --endpoint-url $AWS_ENDPOINT_URL s3 cp $SHARED/holiday.jpg s3://photos/")?;
+    super::leaving::the_last_copy_and_the_last_machine(&g)
 }

@@ -18,8 +18,7 @@ pub(super) fn run(site: &Site, [a, b, _]: &[Machine; 3]) -> Result<()> {
     d.refuses("dfsctl pki renew", "d-disk1 gets no certificate: it was removed")?;
     d.refuses("dfsctl pki renew", "d-gateway gets no certificate: its key was revoked")?;
     a.refuses("dfsctl cluster token create d.example --roles gateway", "has or had a server d-gateway")?;
-    documented(&d, "leave", "")?;
-    d.run("test -z \"$(find /etc/dfs -name '*.toml' -o -name 'd-*')\" && test -e /mnt/disk1/IDENTITY")?;
+    super::leaving::a_removed_machine(a, &d)?;
     drop(d);
 
     // A second disk, in the failure domain of the first.

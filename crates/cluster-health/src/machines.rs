@@ -26,6 +26,12 @@ impl Machine {
         self.servers.first().map_or("", |server| &server.host)
     }
 
+    /// Of its metadata and chunk servers. There are several if names of different hosts begin alike, as `n.east` and `n.west` do.
+    pub fn hosts(&self) -> BTreeSet<&str> {
+        let others = self.servers.iter().filter(|server| server.role != ServerRole::Gateway);
+        others.map(|server| server.host.as_str()).collect()
+    }
+
     pub fn is_down(&self) -> bool {
         !self.servers.iter().any(|server| server.is_up)
     }

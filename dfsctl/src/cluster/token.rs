@@ -222,6 +222,15 @@ async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Res
     if same.as_ref().is_some_and(|machine| machine.is_down()) {
         context.output.warning(format!("this token adds to {}, which is down: {replace}", offer.machine));
     }
+    if let Some(other) = same.as_ref().filter(|same| !is_named && !same.hosts().contains(offer.host.as_str()))
+    {
+        context.output.warning(format::printable(&format!(
+            "this token adds to the machine {} at {}. If {} is another one, write NAME=HOST",
+            other.name,
+            other.host(),
+            offer.host
+        )));
+    }
     let root = context.read_config(&context.config_file()?)?.ca_pem;
     let created = create(client, &String::from_utf8_lossy(&root), &offer, args.offer.expires).await;
     let created = created.map_err(|error| match error.exit {

@@ -29,6 +29,10 @@ pub(crate) fn find() -> Option<PathBuf> {
     [admin_file(), keyless_file()].into_iter().find(|file| File::open(file).is_ok())
 }
 
+pub(super) fn is_generated(file: &Path) -> bool {
+    text_file::read(file).is_ok_and(|text| text.starts_with(HEADER))
+}
+
 /// A file that an operator has written stays.
 pub(super) fn write(file: &Path, server: &InstalledServer, metadata: &[String]) -> Result<(), CliError> {
     let (identity, _) = Certificate::read(text_file::read(&server.cert)?.as_bytes())?;

@@ -22,7 +22,8 @@ use super::{SETTINGS_DIR, disks, offer};
 use crate::cluster::token::{self, OfferArgs};
 use crate::file::interrupted::quoted;
 use crate::join_token::JoinToken;
-use crate::{CliError, Context, Exit, private_file, text_file};
+use crate::node::redundancy;
+use crate::{CliError, Context, Exit, Output, private_file, text_file};
 
 const TOKEN_LIFETIME_MS: u64 = 600_000;
 const POLL: Duration = Duration::from_millis(500);
@@ -202,7 +203,9 @@ async fn replace(
     context: &Context,
 ) -> Result<(), CliError> {
     let (server, dir) = find_disk(typed, servers)?;
-    let (name, unit, dir) = (server.name(), server.settings.unit.as_str(), disks::resolve(&dir)?);
+    let (name, unit) = (server.name(), server.settings.unit.as_str());
+    let hint = "mount the new disk, and make this directory on it if it is not the mount point";
+    let dir = disks::resolve(&dir).map_err(|error| error.with_hint(hint))?;
     must_be_new_disk(&dir, name, on_root).await?;
     let admin = server.admin(context).await?;
     context.set_interrupt_message("interrupted; the same command goes on");
@@ -221,8 +224,7 @@ async fn replace(
     context.output.note(format!("waiting for the cluster to take the new disk of {name}"));
     match &old {
         Some((client, old)) => {
-            must_be_dispensable(old, client).await?;
-            take_over(old, client, unit).await?;
+            take_over(old, client, unit, context.output).await?;
         }
         None => await_format(&dir, name).await?,
     }
@@ -231,27 +233,7 @@ async fn replace(
     })
 }
 
-async fn must_be_dispensable(old: &v1::NodeInfo, client: &Client) -> Result<(), CliError> {
-    let name = &old.node_id;
-    let status = client.status().await?;
-    // `chunks_only_here` covers only the first chunks of a node.
-    let is_any_lost =
-        old.chunks > 0 && status.lacking.iter().any(|count| count.present == 0 && count.chunks > 0);
-    let why = if status.recovery.is_some() {
-        "a recovery is open, so the old disk may have the only copies of chunks"
-    } else if old.chunks_only_here > 0 || is_any_lost {
-        "some chunks cannot be read from the other nodes"
-    } else {
-        return Ok(());
-    };
-    let hint = format!(
-        "start every chunk server that is down, or mount the old disk again. `dfsctl cluster fsck` names the \
-         files. Only if the old disk is lost for good: `dfsctl node replace {name}`"
-    );
-    Err(conflict(format!("{why}: {name} waits, and its old disk is not given up"), hint))
-}
-
-async fn take_over(old: &v1::NodeInfo, client: &Client, unit: &str) -> Result<(), CliError> {
+async fn take_over(old: &v1::NodeInfo, client: &Client, unit: &str, output: Output) -> Result<(), CliError> {
     let (name, mut is_given_up, mut why) = (&old.node_id, false, String::new());
     for _ in 0..POLLS {
         let node = client.node(name).await?;
@@ -260,6 +242,7 @@ async fn take_over(old: &v1::NodeInfo, client: &Client, unit: &str) -> Result<()
         }
         why = node.waits_for;
         if !why.is_empty() && !is_given_up {
+            redundancy::must_be_redundant(client, name, output).await?;
             match client.replace_node(name).await {
                 Ok(_) => is_given_up = true,
                 Err(error) if error.code == ErrorCode::NodeConflict => why = error.message,
@@ -285,5 +268,5 @@ async fn await_format(dir: &Path, name: &str) -> Result<(), CliError> {
         }
     }
     let message = format!("{name} waits on the new disk until an administrator gives up the old one");
-    Err(needs_admin(message, &format!("dfsctl node replace {name}")))
+    Err(needs_admin(message, &format!("dfsctl node replace {name} --if-redundant")))
 }

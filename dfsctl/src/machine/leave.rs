@@ -2,17 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use dfs_client::{Client, ErrorCode};
-use dfs_types::{Clock as _, SystemClock};
+use dfs_client::{Client, Config, ErrorCode, v1};
+use dfs_types::{Clock as _, ClusterId, SystemClock};
 use serde_json::json;
 use transport::Role;
 
+use super::backup_timer::LocalSchedule;
 use super::enrollment::EnrollmentCaller;
 use super::install::MANAGED_MARK;
 use super::local::{LocalServer, needs_admin};
-use super::removal_plan::RemovalPlan;
+use super::removal_plan::{RemovalPlan, server_of};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
-use super::{RECOVERY_KIT, SETTINGS_DIR, remove, renew};
+use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, remove, renew};
+use crate::cluster::backup::withdraw;
 use crate::{CliError, Context, Exit, format, text_file};
 
 const EXAMPLES: &str = "\
@@ -23,8 +25,8 @@ Examples:
 
 /// Take this machine out of its cluster: disable its servers, and delete their settings and keys. Needs root
 ///
-/// With an admin key it first does what `dfsctl machine remove` does. Without one, that command must have run elsewhere. Data
-/// directories stay as they are.
+/// With an admin key it first does what `dfsctl machine remove` does. Without one, that command must have run elsewhere. With
+/// the last server, the machine's backup schedules end. Data directories and backups stay as they are.
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct LeaveArgs {
@@ -49,6 +51,7 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
     let is_leaving =
         |server: &&LocalServer| named.is_empty() || named.iter().any(|name| name == server.name());
     let leaving: Vec<&LocalServer> = all.iter().filter(is_leaving).collect();
+    let mut admin = None;
     if !args.force {
         let (own, others): (Vec<&LocalServer>, Vec<&LocalServer>) =
             leaving.iter().copied().partition(|server| has_own_certificate(server));
@@ -58,15 +61,20 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
                 server.name()
             ));
         }
-        match all[0].admin(context).await? {
-            Some(client) => take_out(&own, &client, context).await?,
+        admin = all[0].admin(context).await?;
+        match &admin {
+            Some(client) => take_out(&own, client, context).await?,
             None => must_be_out(&own, &all).await?,
         }
     }
+    context.set_interrupt_message("interrupted; the same command goes on");
     let is_whole = leaving.len() == all.len();
     let former = args
         .force
         .then(|| Path::new(SETTINGS_DIR).join(format!("former/{}", SystemClock::new().unix_millis())));
+    if is_whole {
+        end_backups(all[0].identity.cluster, admin.as_ref(), former.as_deref(), context).await?;
+    }
     let units =
         leaving.iter().map(|server| server.settings.unit.as_str()).chain(is_whole.then_some(RENEWAL_TIMER));
     systemctl(&["disable", "--now"].into_iter().chain(units).collect::<Vec<_>>()).await?;
@@ -76,14 +84,15 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
         uninstall(server, former.as_deref())?;
         kept.extend([server.settings.key.clone()].into_iter().chain(server.settings.master_key_file.clone()));
     }
+    let keyless = client_config::keyless_file();
     if is_whole {
-        system::remove_file(&Path::new(SETTINGS_DIR).join("dfsctl.toml"))?;
-        kept.extend([Path::new(SETTINGS_DIR).join("admin"), RECOVERY_KIT.into()]);
-        for super::backup_timer::LocalSchedule { name, .. } in super::backup_timer::LocalSchedule::all() {
-            context.output.warning(format!(
-                "this machine goes on with the backup {name}, and keeps an admin key for it: `dfsctl cluster backup-schedule rm {name}` ends both"
-            ));
+        if client_config::is_generated(&keyless) {
+            system::remove_file(&keyless)?;
         }
+        kept.extend([keyless, Path::new(SETTINGS_DIR).join("admin"), RECOVERY_KIT.into()]);
+    } else if !args.force && client_config::is_generated(&keyless) && Config::from_file(&keyless).is_err() {
+        // It names the CA file of a server that has left.
+        renew::after_setup(context.output).await;
     }
     systemctl(&["daemon-reload"]).await?;
     kept.extend(former);
@@ -109,19 +118,22 @@ fn has_own_certificate(server: &LocalServer) -> bool {
 
 async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) -> Result<(), CliError> {
     let (status, certificates) = (client.status().await?, client.certificates().await?.certificates);
-    // After a recovery another machine may have the name of a server whose key is revoked.
+    // After a recovery or an adoption, another key has the name of a server whose own is revoked.
     let is_superseded = |server: &LocalServer| {
-        let mut revoked =
-            certificates.iter().filter(|info| info.revoked_unix_ms > 0).flat_map(|info| &info.certificate);
-        server.identity.role != Role::ChunkServer
-            && revoked.any(|one| one.fingerprint == server.certificate.fingerprint.to_vec())
+        let is_own = |info: &v1::CertificateInfo| {
+            info.certificate
+                .as_ref()
+                .is_some_and(|one| one.fingerprint == server.certificate.fingerprint.to_vec())
+        };
+        certificates.iter().any(|info| is_own(info) && info.revoked_unix_ms > 0)
+            && certificates.iter().any(|info| server_of(info) == server.name() && info.revoked_unix_ms == 0)
     };
     let names: Vec<String> = servers
         .iter()
         .filter(|server| !is_superseded(server))
         .map(|server| server.name().to_owned())
         .collect();
-    let (plan, _) = RemovalPlan::named(&names, &status, &certificates)?;
+    let plan = RemovalPlan::of_servers(&names, &status);
     context.output.note(remove::carry_out(&plan, client, false, context).await?.text());
     Ok(())
 }
@@ -129,6 +141,11 @@ async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) 
 /// The cluster renews the certificate of every server that it still counts on, and says so to the holder of the key.
 async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<(), CliError> {
     let mut addresses: Vec<String> = all.iter().flat_map(|server| server.settings.metadata.clone()).collect();
+    addresses.extend(
+        Config::from_file(&client_config::keyless_file()).into_iter().flat_map(|config| config.metadata),
+    );
+    addresses.sort();
+    addresses.dedup();
     let own_member = all.iter().filter(|server| server.identity.role == Role::MetadataServer);
     // Last, because a member that was removed reaches no leader.
     for own in own_member.filter_map(|server| server.settings.advertise.clone()) {
@@ -142,7 +159,9 @@ async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<()
             Err(error)
                 if error.code == ErrorCode::PermissionDenied
                     && error.message.contains("gets no certificate") => {}
-            Err(error) if error.code == ErrorCode::Unauthenticated && error.message.contains("revoked") => {}
+            Err(error)
+                if error.code == ErrorCode::Unauthenticated
+                    && error.message.to_lowercase().contains("revoked") => {}
             Err(error) => {
                 let message = format!(
                     "cannot tell whether the cluster still needs {}: {}",
@@ -160,6 +179,53 @@ async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<()
                 );
                 return Err(needs_admin(message, &format!("dfsctl machine remove {}", names.join(" "))));
             }
+        }
+    }
+    Ok(())
+}
+
+/// Each schedule has an admin key. With `former`, the cluster is not told, and the keys of the S3 server are kept for a restore.
+async fn end_backups(
+    cluster: ClusterId,
+    admin: Option<&Client>,
+    former: Option<&Path>,
+    context: &Context,
+) -> Result<(), CliError> {
+    for schedule in LocalSchedule::all() {
+        let (name, file) = (&schedule.name, schedule.config_file());
+        if context.read_config(&file).is_ok_and(|config| config.cluster_id != cluster) {
+            continue;
+        }
+        let client = match (former, admin) {
+            (Some(former), _) => {
+                let (from, to) = (file.with_file_name(""), former.join("backups").join(name));
+                make_dir(former, 0o700)?;
+                make_dir(&to, 0o700)?;
+                let keep = || {
+                    std::fs::read_dir(&from)?.try_for_each(|entry| {
+                        entry
+                            .and_then(|entry| std::fs::copy(entry.path(), to.join(entry.file_name())))
+                            .map(drop)
+                    })
+                };
+                keep().map_err(|error| CliError::io(format!("keeping {}", from.display()), error))?;
+                None
+            }
+            (None, Some(admin)) => Some(Ok(admin.clone())),
+            (None, None) => Some(context.of_cluster(Some(file), None).client().await),
+        };
+        schedule.uninstall().await?;
+        context.output.warning(format::printable(&format!(
+            "the backup {name} to {} has ended: `dfsctl cluster backup-schedule add` on another machine goes on with it",
+            schedule.target
+        )));
+        if let Some(client) = client
+            && let Err(error) = async { withdraw(&client?, &schedule, context.output).await }.await
+        {
+            context.output.warning(format!(
+                "the cluster was not told: {}. There, run `dfsctl cluster backup-schedule rm {name}`",
+                error.message
+            ));
         }
     }
     Ok(())

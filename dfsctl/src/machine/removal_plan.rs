@@ -15,7 +15,8 @@ pub(super) struct RemovalPlan {
     /// Those that go as a whole.
     pub machines: Vec<Machine>,
     /// Names that only certificates still have.
-    leftovers: Vec<String>,
+    former_servers: Vec<String>,
+    former_machines: Vec<String>,
 }
 
 pub(super) fn refusal(message: String, hint: impl Into<String>) -> CliError {
@@ -28,32 +29,52 @@ pub(super) fn server_of(info: &v1::CertificateInfo) -> &str {
     info.certificate.as_ref().and_then(|one| one.server.split_once('/')).map_or("", |(_, name)| name)
 }
 
-fn is_called(server: &str, name: &str) -> bool {
-    !server.is_empty() && (server == name || machine_of(server) == Some(name))
+fn must_have_one_host(machine: &Machine) -> Result<(), CliError> {
+    if machine.hosts().len() <= 1 {
+        return Ok(());
+    }
+    let servers: Vec<String> =
+        machine.servers.iter().map(|server| format!("{} at {}", server.name, server.host)).collect();
+    let message = format!("the servers of {} are at several hosts", machine.name);
+    Err(refusal(message, format!("name those that you mean: {}", servers.join(", "))))
 }
 
 impl RemovalPlan {
-    /// Also returns the names that the cluster has never had.
+    /// Also returns the names that the cluster has never had. A name means the least that it can, and what it meant before the
+    /// removal: a host is never taken for the machine there, which may be the replacement.
     pub fn named(
         names: &[String],
         status: &v1::ClusterStatusResponse,
         certificates: &[v1::CertificateInfo],
     ) -> Result<(Self, Vec<String>), CliError> {
         let (all, mut plan, mut unknown) = (machines(status), Self::default(), Vec::new());
+        let certified = || certificates.iter().map(server_of).filter(|server| !server.is_empty());
         for typed in names {
             let name = select::normalized(typed);
-            match select::find(&all, typed)? {
-                Some(found) => {
-                    plan.add(&found.servers);
-                    plan.machines.extend(all.iter().find(|machine| **machine == found).cloned());
-                }
-                None if certificates.iter().any(|info| is_called(server_of(info), &name)) => {
-                    plan.leftovers.push(name)
-                }
-                None => unknown.push(typed.clone()),
+            if let Some(found) = select::server(&all, &name) {
+                plan.add(&found.servers);
+            } else if certified().any(|server| server == name) {
+                plan.former_servers.push(name);
+            } else if let Some(machine) = all.iter().find(|machine| machine.name == name) {
+                must_have_one_host(machine)?;
+                plan.add(&machine.servers);
+                plan.machines.push(machine.clone());
+            } else if certified().any(|server| machine_of(server) == Some(name.as_str())) {
+                plan.former_machines.push(name);
+            } else if select::at_host(&all, &name).is_empty() {
+                unknown.push(typed.clone());
+            } else {
+                return Err(select::is_host_of(&all, &name));
             }
         }
         Ok((plan, unknown))
+    }
+
+    /// These servers and no other, whatever else has their names.
+    pub fn of_servers(names: &[String], status: &v1::ClusterStatusResponse) -> Self {
+        let all = machines(status).into_iter().flat_map(|machine| machine.servers);
+        let servers = all.filter(|server| names.contains(&server.name)).collect();
+        Self { servers, former_servers: names.to_vec(), ..Self::default() }
     }
 
     /// Nodes that are down, and machines of which nothing runs. What is in maintenance is expected back.
@@ -62,10 +83,18 @@ impl RemovalPlan {
             let is_down = matches!(node.state(), NodeState::Down | NodeState::Draining);
             is_down && !node.is_alive && node.maintenance_until_unix_ms == 0
         };
+        // A gateway that was stopped in order is not missed, and a member with an empty disk runs.
+        let is_missed = |machine: &Machine| {
+            let has = |name: &str| machine.servers.iter().any(|server| server.name == name);
+            let has_failed = |gateway: &v1::GatewayInfo| gateway.state() == v1::GatewayState::Down;
+            (!machine.hosts().is_empty()
+                || status.gateways.iter().any(|one| has(&one.name) && has_failed(one)))
+                && !status.members.iter().any(|one| has(&one.name) && one.waits_to_be_added)
+        };
         let mut plan = Self::default();
         for machine in machines(status) {
             let nodes = machine.nodes(status);
-            if machine.is_down() && nodes.iter().all(|node| is_absent(node)) {
+            if machine.is_down() && is_missed(&machine) && nodes.iter().all(|node| is_absent(node)) {
                 plan.add(&machine.servers);
                 plan.machines.push(machine);
             } else {
@@ -98,7 +127,8 @@ impl RemovalPlan {
         let name = server_of(info);
         self.servers.iter().any(|server| is_of(info, server))
             || self.machines.iter().any(|machine| machine_of(name) == Some(machine.name.as_str()))
-            || self.leftovers.iter().any(|leftover| is_called(name, leftover))
+            || self.former_servers.iter().any(|former| former == name)
+            || self.former_machines.iter().any(|former| machine_of(name) == Some(former.as_str()))
     }
 
     /// Voters that stay, and how many of them answer.
@@ -184,6 +214,13 @@ mod tests {
             ("d-disk1", Down),
         ]);
         status.nodes[4].maintenance_until_unix_ms = 1;
+        let state = v1::GatewayState::Stopped.into();
+        status.gateways.push(v1::GatewayInfo { name: "spare".into(), state, ..Default::default() });
+        status.members.push(v1::Member {
+            name: "e-meta".into(),
+            waits_to_be_added: true,
+            ..Default::default()
+        });
         let plan = RemovalPlan::absent(&status);
         assert_eq!(
             plan.servers.iter().map(|server| server.name.as_str()).collect::<Vec<_>>(),
@@ -200,6 +237,29 @@ mod tests {
         let (plan, unknown) = RemovalPlan::named(&names, &status(&[]), &certificates).unwrap();
         assert!(plan.covers(&certificates[0]) && !plan.covers(&certificates[1]));
         assert_eq!(unknown, ["", "x"]);
+    }
+
+    #[test]
+    fn a_name_never_comes_to_mean_more_than_it_did() {
+        let certificates = ["chunk-server/b-disk1", "chunk-server/n2"].map(certificate);
+        let nodes = [
+            ("b2-disk1", "b:1"),
+            ("c-disk1", "c.example:1"),
+            ("n1", "n1:1"),
+            ("beside-n1", "n1:2"),
+            ("beside-n2", "n2:2"),
+            ("x-disk1", "x.east:1"),
+            ("x-disk2", "x.west:1"),
+        ];
+        let mut status = status(&nodes.map(|(name, _)| (name, NodeState::Up)));
+        status.nodes.iter_mut().zip(nodes).for_each(|(node, (_, address))| node.address = address.into());
+        let removed = |name: &str| {
+            let (plan, _) = RemovalPlan::named(&[name.to_owned()], &status, &certificates).ok()?;
+            Some(plan.servers.into_iter().map(|server| server.name).collect::<Vec<_>>().join(" "))
+        };
+        // The replacement of b is at the host b, and the machines n1 and n2 are called like their nodes.
+        assert_eq!(["b", "n1", "n2", "c"].map(|name| removed(name).unwrap()), ["", "n1", "", "c-disk1"]);
+        assert_eq!(["c.example", "x"].map(removed), [None, None]);
     }
 
     #[test]

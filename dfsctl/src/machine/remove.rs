@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_health::machines::Server;
+use cluster_health::machines::{Server, machines};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 use serde::Serialize;
@@ -12,7 +12,7 @@ use super::removal_plan::{RemovalPlan, is_of, refusal, server_of, shared_gateway
 use super::select;
 use crate::file::interrupted::quoted;
 use crate::node::drain;
-use crate::{CliError, Context, Output};
+use crate::{CliError, Context, Output, format};
 
 /// A replacement that was approved a moment ago gets so many pauses to register its disks.
 const JOIN_POLLS: u32 = 60;
@@ -31,7 +31,7 @@ Examples:
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RemoveArgs {
-    /// Machines, hosts or servers
+    /// Machines as `dfsctl machine ls` names them, or single servers
     #[arg(value_name = "NAME", value_delimiter = ',', required_unless_present = "absent")]
     names: Vec<String>,
     /// Every chunk server that is down and every machine of which no server runs, except those in maintenance
@@ -77,6 +77,15 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
     if let Some(typed) = unknown.first() {
         return Err(select::not_found(typed));
     }
+    let named: Vec<String> = args.names.iter().map(|typed| select::normalized(typed)).collect();
+    for machine in machines(&status).iter().filter(|machine| named.contains(&machine.name)) {
+        for Server { name, .. } in machine.servers.iter().filter(|server| !plan.servers.contains(server)) {
+            context.output.warning(format!(
+                "{name} stays unless you name it, because {} is also a server",
+                machine.name
+            ));
+        }
+    }
     if args.absent {
         let silent = status.nodes.iter().filter(|node| !node.is_alive).map(|node| &node.node_id);
         for name in silent.filter(|name| plan.servers.iter().all(|server| server.name != **name)) {
@@ -87,11 +96,18 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
     }
     let removal = carry_out(&plan, &client, args.dry_run, context).await?;
     context.output.result(&removal, || {
-        let runs = !args.dry_run && plan.servers.iter().any(|server| server.is_up);
-        let only = if plan.machines.is_empty() { plan.servers.as_slice() } else { &[] };
-        let only: String = only.iter().map(|server| format!(" {}", server.name)).collect();
-        let next = format!("\n\nThe servers still run. On their machine, as root:\n\n  dfsctl leave{only}");
-        removal.text() + if runs { next.as_str() } else { "" }
+        let mut text = removal.text();
+        // With names, because a bare `leave` also takes out the other servers there.
+        for machine in machines(&status).iter().filter(|_| !args.dry_run) {
+            let gone: Vec<&Server> =
+                machine.servers.iter().filter(|one| plan.servers.contains(one)).collect();
+            if gone.iter().any(|server| server.is_up) {
+                let names: Vec<&str> = gone.iter().map(|server| server.name.as_str()).collect();
+                let (host, names) = (format::printable(&gone[0].host), names.join(" "));
+                text += &format!("\n\nOn {host}, where they still run, as root:\n\n  dfsctl leave {names}");
+            }
+        }
+        text
     })
 }
 
@@ -213,7 +229,7 @@ async fn must_keep_chunks(
         ));
     }
     for dead in plan.with_role(ServerRole::Chunk).filter(|server| !server.is_up) {
-        if let only @ 1.. = client.node(&dead.name).await?.chunks_only_here {
+        if let Some(only @ 1..) = client.chunks_only_on(&dead.name).await? {
             let message = format!(
                 "{} is down, and {only} of its chunks cannot be read from the other nodes",
                 dead.name

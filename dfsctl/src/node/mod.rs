@@ -1,6 +1,7 @@
 //! `dfsctl node`.
 
 pub(crate) mod drain;
+pub(crate) mod redundancy;
 
 use clap::Subcommand;
 use cluster_health::distrust_remedy;
@@ -44,7 +45,12 @@ enum NodeCommand {
     #[command(
         after_help = "Examples:\n  dfsctl node ls               n2 waits: its data directory is empty\n  dfsctl node replace n2       the old disk of n2 is lost; it starts with the new one"
     )]
-    Replace { node: String },
+    Replace {
+        node: String,
+        /// Refuse if a chunk of the old disk cannot be read from the other nodes
+        #[arg(long)]
+        if_redundant: bool,
+    },
     /// Remove a node that has no chunks any more
     ///
     /// A server of this name is not taken in any more, until you allow it with `dfsctl node allow`.
@@ -87,7 +93,10 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Result<(), CliErro
             let info = client.trust_node(&node).await?;
             context.output.result(&node_json(&info), || format!("{node} is trusted"))
         }
-        NodeCommand::Replace { node } => {
+        NodeCommand::Replace { node, if_redundant } => {
+            if if_redundant {
+                redundancy::must_be_redundant(&client, &node, context.output).await?;
+            }
             let info = client.replace_node(&node).await?;
             context.output.result(&node_json(&info), || {
                 format!(

@@ -245,16 +245,22 @@ async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
     }
     // First, because the cluster may be gone.
     local.uninstall().await?;
-    forget(&client, name).await.map_err(|error| {
+    withdraw(&client, &local, context.output).await.map_err(|error| {
         let message =
             format!("the timer and its keys are removed, but the cluster was not told: {}", error.message);
         CliError { message, ..error }
             .with_hint("if the cluster still exists, give the same command again as its administrator")
     })?;
-    revoke_key(&client, &local, context.output).await;
     context.output.result(&json!({ "name": name, "timer_removed": true }), || {
         format!("The schedule {name} has ended. Its backups stay.")
     })
+}
+
+/// Tells the cluster that a schedule of this machine has ended, and revokes its key.
+pub(crate) async fn withdraw(client: &Client, local: &LocalSchedule, output: Output) -> Result<(), CliError> {
+    forget(client, &local.name).await?;
+    revoke_key(client, local, output).await;
+    Ok(())
 }
 
 /// Returns what the cluster had under this name.
