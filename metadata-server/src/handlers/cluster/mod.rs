@@ -31,6 +31,8 @@ pub struct AdminParts {
     gateways: Mutex<gateways::SeenGateways>,
     health: Mutex<health::HealthNotes>,
     restart_lease: Mutex<restarts::RestartLease>,
+    /// Any server may ask for that status, and it is costly, so one is made at a time.
+    restart_status_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
     tick_notes: audit::TickNotes,
     pub(crate) challenge_key: super::enrollment::ChallengeKey,
 }

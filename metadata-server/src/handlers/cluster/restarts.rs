@@ -3,7 +3,7 @@
 //! The member that is called answers, also as a follower: during an upgrade the leader may be of release 0.9, which tells only
 //! users its status. Leases are in memory on every member, because the restart that they guard may end the leader.
 
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 
 use dfs_proto::status::to_status;
 use dfs_proto::v1::restarts_server::Restarts;
@@ -76,10 +76,18 @@ impl Operations {
         let leader = leader.ok_or_else(|| {
             DfsError::new(ErrorCode::Unavailable, "this member has no leader, or has not caught up with it")
         })?;
-        let members = self.members_message().await;
+        let turn = Arc::clone(&self.parts.admin.restart_status_turn).lock_owned().await;
+        let mut members = self.members_message().await;
+        for member in &mut members {
+            member.keys = None;
+        }
         let gateways = self.gateways(&members).await;
         let (operations, view) = (self.clone(), consensus.local_view()?);
-        let scanned = tokio::task::spawn_blocking(move || operations.redundancy_status(&view)).await;
+        let scanned = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            operations.redundancy_status(&view)
+        })
+        .await;
         let (status, is_sampled) =
             scanned.map_err(|panic| DfsError::new(ErrorCode::Internal, panic.to_string()))??;
         let status = v1::ClusterStatusResponse { leader: leader.name, members, gateways, ..status };
@@ -88,7 +96,12 @@ impl Operations {
 
     /// Nodes and chunks, and whether the fault tolerance is that of a sample.
     fn redundancy_status(&self, kv: &dyn KvRead) -> Result<(v1::ClusterStatusResponse, bool), DfsError> {
-        let (leads, cluster, counters) = (self.leads(), cluster_row(kv)?, query::counters(kv)?);
+        let lead = *self.parts.consensus.leadership().borrow();
+        if lead.leading {
+            // Until then every node would seem down, and so free to stop.
+            self.begin_leading(lead.term)?;
+        }
+        let (leads, cluster, counters) = (lead.leading, cluster_row(kv)?, query::counters(kv)?);
         let (mut nodes, mut disks) = (Vec::new(), ReadableDisks::new());
         for found in query::nodes_in_cluster(kv)? {
             let at = self.node_at(found.row.clone())?;
@@ -104,7 +117,8 @@ impl Operations {
                 }
             };
             let is_current = is_alive && disk_state != DiskState::Unspecified;
-            if is_alive {
+            // The state does not say whether a draining node is silent, so a follower does not count on its copies.
+            if row.state() == NodeState::Up {
                 let (domain, zone) = (row.domain.clone(), row.zone.clone());
                 let (device, machine) = (row.node_id.clone(), domain.clone());
                 disks.insert(row.incarnation_number, DiskLabels { device, machine, domain, zone });
