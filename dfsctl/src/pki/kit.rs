@@ -57,6 +57,9 @@ impl RecoveryKit {
     }
 
     pub fn open(dir: &Path) -> Result<Self, CliError> {
+        if !Self::is_in(dir) && dir.join("ca.key").exists() {
+            return Self::open_keys(dir);
+        }
         if !Self::is_in(dir) {
             let error = CliError::failed(format!("{} has no authority/ca.key", dir.display()));
             return Err(CliError { exit: Exit::NotFound, ..error }
@@ -174,6 +177,8 @@ pub(super) fn renew_root(dir: &Path, context: &Context) -> Result<(), CliError> 
             folder.write(&copy, pem.as_bytes())?;
         }
     }
+    // A kit of three files has it in no folder.
+    folder.write(&ca, pem.as_bytes())?;
     let expires_at = format::time(renewed.expires_unix_ms);
     context.output.result(&json!({ "ca": ca, "expires_at": expires_at }), || {
         format!(
@@ -182,4 +187,22 @@ pub(super) fn renew_root(dir: &Path, context: &Context) -> Result<(), CliError> 
             ca.display()
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_three_files_that_a_restore_needs_are_a_kit_for_every_command() {
+        let tmp = tempfile::tempdir().unwrap();
+        let whole = RecoveryKit::create(&tmp.path().join("whole"), &["a.example:8080".to_owned()]).unwrap();
+        assert!(RecoveryKit::open(tmp.path()).is_err());
+        for name in ["master.key", "ca.pem", "ca.key"] {
+            std::fs::copy(whole.folder.authority_dir().join(name), tmp.path().join(name)).unwrap();
+        }
+        let flat = RecoveryKit::open(tmp.path()).unwrap();
+        assert_eq!(flat.root.cert_pem(), whole.root.cert_pem());
+        assert_eq!(flat.master_key_file(), tmp.path().join("master.key"));
+    }
 }
