@@ -62,7 +62,7 @@ pub(super) fn to_text(backup: &Backup, source: &str) -> String {
         init_machines(backup)
     );
     format!(
-        "{head}\n\n{body}\n\nTo bring it back, as root on the first machine, with its disks:\n\n  {}",
+        "{head}\n\n{body}\n\nTo bring it back, as root on the first machine, with a --disk for each of its mount points:\n\n  {}",
         format::printable(&line)
     )
 }
