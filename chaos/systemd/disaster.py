@@ -3,6 +3,7 @@
 import secrets
 import shutil
 import subprocess
+from pathlib import Path
 
 import files
 import manual
@@ -118,9 +119,12 @@ def backups(cluster):
     report = cluster.json(manual.command(BACKUPS, "backup drill").removeprefix("dfsctl "))
     assert report["ok"] and report["verified"] > 0 and report["metadata_only"] == 0, report
 
-    for file in (cluster.safe / "recovery-kit").rglob("*"):
-        if file.is_file() and not (file.parent.name == "authority" and file.name in KIT_FILES):
-            file.unlink()
+    kit = cluster.safe / "recovery-kit"
+    for name in KIT_FILES:
+        next(kit.glob(f"authority/{name}"), kit / name).rename(kit / name)
+    for folder in filter(Path.is_dir, list(kit.iterdir())):
+        shutil.rmtree(folder)
+    assert sorted(file.name for file in kit.iterdir()) == sorted(KIT_FILES)
 
 
 def total_loss(cluster):

@@ -186,8 +186,12 @@ def renew_certificates(cluster):
         machine.run("systemctl is-enabled dfs-renew.timer && systemctl is-active dfs-renew.timer")
     before = in_use()
     cluster.bring(cluster.a)
-    cluster.a.run("dfsctl pki rotate-issuer recovery-kit")
+    said = cluster.a.run("dfsctl pki rotate-issuer recovery-kit").text
     until("new certificates", are_renewed)
+    revoke = manual.printed(said, "dfsctl cluster certificates revoke")
+    # While a server has yet to renew, the remedy names that one instead.
+    assert revoke in (said := cluster.a.run("dfsctl cluster check", code=1).text), said
+    cluster.a.run(revoke)
     cluster.await_health()
 
 
@@ -223,18 +227,7 @@ def own_certificate(cluster):
 
     def issue():
         call(
-            *[
-                "openssl",
-                "req",
-                "-x509",
-                "-newkey",
-                "ec",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-256",
-                "-nodes",
-                "-days",
-                "30",
-            ],
+            *["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"],
             *["-subj", f"/CN={host}", "-addext", f"subjectAltName=DNS:{host}"],
             *["-out", own, "-keyout", own.with_suffix(".key")],
         )
