@@ -11,9 +11,14 @@ pub(super) fn run([a, b, c]: &[Machine; 3]) -> Result<()> {
     let as_user = "setpriv --reuid dfs --regid dfs --clear-groups env -u HOME -C / dfsctl bucket ls";
     a.refuses(as_user, "dfsctl login")?;
 
-    c.run("systemctl stop dfs-metadata-server")?;
     let pid = "cat /run/dfs-metadata-server.service.pid";
     let before = b.run(pid)?;
+    b.run("echo 'no_such = 1' >>/etc/dfs/gateway.toml")?;
+    b.refuses("dfsctl machine restart --force", "dfs-gateway.service would not start again")?;
+    ensure!(b.run(pid)? == before, "a server was stopped although another one has wrong settings");
+    b.run("sed -i /^no_such/d /etc/dfs/gateway.toml")?;
+
+    c.run("systemctl stop dfs-metadata-server")?;
     b.refuses("dfsctl machine restart --wait 2s", "b-meta may not stop yet")?;
     ensure!(b.run(pid)? == before, "a member was stopped while another one was down");
     c.run("systemctl start dfs-metadata-server")?;

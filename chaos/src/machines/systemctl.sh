@@ -29,6 +29,13 @@ stop() {
   while runs "$1"; do sleep 0.05; done
 }
 
+show() {
+  echo "ExecStartPre={ argv[]=$(value "$1" ExecStartPre) ; ignore_errors=no }"
+  echo "Environment=$(value "$1" Environment | sed 's/.* .*/"&"/')"
+  echo "User=$(value "$1" User)"
+  echo "Group=$(value "$1" Group)"
+}
+
 verb=$1
 shift
 for unit; do
@@ -40,7 +47,7 @@ for unit; do
     start) start "$unit" ;;
     stop) stop "$unit" ;;
     restart) stop "$unit"; start "$unit" ;;
-    show) if runs "$unit"; then echo active; else echo inactive; fi ;;
+    show) if [[ $1 == *ExecStartPre* ]]; then show "$unit"; elif runs "$unit"; then echo active; else echo inactive; fi ;;
     try-reload-or-restart) if runs "$unit"; then kill -HUP "$(cat "/run/$unit.pid")"; fi ;;
     *) echo "$verb is not imitated" >&2 && exit 1 ;;
   esac

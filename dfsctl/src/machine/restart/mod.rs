@@ -4,6 +4,7 @@
 //! but can see whether the other members are ready. Once restarted, this machine's member gives the status for the rest.
 
 mod members;
+mod preflight;
 mod safety;
 mod units;
 
@@ -67,6 +68,9 @@ pub(crate) async fn run(args: RestartArgs, context: &Context) -> Result<(), CliE
             .with_hint("run this on a machine of the cluster")
     })?;
     system::systemctl(&["daemon-reload"]).await?;
+    for server in &running {
+        preflight::check_settings(&server.settings.unit, context.output).await?;
+    }
     context.set_interrupt_message(
         "interrupted; a restart that has begun goes on. The same command begins again",
     );
@@ -77,9 +81,6 @@ pub(crate) async fn run(args: RestartArgs, context: &Context) -> Result<(), CliE
     let (limit, mut restarted) = (Duration::from_millis(args.wait), Vec::new());
     for server in &running {
         let outcome = restart_safely(server, check.as_mut(), limit, context.output).await;
-        if let Some(check) = &mut check {
-            check.members.release().await;
-        }
         let version = outcome.map_err(|mut error| {
             let left: Vec<_> = running[restarted.len()..].iter().map(|server| server.name.as_str()).collect();
             error.message += &format!(" (not done: {})", left.join(", "));
@@ -110,13 +111,16 @@ async fn restart_safely(
     while let Err(why) = check.acquire(server).await {
         check.members.release().await;
         let hint = "the same command waits again, and --wait sets for how long. Where requests may fail meanwhile, --accept \
-                    CODE goes past one finding and --force past all checks";
+                    CODE goes past one finding and --force past all of them";
         wait.pause(format!("{} may not stop yet: {why}", server.name), hint).await?;
     }
-    tokio::select! {
-        outcome = restart(server, limit, output) => outcome,
+    // After a failure the leases are left to expire, because the status may not show yet that the server is down.
+    let version = tokio::select! {
+        outcome = restart(server, limit, output) => outcome?,
         never = check.members.renew() => match never {},
-    }
+    };
+    check.members.release().await;
+    Ok(version)
 }
 
 async fn restart(server: &ServerUnit, limit: Duration, output: Output) -> Result<String, CliError> {

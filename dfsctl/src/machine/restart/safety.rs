@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use dfs_client::v1;
 use dfs_types::{Clock as _, ClusterId, SystemClock};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use transport::{Role, Tls};
 
 use super::members::{MemberCaller, MemberProbe};
@@ -21,6 +21,9 @@ use crate::{CliError, Context, text_file};
 
 /// Members of release 0.9 have no leases. Their machines take turns by the clock: each has a slot, and decides in its first half.
 const SLOT_MS: u64 = 6_000;
+/// Less than a lease lasts, so no other machine has restarted a server since the status was made.
+const CHECK_LIMIT: Duration = Duration::from_secs(18);
+const KEY_STATUS_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) struct SafetyCheck<'a> {
     pub members: MemberCaller,
@@ -50,15 +53,23 @@ impl<'a> SafetyCheck<'a> {
 
     /// Takes the leases and checks. The error says why `server` may not stop now.
     pub async fn acquire(&mut self, server: &ServerUnit) -> Result<(), String> {
+        let began = Instant::now();
         let status = self.leased_status().await?;
         let probes = self.members.probe().await;
         if probes.iter().any(|probe| probe.has_leases) {
             // A member may have come back since the leases were taken.
             self.members.acquire(&probes).await?;
+            if began.elapsed() > CHECK_LIMIT {
+                return Err("the metadata servers responded too slowly".to_owned());
+            }
             return self.judge(server, status, &probes);
         }
         let Some(slot) = probes.iter().position(|probe| probe.name == server.name) else {
-            self.warn_once("release 0.9 cannot make machines take turns: run this on one machine at a time");
+            if status.is_some() {
+                self.warn_once(
+                    "release 0.9 cannot make machines take turns: run this on one machine at a time",
+                );
+            }
             return self.judge(server, status, &probes);
         };
         sleep(until_slot(SystemClock::new().unix_millis(), slot, probes.len())).await;
@@ -111,7 +122,7 @@ impl<'a> SafetyCheck<'a> {
                 Err(error) => return Err(format!("{}: {}", probe.name, error.message)),
             }
         }
-        if let Some(status) = self.status_by_key().await {
+        if let Ok(Some(status)) = timeout(KEY_STATUS_LIMIT, self.status_by_key()).await {
             return Ok(Some(status));
         }
         let Some(response) = of_follower else { return Ok(None) };
@@ -149,7 +160,7 @@ impl<'a> SafetyCheck<'a> {
             }
             None => {
                 return Err("no metadata server of release 0.10 is ready: upgrade a machine that has one first, or name \
-                            a dfsctl.toml with any API key in --config"
+                            in --config a dfsctl.toml with which `dfsctl cluster status` works"
                     .to_owned());
             }
         };
