@@ -19,8 +19,7 @@ def install(store):
     store.follow("Install", "helm install")
     shutil.rmtree(store.sandbox.folder / "recovery-kit", ignore_errors=True)
     store.follow("Keys", "recovery-kit")
-    status = store.wait_healthy()
-    assert status["failures_survived"]["machines"] == 1, status["failures_survived"]
+    store.wait_healthy()
     pods = store.pods()
     for name, node in store.nodes().items():
         machine = pods[name]["spec"]["nodeName"]
@@ -28,6 +27,19 @@ def install(store):
     with store.under_load():
         pass
     store.read_back()
+    assert machines_survived(store) == 1
+
+
+def machines_survived(release):
+    def counted():
+        status = release.wait_healthy()
+        return status["fault_tolerance"] and status["failures_survived"]
+
+    return until("the chunks to be counted", counted)["machines"]
+
+
+def tag_of(pod):
+    return pod["spec"]["containers"][0]["image"].rsplit(":", 1)[1]
 
 
 def seconds_until_ready(pod):
@@ -38,15 +50,17 @@ def seconds_until_ready(pod):
 
 def upgrade(store):
     """new images replace every pod, under load"""
-    before, values = store.uids(), store.state["values"]
+    values, first = store.state["values"], manual.pushed_images()[1]
     key = store.secret(values["s3Keys"][0]["secretName"])
-    tag = manual.pushed_images()[1] if values["image"].get("tag") == NEXT_TAG else NEXT_TAG
+    tag = values["image"].get("tag", first)
+    # Otherwise this step was interrupted, and goes on.
+    if all(tag_of(pod) == tag for pod in store.pods().values()):
+        tag = first if tag == NEXT_TAG else NEXT_TAG
     with store.under_load():
         store.upgrade({"image.tag": tag})
         pods = store.pods()
     for name, pod in pods.items():
-        assert pod["metadata"]["uid"] not in before, f"{name} was not replaced"
-        assert pod["spec"]["containers"][0]["image"].endswith(f":{tag}"), name
+        assert tag_of(pod) == tag, f"{name} was not replaced"
     servers = [store.name(f"{kind}-{number}") for kind in ("metadata", "chunk") for number in range(3)]
     assert all(is_ready(pods[name]) for name in servers), "helm has returned before the servers were ready"
     waits = [seconds_until_ready(pods[name]) for name in servers[:3]]
@@ -67,15 +81,19 @@ def scale_up(store):
 
 
 def scale_down(store):
-    """back to three, which drains the fourth; two are refused"""
+    """back to three, which drains the fourth, but not while a bucket needs it; its claim is not used again"""
     last = store.name("chunk-3")
+    store.shell("dfsctl bucket create wide --copies 4")
+    try:
+        store.refuses("chunk.replicas", 3, 4, "needs 4 chunk servers")
+    finally:
+        store.shell("dfsctl bucket rm wide")
     with store.under_load():
         store.upgrade({"chunk.replicas": 3})
     assert last not in store.nodes() and last not in store.pods(), f"{last} is still there"
     claim = store.get(f"pvc data-{last}")["metadata"]
     assert claim["labels"].get("dfs/retired") == "true", claim
     store.wait_healthy()
-    store.refuses("chunk.replicas", 2, 3, "needs 3 chunk servers")
     store.refuses("chunk.replicas", 4, 3, f"data-{last}")
 
 
@@ -121,9 +139,7 @@ def one_machine(store):
     small.wait_healthy()
     small.shell("dfsctl bucket create files")
     small.kubectl("exec deploy/dfsctl -- dfsctl put /usr/bin/bash dfs://files/bash")
-    until("the file's chunk to be counted", lambda: small.dfsctl("cluster status")["chunks"] > 0)
-    survived = small.dfsctl("cluster status")["failures_survived"]
-    assert survived["machines"] == 0, survived
+    assert machines_survived(small) == 0
 
     small.kubectl("scale statefulset/chunk --replicas 4")
     until("the pod to wait for its certificate", lambda: "waiting" in small.kubectl("logs chunk-3 -c certificates"))

@@ -54,6 +54,6 @@ def renamed(command, release, namespace):
     before = prefix(release)
     command = re.sub(r"\b(helm \w+) dfs\b", rf"\1 {release}", command)
     command = re.sub(r"-n dfs\b", f"-n {namespace}", command)
-    command = re.sub(r"\b(deploy/|cronjob/|statefulset )", rf"\1{before}", command)
+    command = re.sub(r"\b(deploy/|cronjob/|pvc/|statefulset )", rf"\1{before}", command)
     command = re.sub(r"\b(?=(chunk|metadata)-(\d|\$i))", before, command)
     return re.sub(r"(?<=get secret)(s?)((?: \w[\w-]*)+)", lambda m: m[1] + m[2].replace(" ", f" {before}"), command)

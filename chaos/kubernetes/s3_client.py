@@ -49,6 +49,7 @@ class Application:
             call(key, size)
         except Exception as error:
             self.failures.append(f"{time.strftime('%T')} {call.__name__} {key}: {error!r}")
+            print(self.failures[-1], file=sys.stderr, flush=True)
         self.seconds.append(time.monotonic() - start)
 
     def put(self, key, size):

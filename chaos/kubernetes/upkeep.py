@@ -29,6 +29,8 @@ def keys(store):
         else:
             store.type(command)
     assert store.secret(store.name("cluster-keys"))["master.key"] != master
+    store.follow("Replace the master key", "check-kit")
+    assert not [one for one in store.wait_healthy()["findings"] if one["code"].startswith("recovery_kit")]
 
     def serves_new():
         script = f"openssl s_client -connect {before['status']['podIP']}:3001 || true"
@@ -75,8 +77,7 @@ def dead_node(store):
         store.type(delete, **number)
         until(f"{name} to be taken in", lambda line=confirm, number=number: store.type(line, **number) is not None)
     if "backup" in lost:
-        store.kubectl(f"delete pvc {store.name('backup')} --wait=false")
-        store.type(manual.inline("A volume is lost", "component=backup"))
+        store.follow("A volume is lost", "pvc/backup")
         store.upgrade({})
     until("the new pods", lambda: all(map(is_ready, store.pods().values())))
     status = store.wait_healthy()
@@ -93,3 +94,17 @@ def backup(store):
     assert store.dfsctl("cluster backup-schedule ls")["backups"], "the cluster does not know the schedule"
     check = store.dfsctl("cluster check")
     assert not [one for one in check["warnings"] if one["code"].startswith("backup_")], check
+
+
+def restore(store):
+    """all metadata volumes are lost, and the backup brings every object back"""
+    backup(store)
+    members = [store.name(f"metadata-{number}") for number in range(3)]
+    for command in manual.commands("Restore", "restore /backup"):
+        if "cluster restore" in command:
+            until("the new members", lambda: all(is_ready(store.get(f"pod {name}")) for name in members))
+        store.type(command)
+    for words in ("fsck", "cluster end-recovery"):
+        store.type(manual.inline("Restore", words))
+    store.wait_healthy()
+    store.read_back()

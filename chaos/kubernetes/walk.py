@@ -26,9 +26,9 @@ USUAL = [
     changes.reinstall,
     changes.one_machine,
 ]
-STEPS = {step.__name__.replace("_", "-"): step for step in [*USUAL, changes.members]}
+STEPS = {step.__name__.replace("_", "-"): step for step in [*USUAL, upkeep.restore, changes.members]}
 EXAMPLES = """
-The step members runs only by its name, or with CHAOS_FULL=1. The chart and the manual are read from the checkout.
+The steps restore and members run only by name, or with CHAOS_FULL=1. The chart and the manual are the checkout's.
 
 examples:
   scripts/helm-walk.sh --keep /tmp/walk                             all steps; the cluster stays
