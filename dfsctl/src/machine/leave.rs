@@ -142,7 +142,7 @@ async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) 
 async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<(), CliError> {
     let mut addresses: Vec<String> = all.iter().flat_map(|server| server.settings.metadata.clone()).collect();
     addresses.extend(
-        Config::from_file(&client_config::keyless_file()).into_iter().flat_map(|config| config.metadata),
+        Config::from_file(client_config::keyless_file()).into_iter().flat_map(|config| config.metadata),
     );
     addresses.sort();
     addresses.dedup();

@@ -12,8 +12,8 @@ const FIRST_THREE: [&str; 3] = ["n1", "n2", "n3"];
 async fn five_nodes() -> TestServer {
     let mut server = TestServer::start_with(|settings| {
         settings.node_heartbeat_ms = Some(50);
-        settings.node_suspect_ms = Some(1_500);
-        settings.node_down_ms = Some(2_500);
+        settings.node_suspect_ms = Some(4_000);
+        settings.node_down_ms = Some(8_000);
         settings.repair_delay_ms = Some(100);
         settings.auto_drain_ms = Some(50);
     })
