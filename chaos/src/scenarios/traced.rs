@@ -188,6 +188,7 @@ fn told(server: &Process) -> Result<usize> {
 
 fn threads(server: &Process) -> Result<BTreeSet<String>> {
     let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid))?;
-    let names = tasks.map(|task| Ok(std::fs::read_to_string(task?.path().join("comm"))?.trim().to_owned()));
-    names.collect()
+    // A thread of the blocking pool may end meanwhile.
+    let names = tasks.flatten().filter_map(|task| std::fs::read_to_string(task.path().join("comm")).ok());
+    Ok(names.map(|name| name.trim().to_owned()).collect())
 }
