@@ -172,6 +172,7 @@ const NOT_SHOWN: &[&str] = &[
     "disk replace",
     "machine ok-to-stop",
     "machine remove",
+    "machine restart",
     "kubernetes prepare",
     "kubernetes recovery-kit",
     "pki renew",
