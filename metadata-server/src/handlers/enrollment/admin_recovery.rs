@@ -61,10 +61,7 @@ impl EnrollmentSession<'_> {
         self,
         request: v1::RecoverAdminRequest,
     ) -> Result<v1::RecoveredAdmin, DfsError> {
-        if let Err(error) = self.verify(&request) {
-            self.audit("RecoverAdmin", format!("reason={:?}", error.message), Some(&error)).await;
-            return Err(error);
-        }
+        self.verify(&request)?;
         let digest = blake3::derive_key("dfs admin recovery v1 user", &request.challenge);
         let id = PrincipalId::from_slice(&digest[..16])?;
         let name = format!("recovery-{}", hex(&digest[..4]));
@@ -95,7 +92,8 @@ impl EnrollmentSession<'_> {
         key.ok_or_else(|| unauthenticated("this is not the key of the cluster's root CA"))
     }
 
-    /// The caller is not told which proof was wrong. The operator is, because the other key may be stolen.
+    /// The caller is not told which proof was wrong. The operator is, because the other key may be stolen. A caller who proves
+    /// neither gets no audit record, or anyone could fill the log.
     fn verify(&self, request: &v1::RecoverAdminRequest) -> Result<(), DfsError> {
         if !is_fresh(self.challenge_key(), &request.challenge, self.operations.now()) {
             return Err(unauthenticated("the challenge has expired, or the leader has changed: try again"));

@@ -80,6 +80,10 @@ impl Session {
         if let Some(member) = member.filter(|_| !token.admitted) {
             self.must_not_be_member(&member.name)?;
         }
+        if !token.admitted {
+            // A node may have come back while the join waited.
+            self.operations.must_be_silent(&self.local()?, &token.reused_names)?;
+        }
         let approval = v1::ApproveJoin {
             token_id: token.id().to_vec().into(),
             claim: token.claim.clone(),

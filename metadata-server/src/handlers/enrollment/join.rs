@@ -8,14 +8,35 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::ids::hex;
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::apply::{RELEASE_0_10, require_level};
+use metadata_core::kv::KvRead;
 use metadata_core::query;
 use transport::PublicKey;
 
 use super::issuer::certify;
 use super::service::EnrollmentSession;
+use crate::pipeline::Operations;
 
 /// How long after its token's expiry an admitted machine can still fetch its certificates.
 const PICKUP_MS: u64 = 7 * 86_400_000;
+
+impl Operations {
+    /// No node that a join takes over may run elsewhere: the approval would revoke its key.
+    pub(super) fn must_be_silent(&self, kv: &dyn KvRead, names: &[String]) -> Result<(), DfsError> {
+        for name in names.iter().filter(|name| !name.is_empty()) {
+            let Some(found) = query::node(kv, name)? else { continue };
+            let at = self.node_at(found.row)?;
+            // A new leader calls nodes alive that it has not heard yet.
+            if at.alive && self.parts.registry.life(&at.node).is_some_and(|life| life.heard.is_some()) {
+                let message = format!(
+                    "node {name} runs at {}, so the disk that joins is a copy of its data directory",
+                    at.row.address
+                );
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+            }
+        }
+        Ok(())
+    }
+}
 
 impl EnrollmentSession<'_> {
     pub async fn join(mut self, request: v1::JoinRequest) -> Result<v1::JoinResponse, DfsError> {
@@ -67,27 +88,14 @@ impl EnrollmentSession<'_> {
         })
     }
 
-    /// The nodes whose disks the joiner brings. None may run elsewhere: the approval would revoke its key.
+    /// The nodes whose disks the joiner brings.
     fn adopted(&self, request: &v1::JoinRequest) -> Result<Vec<String>, DfsError> {
         let names: Vec<String> = request.keys.iter().map(|key| key.adopts.clone()).collect();
         if names.iter().all(String::is_empty) {
             return Ok(Vec::new());
         }
         require_level(&self.view, RELEASE_0_10).map_err(|error| error.context("adopting a disk"))?;
-        for name in names.iter().filter(|name| !name.is_empty()) {
-            let Some(found) = query::node(&self.view, name)? else { continue };
-            let at = self.operations.node_at(found.row)?;
-            // A new leader calls nodes alive that it has not heard yet.
-            if at.alive
-                && self.operations.parts.registry.life(&at.node).is_some_and(|life| life.heard.is_some())
-            {
-                let message = format!(
-                    "node {name} runs at {}, so this disk is a copy of its data directory",
-                    at.row.address
-                );
-                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
-            }
-        }
+        self.operations.must_be_silent(&self.view, &names)?;
         Ok(names)
     }
 
