@@ -4,7 +4,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::{PATIENCE, WaitingJoin, documented, six_commands, text};
+use super::{PATIENCE, WaitingJoin, documented, six_commands, text, token};
 use crate::content;
 use crate::machines::{Machine, Site};
 use crate::shapes::Shapes;
@@ -25,7 +25,13 @@ pub fn restore(seed: u64) -> Result<()> {
     a.run("mkdir $SHARED/kit; cp /etc/dfs/recovery-kit/authority/{master.key,ca.pem,ca.key} $SHARED/kit; rm -r /etc/dfs/recovery-kit")?;
     documented(a, "apikey recover", "--kit $SHARED/kit")?;
     until("three copies", PATIENCE, || a.run("dfsctl cluster fsck"))?;
-    a.run(&format!("dfsctl cluster backup $SHARED/backup; dfsctl cluster backup --content {OFFSITE}"))?;
+    // In the content backup, no key of the first admin counts.
+    a.run(&format!(
+        "dfsctl cluster backup $SHARED/backup; sed \"s|api.key|$PWD/recovered.key|\" /etc/dfs/admin/dfsctl.toml >/etc/dfs/admin/new.toml; \
+         dfsctl --config /etc/dfs/admin/new.toml user disable admin; \
+         dfsctl --config /etc/dfs/admin/new.toml cluster backup --content {OFFSITE}; \
+         dfsctl --config /etc/dfs/admin/new.toml user enable admin"
+    ))?;
 
     only_the_metadata_is_lost(&old)?;
     old.iter().try_for_each(|machine| machine.servers("stop"))?;
@@ -80,6 +86,10 @@ fn only_the_metadata_is_lost(machines: &[Machine; 3]) -> Result<()> {
         &format!("dfsctl cluster init {hosts} --restore $SHARED/backup --kit $SHARED/kit"),
         "serves this cluster",
     )?;
+    machines[1].refuses(
+        &format!("dfsctl cluster init {hosts} --restore $SHARED/backup --kit $SHARED/kit"),
+        "name it first",
+    )?;
     for machine in machines {
         machine.run("systemctl stop dfs-metadata-server; rm -r /var/lib/dfs/metadata-server")?;
     }
@@ -110,11 +120,22 @@ fn the_disks_survive(site: &Site) -> Result<()> {
     let listed = machines[0].run("dfsctl cluster restore $SHARED/backup --list")?;
     ensure!(listed.contains("c-disk1") && listed.contains("init a.example b.example c.example"), "{listed}");
     machines[0].refuses("dfsctl cluster init d.example --disk /mnt/disk1", "--restore")?;
-    let printed = init(&machines[0], "a=d.example b=e.example c=f.example", "$SHARED/backup")?;
+    let hosts = "a=d.example b=e.example c=f.example";
+    for moment in ["restoring the metadata", "adopting"] {
+        machines[0].run(&format!(
+            "dfsctl cluster init {hosts} --disk /mnt/disk1 --kit $SHARED/kit --restore $SHARED/backup >said 2>&1 & \
+             until grep -qs '{moment}' said; do kill -0 $! || {{ cat said >&2; exit 1; }}; sleep 0.05; done; kill -9 $!; wait $! || true"
+        ))?;
+    }
+    let printed = init(&machines[0], hosts, "$SHARED/backup")?;
     ensure!(printed["absent_nodes"] == json!(["b-disk1", "c-disk1"]), "{printed}");
     join_the_others(&machines, &printed)?;
     machines[0].run("dfsctl cluster end-recovery")?;
-    must_be_whole(&machines, ["a-disk1", "b-disk1", "c-disk1"])
+    must_be_whole(&machines, ["a-disk1", "b-disk1", "c-disk1"])?;
+
+    let token = token(&machines[0], "a=d.example")?;
+    machines[0].run("cp /mnt/disk1/IDENTITY '/mnt/disk 2'")?;
+    machines[0].refuses(&format!("dfsctl join {token} --disk '/mnt/disk 2'"), "node a-disk1 runs at")
 }
 
 /// After the approval it runs only what each command prints.

@@ -94,6 +94,12 @@ pub(crate) async fn approve(
             claim.address,
             servers.join(", ")
         )));
+        let token = status.tokens.iter().find(|token| token.claim.as_ref() == Some(claim));
+        if let Some(names) =
+            token.map(|token| token.reused_names.join(", ")).filter(|names| !names.is_empty())
+        {
+            lines.push(format::printable(&format!("the old keys of {names} are revoked")));
+        }
         machines.push(json!({ "machine": offer.machine, "used_from": claim.address, "servers": servers }));
     }
     lines.extend(crate::machine::offer::after_approval(client).await);

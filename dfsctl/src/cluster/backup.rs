@@ -20,7 +20,7 @@ use serde_json::json;
 use super::content_report::{add_fields, integrity, losses_text};
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, format};
-pub(crate) use schedule::{ScheduleCommand, run as run_schedule, set_up, withdraw};
+pub(crate) use schedule::{DEFAULT_FOLDER, ScheduleCommand, run as run_schedule, set_up, withdraw};
 
 /// Exactly what `dfsctl cluster init --restore` needs.
 const KEEP: &str = "To restore it with `dfsctl cluster init --restore BACKUP --kit DIR`, you also need the recovery kit: master.key, \

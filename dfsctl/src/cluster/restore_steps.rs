@@ -87,6 +87,20 @@ fn steps(absent: &[String], enrollment: &v1::EnrollmentStatus, chunks_command: O
     text + "\n\nThat deletes the content of files that were written after the backup: wait with it while a newer backup may turn up."
 }
 
+/// Machines that have outlived their disks do not join, so their chunk servers wait under the old names.
+fn refused_disks(status: &v1::ClusterStatusResponse) -> Option<String> {
+    let waiting =
+        status.nodes.iter().filter(|node| !node.waits_for.is_empty() && !node.incarnation.is_empty());
+    let names: Vec<_> = waiting.take(MAX_NAMED).map(|node| node.node_id.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format::printable(&format!(
+            "these chunk servers are not accepted, and get no chunks: {}. If their old disks are lost, and not just unmounted, \
+             give --replace-nodes in place of --chunks-only",
+            names.join(", ")
+        ))
+    })
+}
+
 /// If machines have joined during a recovery: waits until their disks take chunks, and the lost ones are known to be down.
 /// Otherwise the first server would get all chunks, and erasure-coded ones as replicas.
 pub(super) async fn await_joined(client: &Client, output: Output) -> Result<(), CliError> {
@@ -95,6 +109,9 @@ pub(super) async fn await_joined(client: &Client, output: Output) -> Result<(), 
         let status = client.status().await?;
         if status.recovery.is_none() {
             return Ok(());
+        }
+        if !is_told && let Some(warning) = refused_disks(&status) {
+            output.warning(warning);
         }
         let enrollment = client.enrollment().await?;
         let mut awaited = joined_nodes(&enrollment);
@@ -151,6 +168,9 @@ mod tests {
         assert_eq!(next(&status, &enrollment), None, "no recovery is open");
         let absent = absent_nodes(&status, &enrollment);
         assert_eq!(absent, ["a-disk1"]);
+        assert_eq!(refused_disks(&status), None);
+        let nodes = vec![v1::NodeInfo { waits_for: "it is empty".into(), ..node("c-disk1", 0) }];
+        assert!(refused_disks(&v1::ClusterStatusResponse { nodes, ..status }).unwrap().contains("c-disk1"));
         let text = steps(&absent, &enrollment, Some("chunks".into()));
         assert!(
             text.contains("When c.example have")

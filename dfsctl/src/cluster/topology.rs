@@ -57,17 +57,14 @@ pub(super) fn to_text(backup: &Backup, source: &str) -> String {
         )),
         false => table::table(header, &["ROLE", "DISK"], servers.iter().map(row)),
     };
-    let line = format!(
-        "dfsctl cluster init {} --disk /mnt/disk1 --restore {source} --kit recovery-kit",
-        init_machines(backup)
-    );
+    let line = format!("dfsctl cluster init {} --restore {source} --kit recovery-kit", init_machines(backup));
     format!(
         "{head}\n\n{body}\n\nTo bring it back, as root on the first machine, with a --disk for each of its mount points:\n\n  {}",
         format::printable(&line)
     )
 }
 
-/// Those with a metadata server first, because `cluster init` gives the first ones all roles.
+/// Those with a metadata server first, because `cluster init` gives the first ones all roles. Then the disks of the first.
 fn init_machines(backup: &Backup) -> String {
     let mut machines = BTreeMap::new();
     for server in backup.topology.iter().filter(|server| server.role != ServerRole::Gateway.word()) {
@@ -86,12 +83,14 @@ fn init_machines(backup: &Backup) -> String {
             *entry = (false, word);
         }
     }
-    let mut machines: Vec<_> = machines.into_values().collect();
+    let mut machines: Vec<_> =
+        machines.into_iter().map(|(host, (is_late, word))| (is_late, word, host)).collect();
     machines.sort();
-    match machines.is_empty() {
-        true => "HOST HOST HOST".to_owned(),
-        false => machines.iter().map(|(_, word)| quoted(word)).collect::<Vec<_>>().join(" "),
-    }
+    let Some((.., first)) = machines.first() else { return "HOST HOST HOST --disk /mnt/disk1".to_owned() };
+    let is_disk = |server: &&ServerRecord| server.role == ServerRole::Chunk.word() && host(server) == *first;
+    let disks = (1..=backup.topology.iter().filter(is_disk).count().max(1))
+        .map(|number| format!("--disk /mnt/disk{number}"));
+    machines.iter().map(|(_, word, _)| quoted(word)).chain(disks).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -109,12 +108,16 @@ mod tests {
         let topology = vec![
             server("a-disk1", ServerRole::Chunk, "a.example:3001"),
             server("b-disk1", ServerRole::Chunk, "b.example:3001"),
+            server("b-disk3", ServerRole::Chunk, "b.example:3002"),
             server("b-meta", ServerRole::Metadata, "b.example:8080"),
             server("b-gateway", ServerRole::Gateway, "127.0.0.1:9000"),
             server("c2-meta", ServerRole::Metadata, "c.example:7000"),
         ];
         let backup = Backup { topology, member: "\u{1b}[2J".into(), ..Backup::default() };
-        assert_eq!(init_machines(&backup), "b.example c2=c.example:7000 a.example");
+        assert_eq!(
+            init_machines(&backup),
+            "b.example c2=c.example:7000 a.example --disk /mnt/disk1 --disk /mnt/disk2"
+        );
         let old = to_text(&Backup { topology: Vec::new(), ..backup }, "dir");
         assert!(old.contains("init HOST HOST HOST") && !old.contains('\u{1b}'), "{old}");
     }

@@ -1,6 +1,6 @@
 //! Disks that have outlived their machine. The new chunk server takes the name in the data directory, and with it the chunks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use dfs_types::{ClusterId, NodeId};
 use serde::Deserialize;
@@ -39,13 +39,38 @@ pub(super) fn node_in(dir: &Path, cluster: Option<ClusterId>) -> Result<Option<N
         .with_hint("nothing was changed. `dfsctl cluster init --restore` brings that cluster back from its backup, with this disk"))
 }
 
+/// For a directory that is refused as not empty, and that may have the only copy of something.
+pub(super) fn way_to_keep(dir: &Path) -> Option<&'static str> {
+    if dir.join("IDENTITY").exists() {
+        Some(
+            "nothing was changed. It is the data directory of a chunk server: `dfsctl cluster token create HOST --disk DIR` \
+             prints a join line, which adopts it with its chunks if the file IDENTITY is whole",
+        )
+    } else if dir.join("identity").exists() {
+        Some(
+            "nothing was changed. It is the data directory of a metadata server, and may be newer than any backup: keep it, \
+             and see docs/operations/disaster-recovery.md",
+        )
+    } else {
+        None
+    }
+}
+
+fn adopted(plan: &MachinePlan) -> impl Iterator<Item = (&NodeId, &PathBuf)> {
+    plan.servers.iter().filter_map(|server| server.adopts.as_ref().zip(server.data_dir.as_ref()))
+}
+
+/// Before the operator approves.
+pub(super) fn announce(plan: &MachinePlan, output: Output) {
+    for (node, dir) in adopted(plan) {
+        output.note(format!("adopting {} with the chunks of node {node}, whose old key ends", dir.display()));
+    }
+}
+
 /// The user `dfs` may have had another id on the old machine.
-pub(super) async fn hand_over(plan: &MachinePlan, output: Output) -> Result<(), CliError> {
+pub(super) async fn hand_over(plan: &MachinePlan) -> Result<(), CliError> {
     let owner = format!("{}:{}", plan.user.uid, plan.user.gid);
-    for (node, dir) in
-        plan.servers.iter().filter_map(|server| server.adopts.as_ref().zip(server.data_dir.as_ref()))
-    {
-        output.note(format!("adopting {} with the chunks of node {node}", dir.display()));
+    for (_, dir) in adopted(plan) {
         system::output(Command::new("chown").args(["-hR", &owner]).arg(dir)).await?;
     }
     Ok(())
@@ -54,6 +79,18 @@ pub(super) async fn hand_over(plan: &MachinePlan, output: Output) -> Result<(), 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_refusal_of_a_data_directory_says_how_to_keep_it() {
+        for (file, words) in
+            [("IDENTITY", "adopts"), ("identity", "newer than any"), ("photo", "only an empty")]
+        {
+            let disk = tempfile::tempdir().unwrap();
+            std::fs::write(disk.path().join(file), "").unwrap();
+            let refusal = crate::machine::disks::must_be_vacant(disk.path(), &[]).unwrap_err();
+            assert!(refusal.hint.unwrap().contains(words), "{file}");
+        }
+    }
 
     #[test]
     fn only_a_disk_of_this_cluster_is_adopted() {

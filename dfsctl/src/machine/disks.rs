@@ -157,7 +157,10 @@ pub(super) fn must_not_overlap(dir: &Path, taken: &[PathBuf]) -> Result<(), CliE
 
 pub(super) fn must_be_vacant(dir: &Path, taken: &[PathBuf]) -> Result<(), CliError> {
     must_not_overlap(dir, taken)?;
-    must_be_empty(dir, &[])
+    must_be_empty(dir, &[]).map_err(|error| match super::adoption::way_to_keep(dir) {
+        Some(hint) => error.with_hint(hint),
+        None => error,
+    })
 }
 
 pub(super) fn must_be_empty(dir: &Path, except: &[&str]) -> Result<(), CliError> {

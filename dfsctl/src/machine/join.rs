@@ -119,6 +119,7 @@ pub(super) async fn enroll(
         response.certificates.len() != claim.servers.len()
             || (needs_master_key && response.envelope.is_empty())
     };
+    adoption::announce(&plan, output);
     if waits(&response) {
         get_approval(fingerprint, response.has_issuer).await?;
     }
@@ -140,7 +141,7 @@ pub(super) async fn enroll(
         master_key =
             text_file::decode(&opened).map_err(|error| CliError::io("reading the master key file", error))?;
     }
-    adoption::hand_over(&plan, output).await?;
+    adoption::hand_over(&plan).await?;
     let names: Vec<_> =
         claim.servers.into_iter().map(|server| NodeId::new(server.name)).collect::<Result<_, _>>()?;
     let certificates = names.into_iter().zip(response.certificates).collect();

@@ -109,7 +109,9 @@ impl MachineArgs {
                 None => {
                     must_be_first(role)?;
                     if let Some(dir) = &data_dir {
-                        adopts = super::adoption::node_in(dir, cluster)?;
+                        if role == ServerRole::Chunk {
+                            adopts = super::adoption::node_in(dir, cluster)?;
+                        }
                         match adopts {
                             Some(_) => disks::must_not_overlap(dir, &dirs)?,
                             None => disks::must_be_vacant(dir, &dirs)?,

@@ -35,16 +35,28 @@ impl Secrets {
         let (clock, entropy) = (SystemClock::new(), OsEntropy);
         let authority = Authority::create(ClusterId::generate(&clock, &entropy), &clock).map_err(failed)?;
         let line = master_line(1, &random_secret(&entropy));
-        let secret = Zeroizing::new(entropy.array::<32>());
-        let principal = PrincipalId::generate(&clock, &entropy);
-        let admin_key =
-            format!("dfs_{}_{}\n", hex(principal.as_bytes()), *Zeroizing::new(hex(secret.as_slice())));
         Ok(Self {
             authority,
             master_key: Zeroizing::new(format!("{}\n", *line)),
-            admin_key: Zeroizing::new(admin_key),
+            admin_key: draw_admin_key(),
         })
     }
+}
+
+/// The line of a file with which metadata servers make their first user.
+pub(crate) fn draw_admin_key() -> Zeroizing<String> {
+    let secret = Zeroizing::new(OsEntropy.array::<32>());
+    let principal = PrincipalId::generate(&SystemClock::new(), &OsEntropy);
+    Zeroizing::new(format!("dfs_{}_{}\n", hex(principal.as_bytes()), *Zeroizing::new(hex(secret.as_slice()))))
+}
+
+/// A folder that has only the three files of a recovery kit gets a key for the empty cluster that takes a backup.
+pub(super) fn missing_admin_key(folder: &Folder) -> Result<(), CliError> {
+    let file = folder.authority_dir().join("admin.key");
+    if file.exists() || folder.client().exists() || check_unused(folder).is_err() {
+        return Ok(());
+    }
+    crate::private_file::replace(&file, draw_admin_key().as_bytes(), crate::private_file::OWNER)
 }
 
 /// Refuses a folder that has a cluster's certificates while its `authority/` is kept offline. A new master key beside them

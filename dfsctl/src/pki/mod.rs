@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::{CliError, Context};
 use crate::cluster::approve::approve;
 use folder::Folder;
-pub(super) use make::Secrets;
+pub(super) use make::{Secrets, draw_admin_key};
 use names::ServerName;
 pub(crate) use names::split as split_address;
 
@@ -192,7 +192,10 @@ fn init(args: InitArgs) -> Result<Report, CliError> {
     }
     let folder = Folder::new(&args.servers.dir, args.servers.group_read)?;
     let authority = match folder.authority()? {
-        Some(authority) if args.keep => authority,
+        Some(authority) if args.keep => {
+            make::missing_admin_key(&folder)?;
+            authority
+        }
         Some(_) => return Err(make::is_there(&folder.authority_dir(), "--keep makes only what is missing")),
         None => {
             make::check_unused(&folder)?;

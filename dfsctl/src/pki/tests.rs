@@ -131,3 +131,21 @@ fn no_second_authority_is_made_while_the_first_is_offline() {
         assert!(error.exit == Exit::Conflict && error.hint.unwrap().contains("authority back"));
     }
 }
+
+#[test]
+fn the_three_files_of_a_recovery_kit_make_new_metadata_servers() {
+    let (old, new) = (Pki::new(""), Pki(tempfile::tempdir().unwrap()));
+    fs::create_dir(new.path("authority")).unwrap();
+    let kept = ["authority/master.key", "authority/ca.pem", "authority/ca.key"];
+    for name in kept {
+        fs::copy(old.path(name), new.path(name)).unwrap();
+    }
+    new.run("init --keep --metadata m1=m1.example").unwrap();
+    let read = |pki: &Pki, name: &str| fs::read(pki.path(name)).unwrap();
+    assert!(kept.iter().all(|name| read(&old, name) == read(&new, name)));
+    assert_eq!(read(&new, "m1/admin.key"), read(&new, "client/admin.key"));
+    // Beside copies of a key, another one would be taken for it.
+    fs::remove_file(old.path("authority/admin.key")).unwrap();
+    old.run("init --keep --metadata m1=m1.example").unwrap();
+    assert!(!old.path("authority/admin.key").exists());
+}

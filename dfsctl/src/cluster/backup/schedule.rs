@@ -19,7 +19,7 @@ use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, Output, format};
 
 /// Where `dfsctl cluster init` has the metadata backed up.
-const DEFAULT_FOLDER: &str = "/var/backups/dfs";
+pub(crate) const DEFAULT_FOLDER: &str = "/var/backups/dfs";
 const DAY_MS: u64 = 86_400_000;
 
 const ADD_EXAMPLES: &str = "\

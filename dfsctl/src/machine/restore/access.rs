@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use dfs_client::{Client, Config, v1};
-use dfs_types::{ClusterId, Entropy as _, OsEntropy};
+use dfs_types::ClusterId;
 use zeroize::Zeroizing;
 
 use crate::machine::admin::{self, AdminFiles};
@@ -30,13 +30,7 @@ pub(super) async fn connect(kit: &RecoveryKit, address: &str, api_key: &str) -> 
 pub(super) fn founding_key(staged: &StagedKeys) -> Result<Zeroizing<String>, CliError> {
     let file = staged.dir().join("founding-key");
     if !file.exists() {
-        let hex = dfs_types::ids::hex;
-        let key = Zeroizing::new(format!(
-            "dfs_{}_{}\n",
-            hex(&OsEntropy.array::<16>()),
-            hex(&OsEntropy.array::<32>())
-        ));
-        private_file::replace(&file, key.as_bytes(), private_file::OWNER)?;
+        private_file::replace(&file, crate::pki::draw_admin_key().as_bytes(), private_file::OWNER)?;
     }
     text_file::read(&file)
 }

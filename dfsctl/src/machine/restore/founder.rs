@@ -1,6 +1,7 @@
 //! The metadata server that takes the backup: a new one, or one that this machine has and that has lost its data. It first
 //! founds an empty cluster with an API key that is made for this, and that the restore ends.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub(super) enum Condition {
     /// It has no metadata, and waits to be added.
     Blank,
     Ready,
+    /// It has not looked at its data directory yet.
+    Starting,
     /// It has metadata and no leader, or cannot tell.
     Unready,
 }
@@ -45,6 +48,7 @@ fn condition(status: Option<u16>, body: &str) -> Condition {
     match body["reasons"]["cluster"].as_str() {
         _ if status == Some(200) => Condition::Ready,
         Some(why) if why == "waiting for a cluster" || why.starts_with("waits for `") => Condition::Blank,
+        Some("starting") => Condition::Starting,
         _ => Condition::Unready,
     }
 }
@@ -60,7 +64,8 @@ async fn probe(dialer: &Dialer, address: &str) -> Option<RunningServer> {
 }
 
 pub(super) async fn survey(dialer: &Dialer, addresses: &[String]) -> Vec<RunningServer> {
-    join_all(addresses.iter().map(|address| probe(dialer, address))).await.into_iter().flatten().collect()
+    let distinct: BTreeSet<&String> = addresses.iter().collect();
+    join_all(distinct.into_iter().map(|address| probe(dialer, address))).await.into_iter().flatten().collect()
 }
 
 /// What a metadata server still has is newer than any backup, and a restore beside it would make a second cluster.
@@ -136,10 +141,7 @@ impl Founder {
             systemctl(&["stop", METADATA_UNIT]).await?;
         }
         systemctl(&["start", METADATA_UNIT]).await?;
-        // One that has data says so only by not becoming blank.
-        let settled = Instant::now() + Duration::from_secs(5);
-        self.await_until(dialer, |condition| condition != Condition::Unready || Instant::now() > settled)
-            .await
+        self.await_until(dialer, |condition| condition != Condition::Starting).await
     }
 
     /// Returns when it leads a cluster: an empty one, or the one that an earlier run has restored.
@@ -238,7 +240,8 @@ mod tests {
             (503, body("waiting for a cluster"), Condition::Blank),
             (503, body("waits for `dfsctl cluster members add b-meta`"), Condition::Blank),
             (503, body("no leader"), Condition::Unready),
-            (503, "starting".to_owned(), Condition::Unready),
+            (503, body("starting"), Condition::Starting),
+            (503, "no JSON".to_owned(), Condition::Unready),
             (200, String::new(), Condition::Ready),
         ] {
             let condition = condition(Some(status), &body);

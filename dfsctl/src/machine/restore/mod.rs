@@ -13,7 +13,7 @@ use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 use dfs_proto::join::MAX_DISKS;
 use serde_json::json;
-use transport::{Dialer, Tls};
+use transport::{Dialer, Role, Tls};
 use zeroize::Zeroizing;
 
 use super::init::{InitArgs, certify};
@@ -66,6 +66,7 @@ pub(super) async fn run(
     let source = Source::open(backup, &args.restore, context).await?;
     source.must_open_with(&kit)?;
     let (cluster, root_pem, output) = (kit.root.cluster(), kit.root.cert_pem(), context.output);
+    source.warn_of_newer_backup(output);
     let (staged, suggested_disks) = (StagedKeys::open("restore")?, args.machine.disks.to_vec());
     own_servers::leave_out_survivors(&mut args.machine, &mut roles, &staged)?;
     let mut plan = args.machine.plan(user, &staged, Some(cluster), &offers[0], &roles).await?;
@@ -76,6 +77,9 @@ pub(super) async fn run(
     let metadata: Vec<String> = offers.iter().filter_map(v1::JoinOffer::metadata_address).collect();
     let dialer = Dialer::new(Tls::client(root_pem.as_bytes(), Some(cluster))?);
     let (begun, own_name) = (staged.dir().join("begun"), format!("{}={own_address}", offers[0].machine));
+    let members = source.backup.topology.iter().filter(|server| server.role == ServerRole::Metadata.word());
+    let mut asked: Vec<_> = members.map(|server| server.address.clone()).chain(metadata.clone()).collect();
+    asked.push(source.backup.address.clone());
     match text_file::read(&begun) {
         Ok(name) if *name == own_name => {}
         Ok(name) => {
@@ -83,18 +87,15 @@ pub(super) async fn run(
             return Err(conflict(message, "name it in the same way"));
         }
         Err(_) => {
-            let members =
-                source.backup.topology.iter().filter(|server| server.role == ServerRole::Metadata.word());
-            let mut asked: Vec<_> =
-                members.map(|server| server.address.clone()).chain(metadata.clone()).collect();
-            asked.push(source.backup.address.clone());
             if new_founder.is_empty() {
                 let survivor = Founder::installed(&own_address)?;
+                if metadata[1..].contains(&survivor.address) {
+                    let message = format!("this machine is {}, and not {own_address}", survivor.address);
+                    return Err(CliError::usage(message).with_hint("name it first"));
+                }
                 survivor.wake(&kit, &dialer).await?;
                 asked.push(survivor.address);
             }
-            asked.sort();
-            asked.dedup();
             output.note("looking for metadata servers that still run");
             founder::must_all_be_blank(&founder::survey(&dialer, &asked).await)?;
             write_public(&begun, &own_name)?;
@@ -107,12 +108,15 @@ pub(super) async fn run(
     let founding_key = access::founding_key(&staged)?;
     founder.found(&founding_key, user, &dialer).await?;
     let founding = access::connect(&kit, &founder.address, &founding_key).await?;
-    restore_once(&source, &founder, &founding, &staged, context).await?;
+    restore_once(&source, &founder, &founding, &asked, &dialer, &staged, context).await?;
     founder.await_restored(&founding, &dialer).await?;
     founder.end_founding()?;
 
     let client = access::recovered_admin(&kit, &founder.address, &staged).await?;
     let (status, enrollment) = (client.status().await?, client.enrollment().await?);
+    if enrollment.issuer.is_none() {
+        output.warning("the cluster had no issuing CA, and gets one, with which it signs joins and renewals");
+    }
     prepare_certificates(&client, &enrollment, &kit, &founder).await?;
     offers.iter_mut().for_each(|offer| inherit(offer, &status.nodes, &enrollment.servers));
     let mut servers = first.start(output).await?;
@@ -130,6 +134,9 @@ pub(super) async fn run(
     for offer in &offers[1..] {
         match add_survivor(offer, &client, &dialer, context).await? {
             Some(name) => added.push(name),
+            None if has_only_running_disks(offer, &status.nodes, &dialer).await => {
+                output.note(format!("the chunk servers of {} still run, and need no join", offer.host));
+            }
             None => tokens.push(token::create(&client, root_pem, offer, args.offer.expires).await?),
         }
     }
@@ -170,17 +177,23 @@ pub(super) async fn run(
     })
 }
 
-/// `client` has the founding key.
+/// `client` has the founding key. `asked`: where other metadata servers may be.
 async fn restore_once(
     source: &Source<'_>,
     founder: &Founder,
     client: &Client,
+    asked: &[String],
+    dialer: &Dialer,
     staged: &StagedKeys,
     context: &Context,
 ) -> Result<(), CliError> {
     let sent = staged.dir().join("sent");
     let refusal = match client.status().await {
         Ok(_) => {
+            // The first look may be that of a run long ago.
+            let mut others = founder::survey(dialer, asked).await;
+            others.retain(|other| other.name != founder.name);
+            founder::must_all_be_blank(&others)?;
             context.output.note(format!("restoring the metadata of {}", source.label()));
             system::remove_file(&staged.dir().join(own_servers::TOKEN_FILE))?;
             write_public(&sent, &source.label())?;
@@ -188,16 +201,23 @@ async fn restore_once(
         }
         Err(error) => CliError::from(error),
     };
+    if refusal.exit != Exit::Denied {
+        return Err(refusal);
+    }
+    founder.end_founding()?;
     match text_file::read(&sent) {
-        Ok(label) if refusal.exit == Exit::Denied && *label == source.label() => {
+        Ok(label) if *label == source.label() => {
             context.output.note("an earlier run has restored the metadata; going on from there");
             Ok(())
         }
-        Ok(label) if refusal.exit == Exit::Denied => Err(conflict(
+        Ok(label) => Err(conflict(
             format!("an earlier run has restored another backup, that of {}", *label),
             "name that one; or stop dfs-metadata-server and move its data directory aside, to begin again with this one",
         )),
-        _ => Err(refusal),
+        Err(_) => Err(conflict(
+            format!("nothing was restored, because {} serves this cluster", founder.name),
+            "`dfsctl apikey recover` gives you an admin key for it",
+        )),
     }
 }
 
@@ -224,15 +244,35 @@ async fn prepare_certificates(
     Ok(())
 }
 
-/// A machine gets the failure domain, the zone, the number of disks and the gateway's host names of the one that it replaces.
-fn inherit(offer: &mut v1::JoinOffer, nodes: &[v1::NodeInfo], enrolled: &[v1::EnrolledServer]) {
+/// Those with its name, or at its host.
+fn nodes_of<'n>(offer: &v1::JoinOffer, nodes: &'n [v1::NodeInfo]) -> Vec<&'n v1::NodeInfo> {
     let prefix = format!("{}-disk", offer.machine);
     let is_own = |node: &&v1::NodeInfo| {
         !node.incarnation.is_empty()
             && (node.node_id.strip_prefix(&prefix).is_some_and(|number| number.parse::<u32>().is_ok())
                 || split_address(&node.address).is_some_and(|(host, _)| host == offer.host))
     };
-    let own: Vec<_> = nodes.iter().filter(is_own).collect();
+    nodes.iter().filter(is_own).collect()
+}
+
+/// Whether this machine gets only chunk servers, and all that it had still respond.
+async fn has_only_running_disks(offer: &v1::JoinOffer, nodes: &[v1::NodeInfo], dialer: &Dialer) -> bool {
+    let own = nodes_of(offer, nodes);
+    if offer.metadata_port != 0 || own.is_empty() {
+        return false;
+    }
+    for node in own {
+        let found = dialer.identity_at(&node.address, Role::ChunkServer).await;
+        if !found.is_ok_and(|identity| identity.id.as_str() == node.node_id) {
+            return false;
+        }
+    }
+    true
+}
+
+/// A machine gets the failure domain, the zone, the number of disks and the gateway's host names of the one that it replaces.
+fn inherit(offer: &mut v1::JoinOffer, nodes: &[v1::NodeInfo], enrolled: &[v1::EnrolledServer]) {
+    let own = nodes_of(offer, nodes);
     if let Some(node) = own.first().filter(|_| offer.disks > 0) {
         offer.disks = offer.disks.max(own.len() as u32).min(MAX_DISKS);
         offer.domain.clone_from(&node.domain);

@@ -11,9 +11,10 @@ use dfs_types::ids::hex;
 use transport::ChainSummary;
 
 use super::RestoreOptions;
+use crate::cluster::backup::DEFAULT_FOLDER;
 use crate::cluster::restore::fill_founder;
 use crate::pki::kit::RecoveryKit;
-use crate::{CliError, Context, Exit, format, text_file};
+use crate::{CliError, Context, Exit, Output, format, text_file};
 
 pub(super) struct Source<'a> {
     pub backup: Backup,
@@ -42,6 +43,18 @@ impl<'a> Source<'a> {
     /// Tells it from other backups of the same cluster.
     pub fn label(&self) -> String {
         format::printable(&format!("{} (position {})", self.backup.taken, self.backup.position))
+    }
+
+    /// The daily backup of this machine may have outlived the metadata.
+    pub fn warn_of_newer_backup(&self, output: Output) {
+        let Ok((_, local)) = BackupFolder::whole(Path::new(DEFAULT_FOLDER)) else { return };
+        if local.cluster_id == self.backup.cluster_id && local.position > self.backup.position {
+            output.warning(format::printable(&format!(
+                "{DEFAULT_FOLDER} has a newer backup of the metadata, that of {}. Once the recovery has ended, the daily backup \
+                 replaces it",
+                local.taken
+            )));
+        }
     }
 
     pub fn must_open_with(&self, kit: &RecoveryKit) -> Result<(), CliError> {
