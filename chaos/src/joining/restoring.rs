@@ -27,7 +27,7 @@ pub fn restore(seed: u64) -> Result<()> {
     until("three copies", PATIENCE, || a.run("dfsctl cluster fsck"))?;
     // In the content backup, no key of the first admin counts.
     a.run(&format!(
-        "dfsctl cluster backup $SHARED/backup; sed \"s|api.key|$PWD/recovered.key|\" /etc/dfs/admin/dfsctl.toml >/etc/dfs/admin/new.toml; \
+        "dfsctl cluster backup $SHARED/backup; sed \"s|api[.]key|$PWD/recovered.key|\" /etc/dfs/admin/dfsctl.toml >/etc/dfs/admin/new.toml; \
          dfsctl --config /etc/dfs/admin/new.toml user disable admin; \
          dfsctl --config /etc/dfs/admin/new.toml cluster backup --content {OFFSITE}; \
          dfsctl --config /etc/dfs/admin/new.toml user enable admin"
