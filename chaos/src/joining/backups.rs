@@ -48,7 +48,7 @@ fn on_a_mount(a: &Machine) -> Result<()> {
     a.run("rmdir /mnt/share")?;
     let own = "--config /etc/dfs/backups/second/dfsctl.toml";
     a.refuses("dfsctl cluster backup-schedule rm second --config /nowhere", own)?;
-    documented(a, "cluster backup-schedule rm", &format!("second {own}"))?;
+    documented(a, "cluster backup-schedule rm", "second")?;
     a.run("test ! -e /etc/dfs/backups/second; test -f /mnt/aside/dfs/backup.json; umount /mnt/aside; rmdir /mnt/aside")?;
     let keys = a.run("dfsctl apikey ls")?;
     ensure!(keys.contains("schedule metadata") && !keys.contains("schedule second"), "{keys}");
@@ -72,12 +72,19 @@ fn of_the_content(a: &Machine) -> Result<()> {
     a.run("systemctl start dfs-backup@content")?;
     await_healthy(a)?;
     let snapshots = a.run("dfsctl ls dfs://offsite/dfs/snapshots/")?;
-    ensure!(snapshots.lines().count() == 1, "{snapshots}");
+    ensure!(snapshots.matches("Z-").count() == 1, "{snapshots}");
     let drilled = documented(a, "cluster backup drill", "--kit $SHARED/recovery-kit")?;
     ensure!(
         drilled["backup"] == "s3://offsite/dfs" && drilled["verified"] == drilled["sampled"],
         "{drilled}"
     );
     ensure!(drilled["verified_bytes"].as_u64() >= Some(1_000_000), "{drilled}");
-    a.run("dfsctl cluster backup-schedule rm content; dfsctl rm -r --purge dfs://offsite/").map(drop)
+    let keys = a.run("dfsctl apikey ls")?;
+    ensure!(keys.matches("schedule content").count() == 1, "the replaced schedule kept its key: {keys}");
+    // On a machine with no other key. A key cannot revoke itself.
+    let said = a.run(
+        "dfsctl --config /etc/dfs/backups/content/dfsctl.toml cluster backup-schedule rm content 2>&1",
+    )?;
+    ensure!(said.contains("is not revoked") && said.contains("has ended"), "{said}");
+    a.run("dfsctl rm -r --purge dfs://offsite/").map(drop)
 }
