@@ -1,6 +1,6 @@
 //! Runs the project's containers as a user would: the compose file with its images, and the pods of the Kubernetes manifests
-//! under podman, and the Helm chart on a real Kubernetes. The steps are in the scripts that people run by hand too. Here each
-//! script has its own folder and must leave it empty.
+//! under podman, the Helm chart on a real Kubernetes, and the package in containers with systemd. The steps are in the scripts
+//! that people run by hand too. Here each script has its own folder and must leave it empty.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -39,8 +39,24 @@ pub const HELM_WALK: Scenario = Scenario {
     run: |_: &Context| script("helm-walk.sh", &[]),
 };
 
+pub const SYSTEMD_WALK: Scenario = Scenario {
+    name: "systemd-walk",
+    about: "Three Debian machines with systemd follow the manual: set-up, a reboot, new disks, a dead machine, an upgrade from \
+            release 0.9 under load without a failed request, backups, and the loss of all machines.",
+    run: systemd_walk,
+};
+
+fn systemd_walk(context: &Context) -> Result<()> {
+    needs::root()?;
+    needs::file(&["/usr/bin/systemd-nspawn"], "systemd-container")?;
+    needs::file(&["/usr/sbin/debootstrap"], "debootstrap")?;
+    needs::file(&["/usr/sbin/ip", "/sbin/ip"], "iproute2")?;
+    needs::file(&["/usr/sbin/mkfs.ext4", "/sbin/mkfs.ext4"], "e2fsprogs")?;
+    script("../chaos/systemd/walk.py", &["--seed", &context.seed.to_string()])
+}
+
 /// Runs a script of this project with the programs under test. If it fails, the error has all its output.
-pub(super) fn script(name: &str, arguments: &[&str]) -> Result<()> {
+fn script(name: &str, arguments: &[&str]) -> Result<()> {
     // This path is short, because the path of a socket has at most 107 bytes.
     let folder = tempfile::Builder::new().prefix("w-").tempdir()?;
     let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts").join(name));

@@ -101,7 +101,6 @@ mod store_once;
 mod sync_trees;
 mod sync_watch;
 mod syncs;
-mod systemd;
 mod traced;
 mod unmounted;
 mod upgrade;
@@ -311,7 +310,7 @@ pub const SCENARIOS: &[Scenario] = &[
     snapshots::SNAPSHOT_INSTALL_KILLED,
     start_order::START_ORDER,
     store_once::SAME_CONTENT_TWICE,
-    systemd::SYSTEMD_WALK,
+    containers::SYSTEMD_WALK,
     traced::ONE_TRACE,
     unmounted::UNMOUNTED_DISKS,
     upgrade::UPGRADE,
