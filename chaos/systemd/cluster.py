@@ -30,6 +30,9 @@ class Cluster:
             machine.boot()
             machine.attach("first", "/mnt/disk1")
             self.download(machine, release)
+            if release == "former":
+                # Its units need /bin/kill, and its package does not depend on procps.
+                machine.run("""printf '#!/bin/sh\\nkill "$@"\\n' >/bin/kill; chmod +x /bin/kill""")
         line = " && ".join(
             manual.split_prompt(line)[1] for line in manual.block("operations/install.md", "apt install")
         )
