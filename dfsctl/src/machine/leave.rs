@@ -15,7 +15,7 @@ use super::removal_plan::{RemovalPlan, server_of};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
 use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, remove, renew};
 use crate::cluster::backup::withdraw;
-use crate::{CliError, Context, Exit, format, text_file};
+use crate::{CliError, Context, Exit, format, private_file, text_file};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -198,17 +198,11 @@ async fn end_backups(
         }
         let client = match (former, admin) {
             (Some(former), _) => {
-                let (from, to) = (file.with_file_name(""), former.join("backups").join(name));
-                make_dir(former, 0o700)?;
-                make_dir(&to, 0o700)?;
-                let keep = || {
-                    std::fs::read_dir(&from)?.try_for_each(|entry| {
-                        entry
-                            .and_then(|entry| std::fs::copy(entry.path(), to.join(entry.file_name())))
-                            .map(drop)
-                    })
-                };
-                keep().map_err(|error| CliError::io(format!("keeping {}", from.display()), error))?;
+                let dir = file.with_file_name("");
+                let reading = |error| CliError::io(format!("reading {}", dir.display()), error);
+                for entry in std::fs::read_dir(&dir).map_err(reading)? {
+                    keep(&entry.map_err(reading)?.path(), former, &format!("backups/{name}"))?;
+                }
                 None
             }
             (None, Some(admin)) => Some(Ok(admin.clone())),
@@ -231,6 +225,16 @@ async fn end_backups(
     Ok(())
 }
 
+/// A durable copy, and not a rename: the file may be on another file system.
+fn keep(file: &Path, former: &Path, folder: &str) -> Result<(), CliError> {
+    let bytes =
+        std::fs::read(file).map_err(|error| CliError::io(format!("reading {}", file.display()), error))?;
+    let folder = former.join(folder);
+    make_dir(former, 0o700)?;
+    make_dir(&folder, 0o700)?;
+    private_file::replace(&folder.join(file.file_name().unwrap_or_default()), &bytes, private_file::OWNER)
+}
+
 /// Only what a join writes. Keys elsewhere are the operator's own files.
 fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError> {
     let keys = Path::new(SETTINGS_DIR).join(server.name());
@@ -242,16 +246,10 @@ fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError
         );
     }
     for path in paths.iter().filter(|path| path.exists()) {
-        let done = match former {
-            Some(former) => {
-                let target = former.join(server.name());
-                make_dir(former, 0o700)?;
-                make_dir(&target, 0o700)?;
-                std::fs::rename(path, target.join(path.file_name().unwrap_or_default()))
-            }
-            None => std::fs::remove_file(path),
-        };
-        done.map_err(|error| CliError::io(format!("removing {}", path.display()), error))?;
+        if let Some(former) = former {
+            keep(path, former, server.name())?;
+        }
+        system::remove_file(path)?;
     }
     // They stay if the operator has put other files there.
     let _ = [keys, drop_ins].map(std::fs::remove_dir);
