@@ -5,8 +5,8 @@ mod leaving;
 mod offline;
 mod refusals;
 mod renewal;
-pub mod restoring;
 mod restart;
+pub mod restoring;
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStderr, Stdio};

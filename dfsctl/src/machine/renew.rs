@@ -147,7 +147,10 @@ pub(super) async fn member_addresses(server: &InstalledServer) -> Result<Vec<Str
     Ok(caller.renew(&request(server, &chain)?).await?.metadata)
 }
 
-pub(super) fn request(server: &InstalledServer, chain: &str) -> Result<v1::RenewCertificateRequest, CliError> {
+pub(super) fn request(
+    server: &InstalledServer,
+    chain: &str,
+) -> Result<v1::RenewCertificateRequest, CliError> {
     let has_recovery_kit = RecoveryKit::is_in(Path::new(RECOVERY_KIT));
     let mut request =
         v1::RenewCertificateRequest { chain_pem: chain.to_owned(), has_recovery_kit, ..Default::default() };
