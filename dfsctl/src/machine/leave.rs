@@ -1,5 +1,6 @@
 //! `dfsctl leave`: takes servers off this machine, once the cluster does without them. It never touches a data directory.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use dfs_client::{Client, Config, ErrorCode, v1};
@@ -13,7 +14,7 @@ use super::install::MANAGED_MARK;
 use super::local::{LocalServer, needs_admin};
 use super::removal_plan::{RemovalPlan, server_of};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
-use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, remove, renew};
+use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, leave_checks, remove, renew};
 use crate::cluster::backup::withdraw;
 use crate::{CliError, Context, Exit, format, private_file, text_file};
 
@@ -53,6 +54,11 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
     let leaving: Vec<&LocalServer> = all.iter().filter(is_leaving).collect();
     let mut admin = None;
     if !args.force {
+        let clusters: Vec<_> =
+            leaving.iter().map(|server| (server.name(), server.identity.cluster)).collect();
+        leave_checks::must_be_of_one_cluster(&clusters)?;
+        let cluster = leaving[0].identity.cluster;
+        let of_cluster: Vec<_> = all.iter().filter(|server| server.identity.cluster == cluster).collect();
         let (own, others): (Vec<&LocalServer>, Vec<&LocalServer>) =
             leaving.iter().copied().partition(|server| has_own_certificate(server));
         for server in others {
@@ -61,10 +67,10 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
                 server.name()
             ));
         }
-        admin = all[0].admin(context).await?;
+        admin = leaving[0].admin(context).await?;
         match &admin {
             Some(client) => take_out(&own, client, context).await?,
-            None => must_be_out(&own, &all).await?,
+            None => must_be_out(&own, &of_cluster).await?,
         }
     }
     context.set_interrupt_message("interrupted; the same command goes on");
@@ -79,9 +85,12 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
         leaving.iter().map(|server| server.settings.unit.as_str()).chain(is_whole.then_some(RENEWAL_TIMER));
     systemctl(&["disable", "--now"].into_iter().chain(units).collect::<Vec<_>>()).await?;
     let mut kept: Vec<PathBuf> = Vec::new();
+    let in_use = leave_checks::files_of(
+        all.iter().filter(|server| !is_leaving(server)).map(|server| &server.settings),
+    );
     for server in &leaving {
         kept.extend(server.disk().or_else(|| server.settings.data_dir.clone()));
-        uninstall(server, former.as_deref())?;
+        kept.extend(uninstall(server, former.as_deref(), &in_use)?);
         kept.extend([server.settings.key.clone()].into_iter().chain(server.settings.master_key_file.clone()));
     }
     let keyless = client_config::keyless_file();
@@ -96,7 +105,8 @@ pub(crate) async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliErr
     }
     systemctl(&["daemon-reload"]).await?;
     kept.extend(former);
-    kept.retain(|path| path.exists());
+    let mut seen = BTreeSet::new();
+    kept.retain(|path| path.exists() && seen.insert(path.clone()));
     let names: Vec<&str> = leaving.iter().map(|server| server.name()).collect();
     context.output.result(&json!({ "servers": names, "kept": kept }), || {
         let mut text = format!("Stopped and taken off this machine: {}", names.join(", "));
@@ -134,12 +144,18 @@ async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) 
         .map(|server| server.name().to_owned())
         .collect();
     let plan = RemovalPlan::of_servers(&names, &status);
+    for local in servers {
+        for server in plan.servers.iter().filter(|server| server.name == local.name()) {
+            let state = system::active_state(&local.settings.unit).await?;
+            leave_checks::must_not_run_elsewhere(server, &state, &status)?;
+        }
+    }
     context.output.note(remove::carry_out(&plan, client, false, context).await?.text());
     Ok(())
 }
 
 /// The cluster renews the certificate of every server that it still counts on, and says so to the holder of the key.
-async fn must_be_out(servers: &[&LocalServer], all: &[LocalServer]) -> Result<(), CliError> {
+async fn must_be_out(servers: &[&LocalServer], all: &[&LocalServer]) -> Result<(), CliError> {
     let mut addresses: Vec<String> = all.iter().flat_map(|server| server.settings.metadata.clone()).collect();
     addresses.extend(
         Config::from_file(client_config::keyless_file()).into_iter().flat_map(|config| config.metadata),
@@ -235,8 +251,12 @@ fn keep(file: &Path, former: &Path, folder: &str) -> Result<(), CliError> {
     private_file::replace(&folder.join(file.file_name().unwrap_or_default()), &bytes, private_file::OWNER)
 }
 
-/// Only what a join writes. Keys elsewhere are the operator's own files.
-fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError> {
+/// Only what a join writes. Keys elsewhere are the operator's own files. Returns those that stay because they are `in_use`.
+fn uninstall(
+    server: &LocalServer,
+    former: Option<&Path>,
+    in_use: &[PathBuf],
+) -> Result<Vec<PathBuf>, CliError> {
     let keys = Path::new(SETTINGS_DIR).join(server.name());
     let drop_ins = PathBuf::from(format!("/etc/systemd/system/{}.d", server.settings.unit));
     let mut paths = vec![drop_ins.join("disk.conf"), server.settings.file.clone()];
@@ -245,6 +265,8 @@ fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError
             ["master.key", "key.pem", "cert.pem", "cert.reload", "ca.pem"].map(|file| keys.join(file)),
         );
     }
+    let (shared, paths): (Vec<PathBuf>, Vec<PathBuf>) =
+        paths.into_iter().partition(|path| path.canonicalize().is_ok_and(|real| in_use.contains(&real)));
     for path in paths.iter().filter(|path| path.exists()) {
         if let Some(former) = former {
             keep(path, former, server.name())?;
@@ -253,5 +275,5 @@ fn uninstall(server: &LocalServer, former: Option<&Path>) -> Result<(), CliError
     }
     // They stay if the operator has put other files there.
     let _ = [keys, drop_ins].map(std::fs::remove_dir);
-    Ok(())
+    Ok(shared)
 }

@@ -29,6 +29,7 @@ pub(crate) mod restart;
 mod admin;
 mod adoption;
 mod install;
+mod leave_checks;
 mod local;
 mod network;
 mod plan;

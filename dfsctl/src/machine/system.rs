@@ -79,6 +79,11 @@ pub(super) async fn systemctl(arguments: &[&str]) -> Result<(), CliError> {
     output(Command::new("systemctl").args(arguments)).await.map(drop)
 }
 
+pub(super) async fn active_state(unit: &str) -> Result<String, CliError> {
+    let arguments = ["show", "--property=ActiveState", "--value", unit];
+    Ok(output(Command::new("systemctl").args(arguments)).await?.trim().to_owned())
+}
+
 /// What the command prints, if it succeeds.
 pub(super) async fn output(command: &mut Command) -> Result<String, CliError> {
     let words = std::iter::once(command.as_std().get_program()).chain(command.as_std().get_args());

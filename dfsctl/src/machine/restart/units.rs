@@ -19,8 +19,7 @@ pub(super) struct ServerUnit {
 
 /// By an operator. A unit that fails and is started again and again is `activating`.
 pub(super) async fn is_stopped(unit: &str) -> Result<bool, CliError> {
-    let arguments = ["show", "--property=ActiveState", "--value", unit];
-    Ok(system::output(Command::new("systemctl").args(arguments)).await?.trim() == "inactive")
+    Ok(system::active_state(unit).await? == "inactive")
 }
 
 impl ServerUnit {
