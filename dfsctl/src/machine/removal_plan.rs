@@ -77,11 +77,12 @@ impl RemovalPlan {
         Self { servers, former_servers: names.to_vec(), ..Self::default() }
     }
 
-    /// Nodes that are down, and machines of which nothing runs. What is in maintenance is expected back.
+    /// Nodes that are down, and machines of which nothing runs. What is in maintenance is expected back, and a server
+    /// that waits for its disk runs.
     pub fn absent(status: &v1::ClusterStatusResponse) -> Self {
         let is_absent = |node: &v1::NodeInfo| {
             let is_down = matches!(node.state(), NodeState::Down | NodeState::Draining);
-            is_down && !node.is_alive && node.maintenance_until_unix_ms == 0
+            is_down && !node.is_alive && node.maintenance_until_unix_ms == 0 && node.waits_for.is_empty()
         };
         // A gateway that was stopped in order is not missed, and a member with an empty disk runs.
         let is_missed = |machine: &Machine| {
@@ -212,8 +213,10 @@ mod tests {
             ("b-disk1", Down),
             ("c-disk1", Suspect),
             ("d-disk1", Down),
+            ("f-disk1", Down),
         ]);
         status.nodes[4].maintenance_until_unix_ms = 1;
+        status.nodes[5].waits_for = "its disk is not mounted".into();
         let state = v1::GatewayState::Stopped.into();
         status.gateways.push(v1::GatewayInfo { name: "spare".into(), state, ..Default::default() });
         status.members.push(v1::Member {

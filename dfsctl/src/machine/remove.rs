@@ -35,6 +35,7 @@ pub(super) struct RemoveArgs {
     #[arg(value_name = "NAME", value_delimiter = ',', required_unless_present = "absent")]
     names: Vec<String>,
     /// Every chunk server that is down and every machine of which no server runs, except those in maintenance
+    /// or waiting for a disk
     #[arg(long, conflicts_with = "names")]
     absent: bool,
     /// Check, and list what would be removed
@@ -87,11 +88,13 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
         }
     }
     if args.absent {
-        let silent = status.nodes.iter().filter(|node| !node.is_alive).map(|node| &node.node_id);
-        for name in silent.filter(|name| plan.servers.iter().all(|server| server.name != **name)) {
-            context
-                .output
-                .warning(format!("{name} stays: it is in maintenance, or has only just gone silent"));
+        let silent = status.nodes.iter().filter(|node| !node.is_alive);
+        for node in silent.filter(|node| plan.servers.iter().all(|server| server.name != node.node_id)) {
+            let why = match node.waits_for.is_empty() {
+                true => "it is in maintenance, or has only just gone silent",
+                false => "its server runs, and `dfsctl node ls` says what it waits for",
+            };
+            context.output.warning(format!("{} stays unless you name it: {why}", node.node_id));
         }
     }
     let removal = carry_out(&plan, &client, args.dry_run, context).await?;
