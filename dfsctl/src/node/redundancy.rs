@@ -57,8 +57,12 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
 fn is_settled(status: &v1::ClusterStatusResponse, name: &str) -> bool {
     let has_chunks = status.nodes.iter().any(|node| node.node_id == name && node.chunks > 0);
     let is_going_down = |node: &v1::NodeInfo| {
-        matches!(node.state(), NodeState::Up | NodeState::Suspect)
-            && (!node.is_alive || !node.waits_for.is_empty())
+        match node.state() {
+            NodeState::Up | NodeState::Suspect => !node.is_alive || !node.waits_for.is_empty(),
+            // Its copies count for as long as it seems alive.
+            NodeState::Draining => node.is_alive && !node.waits_for.is_empty(),
+            _ => false,
+        }
     };
     !has_chunks || !status.nodes.iter().any(is_going_down)
 }
@@ -86,5 +90,7 @@ mod tests {
         };
         assert!(with(NodeState::Up, true, "") && with(NodeState::Down, false, "its directory is empty"));
         assert!(!with(NodeState::Suspect, false, "") && !with(NodeState::Up, true, "its directory is empty"));
+        assert!(with(NodeState::Draining, true, "") && with(NodeState::Draining, false, "it is empty"));
+        assert!(!with(NodeState::Draining, true, "it is empty"));
     }
 }
