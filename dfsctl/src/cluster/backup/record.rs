@@ -41,18 +41,21 @@ pub(super) fn full_target(target: &Path) -> String {
 
 /// Without a period it is a run by hand.
 pub(super) fn job(target: &Path, content: bool, period_ms: Option<u64>, name: Option<&str>) -> v1::BackupJob {
-    let machine = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let mut job = v1::BackupJob {
         name: String::new(),
         period_ms: period_ms.unwrap_or(0),
         content,
         target: bounded(&full_target(target)),
-        machine: bounded(machine.trim()),
+        machine: this_machine(),
     };
     if period_ms.is_some() {
         job.name = name.unwrap_or(job.kind()).to_owned();
     }
     job
+}
+
+pub(super) fn this_machine() -> String {
+    bounded(std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim())
 }
 
 fn bounded(text: &str) -> String {

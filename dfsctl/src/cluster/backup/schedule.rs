@@ -258,9 +258,23 @@ async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
 
 /// Tells the cluster that a schedule of this machine has ended, and revokes its key.
 pub(crate) async fn withdraw(client: &Client, local: &LocalSchedule, output: Output) -> Result<(), CliError> {
-    forget(client, &local.name).await?;
+    let (name, known) = (&local.name, records(client).await?.unwrap_or_default());
+    match taken_over_by(&known, name, &record::this_machine()) {
+        Some(other) => output.warning(format!(
+            "the cluster goes on watching {name}, because {} has that schedule too. If it has not: `dfsctl cluster \
+             backup-schedule rm {name}`",
+            format::printable(other)
+        )),
+        None => drop(forget(client, name).await?),
+    }
     revoke_key(client, local, output).await;
     Ok(())
+}
+
+/// The other machine that has last reported under this name. A schedule is often added there before it ends here.
+fn taken_over_by<'r>(known: &'r [v1::BackupRecord], name: &str, this_machine: &str) -> Option<&'r str> {
+    let job = known.iter().filter_map(|record| record.job.as_ref()).find(|job| job.name == name)?;
+    (job.machine != this_machine).then_some(job.machine.as_str())
 }
 
 /// Returns what the cluster had under this name.
@@ -294,4 +308,18 @@ async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
     let outcome = super::back_up_and_record(Path::new(&schedule.target), &args, &own).await;
     own.keep_known_servers();
     outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_that_has_moved_stays_watched() {
+        let job = v1::BackupJob { name: "content".into(), machine: "b".into(), ..Default::default() };
+        let known = [v1::BackupRecord { job: Some(job), ..Default::default() }];
+        assert_eq!(taken_over_by(&known, "content", "a"), Some("b"));
+        assert_eq!(taken_over_by(&known, "content", "b"), None);
+        assert_eq!(taken_over_by(&known, "metadata", "a"), None);
+    }
 }
