@@ -1,7 +1,7 @@
 //! Webhooks that lead into the cluster's own network. An address is refused at the start, and a name when it is called.
 //!
-//! No listener of a test has a public address. So what a webhook gets, and that a redirect is not followed, is tested in
-//! `metadata-server/src/audit/webhook.rs`.
+//! Every address here leads to the scenario's own listener, so that a broken guard reaches no other host. Which addresses
+//! count as public, what a webhook gets, and that a redirect is not followed, is tested in `metadata-server/src/audit/webhook.rs`.
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use crate::wait::until;
 const INSIDE: &str = "leads to a private or local address";
 const BAIT: &str = "dfs://bait/file";
 
-/// This must come last in a scenario, because it leaves a server that would send the next security event to the internet.
+/// This must come last in a scenario, because it leaves a server with a webhook.
 pub fn leading_inside(starts: &mut Starts<'_>) -> Result<()> {
     let cluster = starts.cluster;
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -56,10 +56,12 @@ pub fn leading_inside(starts: &mut Starts<'_>) -> Result<()> {
 
     cluster.stop_process(MEMBER)?;
     untouched(&cluster.process(MEMBER)?.data_dir, || {
-        for address in ["127.0.0.1", "169.254.169.254", "[::ffff:127.0.0.1]"] {
+        for address in ["127.0.0.1", "[::ffff:127.0.0.1]", "[::ffff:7f00:1]"] {
             starts.refused(18, MEMBER, &settings(address), INSIDE)?;
         }
         Ok(())
     })?;
-    starts.accepted(MEMBER, &settings("1.1.1.1"))
+    let mut allowed = settings("127.0.0.1").to_vec();
+    allowed.push(("DFS_WEBHOOK_INTERNAL_HOSTS".to_owned(), "127.0.0.1".to_owned()));
+    starts.accepted(MEMBER, &allowed)
 }
