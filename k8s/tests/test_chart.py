@@ -152,3 +152,9 @@ class Chart(unittest.TestCase):
             done = helm("dfs", "--set", values)
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(named, done.stderr, values)
+
+    def test_a_daily_backup_verifies_what_it_builds_on(self):
+        for every, verifies in (("1d", True), ("1h", False)):
+            job = render("dfs", "--set", f"backup.metadata.every={every}")["CronJob", "backup-metadata"]
+            container = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
+            self.assertEqual("--verify" in container["args"], verifies, every)

@@ -72,7 +72,8 @@ spec:
           containers:
             - name: dfsctl
               {{- include "dfs.clientContainer" (list . .Values.backup.resources) | nindent 14 }}
-              args: [cluster, backup, /backup/metadata, --every, {{ quote $backup.every }}]
+              {{- /* Each run builds on the files of earlier ones, so one that has rotted would spoil all later backups. */}}
+              args: [cluster, backup, /backup/metadata, --every, {{ quote $backup.every }}{{ if hasSuffix "d" $backup.every }}, --verify{{ end }}]
               volumeMounts:
                 - { name: config, mountPath: /etc/dfs, readOnly: true }
                 - { name: backup, mountPath: /backup }
