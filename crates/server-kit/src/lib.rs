@@ -1,7 +1,8 @@
 //! What every server needs once, so that no server writes it twice: settings, logs, metrics, health,
 //! request ids, shutdown, background workers, problem documents, credentials, hardening.
 //!
-//! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`, `admission` and `traces`.
+//! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`, `admission`,
+//! `background-work` and `traces`.
 
 pub mod blocking;
 pub mod build;
@@ -30,10 +31,10 @@ pub mod shutdown;
 pub mod systemd;
 #[cfg(any(test, feature = "test-folder"))]
 pub mod test_folder;
-pub mod worker;
 
 mod file_stamp;
 
+pub use background_work as worker;
 pub use blocking::BlockingPool;
 pub use config::ConfigError;
 pub use credentials::{ApiKey, bearer};

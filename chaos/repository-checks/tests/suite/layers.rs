@@ -23,7 +23,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("transport", 2, &["dfs-types", "admission"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &[]),
-    ("server-kit", 2, &["dfs-types", "admission", "traces"]),
+    ("background-work", 1, &["dfs-types"]),
+    ("server-kit", 2, &["dfs-types", "admission", "background-work", "traces"]),
     // Only tests use it.
     ("test-requests", 2, &["dfs-types", "dfs-proto"]),
     (
@@ -286,7 +287,7 @@ fn the_table_itself_only_goes_downward() {
         for edge in *edges {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
-            let same_layer = *edge == "dfs-types" && ["dfs-proto", "admission"].contains(name);
+            let same_layer = *edge == "dfs-types" && ["dfs-proto", "admission", "background-work"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }

@@ -227,7 +227,9 @@ async fn run(
                 None => std::future::pending().await,
             }
         };
+        // In a fixed order, so that a simulation repeats itself.
         tokio::select! {
+            biased;
             () = signals.stop.cancelled() => {}
             () = control.nudged.notified() => {}
             () = due => {}
