@@ -24,7 +24,7 @@ const NAME: &str = "a-name-that-is-found-on-disk";
 const TEXT: &[u8] = b"It was a bright cold day in the cellar and the disks were striking thirteen.";
 
 fn nothing_in_the_clear(context: &Context) -> Result<()> {
-    // Snapshots often, so that there is one to look into, and no ballast to search.
+    // Snapshots often, so that rows reach the tables, and no ballast to search.
     let options = ClusterOptions::default()
         .set("DFS_STATE_COMPRESSION", "none")
         .set("DFS_SNAPSHOT_ENTRIES", 8)
@@ -62,12 +62,6 @@ fn nothing_in_the_clear(context: &Context) -> Result<()> {
     let public = public_words(&cluster)?;
     abort_all(&cluster)?;
     drop(open);
-    ensure!(
-        folders
-            .iter()
-            .any(|folder| files_below(&folder.join("snapshots")).is_ok_and(|files| !files.is_empty())),
-        "no member has a snapshot"
-    );
     let mut stored = Vec::new();
     for server in cluster.role("metadata-server")? {
         let of_one = stored_keys(&server.data_dir, &cluster.data_dir().join("master.key"))?;

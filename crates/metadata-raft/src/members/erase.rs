@@ -1,7 +1,7 @@
 //! Erases from this member's files what its state does not have any more.
 //!
 //! A row that is replaced or deleted does not leave the disk at once. The log still has the command that wrote it, the
-//! state's database has the old row in some table until that is merged with others, and the last snapshot shares these
+//! state's database has the old row in some table until that is merged with others, and exports share these
 //! tables. For keys that is not good enough: after a rotation nothing may be left that the old master key opens, and a
 //! deleted bucket's key must be gone within a bounded time.
 //!
@@ -10,7 +10,7 @@
 //!
 //! 1. wait until no view sees the old rows;
 //! 2. write the tables again that can have wrapped keys; they are few and small;
-//! 3. make a new snapshot, with which the old one goes, and remove those that are in transfer;
+//! 3. make a snapshot, behind which the log can be cut, and remove those that are in transfer;
 //! 4. cut the log up to the position in question, and write what is left of it again;
 //! 5. note in the state's database how far it was erased. The leader asks for that with Hello.
 //!
@@ -134,17 +134,14 @@ async fn erase(raft: &Raft, log: &LogStore, state: &Arc<StateStore>, upto: Posit
     }
     let old = blocking(move || old.rewrite().map_err(io)).await?;
 
-    // A snapshot that was begun before would share the old tables. So it must have an entry that came later.
     let index = |id: Option<crate::types::LogId>| id.map_or(0, |id| id.index);
-    let newest = index(state.progress().borrow().applied);
+    let last = upto.log_index();
     let limit = Instant::now() + STEP_LIMIT;
-    while index(raft.metrics().borrow().snapshot) <= newest {
+    while index(raft.metrics().borrow().snapshot) < last {
         if Instant::now() > limit {
             return Err(late("a new snapshot"));
         }
-        if index(state.progress().borrow().applied) > newest {
-            raft.trigger().snapshot().await.map_err(stopped)?;
-        }
+        raft.trigger().snapshot().await.map_err(stopped)?;
         sleep(LOOK_AGAIN).await;
     }
 
@@ -152,7 +149,6 @@ async fn erase(raft: &Raft, log: &LogStore, state: &Arc<StateStore>, upto: Posit
     blocking(move || store.exports.remove(|_| true).and_then(|()| store.clear_staging(u64::MAX)).map_err(io))
         .await?;
 
-    let last = upto.log_index();
     let began = Instant::now();
     while !others_have(&raft.metrics().borrow(), last) && began.elapsed() < FOR_OTHERS {
         sleep(LOOK_AGAIN).await;

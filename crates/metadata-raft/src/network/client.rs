@@ -152,8 +152,6 @@ impl RaftNetwork<TypeConfig> for Client {
         _: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError<TypeConfig, Fatal<u64>>> {
         let upto = snapshot.meta.last_log_id;
-        // Its files are not sent, and must not stay on the disk for as long as a transfer takes.
-        drop(snapshot);
         let mut sender = self.snapshots.clone();
         let attempt = async {
             self.usable()?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::TryLockError;
+use std::sync::{Arc, TryLockError};
 
 use metadata_core::kv::WriteSet;
 
@@ -28,6 +28,12 @@ impl InstallStep {
     #[cfg(test)]
     pub const ALL: [Self; 5] =
         [Self::Copied, Self::Opened, Self::PointerWritten, Self::PointerRenamed, Self::PointerDurable];
+}
+
+/// What was applied when Raft asked for a snapshot, and to which database.
+pub struct PendingSnapshot {
+    db: Arc<StateDb>,
+    applied: (Option<LogId>, StoredMembership),
 }
 
 impl StateStore {
@@ -56,46 +62,46 @@ impl StateStore {
         self.raft_id
     }
 
-    /// A snapshot of this moment. What it has applied is read out of the snapshot itself.
+    /// A checkpoint of this moment, for an export or a backup. What it has applied is read out of the checkpoint itself.
     pub fn checkpoint(&self) -> Result<(SnapshotMeta, SnapshotHandle), StateError> {
         let number = self.fresh();
         let handle = SnapshotHandle::new(self.snapshots.join(number.to_string()));
-        let db = self.db();
-        db.free_deleted_content();
-        db.checkpoint(handle.path())?;
+        self.db().checkpoint(handle.path())?;
         let (last_log_id, last_membership) = self.inspect(handle.path())?;
         let index = last_log_id.map_or(0, |id| id.index);
         let snapshot_id = format!("{:016x}-{index}-{number}", self.raft_id);
         Ok((SnapshotMeta { last_log_id, last_membership, snapshot_id }, handle))
     }
 
-    /// A snapshot for Raft, which stops if it gets none. A damaged state may give none, and the others may need this member,
-    /// or it may have the only data. Then the snapshot has no files: Raft can cut the log behind it, and it cannot be sent.
+    /// The first half of a snapshot for Raft. It only reads two rows, and must be called between two entries.
+    pub fn begin_snapshot(&self) -> Result<PendingSnapshot, StateError> {
+        let db = self.db();
+        Ok(PendingSnapshot { applied: applied_state(&db)?, db })
+    }
+
+    /// The second half: flushes, while entries are applied. Raft purges the log up to the snapshot, and its core would wait
+    /// for a flush that is left until then. Blocks.
     ///
-    /// While the state stands still, this is the `last` one, because openraft wants a newer one after each entry.
-    pub fn snapshot(
-        &self,
-        last: Option<(SnapshotMeta, SnapshotHandle)>,
-    ) -> Result<(SnapshotMeta, SnapshotHandle), StateError> {
-        if let Some(last) = last.filter(|_| self.stands_still()) {
-            return Ok(last);
-        }
-        match self.checkpoint() {
+    /// Raft stops if it gets no snapshot. The others may need a damaged member, or it may have the only data. So if such a
+    /// member cannot flush, its snapshot is what was flushed before.
+    pub fn finish_snapshot(&self, pending: PendingSnapshot) -> Result<SnapshotMeta, StateError> {
+        let PendingSnapshot { db, applied } = pending;
+        let (last_log_id, last_membership) = match db.make_durable() {
+            Ok(()) => applied,
             Err(error) if self.options.damage.is_found() => {
-                tracing::error!(%error, "the state is damaged and cannot be copied, so no other member can get it from here");
-                // Raft cuts the log up to the snapshot, and would stop if that needed a flush that fails.
-                let db = self.db();
-                let (last_log_id, last_membership) = match db.make_durable() {
-                    Ok(()) => applied_state(&db)?,
-                    Err(_) => flushed_state(&db)?,
-                };
-                let number = self.fresh();
-                let snapshot_id = format!("{:016x}-none-{number}", self.raft_id);
-                let nothing = SnapshotHandle::new(self.snapshots.join(number.to_string()));
-                Ok((SnapshotMeta { last_log_id, last_membership, snapshot_id }, nothing))
+                tracing::error!(%error, "the state is damaged and cannot be flushed, so the log grows");
+                flushed_state(&db)?
             }
-            made => made,
-        }
+            Err(error) => return Err(error.into()),
+        };
+        db.free_deleted_content();
+        let snapshot_id = format!("{:016x}-{}", self.raft_id, last_log_id.map_or(0, |id| id.index));
+        Ok(SnapshotMeta { last_log_id, last_membership, snapshot_id })
+    }
+
+    /// The content of every snapshot that Raft holds. A member that needs the state gets an export.
+    pub fn no_files(&self) -> SnapshotHandle {
+        SnapshotHandle::new(self.snapshots.join("none"))
     }
 
     /// What the checkpoint in `path` has applied.

@@ -1,4 +1,4 @@
-//! A snapshot: a directory with a checkpoint of the state. It is removed when its last handle is dropped.
+//! The files of a snapshot: a directory with a checkpoint of the state. It is removed when its last handle is dropped.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,10 +1,13 @@
 //! The state as openraft uses it: apply, snapshot, install. This only translates, and [`StateStore`] does the work.
+//!
+//! A snapshot that Raft holds has no files. It says up to which entry the state is flushed, so that the log may be purged.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::storage::RaftStateMachine;
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 
+use super::install::PendingSnapshot;
 use super::snapshot::SnapshotHandle;
 use super::state_store::{StateError, StateStore};
 use crate::space::Space;
@@ -12,18 +15,17 @@ use crate::types::{
     Entry, LogId, Results, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
 };
 
-type Latest = Arc<Mutex<Option<(SnapshotMeta, SnapshotHandle)>>>;
-
+#[derive(Clone)]
 pub struct StateMachine {
     store: Arc<StateStore>,
-    /// The newest snapshot. An older one is deleted when nobody sends it any more.
-    latest: Latest,
+    /// The newest snapshot, built or installed.
+    latest: Arc<Mutex<Option<SnapshotMeta>>>,
     space: Arc<Space>,
 }
 
 impl StateMachine {
     pub fn new(store: Arc<StateStore>, space: Arc<Space>) -> Self {
-        Self { store, latest: Latest::default(), space }
+        Self { store, latest: Arc::default(), space }
     }
 
     /// Runs `work` where it may block. Any error ends this member, and those who wait for the state get to know it.
@@ -40,10 +42,21 @@ impl StateMachine {
             wrap(&error).into()
         })
     }
-}
 
-fn keep(latest: &Latest, meta: SnapshotMeta, handle: SnapshotHandle) {
-    *latest.lock().unwrap_or_else(PoisonError::into_inner) = Some((meta, handle));
+    fn latest(&self) -> Option<SnapshotMeta> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the newest snapshot. One that was installed while `meta` was being built stays: the log is purged up to it.
+    fn keep(&self, meta: SnapshotMeta) -> SnapshotMeta {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let newer = latest.take().filter(|latest| latest.last_log_id > meta.last_log_id);
+        latest.insert(newer.unwrap_or(meta)).clone()
+    }
+
+    fn without_files(&self, meta: SnapshotMeta) -> Snapshot<TypeConfig> {
+        Snapshot { meta, snapshot: Box::new(self.store.no_files()) }
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -67,12 +80,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.blocking(|e| StorageIOError::write_state_machine(e), apply).await
     }
 
-    /// The snapshot is made here, so that nothing is applied meanwhile. The builder only returns it.
+    /// Nothing is applied during this call, but openraft runs the builder in a task of its own.
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let last = self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let make = move |store: &StateStore| store.snapshot(last);
-        let made = self.blocking(|e| StorageIOError::write_snapshot(None, e), make).await;
-        Builder { made: Some(made), latest: Arc::clone(&self.latest) }
+        // While the state stands still, openraft asks for a newer snapshot after each entry.
+        if self.store.stands_still() && self.latest().is_some() {
+            return Builder { machine: self.clone(), pending: None };
+        }
+        let pending =
+            self.blocking(|e| StorageIOError::write_snapshot(None, e), |store| store.begin_snapshot()).await;
+        Builder { machine: self.clone(), pending: Some(pending) }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotHandle>, StorageError> {
@@ -85,37 +101,39 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: Box<SnapshotHandle>,
     ) -> Result<(), StorageError> {
-        let (head, handle) = (meta.clone(), (*snapshot).clone());
+        let head = meta.clone();
+        // The received files go with their handle. The new state has links of its own.
         self.blocking(
             |e| StorageIOError::write_snapshot(None, e),
-            move |store| store.install(&head, handle.path()),
+            move |store| store.install(&head, snapshot.path()),
         )
         .await?;
-        keep(&self.latest, meta.clone(), *snapshot);
+        self.keep(meta.clone());
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        let latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(latest
-            .as_ref()
-            .map(|(meta, handle)| Snapshot { meta: meta.clone(), snapshot: Box::new(handle.clone()) }))
+        Ok(self.latest().map(|meta| self.without_files(meta)))
     }
 }
 
 pub struct Builder {
-    made: Option<Result<(SnapshotMeta, SnapshotHandle), StorageError>>,
-    latest: Latest,
+    machine: StateMachine,
+    /// None: the last snapshot still holds.
+    pending: Option<Result<PendingSnapshot, StorageError>>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        let Some(made) = self.made.take() else {
-            let twice = openraft::AnyError::error("a builder builds once");
-            return Err(StorageIOError::write_snapshot(None, twice).into());
+        let machine = &self.machine;
+        let meta = match self.pending.take() {
+            Some(pending) => {
+                let pending = pending?;
+                let finish = move |store: &StateStore| store.finish_snapshot(pending);
+                machine.blocking(|e| StorageIOError::write_snapshot(None, e), finish).await?
+            }
+            None => machine.latest().unwrap_or_default(),
         };
-        let (meta, handle) = made?;
-        keep(&self.latest, meta.clone(), handle.clone());
-        Ok(Snapshot { meta, snapshot: Box::new(handle) })
+        Ok(machine.without_files(machine.keep(meta)))
     }
 }

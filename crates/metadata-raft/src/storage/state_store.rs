@@ -4,7 +4,7 @@
 //! ```text
 //! state/CURRENT        "dfs-state 1\ndb-7\n": the database that counts
 //! state/db-7/          it
-//! snapshots/N/         checkpoints, hard links of tables; nothing here counts after a restart
+//! snapshots/N/         checkpoints for backups, hard links of tables; nothing here counts after a restart
 //! snapshots/exports/   checkpoints that other members fetch (`exports.rs`)
 //! incoming/N/          a snapshot that is about to be installed
 //! incoming/staging/    what has been fetched of one (`staging.rs`)

@@ -5,12 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use dfs_types::Position;
-use openraft::{EntryPayload, LeaderId};
+use openraft::storage::RaftStateMachine;
+use openraft::{EntryPayload, LeaderId, RaftSnapshotBuilder};
 
 use super::toy::{Toy, tick, total};
 use crate::kv::{Compression, StoreOptions};
+use crate::space::Space;
+use crate::storage::files;
 use crate::storage::identity::DirectoryLock;
 use crate::storage::install::InstallStep;
+use crate::storage::state_machine::StateMachine;
 use crate::storage::state_store::{StateError, StateStore};
 use crate::types::{Entry, EntryData, LogId};
 
@@ -108,6 +112,37 @@ fn a_snapshot_goes_with_its_last_handle() {
     assert!(sending.path().exists() && second.path().exists());
     drop(sending);
     assert_eq!(std::fs::read_dir(dir.path().join("snapshots")).unwrap().count(), 1);
+}
+
+/// Apply waited for a flush and for a hard link to each file of the database.
+#[tokio::test]
+async fn a_snapshot_has_no_files_and_is_flushed_beside_apply() {
+    let (dir, state) = leader(2);
+    let mut machine = StateMachine::new(Arc::clone(&state), Arc::new(Space::unwatched()));
+    let flushed = || state.database_counters().flushed_bytes;
+    let before = flushed();
+    let mut builder = machine.get_snapshot_builder().await;
+    assert_eq!(flushed(), before, "apply waited for a flush");
+    machine.apply([entry(1, 3)]).await.unwrap();
+    let built = builder.build_snapshot().await.unwrap();
+    assert_eq!(built.meta.last_log_id, Some(entry(1, 2).log_id));
+    assert!(flushed() > before);
+    assert!(files::list(&dir.path().join("snapshots")).unwrap().0.is_empty());
+}
+
+#[tokio::test]
+async fn a_snapshot_that_is_built_late_does_not_replace_an_installed_one() {
+    let (_dir, leader) = leader(5);
+    let (meta, snapshot) = leader.checkpoint().unwrap();
+    let received = snapshot.path().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let mut machine = StateMachine::new(store(dir.path(), 2, true), Arc::new(Space::unwatched()));
+    machine.apply([entry(1, 1)]).await.unwrap();
+    let mut builder = machine.get_snapshot_builder().await;
+    machine.install_snapshot(&meta, Box::new(snapshot)).await.unwrap();
+    assert!(!received.exists(), "the received files would keep replaced tables on the disk");
+    builder.build_snapshot().await.unwrap();
+    assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta, meta);
 }
 
 /// A call that was still reading when its server ended kept the database open. A server that was started again at once found the
