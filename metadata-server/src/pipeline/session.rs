@@ -24,7 +24,7 @@ use super::recorded::Noted;
 use super::{Operations, Parts, ReadBarrier};
 use crate::handlers::buckets::access as bucket_access;
 use crate::handlers::files::tags::ComparedTags;
-use crate::raft::StateView;
+use crate::raft::{Consensus, StateView};
 use crate::space;
 
 /// Cheap to clone.
@@ -423,25 +423,35 @@ impl Operations {
         kind: Kind,
         deadline: Instant,
     ) -> Result<v1::CommandResult, DfsError> {
-        let command = v1::Command {
-            principal_id: vec![0; 16].into(),
-            credential_id: bytes::Bytes::new(),
-            request_id: bytes::Bytes::new(),
-            request_fingerprint: bytes::Bytes::new(),
-            seen_position: 0,
-            unix_ms: self.unix_millis(),
-            trace_parent: trace_parent(),
-            asked: None,
-            facts: None,
-            kind: Some(kind),
-        };
-        if let Some((member, room)) = self.parts.consensus.short_of_room()
-            && adds_data(&self.parts.consensus.local_view()?, &command)?
-        {
-            return Err(space::refusal(&member, &room));
-        }
-        self.parts.consensus.propose(command, deadline).await
+        propose_as_cluster(&self.parts.consensus, kind, self.unix_millis(), deadline).await
     }
+}
+
+/// [`Operations::propose_as_cluster`] with the time that the command gets.
+pub(crate) async fn propose_as_cluster(
+    consensus: &Consensus,
+    kind: Kind,
+    unix_ms: u64,
+    deadline: Instant,
+) -> Result<v1::CommandResult, DfsError> {
+    let command = v1::Command {
+        principal_id: vec![0; 16].into(),
+        credential_id: bytes::Bytes::new(),
+        request_id: bytes::Bytes::new(),
+        request_fingerprint: bytes::Bytes::new(),
+        seen_position: 0,
+        unix_ms,
+        trace_parent: trace_parent(),
+        asked: None,
+        facts: None,
+        kind: Some(kind),
+    };
+    if let Some((member, room)) = consensus.short_of_room()
+        && adds_data(&consensus.local_view()?, &command)?
+    {
+        return Err(space::refusal(&member, &room));
+    }
+    consensus.propose(command, deadline).await
 }
 
 /// The parent of the spans in which every member applies the command. It is part of the command, because openraft does

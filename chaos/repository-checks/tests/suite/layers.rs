@@ -32,6 +32,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         3,
         &["atomic-file", "dfs-types", "dfs-proto", "metadata-core", "transport", "server-kit", "traces"],
     ),
+    ("replica-manager", 3, &["dfs-types", "dfs-proto", "metadata-core", "chunk-format", "background-work"]),
     (
         "metadata-server",
         4,
@@ -40,6 +41,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "metadata-core",
             "metadata-raft",
+            "replica-manager",
             "cluster-health",
             "admin-json",
             "chunk-format",

@@ -1,6 +1,7 @@
 //! Chunk servers and the copies on them.
 
 pub mod node_control;
+pub mod seam;
 
 pub(crate) mod balance;
 pub(crate) mod challenge;

@@ -1,9 +1,8 @@
-//! The leader's calls to chunk servers. They are a trait, so that tests can take the place of the nodes.
+//! The leader's calls to chunk servers, by gRPC.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use dfs_proto::status::from_status;
 use dfs_proto::v1;
 use dfs_proto::v1::chunk_control_client::ChunkControlClient;
@@ -11,90 +10,9 @@ use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::get_response::Part;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
+pub use replica_manager::{NodeControl, NodeTarget, RangeResponse};
 use tonic::transport::Channel;
 use transport::{ChannelPool, Expect, Role};
-
-/// A node and where it is now.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NodeTarget {
-    pub node: NodeId,
-    pub address: String,
-}
-
-/// What a node sent for a range of groups. Nothing of it is verified.
-#[derive(Default)]
-pub struct RangeResponse {
-    pub proof: Bytes,
-    pub bytes: Vec<u8>,
-}
-
-/// `ChunkControl` and `ChunkData.Get` of a node (proto/dfs/v1/chunk.proto). Every call ends within `limit`.
-#[async_trait]
-pub trait NodeControl: Send + Sync {
-    async fn copy(
-        &self,
-        node: &NodeTarget,
-        request: v1::CopyChunkRequest,
-        limit: Duration,
-    ) -> Result<v1::CopyChunkResponse, DfsError>;
-    async fn merge(
-        &self,
-        node: &NodeTarget,
-        request: v1::CopyChunkRequest,
-        limit: Duration,
-    ) -> Result<v1::CopyChunkResponse, DfsError>;
-    async fn rebuild(
-        &self,
-        node: &NodeTarget,
-        request: v1::CopyChunkRequest,
-        limit: Duration,
-    ) -> Result<v1::CopyChunkResponse, DfsError>;
-    async fn split(
-        &self,
-        node: &NodeTarget,
-        request: v1::SplitRequest,
-        limit: Duration,
-    ) -> Result<v1::SplitResponse, DfsError>;
-    async fn describe_shards(
-        &self,
-        node: &NodeTarget,
-        request: v1::ProbeRequest,
-        limit: Duration,
-    ) -> Result<v1::DescribeShardsResponse, DfsError>;
-    async fn delete(
-        &self,
-        node: &NodeTarget,
-        request: v1::DeleteChunksRequest,
-        limit: Duration,
-    ) -> Result<v1::DeleteChunksResponse, DfsError>;
-    async fn probe(
-        &self,
-        node: &NodeTarget,
-        request: v1::ProbeRequest,
-        limit: Duration,
-    ) -> Result<v1::ProbeResponse, DfsError>;
-    async fn touch(
-        &self,
-        node: &NodeTarget,
-        request: v1::TouchRequest,
-        limit: Duration,
-    ) -> Result<v1::TouchResponse, DfsError>;
-    async fn inventory(
-        &self,
-        node: &NodeTarget,
-        request: v1::InventoryRequest,
-        limit: Duration,
-    ) -> Result<v1::InventoryResponse, DfsError>;
-    async fn report_workers(&self, node: &NodeTarget, limit: Duration) -> Result<v1::WorkerReport, DfsError>;
-    /// Reads no further once it has more than `length` bytes.
-    async fn get(
-        &self,
-        node: &NodeTarget,
-        request: v1::GetRequest,
-        length: usize,
-        limit: Duration,
-    ) -> Result<RangeResponse, DfsError>;
-}
 
 /// The real nodes, over mutual TLS.
 pub struct RemoteNodes {
