@@ -8,8 +8,7 @@ use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(25);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const BACKOFF: dfs_types::Backoff = dfs_types::Backoff::from_millis(25, 500);
 /// After this time without an answer another server is asked too. So a server that hangs costs only seconds, and a call
 /// that really takes long can still end.
 pub(crate) const LATE: Duration = Duration::from_secs(3);
@@ -27,18 +26,13 @@ impl Backoff {
         Self::default()
     }
 
-    /// The pause before the next attempt. Its longest value doubles each time; at least half of that is waited.
+    /// The pause before the next attempt.
     pub fn pause(&mut self) -> Duration {
-        let random = u64::from_le_bytes(OsEntropy.array());
-        let bound = bound(self.attempts);
-        self.attempts += 1;
-        let half = bound.as_micros() as u64 / 2;
-        Duration::from_micros(half + random % (half + 1))
+        let [random] = OsEntropy.array();
+        let pause = BACKOFF.jittered(self.attempts, random);
+        self.attempts = self.attempts.saturating_add(1);
+        pause
     }
-}
-
-fn bound(attempts: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << attempts.min(8)).min(LONGEST_PAUSE)
 }
 
 /// What one attempt may take when `remaining` of the call's time is left. Another one may be needed afterwards.
@@ -116,6 +110,7 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_bound() {
+        let bound = |retry| BACKOFF.delay(retry);
         let bounds: Vec<u128> = (0..12).map(|n| bound(n).as_millis()).collect();
         assert_eq!(bounds[..6], [25, 50, 100, 200, 400, 500]);
         assert_eq!(bounds[11], 500);
@@ -132,7 +127,7 @@ mod tests {
         tokio::time::advance(Duration::from_micros(100)).await;
         let now = Instant::now();
         assert_eq!(due(now).now_or_never(), Some(()));
-        assert_eq!(due(now + FIRST_PAUSE).now_or_never(), None);
+        assert_eq!(due(now + BACKOFF.first).now_or_never(), None);
     }
 
     #[test]

@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+use dfs_types::Backoff;
+
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 10_000);
 /// The longest pause after an opening that took long itself, as a scan of all segments does.
 const LONGEST_REST: Duration = Duration::from_secs(300);
 /// A store that lasted this long is opened again at once.
@@ -25,10 +26,7 @@ impl Reopening {
     pub fn pause_after(&self, took: Duration) -> Duration {
         match self.failures {
             0 => Duration::ZERO,
-            failures => {
-                let pause = FIRST_PAUSE * 2u32.saturating_pow((failures - 1).min(8));
-                pause.min(LONGEST_PAUSE).max(took.min(LONGEST_REST))
-            }
+            failures => BACKOFF.delay(failures - 1).max(took.min(LONGEST_REST)),
         }
     }
 
@@ -67,11 +65,11 @@ mod tests {
     fn a_store_that_lasted_is_opened_at_once() {
         let mut reopening = Reopening::default();
         (0..9).for_each(|_| reopening.failed(SECOND, SECOND));
-        assert_eq!(reopening.pause_after(SECOND), LONGEST_PAUSE);
+        assert_eq!(reopening.pause_after(SECOND), BACKOFF.longest);
         reopening.failed(SECOND, LASTED);
         assert_eq!(reopening.pause_after(SECOND), Duration::ZERO);
         // One that takes longer to open must last longer.
         reopening.failed(LASTED * 2, LASTED);
-        assert_eq!(reopening.pause_after(SECOND), FIRST_PAUSE);
+        assert_eq!(reopening.pause_after(SECOND), BACKOFF.first);
     }
 }

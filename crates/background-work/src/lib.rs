@@ -12,6 +12,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+pub use dfs_types::Backoff;
 use dfs_types::{DfsError, ErrorCode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -35,13 +36,6 @@ pub enum Next {
     Idle,
     /// Never: the work is done.
     Done,
-}
-
-/// The wait after the first error, which doubles with each further one up to the longest.
-#[derive(Clone, Copy, Debug)]
-pub struct Backoff {
-    pub first: Duration,
-    pub longest: Duration,
 }
 
 /// Something done over and over in the background.
@@ -206,7 +200,7 @@ async fn run(
                 }
             }
             Ok(Err(error)) => {
-                let wait = backoff.first.saturating_mul(1 << failures.min(10)).min(backoff.longest);
+                let wait = backoff.delay(failures);
                 failures = failures.saturating_add(1);
                 // The log mentions work that goes on failing less and less often.
                 if failures.is_power_of_two() {

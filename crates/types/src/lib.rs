@@ -3,6 +3,7 @@
 
 pub mod actions;
 pub mod addresses;
+pub mod backoff;
 pub mod build;
 pub mod cache;
 mod deprecated_limits;
@@ -21,6 +22,7 @@ pub mod tags;
 pub mod troubleshooting;
 
 pub use actions::{Action, Actions};
+pub use backoff::Backoff;
 pub use doors::{Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
 pub use erasure::{ErasureCode, ErasureCodeError};
 pub use error::{DfsError, ErrorCode};

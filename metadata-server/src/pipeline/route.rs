@@ -13,7 +13,7 @@ use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::raft_client::RaftClient;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, NODE_SUSPECT_MS};
-use dfs_types::{DfsError, ErrorCode, NodeId};
+use dfs_types::{Backoff, DfsError, ErrorCode, NodeId};
 use futures::future::BoxFuture;
 use server_kit::request_id;
 use tokio::time::Instant;
@@ -29,9 +29,8 @@ use crate::audit::origin;
 use crate::audit::refusals::address_bytes;
 use crate::raft::Member;
 
-/// The pause before another try while there is no leader: the first and the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+/// Between tries while there is no leader.
+const BACKOFF: Backoff = Backoff::from_millis(20, 250);
 /// The least time for one hop, if the call has so much left. When it is over, another leader is looked for.
 const LEAST_HOP_TIME: Duration = Duration::from_millis(4_000);
 /// How long a node's heartbeat waits for a leader. The node has to try the other members before a leader that only they
@@ -46,22 +45,22 @@ fn hop_time(left: Duration) -> Duration {
 
 /// Counts down a call's tries.
 pub(crate) struct Tries {
-    pause: Duration,
+    retries: u32,
 }
 
 impl Tries {
     pub(crate) fn new() -> Self {
-        Self { pause: FIRST_PAUSE }
+        Self { retries: 0 }
     }
 
     /// Whether to try again after this error. If so, waits a little longer than the last time.
     pub(crate) async fn again(&mut self, error: Option<&DfsError>, deadline: Instant) -> bool {
-        let next = Instant::now() + self.pause;
+        let next = Instant::now() + BACKOFF.delay(self.retries);
         if error.is_none_or(|error| error.code != ErrorCode::Unavailable) || next >= deadline {
             return false;
         }
         tokio::time::sleep_until(next).await;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        self.retries = self.retries.saturating_add(1);
         true
     }
 }

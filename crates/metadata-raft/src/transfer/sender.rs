@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
+use dfs_types::Backoff;
 use openraft::network::{RPCOption, RaftNetwork};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
@@ -21,9 +22,8 @@ use crate::storage::log_store::LogStore;
 use crate::storage::state_store::StateStore;
 use crate::types::{AppendRequest, AppendResponse, Entry, LogId, Node, TypeConfig, Vote, encode};
 
-/// The pause after a failed transfer doubles from the first to the second.
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(8);
+/// After a failed transfer.
+const BACKOFF: Backoff = Backoff::from_millis(250, 8_000);
 /// Time between two warnings about one member.
 const WARN_AGAIN: Duration = Duration::from_secs(30);
 
@@ -41,13 +41,13 @@ pub struct SnapshotSender {
     peers: Peers,
     target: u64,
     node: Node,
-    backoff: Duration,
+    failures: u32,
     warned: Option<Instant>,
 }
 
 impl SnapshotSender {
     pub fn new(stores: Stores, peers: Peers, target: u64, node: Node) -> Self {
-        Self { stores, peers, target, node, backoff: MIN_BACKOFF, warned: None }
+        Self { stores, peers, target, node, failures: 0, warned: None }
     }
 
     /// One attempt. Returns the member's vote; if that is `vote`, the member has everything up to `upto`.
@@ -64,7 +64,7 @@ impl SnapshotSender {
         let began = Instant::now();
         let Err(error) = self.transfer(vote, &member).await else {
             tracing::info!(member = self.node.name, "a member has installed a snapshot");
-            self.backoff = MIN_BACKOFF;
+            self.failures = 0;
             return Err(Failed::new(
                 "the snapshot is installed; the next attempt goes on from its last entry",
             ));
@@ -73,9 +73,9 @@ impl SnapshotSender {
             tracing::warn!(member = self.node.name, %error, "a member needs a snapshot, and has not got it yet");
             self.warned = Some(Instant::now());
         }
-        self.backoff = if began.elapsed() > MAX_BACKOFF { MIN_BACKOFF } else { self.backoff };
-        sleep(self.backoff).await;
-        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+        self.failures = if began.elapsed() > BACKOFF.longest { 0 } else { self.failures };
+        sleep(BACKOFF.delay(self.failures)).await;
+        self.failures = self.failures.saturating_add(1);
         Err(error)
     }
 

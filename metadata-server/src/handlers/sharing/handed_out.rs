@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use dfs_types::MonotonicMillis;
 use dfs_types::limits::MIB;
+use dfs_types::{Backoff, MonotonicMillis};
 
 /// Versions that gateways have at once.
 const MOST: usize = 1024;
@@ -19,8 +19,6 @@ const LEAST_MS: u64 = 60_000;
 const BYTES_PER_MS: u64 = 16 * MIB / 1000;
 /// The longest pause after many failures, if the gateway does not need more time than that.
 const LONGEST_MS: u64 = 6 * 3_600_000;
-/// So often the pause is doubled. That is more than enough for the longest one.
-const MOST_DOUBLED: u32 = 16;
 
 #[derive(Default)]
 pub struct HandedOut(Mutex<Memory>);
@@ -63,7 +61,7 @@ impl HandedOut {
             return false;
         }
         let needed = LEAST_MS + size / BYTES_PER_MS;
-        let pause = needed.saturating_mul(1 << times.min(MOST_DOUBLED)).min(LONGEST_MS).max(needed);
+        let pause = Backoff::from_millis(needed, LONGEST_MS).delay_ms(times).max(needed);
         memory.until.insert(version, now + needed);
         memory.note(version, Tried { times: times.saturating_add(1), again: now + pause });
         memory.last = version;

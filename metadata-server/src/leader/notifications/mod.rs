@@ -10,7 +10,7 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND as BATCH;
-use dfs_types::{BucketId, DfsError, ErrorCode};
+use dfs_types::{Backoff, BucketId, DfsError, ErrorCode};
 use metadata_core::query;
 use metrics::counter;
 use server_kit::{Next, Work};
@@ -24,15 +24,14 @@ use crate::pipeline::Operations;
 
 const QUEUE_POLL: Duration = Duration::from_millis(100);
 const CURSOR_COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-const FIRST_DELIVERY_BACKOFF: Duration = Duration::from_millis(500);
-const LONGEST_DELIVERY_BACKOFF: Duration = Duration::from_secs(300);
+const DELIVERY_BACKOFF: Backoff = Backoff::from_millis(500, 300_000);
 
 #[derive(Default)]
 struct QueueState {
     offset: FeedOffset,
     committed: u64,
     is_delivering: bool,
-    backoff: Duration,
+    failures: u32,
     retry_at: Option<Instant>,
     /// The present pass over the rules has seen it.
     is_listed: bool,
@@ -71,7 +70,7 @@ impl Notifier {
             };
             let queue = self.queues.entry(id.clone()).or_default();
             if offset > queue.offset {
-                (queue.offset, queue.backoff) = (offset, Duration::ZERO);
+                (queue.offset, queue.failures) = (offset, 0);
             }
             queue.is_delivering = false;
             let mut errors = self.operations.parts.changes.delivery_errors();
@@ -79,9 +78,10 @@ impl Notifier {
                 errors.remove(&id);
                 continue;
             };
-            queue.backoff = (queue.backoff * 2).clamp(FIRST_DELIVERY_BACKOFF, LONGEST_DELIVERY_BACKOFF);
-            queue.retry_at = Some(Instant::now() + queue.backoff);
-            tracing::warn!(bucket = %id.0, target = id.1, error = error.message, backoff = ?queue.backoff, "notifications wait");
+            let backoff = DELIVERY_BACKOFF.delay(queue.failures);
+            queue.failures = queue.failures.saturating_add(1);
+            queue.retry_at = Some(Instant::now() + backoff);
+            tracing::warn!(bucket = %id.0, target = id.1, error = error.message, ?backoff, "notifications wait");
             count(&id.1, "failed", 1);
             errors.insert(id, error.message);
         }

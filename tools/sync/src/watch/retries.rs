@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+use dfs_types::Backoff;
+
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 /// A file that never rests, such as a log, is synced this often.
 const MAX_POSTPONED: Duration = Duration::from_secs(30);
 
@@ -44,7 +46,7 @@ impl RetryQueue {
     /// Returns whether to report it: once, at the second failure. The first is mostly a race with a writer.
     pub fn failed(&mut self, key: &str, now: Instant) -> bool {
         let retry = self.entry(key, now);
-        retry.due = now + Duration::from_secs(2_u64.saturating_pow(retry.failures)).min(MAX_BACKOFF);
+        retry.due = now + BACKOFF.delay(retry.failures);
         retry.failures = retry.failures.saturating_add(1);
         retry.failures == 2
     }
@@ -69,7 +71,7 @@ mod tests {
     fn a_key_is_reported_once_and_never_waits_for_ever() {
         let (mut retries, now) = (RetryQueue::default(), Instant::now());
         assert_eq!((0..100).filter(|_| retries.failed("a", now)).count(), 1);
-        assert_eq!((retries.due(now).len(), retries.due(now + MAX_BACKOFF).len()), (0, 1));
+        assert_eq!((retries.due(now).len(), retries.due(now + BACKOFF.longest).len()), (0, 1));
         assert!(retries.postpone("log", now) && !retries.postpone("log", now + MAX_POSTPONED));
     }
 }

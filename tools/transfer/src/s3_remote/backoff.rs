@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
+use dfs_types::Backoff;
 use http::HeaderMap;
 use http::header::{DATE, RETRY_AFTER};
 use s3_protocol::dates;
 
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 /// A server that asks for more is asked again after this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// Exponential, and never less than `retry_after`. `random` spreads requests that failed together.
 pub(super) fn backoff(retry: u32, retry_after: Option<Duration>, random: u8) -> Duration {
-    let share = |whole: Duration| whole * u32::from(random) / u32::from(u8::MAX);
-    let half = FIRST_BACKOFF.saturating_mul(2u32.saturating_pow(retry)).min(MAX_BACKOFF) / 2;
     let asked = retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
-    (half + share(half)).max(asked + share(asked / 4))
+    BACKOFF.jittered(retry, random).max(asked + asked / 4 * u32::from(random) / u32::from(u8::MAX))
 }
 
 /// `Retry-After` is seconds or a date. A date counts from the response's own, because the server's clock may differ.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use dfs_types::limits::MAX_REMEMBERED_LOGINS;
-use dfs_types::{CredentialId, DfsError, ErrorCode, MonotonicMillis, PrincipalId};
+use dfs_types::{Backoff, CredentialId, DfsError, ErrorCode, MonotonicMillis, PrincipalId};
 
 /// After so many attempts without a success the next one has to wait, each time twice as long.
 const FREE_FOR_ADDRESS: u32 = 30;
@@ -117,7 +117,7 @@ impl Attempts {
             failures.count += 1;
             failures.last = now;
             if let Some(over) = failures.count.checked_sub(subject.free) {
-                failures.until = now + (FIRST_WAIT_MS << over.min(20)).min(LONGEST_WAIT_MS);
+                failures.until = now + Backoff::from_millis(FIRST_WAIT_MS, LONGEST_WAIT_MS).delay_ms(over);
             }
         }
         Ok(())
