@@ -116,8 +116,9 @@ pub struct RaftSettings {
     pub snapshot_entries: u64,
     /// Entries kept behind a snapshot for followers that are only a little late.
     pub keep_entries: u64,
-    /// Bytes of older entries kept for members that catch up.
-    pub log_retention_bytes: u64,
+    /// Bytes of older entries kept for members that catch up. None: the size of the state, and at least
+    /// [`limits::LOG_RETENTION_BYTES`].
+    pub log_retention_bytes: Option<u64>,
     /// The room on the disk of `data_dir`. The caller has to run [`crate::space::watch`] on it.
     pub space: Arc<Space>,
     /// None in tests without keys.
@@ -146,7 +147,7 @@ impl RaftSettings {
             block_cache_bytes: limits::BLOCK_CACHE_BYTES as usize,
             snapshot_entries: 8192,
             keep_entries: 2048,
-            log_retention_bytes: limits::LOG_RETENTION_BYTES,
+            log_retention_bytes: None,
             space: Arc::new(Space::unwatched()),
             key_reporter: None,
             erase_delay: Duration::from_millis(limits::ERASE_DELAY_MS),

@@ -5,7 +5,8 @@
 //! any may lead next. A member that was up to date when it went down has none.
 //!
 //! A hold ends when its member has caught up or has been silent for [`GRACE`]. It does not count while the entries behind it
-//! take more than `log_retention_bytes`, or more than half of the room above the disk's reserve.
+//! take more than `log_retention_bytes`, or more than half of the room above the disk's reserve. A larger state
+//! takes longer to send, so by default that setting grows with it.
 //!
 //! Owner: [`Retention::run`], one task per member. openraft's own purging is off.
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
+use dfs_types::limits::LOG_RETENTION_BYTES;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -36,7 +38,7 @@ pub(super) struct Retention {
     log: LogStore,
     state: Arc<StateStore>,
     keep_entries: u64,
-    max_bytes: u64,
+    max_bytes: Option<u64>,
     /// The snapshot that a start makes. It purges nothing, or a rolling restart would cost the others their margin.
     of_start: Option<LogId>,
     /// By raft id: the last entry that the member had when it was last seen behind, and when that was.
@@ -115,8 +117,13 @@ impl Retention {
             self.state.exports.all().iter().map(|export| export.index).filter(|index| *index >= purged),
         );
         holds.retain(|hold| *hold < wanted);
-        let (log, max_bytes, room) = (self.log.clone(), self.max_bytes, self.greeter.space.room());
+        if holds.is_empty() {
+            return wanted;
+        }
+        let (log, state) = (self.log.clone(), Arc::clone(&self.state));
+        let (setting, room) = (self.max_bytes, self.greeter.space.room());
         let lowest = tokio::task::spawn_blocking(move || {
+            let max_bytes = retention_limit(setting, state.bytes().unwrap_or_default());
             holds.sort_unstable();
             holds.into_iter().find(|hold| {
                 let bytes = log.bytes_between(*hold, wanted);
@@ -155,6 +162,10 @@ impl Retention {
     }
 }
 
+fn retention_limit(setting: Option<u64>, state_bytes: u64) -> u64 {
+    setting.unwrap_or(state_bytes.max(LOG_RETENTION_BYTES))
+}
+
 /// Whether a hold counts that keeps so many bytes in the log.
 fn may_retain(bytes: u64, max_bytes: u64, room: Option<v1::DiskRoom>) -> bool {
     // What is retained is not free any more, so this is half of what there would be without it.
@@ -164,6 +175,12 @@ fn may_retain(bytes: u64, max_bytes: u64, room: Option<v1::DiskRoom>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_limit_grows_with_the_state() {
+        assert_eq!([1, 1 << 40].map(|state| retention_limit(None, state)), [4 << 30, 1 << 40]);
+        assert_eq!([0, 7].map(|setting| retention_limit(Some(setting), 1 << 40)), [0, 7]);
+    }
 
     #[test]
     fn retention_is_bounded_by_the_setting_and_by_the_disk() {

@@ -192,7 +192,7 @@ pub const BACKUP_LEASE_MS: u64 = 60_000;
 pub const BLOCK_CACHE_BYTES: u64 = 128 * MIB;
 pub const MIN_BLOCK_CACHE_BYTES: u64 = 8 * MIB;
 pub const MAX_BLOCK_CACHE_BYTES: u64 = 1024 * GIB;
-/// The default for how much log a metadata server keeps for members that catch up.
+/// The default for how much log a metadata server keeps for members that catch up, unless its state is larger.
 pub const LOG_RETENTION_BYTES: u64 = 4 * GIB;
 
 // Lists.

@@ -78,7 +78,7 @@ pub struct Settings {
     #[arg(long, value_name = "BYTES")]
     pub block_cache_bytes: Option<u64>,
     /// How much of the log is kept for a member that catches up. It must hold what is written while a snapshot is sent;
-    /// 0: none. Default: 4 GiB
+    /// 0: none. Default: the size of the state, and at least 4 GiB
     #[arg(long, value_name = "BYTES")]
     pub log_retention_bytes: Option<u64>,
     /// While this server leads, serve reads under a leader lease, without asking a quorum each time. Reads can be stale
@@ -214,7 +214,7 @@ impl Default for Settings {
             reserve_bytes: None,
             ballast_bytes: None,
             block_cache_bytes: Some(limits::BLOCK_CACHE_BYTES),
-            log_retention_bytes: Some(limits::LOG_RETENTION_BYTES),
+            log_retention_bytes: None,
             read_lease: Some(false),
             audit_bytes: None,
             alarms: Vec::new(),
@@ -236,7 +236,7 @@ impl Default for Settings {
             repair_delay_ms: Some(limits::REPAIR_DELAY_MS),
             rebalance_delay_ms: Some(limits::REBALANCE_DELAY_MS),
             trash_period_ms: Some(limits::TRASH_PERIOD_MS),
-            auto_drain_ms: Some(crate::leader::auto_drain::AUTO_DRAIN_MS),
+            auto_drain_ms: Some(replica_manager::AUTO_DRAIN_MS),
             floor_lag_ms: Some(limits::EPOCH_FLOOR_LAG_MS),
             signing_key_ms: Some(limits::SIGNING_KEY_MS),
             upload_expiry_ms: Some(limits::UPLOAD_EXPIRY_MS),
@@ -247,7 +247,7 @@ impl Default for Settings {
             repair_per_node: None,
             repair_bytes_per_second: None,
             inventory_interval_ms: Some(limits::INVENTORY_INTERVAL_MS),
-            challenge_interval_ms: Some(crate::leader::CHALLENGE_INTERVAL_MS),
+            challenge_interval_ms: Some(replica_manager::CHALLENGE_INTERVAL_MS),
             state_scrub_interval_ms: Some(crate::leader::STATE_SCRUB_INTERVAL_MS),
             ticket_gate: None,
             erase_delay_ms: Some(limits::ERASE_DELAY_MS),

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId, limits};
+use replica_manager::LivenessTimes;
 use server_kit::config::required;
 
 use super::Settings;
@@ -15,7 +16,6 @@ use crate::handlers::changes::targets::NotificationTargets;
 use crate::handlers::users::oidc::Providers;
 use crate::kv::Compression;
 use crate::leader::{STATE_SCRUB_INTERVAL_MS, Timing};
-use crate::node_registry::heartbeats::LivenessTimes;
 use crate::space::SpaceSettings;
 
 /// Where Debian, Ubuntu and Alpine keep the authorities that programs trust.
@@ -41,7 +41,7 @@ pub struct Setup {
     pub audit: AuditSettings,
     pub compression: Compression,
     pub block_cache_bytes: usize,
-    pub log_retention_bytes: u64,
+    pub log_retention_bytes: Option<u64>,
     pub heartbeat: Duration,
     pub election_min: Duration,
     pub election_max: Duration,
@@ -140,21 +140,23 @@ impl Settings {
             "node times must be ordered: node_heartbeat_ms < node_suspect_ms < node_down_ms",
         )?;
         let timing = Timing {
+            replicas: replica_manager::Timing {
+                background_ms: ms(self.background_ms, 1_000),
+                repair_delay_ms: ms(self.repair_delay_ms, limits::REPAIR_DELAY_MS),
+                rebalance_delay_ms: ms(self.rebalance_delay_ms, limits::REBALANCE_DELAY_MS),
+                trash_period_ms: ms(self.trash_period_ms, limits::TRASH_PERIOD_MS),
+                auto_drain_ms: ms(self.auto_drain_ms, replica_manager::AUTO_DRAIN_MS),
+                floor_lag_ms: ms(self.floor_lag_ms, limits::EPOCH_FLOOR_LAG_MS),
+                upload_expiry_ms: ms(self.upload_expiry_ms, limits::UPLOAD_EXPIRY_MS),
+                repair_parallel: self.repair_parallel.unwrap_or(limits::MAX_COPIES_UNDER_WAY),
+                repair_per_node: self.repair_per_node.unwrap_or(4),
+                repair_bytes_per_second: self.repair_bytes_per_second,
+                inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
+                challenge_interval_ms: ms(self.challenge_interval_ms, replica_manager::CHALLENGE_INTERVAL_MS),
+            },
             tick_ms: ms(self.tick_ms, limits::TICK_MS),
-            background_ms: ms(self.background_ms, 1_000),
-            repair_delay_ms: ms(self.repair_delay_ms, limits::REPAIR_DELAY_MS),
-            rebalance_delay_ms: ms(self.rebalance_delay_ms, limits::REBALANCE_DELAY_MS),
-            trash_period_ms: ms(self.trash_period_ms, limits::TRASH_PERIOD_MS),
-            auto_drain_ms: ms(self.auto_drain_ms, crate::leader::auto_drain::AUTO_DRAIN_MS),
-            floor_lag_ms: ms(self.floor_lag_ms, limits::EPOCH_FLOOR_LAG_MS),
             signing_key_ms: ms(self.signing_key_ms, limits::SIGNING_KEY_MS),
-            upload_expiry_ms: ms(self.upload_expiry_ms, limits::UPLOAD_EXPIRY_MS),
             lifecycle_day_ms: ms(self.lifecycle_day_ms, 0),
-            repair_parallel: self.repair_parallel.unwrap_or(limits::MAX_COPIES_UNDER_WAY),
-            repair_per_node: self.repair_per_node.unwrap_or(4),
-            repair_bytes_per_second: self.repair_bytes_per_second,
-            inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
-            challenge_interval_ms: ms(self.challenge_interval_ms, crate::leader::CHALLENGE_INTERVAL_MS),
             state_scrub_interval_ms: ms(self.state_scrub_interval_ms, STATE_SCRUB_INTERVAL_MS),
             rewrap_rows: self.rewrap_rows.unwrap_or(limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND),
         };
@@ -172,22 +174,25 @@ impl Settings {
             (limits::MIN_BLOCK_CACHE_BYTES..=limits::MAX_BLOCK_CACHE_BYTES).contains(&block_cache_bytes),
             "block_cache_bytes must be 8 MiB to 1 TiB",
         )?;
-        ensure(timing.background_ms >= 10, "background_ms must be at least 10")?;
+        ensure(timing.replicas.background_ms >= 10, "background_ms must be at least 10")?;
         let strangers_per_address = self.strangers_per_address.unwrap_or(limits::STRANGERS_PER_ADDRESS);
         ensure(
             (1..=limits::MAX_STRANGERS).contains(&strangers_per_address),
             "strangers_per_address must be 1 to 512",
         )?;
         ensure(
-            (1..=limits::MAX_COPIES_UNDER_WAY).contains(&timing.repair_parallel),
+            (1..=limits::MAX_COPIES_UNDER_WAY).contains(&timing.replicas.repair_parallel),
             "repair_parallel must be 1 to 4096",
         )?;
-        ensure((1..=limits::MAX_COPIES).contains(&timing.repair_per_node), "repair_per_node must be 1 to 8")?;
+        ensure(
+            (1..=limits::MAX_COPIES).contains(&timing.replicas.repair_per_node),
+            "repair_per_node must be 1 to 8",
+        )?;
         ensure(
             (1..=limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND).contains(&timing.rewrap_rows),
             "rewrap_rows must be 1 to 256",
         )?;
-        ensure(timing.inventory_interval_ms >= 10, "inventory_interval_ms must be at least 10")?;
+        ensure(timing.replicas.inventory_interval_ms >= 10, "inventory_interval_ms must be at least 10")?;
         Ok(Setup {
             data_dir: required(self.data_dir.clone(), "data_dir")?,
             advertise,
@@ -212,7 +217,7 @@ impl Settings {
             space: SpaceSettings { reserve_bytes: self.reserve_bytes, ballast_bytes: self.ballast_bytes },
             compression: self.compression()?,
             block_cache_bytes: usize::try_from(block_cache_bytes).unwrap_or(usize::MAX),
-            log_retention_bytes: self.log_retention_bytes.unwrap_or(limits::LOG_RETENTION_BYTES),
+            log_retention_bytes: self.log_retention_bytes,
             heartbeat: Duration::from_millis(heartbeat),
             election_min: Duration::from_millis(election_min),
             election_max: Duration::from_millis(election_max),

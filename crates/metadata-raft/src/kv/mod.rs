@@ -7,6 +7,7 @@ mod deleted_content;
 mod fronts;
 mod new_ids;
 mod options;
+pub(crate) mod parallel;
 mod rare_writes;
 mod rewrite;
 mod rocks;

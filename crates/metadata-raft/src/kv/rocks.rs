@@ -25,11 +25,13 @@ use super::deleted_content::DeletedContent;
 use super::fronts::{Fronts, Moment};
 use super::new_ids::{Gap, NewIds};
 use super::options::{StoreOptions, state_families, state_options};
+use super::parallel;
 use super::rare_writes::RareWrites;
 use super::rewrite::rewrite_tables;
 
 /// The crate has no name for this property.
 const OLDEST_SNAPSHOT_SEQUENCE: &CStr = c"rocksdb.oldest-snapshot-sequence";
+const LIVE_FILE_BYTES: [&CStr; 2] = [c"rocksdb.live-sst-files-size", c"rocksdb.live-blob-file-size"];
 /// So much is read at once where all files are read from their beginning to their end.
 const READ_AHEAD_BYTES: usize = 1 << 20;
 /// Deleted rows that the search for a gap walks over at most.
@@ -124,21 +126,56 @@ impl StateDb {
         KvError::new(error.to_string(), is_damage(&error))
     }
 
-    /// Reads every block and blob, whose checksums are compared on the way. Takes as long as reading
-    /// the files does, and leaves the cache alone. Ends early once `given_up` says that nobody waits for it.
-    pub fn verify(&self, given_up: impl Fn() -> bool) -> Result<(), rocksdb::Error> {
+    /// Reads every block and blob, whose checksums are compared on the way, and leaves the cache alone. `given_up` is asked
+    /// at each row, from several threads, and ends it early if nobody waits any more.
+    pub fn verify(&self, given_up: impl Fn() -> bool + Sync) -> Result<(), rocksdb::Error> {
+        self.verify_on(parallel::reader_threads(), &given_up)
+    }
+
+    pub(super) fn verify_on(
+        &self,
+        threads: usize,
+        given_up: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(), rocksdb::Error> {
+        let tables = self.db.live_files()?;
+        let mut ranges = Vec::new();
         for name in ["default", family(Space::State), family(Space::Inline)] {
-            let mut options = ReadOptions::default();
+            let own = tables.iter().filter(|table| table.column_family_name == name);
+            let starts = own.filter_map(|table| table.start_key.clone()).collect();
+            ranges.extend(parallel::key_ranges(starts, threads).into_iter().map(|range| (name, range)));
+        }
+        let ended = AtomicBool::new(false);
+        let read = parallel::try_map(&ranges, threads, |(name, (from, to))| {
+            if ended.load(Ordering::Relaxed) {
+                return Ok(());
+            }
+            let mut options = to.as_deref().map_or_else(ReadOptions::default, bounded);
             options.fill_cache(false);
             options.set_readahead_size(READ_AHEAD_BYTES);
             let mut rows = self.db.raw_iterator_cf_opt(self.cf(name), options);
-            rows.seek_to_first();
+            match from {
+                Some(from) => rows.seek(from),
+                None => rows.seek_to_first(),
+            }
             while rows.valid() && !given_up() {
                 rows.next();
             }
-            rows.status()?;
+            ended.fetch_or(rows.valid(), Ordering::Relaxed);
+            rows.status()
+        });
+        read.map(drop)
+    }
+
+    /// The bytes of its tables and blob files.
+    pub fn bytes(&self) -> Result<u64, KvError> {
+        let mut bytes = 0;
+        for space in [Space::State, Space::Inline] {
+            for property in LIVE_FILE_BYTES {
+                let found = self.db.property_int_value_cf(self.cf(family(space)), property);
+                bytes += found.map_err(|error| self.failed(error))?.unwrap_or_default();
+            }
         }
-        Ok(())
+        Ok(bytes)
     }
 
     pub fn path(&self) -> &Path {

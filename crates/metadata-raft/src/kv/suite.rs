@@ -1,6 +1,7 @@
 //! One behaviour suite over every store behind the key-value door.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use dfs_types::Position;
@@ -345,9 +346,47 @@ fn reading_through_a_state_ends_when_nobody_waits_for_it() {
     let rows: Vec<Row<'_>> =
         [b"a", b"b", b"c", b"d"].map(|key| (Space::State, &key[..], Some(&b"v"[..]))).into();
     db.commit(&set(&rows), &[]).unwrap();
-    let looked_at = std::cell::Cell::new(0);
-    db.verify(|| looked_at.replace(looked_at.get() + 1) == 2).unwrap();
-    assert_eq!(looked_at.get(), 3, "it went on");
+    let looked_at = AtomicU64::new(0);
+    db.verify(|| looked_at.fetch_add(1, Ordering::Relaxed) == 2).unwrap();
+    assert_eq!(looked_at.into_inner(), 3, "it went on");
+}
+
+#[test]
+fn several_threads_verify_each_row_once_and_find_damage_in_each_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("db");
+    let db = StateDb::open(&path, &options(), true).unwrap();
+    // Fewer flushes than start a compaction. Their tables overlap.
+    for flush in 0..3u8 {
+        for row in 0..10 {
+            let key = [b'k', flush * 7 + row * 3];
+            let value = [b'x'; 600];
+            let rows = [Space::State, Space::Inline].map(|space| (space, &key[..], Some(&value[..])));
+            db.commit(&set(&rows), &[]).unwrap();
+        }
+        db.make_durable().unwrap();
+    }
+    assert!(db.bytes().unwrap() > 60 * 600);
+    drop(db);
+    let verified = || {
+        let rows = AtomicU64::new(0);
+        let count = || rows.fetch_add(1, Ordering::Relaxed) == u64::MAX;
+        let read = StateDb::open_read_only(&path, &options()).and_then(|db| db.verify_on(4, &count));
+        read.map(|()| rows.into_inner())
+    };
+    assert_eq!(verified().unwrap(), 60);
+    let mut files: Vec<_> = std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.retain(|file| file.extension().is_some_and(|end| end == "sst" || end == "blob"));
+    assert_eq!(files.len(), 9);
+    for file in files {
+        let good = std::fs::read(&file).unwrap();
+        let mut bad = good.clone();
+        // In the first block of a table, and in the first value of a blob file.
+        bad[100] ^= 1;
+        std::fs::write(&file, bad).unwrap();
+        assert!(verified().is_err(), "{file:?}");
+        std::fs::write(&file, good).unwrap();
+    }
 }
 
 /// With a million files, most blocks that a stat looked up were for the rows of its caller and its bucket.

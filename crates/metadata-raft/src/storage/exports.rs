@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::files;
 use super::state_store::{StateError, StateStore};
-use crate::kv::{StateDb, StoreOptions};
+use crate::kv::{StateDb, StoreOptions, parallel};
 
 /// Below `snapshots/`.
 pub const FOLDER: &str = "exports";
@@ -262,12 +262,12 @@ impl Export {
     }
 
     fn hash(&self) -> io::Result<Manifest> {
-        let describe = |(name, path): (String, PathBuf)| {
+        let describe = |(name, path): &(String, PathBuf)| -> io::Result<SnapshotFile> {
             self.ensure_open()?;
-            let (length, hash) = files::hash(&path)?;
-            Ok(SnapshotFile { name, length, blake3: hash.as_bytes().to_vec().into() })
+            let (length, hash) = files::hash(path)?;
+            Ok(SnapshotFile { name: name.clone(), length, blake3: hash.as_bytes().to_vec().into() })
         };
-        files::list(&self.path)?.0.into_iter().map(describe).collect::<io::Result<_>>().map(Arc::new)
+        parallel::try_map(&files::list(&self.path)?.0, parallel::reader_threads(), describe).map(Arc::new)
     }
 
     pub fn ensure_open(&self) -> io::Result<()> {

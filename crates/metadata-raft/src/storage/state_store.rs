@@ -276,6 +276,11 @@ impl StateStore {
         OldRows { before: db.newest_write(), ranges: self.machine.erasable(), raft_id: self.raft_id, db }
     }
 
+    /// The size of the state on disk.
+    pub fn bytes(&self) -> Result<u64, KvError> {
+        self.db().bytes()
+    }
+
     /// A copy of the present state in `path`, which must not exist.
     pub fn copy_to(&self, path: &Path) -> Result<(), KvError> {
         self.db().checkpoint(path)
