@@ -8,11 +8,12 @@ use dfs_proto::v1::{HealthFinding, NodeState};
 use dfs_types::DfsError;
 use metadata_core::query;
 use metrics::{counter, gauge};
+use replica_manager::nodes_shown;
 use server_kit::metrics::Kind::Gauge;
 
 use crate::pipeline::Operations;
 use crate::raft::{Consensus, StateView};
-use crate::telemetry::{METRICS, nodes_shown};
+use crate::telemetry::METRICS;
 
 /// A leader that has lost its followers keeps its role, and can commit nothing. After so long the metrics stop calling it the
 /// leader. The alert `DfsNoLeader` has the same number.

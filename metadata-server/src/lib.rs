@@ -5,7 +5,7 @@
 //! - [`raft`], [`kv`], [`space`]: consensus, storage and the disk's reserve, from the crate `metadata-raft`
 //! - [`pipeline`]: the way of every call, by gRPC, REST or from another member; [`handlers`]: what each operation does
 //! - [`rest`]: the REST face; [`leader`]: background work of the leader; [`workers`]: which workers can be paused
-//! - [`node_registry`]: what the leader knows about chunk servers, below both
+//! - [`replica_manager`], a crate: all that decides about chunk servers and their copies, below both
 //! - [`program`], [`server`]: wiring; [`bootstrap`]: the beginning of a cluster; [`config`]: settings
 //! - [`audit`]: this member's own audit log, and what tells about security events
 //! - [`keyring`]: master keys and wrapping; [`telemetry`], [`gauges`]: metrics
@@ -21,7 +21,6 @@ pub mod keyring;
 #[cfg(test)]
 mod layers;
 pub mod leader;
-pub mod node_registry;
 mod password_forms;
 pub mod pipeline;
 pub mod program;

@@ -1,14 +1,13 @@
 //! The list of all metrics of a metadata server, and those that are counted while something happens. Gauges that are
 //! read from elsewhere are in [`crate::gauges`], and [`crate::raft`] records those of its log, state and disk itself.
+//! So does the replica manager for its workers.
 //! Labels come from closed lists and never from what a caller typed.
 //! Units are bytes and seconds; the names of counters end in `_total`.
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use dfs_types::{DfsError, ErrorCode};
-use metrics::{counter, gauge, histogram};
+use metrics::{counter, histogram};
 use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
 use server_kit::metrics::Metric;
 use tokio::time::Instant;
@@ -339,85 +338,4 @@ pub fn operation(method: &'static str, error: Option<&DfsError>, started: Instan
 pub fn upload_committed(began_unix_ms: u64, now_unix_ms: u64) {
     let took = Duration::from_millis(now_unix_ms.saturating_sub(began_unix_ms));
     histogram!("fs_upload_duration_seconds").record(took);
-}
-
-pub fn copies_located(ordered: impl Iterator<Item = Instant>) {
-    for at in ordered {
-        histogram!("fs_replication_latency_seconds").record(at.elapsed());
-    }
-}
-
-pub fn copy_made() {
-    counter!("fs_repair_copies_total").increment(1);
-}
-
-pub fn copy_failed() {
-    counter!("fs_repair_failures_total").increment(1);
-}
-
-/// A chunk without any good copy was put together from several bad ones.
-pub fn copies_merged() {
-    counter!("fs_repair_merges_total").increment(1);
-}
-
-pub fn recode_failed() {
-    counter!("fs_recode_failures_total").increment(1);
-}
-
-pub fn witnesses_differ() {
-    counter!("fs_shard_mismatches_total").increment(1);
-}
-
-pub fn copies_spread(copies: usize) {
-    counter!("fs_spread_copies_total").increment(copies as u64);
-}
-
-/// One round of rebalancing.
-pub fn rebalanced(bytes: u64, failures: usize) {
-    counter!("fs_rebalance_moved_bytes_total").increment(bytes);
-    counter!("fs_rebalance_failures_total").increment(failures as u64);
-}
-
-/// `deviation` is in basis points.
-pub fn balance(pending_bytes: u64, deviation: u32, running: bool) {
-    gauge!("fs_rebalance_pending_bytes").set(pending_bytes as f64);
-    gauge!("fs_rebalance_deviation_ratio").set(f64::from(deviation) / 1e4);
-    gauge!("fs_rebalance_running").set(f64::from(u8::from(running)));
-}
-
-pub fn copies_trimmed(copies: u64) {
-    counter!("fs_trimmed_copies_total").increment(copies);
-}
-
-pub fn orphans_found(chunks: u64) {
-    counter!("fs_orphans_total").increment(chunks);
-}
-
-/// Chunk servers about which this member shows something.
-static NODES_SHOWN: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-
-pub fn nodes_shown() -> MutexGuard<'static, BTreeSet<String>> {
-    NODES_SHOWN.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// How many listed chunks a node's inventory lacks. `held`: too many to strike them off before an operator looked.
-pub fn absent(node: &str, chunks: u64, held: bool) {
-    nodes_shown().insert(node.to_owned());
-    gauge!("fs_node_absent_chunks", "node" => node.to_owned()).set(chunks as f64);
-    gauge!("fs_node_absence_held", "node" => node.to_owned()).set(f64::from(u8::from(held)));
-}
-
-pub fn challenge(outcome: &'static str) {
-    counter!("fs_challenges_total", "outcome" => outcome).increment(1);
-}
-
-pub fn possession(node: &str, is_distrusted: bool, is_due: bool) {
-    nodes_shown().insert(node.to_owned());
-    gauge!("fs_node_distrusted", "node" => node.to_owned()).set(f64::from(u8::from(is_distrusted)));
-    gauge!("fs_node_proof_due", "node" => node.to_owned()).set(f64::from(u8::from(is_due)));
-}
-
-pub fn cache(name: &'static str, hit: bool) {
-    let metric = if hit { "fs_cache_hits_total" } else { "fs_cache_misses_total" };
-    counter!(metric, "cache" => name).increment(1);
 }

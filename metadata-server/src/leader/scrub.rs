@@ -26,5 +26,5 @@ pub async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsEr
     }
     drop(view);
     propose(operations, Kind::ScrubState(v1::ScrubState {})).await?;
-    Ok(Next::After(Duration::from_millis(timing.background_ms / SLICES_PER_PAUSE)))
+    Ok(Next::After(Duration::from_millis(timing.replicas.background_ms / SLICES_PER_PAUSE)))
 }

@@ -34,10 +34,10 @@ mod user_places;
 
 use std::sync::Arc;
 
-use dfs_proto::v1::NodeState;
 use dfs_types::limits::MAX_KEY_QUESTIONS;
-use dfs_types::{Clock, ClusterId, DfsError, Entropy, Incarnation, NodeId, Position, RequestId};
-use metadata_core::query;
+use dfs_types::{Clock, ClusterId, DfsError, Entropy, Position, RequestId};
+use replica_manager::ReplicaManager;
+use replica_manager::node_registry::registry::NodeRegistry;
 use tokio::sync::Semaphore;
 use transport::ChannelPool;
 
@@ -45,12 +45,9 @@ use crate::audit::Audit;
 use crate::handlers::changes::ChangeParts;
 use crate::handlers::cluster::AdminParts;
 use crate::handlers::enrollment::Envelopes;
-use crate::handlers::nodes::NodeParts;
 use crate::handlers::sharing::SharingParts;
 use crate::handlers::users::UserParts;
 use crate::keyring::Keyring;
-use crate::node_registry::nodes_ahead::LogMark;
-use crate::node_registry::registry::{KnownNode, NodeRegistry};
 use crate::raft::Consensus;
 use crate::workers::LocalWorkers;
 
@@ -76,6 +73,8 @@ pub struct Parts {
     pub keyring: Keyring,
     /// How long the files of a metadata server may keep a deleted key.
     pub erase_delay_ms: u64,
+    pub replicas: Arc<ReplicaManager>,
+    /// That of `replicas`.
     pub registry: NodeRegistry,
     pub workers: LocalWorkers,
     pub clock: Arc<dyn Clock>,
@@ -84,7 +83,6 @@ pub struct Parts {
     pub audit: Audit,
 
     pub pipeline: PipelineParts,
-    pub nodes: NodeParts,
     pub users: UserParts,
     pub sharing: SharingParts,
     pub admin: AdminParts,
@@ -130,28 +128,15 @@ impl Operations {
     /// Prepares the node registry for this term. The leader's workers and the first call both do so, because either may
     /// be the first to look into it.
     pub(crate) fn begin_leading(&self, term: u64) -> Result<(), DfsError> {
-        let registry = &self.parts.registry;
-        if registry.term() >= term {
+        if self.parts.registry.term() >= term {
             return Ok(());
         }
         self.follow_master_key()?;
-        let mut up = Vec::new();
-        let view = self.parts.consensus.local_view()?;
-        for found in query::nodes(&view)? {
-            if found.row.state() == NodeState::Up {
-                up.push(KnownNode {
-                    node: NodeId::new(found.row.node_id.as_str())?,
-                    incarnation: Incarnation::from_slice(&found.row.incarnation)?,
-                    capacity: found.row.capacity,
-                    used: found.incarnation.bytes,
-                });
-            }
-        }
-        self.parts.nodes.ahead.begin_leading(LogMark { term, index: view.position().log_index() });
-        self.parts.nodes.unclaimed.forget();
-        self.parts.nodes.strays.clear();
-        registry.begin_leading(term, self.now(), up);
-        Ok(())
+        self.replicas().begin_leading(term)
+    }
+
+    pub(crate) fn replicas(&self) -> &Arc<ReplicaManager> {
+        &self.parts.replicas
     }
 
     /// For a mutation that begins here, on behalf of a caller without request ids of its own.

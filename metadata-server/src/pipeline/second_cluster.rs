@@ -30,7 +30,7 @@ impl Session {
                 parts.name
             )));
         }
-        let older = parts.nodes.waiting.with_older_chunks(self.operations.now());
+        let older = parts.replicas.waiting.with_older_chunks(self.operations.now());
         if older.is_empty() {
             return Ok(());
         }

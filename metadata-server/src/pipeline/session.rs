@@ -16,6 +16,7 @@ use metadata_core::authz::{
 };
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView, UploadView};
+use replica_manager::ReplicaManager;
 use tokio::time::Instant;
 
 use super::call::{Call, Who};
@@ -131,6 +132,10 @@ impl Session {
 
     pub(crate) fn parts(&self) -> &Parts {
         &self.operations.parts
+    }
+
+    pub(crate) fn replicas(&self) -> &Arc<ReplicaManager> {
+        self.operations.replicas()
     }
 
     /// The caller, as questions about access need it.

@@ -21,6 +21,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_BODY_BYTES_IN_FLIGHT, MAX_WAITING_ANSWER_BYTES};
 use dfs_types::{Clock, DfsError, Entropy, ErrorCode, OsEntropy, PrincipalId, SystemClock};
 use metadata_core::query;
+use replica_manager::{NodeControl, ReplicaManager, ScanMode, Seam};
 use server_kit::metrics::MetricsUpkeep;
 use server_kit::{Health, Shutdown, Workers};
 use tokio::sync::mpsc;
@@ -37,13 +38,11 @@ use crate::config::Setup;
 use crate::handlers::changes::{ChangeParts, waiting};
 use crate::handlers::cluster::audit::AuditSync;
 use crate::handlers::cluster::needed_keys;
-use crate::handlers::nodes::NodeParts;
-use crate::handlers::nodes::balance::Rebalancing;
-use crate::handlers::nodes::node_control::{NodeControl, RemoteNodes};
+use crate::handlers::nodes::node_control::RemoteNodes;
+use crate::handlers::nodes::seam::RaftLog;
 use crate::handlers::users::UserParts;
 use crate::keyring::Keyring;
 use crate::leader;
-use crate::node_registry::registry::NodeRegistry;
 use crate::pipeline::{Operations, Parts, PipelineParts};
 use crate::raft::{Consensus, RaftSettings};
 use crate::space::{self, Space};
@@ -128,28 +127,38 @@ impl Server {
         let (audit, events) = start_audit(&setup, &consensus, &doors.clock, &space).await?;
         let counting = audit.clone();
         listener.on_refusal(move |from| counting.refused(Refusal::of_connection(from)));
-        let nodes = doors.nodes.unwrap_or_else(|| Arc::new(RemoteNodes::new(pool.clone())));
-        let rebalancing =
-            Rebalancing::new(setup.timing.rebalance_delay_ms, setup.timing.repair_bytes_per_second);
+        let nodes = doors
+            .nodes
+            .unwrap_or_else(|| Arc::new(RemoteNodes::new(pool.clone(), setup.ticket_gate.clone())));
+        let replicas = ReplicaManager::new(
+            replica_manager::Settings {
+                cluster,
+                timing: setup.timing.replicas,
+                liveness: setup.liveness,
+                heartbeat_ms: setup.node_heartbeat_ms,
+            },
+            Seam {
+                log: Arc::new(RaftLog { consensus: consensus.clone(), clock: Arc::clone(&doors.clock) }),
+                nodes,
+                secrets: Arc::new(keyring.clone()),
+                clock: Arc::clone(&doors.clock),
+                entropy: Arc::clone(&doors.entropy),
+                scans: ScanMode::BlockingPool,
+            },
+        );
         let operations = Operations::new(Parts {
             cluster,
             name: setup.name.to_string(),
             consensus: consensus.clone(),
             keyring,
             erase_delay_ms: setup.erase_delay_ms,
-            registry: NodeRegistry::default(),
+            registry: replicas.registry.clone(),
+            replicas,
             workers: LocalWorkers::new(Workers::new(shutdown.token())),
             clock: doors.clock,
             entropy: doors.entropy,
             audit: audit.clone(),
             pipeline: PipelineParts::new(pool),
-            nodes: NodeParts::new(
-                nodes,
-                setup.liveness,
-                setup.node_heartbeat_ms,
-                rebalancing,
-                setup.ticket_gate.clone(),
-            ),
             users: UserParts::new(setup.oidc_providers.clone()),
             sharing: Default::default(),
             admin: Default::default(),

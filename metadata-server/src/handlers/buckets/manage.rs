@@ -3,7 +3,7 @@
 use chunk_format::keys::Kek;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_LIST_ENTRIES};
+use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_ERASE_POSTPONEMENT_MS, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
 use metadata_core::authz::{
     ALL_USERS, ALL_USERS_NAME, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer,
@@ -153,7 +153,7 @@ impl Session {
         if let Some(code) = row.policy.and_then(|policy| policy.erasure()) {
             demand.add_code(code);
         }
-        let coding_obstacles = self.operations.coding_obstacles(kv, &demand, bucket.conversion.is_some())?;
+        let coding_obstacles = self.replicas().coding_obstacles(kv, &demand, bucket.conversion.is_some())?;
         Ok(v1::Bucket {
             permissions: permissions(kv, id, &row)?,
             public,
@@ -292,7 +292,9 @@ impl Session {
             .propose(&request.mutation, Kind::DropBucket(v1::DropBucket { name: name.to_string() }))
             .await?;
         let erased = cluster_row(&self.local()?)?.feature_level >= ERASES_SINCE_LEVEL;
-        let by = self.parts().clock.unix_millis() + self.parts().erase_delay_ms + ERASING_TAKES_MS;
+        let parts = self.parts();
+        let postponed_ms = if parts.consensus.postpones_erasure() { MAX_ERASE_POSTPONEMENT_MS } else { 0 };
+        let by = parts.clock.unix_millis() + parts.erase_delay_ms + postponed_ms + ERASING_TAKES_MS;
         Ok(v1::DeleteBucketResponse {
             position: result.position,
             erased_unix_ms: if erased { by } else { 0 },

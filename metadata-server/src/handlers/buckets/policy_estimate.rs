@@ -62,7 +62,7 @@ impl Session {
             .erasure()
             .filter(|_| converts)
             .map(|_| Layout::Replicas { copies: before.target.min(after.target), domains: 1 });
-        let coding_nodes = self.operations.coding_nodes(kv)?;
+        let coding_nodes = self.replicas().coding_nodes(kv)?;
         for layout in after.erasure().map(Layout::Stripe).into_iter().chain(decoding) {
             let Some(found) = layout.obstacle(CHUNK_BYTES_FIRST, &coding_nodes) else { continue };
             let text = format!("{}: {}", found.message, found.remedy);

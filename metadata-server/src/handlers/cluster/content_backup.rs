@@ -7,9 +7,10 @@ use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{ChunkKey, DfsError, ErrorCode};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkPage, ChunkView};
+use replica_manager::node_registry::read_load::ChunkToRead;
+use replica_manager::{GrantFor, NodeTable};
 
-use crate::handlers::nodes::grants::{GrantFor, NodeTable};
-use crate::node_registry::read_load::ChunkToRead;
+use crate::handlers::nodes::seam::view_of;
 use crate::pipeline::session::Session;
 
 const PAGE_ROWS: usize = 4096;
@@ -72,8 +73,9 @@ impl Session {
     ) -> Result<v1::ReadChunk, DfsError> {
         let (view, operations) = (self.view().await?, &self.operations);
         let chunk = named_chunk(&view, request.key)?;
-        let table = NodeTable::load(operations, &view)?;
-        let grant_for = GrantFor::caller(self.principal()?, operations.draw16(), chunk.key.realm, &view)?;
+        let table = NodeTable::load(operations.replicas(), &view)?;
+        let grant_for =
+            GrantFor::caller(self.principal()?, operations.draw16(), chunk.key.realm, &view_of(&view))?;
         let mut reads = [ChunkToRead {
             chunk: chunk.key.chunk,
             bytes: chunk.sealed_length,
@@ -83,7 +85,7 @@ impl Session {
         let mut nodes = Vec::new();
         for copy in &reads[0].copies {
             let v1::ForwardTo { node, grant } =
-                operations.source(table.must_get(copy.node)?, &grant_for, chunk.key.chunk)?;
+                operations.replicas().source(table.must_get(copy.node)?, &grant_for, chunk.key.chunk)?;
             nodes.push(v1::PlannedNode { node, grant });
         }
         // The audit log has the ListChunks. A record for each chunk would push out all others.

@@ -96,7 +96,7 @@ impl Operations {
             .filter(|member| member.reachable)
             .map(|member| self.ask_member::<v1::GatewayReport>(&member.name, REPORT_GATEWAYS, (), deadline));
         let all = join_all(reports).await.into_iter().flatten().flat_map(|report| report.gateways);
-        merged(all.collect(), self.parts.nodes.liveness.down_ms)
+        merged(all.collect(), self.parts.replicas.liveness.down_ms)
     }
 }
 

@@ -16,11 +16,12 @@ mod master_key;
 mod member_questions;
 mod open_recovery;
 mod rollback;
+mod shown_certificates;
 mod status;
 
 use std::sync::Mutex;
 
-use crate::node_registry::certificates::ShownCertificates;
+use self::shown_certificates::ShownCertificates;
 
 /// What these handlers keep in memory.
 #[derive(Default)]

@@ -104,7 +104,7 @@ impl Operations {
         let (leads, cluster, counters) = (lead.leading, cluster_row(kv)?, query::counters(kv)?);
         let (mut nodes, mut disks) = (Vec::new(), ReadableDisks::new());
         for found in query::nodes_in_cluster(kv)? {
-            let at = self.node_at(found.row.clone())?;
+            let at = self.replicas().node_at(found.row.clone())?;
             let row = &at.row;
             // A follower hears no heartbeats, but the leader writes into the state which nodes are silent.
             let is_alive =
@@ -139,8 +139,11 @@ impl Operations {
                 ..Default::default()
             });
         }
-        let (fault_tolerance, is_sampled) =
-            if leads { (self.fault_tolerance(kv)?, false) } else { sampled_tolerance(kv, &disks)? };
+        let (fault_tolerance, is_sampled) = if leads {
+            (self.replicas().fault_tolerance(kv)?, false)
+        } else {
+            sampled_tolerance(kv, &disks)?
+        };
         let deficits = query::deficit_totals(kv, MAX_DEFICITS_LOOKED_AT)?;
         let status = v1::ClusterStatusResponse {
             cluster_id: cluster.cluster_id,

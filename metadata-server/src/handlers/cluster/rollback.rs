@@ -7,14 +7,11 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::DEFAULT_DEADLINE_MS;
-use dfs_types::{DfsError, ErrorCode, NodeId, Position};
-use metadata_core::kv::KvRead;
+use dfs_types::{DfsError, ErrorCode};
 use metadata_core::query;
 use tokio::time::Instant;
 
 use super::recovery::entry_from;
-use crate::node_registry::heartbeats::Verdict;
-use crate::node_registry::nodes_ahead::LogMark;
 use crate::pipeline::Operations;
 use crate::pipeline::session::cluster_row;
 
@@ -22,44 +19,6 @@ use crate::pipeline::session::cluster_row;
 const RECOVERY_LEVEL: u32 = 2;
 
 impl Operations {
-    /// `confirmed` is the position of a linearizable view that was taken after the request came. So a leader that was merely
-    /// replaced never gets here.
-    pub(crate) fn compare_history(
-        &self,
-        node: &NodeId,
-        request: &v1::RegisterNodeRequest,
-        confirmed: Position,
-    ) {
-        let consensus = &self.parts.consensus;
-        let now = LogMark { term: consensus.metrics_snapshot().term, index: confirmed.log_index() };
-        let seen = match request.founding_id.is_empty() {
-            true => LogMark::default(),
-            false => LogMark { term: request.seen_term, index: Position(request.seen_position).log_index() },
-        };
-        let (ahead, is_only_member) = (&self.parts.nodes.ahead, consensus.addresses().len() == 1);
-        let is_known = ahead.contains(node);
-        if ahead.registers(node, seen, now, is_only_member) && !is_known {
-            tracing::warn!(%node, ?seen, ?now, "the node has heard of a later state of the metadata than this one");
-        }
-    }
-
-    pub(super) fn nodes_ahead(&self, nodes: &[query::NodeView]) -> Vec<String> {
-        let is_ahead = |name: &String| {
-            NodeId::new(name.as_str()).is_ok_and(|node| self.parts.nodes.ahead.contains(&node))
-        };
-        nodes.iter().map(|node| node.row.node_id.clone()).filter(is_ahead).collect()
-    }
-
-    fn reached_by_most_nodes(&self, kv: &dyn KvRead) -> Result<Option<u64>, DfsError> {
-        let (parts, mut nodes) = (&self.parts, Vec::new());
-        for found in query::nodes_in_cluster(kv)? {
-            let at = self.node_at(found.row)?;
-            let verdict = parts.registry.verdict(&at.node, at.incarnation, parts.nodes.liveness, self.now());
-            nodes.push((at.node, verdict == Verdict::Down));
-        }
-        Ok(parts.nodes.ahead.reached_by_most(&nodes))
-    }
-
     /// True if most nodes are ahead and a new group was made: the server must start again at once. Other members are taken out
     /// first, because they would go on as the old group. They are added to `removed`, also if this fails later.
     pub(crate) async fn recover_if_rolled_back(
@@ -68,13 +27,13 @@ impl Operations {
     ) -> Result<bool, DfsError> {
         let consensus = &self.parts.consensus;
         let lead = *consensus.leadership().borrow();
-        if !lead.leading || self.parts.nodes.ahead.is_empty() {
+        if !lead.leading || self.parts.replicas.ahead.is_empty() {
             return Ok(false);
         }
         self.begin_leading(lead.term)?;
         let deadline = || Instant::now() + Duration::from_millis(DEFAULT_DEADLINE_MS);
         let view = consensus.read(deadline()).await?;
-        let Some(reached) = self.reached_by_most_nodes(&view)? else { return Ok(false) };
+        let Some(reached) = self.replicas().reached_by_most_nodes(&view)? else { return Ok(false) };
         let (level, is_open) = (cluster_row(&view)?.feature_level, query::open_recovery(&view)?.is_some());
         drop(view);
 

@@ -86,14 +86,14 @@ impl Session {
         let looking = self.scan(move |session| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
             let deficits = query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?;
-            let fault_tolerance = session.operations.fault_tolerance(&looked_at)?;
+            let fault_tolerance = session.replicas().fault_tolerance(&looked_at)?;
             Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?, fault_tolerance))
         });
         let (mut inconsistencies, deficits, kept_bytes, fault_tolerance) = looking.await?;
         let looked_at = view.clone();
         let coding_obstacles = self.scan(move |session| {
             let has_files_left = query::next_conversion(&looked_at).is_ok_and(|next| next.is_some());
-            session.operations.coding_obstacles(
+            session.replicas().coding_obstacles(
                 &looked_at,
                 &query::recode_demand(&looked_at)?,
                 has_files_left,
@@ -134,8 +134,11 @@ impl Session {
             members,
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
-            nodes_ahead: self.operations.nodes_ahead(&nodes),
-            recovery_progress: recovery.as_ref().map(|_| self.recovery_progress(&view)).transpose()?,
+            nodes_ahead: self.replicas().nodes_ahead(&nodes),
+            recovery_progress: recovery
+                .as_ref()
+                .map(|_| self.replicas().recovery_progress(&view))
+                .transpose()?,
             recovery: recovery.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,
             paused_workers: query::paused_workers(&view)?,

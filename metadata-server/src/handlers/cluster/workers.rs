@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, REBALANCE_WORKER};
+use replica_manager::{NodeAt, NodeTable};
 use tokio::time::Instant;
 
-use crate::handlers::nodes::grants::{NodeAt, NodeTable};
 use crate::pipeline::session::Session;
 use crate::workers::{CHUNK_SERVER, LEADER, MEMBER, is_pausable, must_be_pausable, must_exist};
 
@@ -41,7 +41,7 @@ impl Session {
         }
         let view = self.view().await?;
         let (paused, position) = (query::paused_workers(&view)?, view.position().0);
-        let table = NodeTable::load(&self.operations, &view)?;
+        let table = NodeTable::load(self.replicas(), &view)?;
         drop(view);
 
         let me = &self.parts().name;
@@ -83,7 +83,7 @@ impl Session {
                     self.operations.ask_member(name, REPORT_WORKERS, request, deadline).await
                 }
                 Server::Node(at) if at.alive => {
-                    self.parts().nodes.control.report_workers(&at.target(), limit).await
+                    self.replicas().nodes.report_workers(&at.target(), limit).await
                 }
                 Server::Node(_) => Err(DfsError::new(ErrorCode::Unavailable, "it sends no heartbeats")),
             }

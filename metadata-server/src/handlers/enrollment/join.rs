@@ -24,7 +24,7 @@ impl Operations {
     pub(super) fn must_be_silent(&self, kv: &dyn KvRead, names: &[String]) -> Result<(), DfsError> {
         for name in names.iter().filter(|name| !name.is_empty()) {
             let Some(found) = query::node(kv, name)? else { continue };
-            let at = self.node_at(found.row)?;
+            let at = self.replicas().node_at(found.row)?;
             // A new leader calls nodes alive that it has not heard yet.
             if at.alive && self.parts.registry.life(&at.node).is_some_and(|life| life.heard.is_some()) {
                 let message = format!(

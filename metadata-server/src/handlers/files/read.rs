@@ -13,14 +13,15 @@ use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, Secret, UploadId}
 use metadata_core::authz::{Action, Authorized};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView, FileView, Window};
+use replica_manager::node_registry::read_load::ChunkToRead;
+use replica_manager::node_registry::verified_times::VerifiedTimes;
+use replica_manager::{GrantFor, NodeTable};
 
 use super::labels::Etags;
 use crate::handlers::nodes::chunks::locations_message;
-use crate::handlers::nodes::grants::{GrantFor, NodeTable};
+use crate::handlers::nodes::seam::view_of;
 use crate::handlers::uploads::inline::open_inline;
 use crate::handlers::users::principals::name_of;
-use crate::node_registry::read_load::ChunkToRead;
-use crate::node_registry::verified_times::VerifiedTimes;
 use crate::pipeline::call::LINK_USERS;
 use crate::pipeline::session::{Session, binding_of, path_of};
 
@@ -201,11 +202,11 @@ impl Session {
         let window = query::window(&view, row, request.offset, request.length, max)?;
         let secrets = open_pages(&key, &manifest, &window)?;
         let realm = RealmId::from_slice(&row.realm_id)?;
-        let mut table = NodeTable::load(&self.operations, &view)?;
+        let mut table = NodeTable::load(self.replicas(), &view)?;
         if self.is_on_follower() {
             table.take_liveness_from_rows();
         }
-        let mut grant_for = GrantFor::caller(self.principal()?, found.file_id.0, realm, &view)?;
+        let mut grant_for = GrantFor::caller(self.principal()?, found.file_id.0, realm, &view_of(&view))?;
         if self.viewer()?.has_link() {
             grant_for.principal = LINK_USERS;
         }
@@ -266,7 +267,7 @@ impl Session {
             chunks.sort_unstable();
             chunks.dedup();
             let at = table.get(node).expect("it came from the table");
-            let grant = self.operations.get_grant(at, grant_for, chunks)?;
+            let grant = self.replicas().get_grant(at, grant_for, chunks)?;
             let address = v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() };
             grants.insert(node.clone(), v1::PlannedNode { node: Some(address), grant: grant.into() });
         }

@@ -1,112 +1,19 @@
-//! Rebalancing as operators see it: shares, dry runs, pause and start. The moves are in `leader/rebalance.rs`.
-
-use std::sync::Mutex;
+//! Rebalancing as operators see it: shares, dry runs, pause and start. The moves are in `crates/replica-manager/src/workers/rebalance.rs`.
 
 use dfs_proto::v1;
+use dfs_proto::v1::BalanceState;
 use dfs_proto::v1::command::Kind;
-use dfs_proto::v1::{BalanceState, NodeState};
 use dfs_types::limits::MAX_DOMAIN_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
-use metadata_core::balance::{self, BalancePlan, NodeUsage, Phase, START_DEVIATION, Schedule};
-use metadata_core::query;
+use metadata_core::balance::{self, BalancePlan, NodeUsage, Phase, START_DEVIATION};
 use metadata_core::traffic::repair_rate;
 
 use super::manage::find;
-use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
 /// Nodes that one dry run may add, and as many that it may drain.
 const MAX_PLANNED_NODES: usize = 1024;
-
-/// What the leader's worker and the calls share. Each leadership begins with a new run.
-pub struct Rebalancing {
-    delay_ms: u64,
-    bytes_per_second: Option<u64>,
-    run: Mutex<RebalanceRun>,
-}
-
-#[derive(Clone)]
-pub(crate) struct RebalanceRun {
-    term: u64,
-    pub schedule: Schedule,
-    /// The worker last found that repair has work.
-    pub yielding: bool,
-    pub moved_bytes: u64,
-    pub last_error: String,
-}
-
-impl Rebalancing {
-    /// `bytes_per_second`: the setting of the limit for each node, from which a report estimates the time.
-    pub fn new(delay_ms: u64, bytes_per_second: Option<u64>) -> Self {
-        Self { delay_ms, bytes_per_second, run: Mutex::new(RebalanceRun::new(0, Schedule::new(delay_ms))) }
-    }
-}
-
-impl RebalanceRun {
-    fn new(term: u64, schedule: Schedule) -> Self {
-        Self { term, schedule, yielding: false, moved_bytes: 0, last_error: String::new() }
-    }
-}
-
-impl Operations {
-    /// Reads or changes the run of this leadership. If that starts a run, its counts begin at zero.
-    pub(crate) fn rebalancing<T>(&self, change: impl FnOnce(&mut RebalanceRun) -> T) -> T {
-        let (shared, term) = (&self.parts.nodes.rebalancing, self.parts.registry.term());
-        let mut run = shared.run.lock().expect("never left half written");
-        if run.term < term {
-            *run = RebalanceRun::new(term, Schedule::new(shared.delay_ms));
-        }
-        let was_running = run.schedule.phase() == Phase::Running;
-        let result = change(&mut run);
-        match (was_running, run.schedule.phase()) {
-            (false, Phase::Running) => {
-                tracing::info!("rebalancing is due");
-                *run = RebalanceRun::new(run.term, run.schedule.clone());
-            }
-            (true, phase @ (Phase::Balanced | Phase::Stalled { .. })) => {
-                let stalled = phase != Phase::Balanced;
-                tracing::info!(moved_bytes = run.moved_bytes, stalled, "rebalancing has ended");
-            }
-            _ => {}
-        }
-        result
-    }
-
-    /// Plans the shares, and lets the schedule follow.
-    pub(crate) fn observe_balance(&self, view: &StateView) -> Result<(BalancePlan, RebalanceRun), DfsError> {
-        let (nodes, unique_bytes) = self.node_usage(view)?;
-        let (plan, now) = (balance::plan(&nodes, unique_bytes), self.now());
-        self.rebalancing(|run| run.schedule.observe(&plan, now));
-        Ok((plan, self.rebalancing(|run| run.clone())))
-    }
-
-    /// The planner's input. Nodes that are down are left out, because repair replaces their copies.
-    fn node_usage(&self, view: &StateView) -> Result<(Vec<NodeUsage>, u64), DfsError> {
-        let mut nodes = query::nodes(view)?;
-        nodes.retain(|node| {
-            matches!(node.row.state(), NodeState::Up | NodeState::Suspect | NodeState::Draining)
-        });
-        let unique_bytes = balance::unique_bytes(&nodes, query::counters(view)?.chunks);
-        let mut usage = Vec::with_capacity(nodes.len());
-        for found in nodes {
-            let life = self.parts.registry.life(&NodeId::new(found.row.node_id.as_str())?);
-            let stored = found.incarnation.bytes;
-            // A node that opens its store says that it has nothing free.
-            let (capacity, free) = match life {
-                Some(life) if !life.index_rebuilding => (life.capacity, life.free),
-                life => {
-                    let capacity = life.map_or(0, |life| life.capacity).max(found.row.capacity);
-                    (capacity, capacity.saturating_sub(stored))
-                }
-            };
-            let draining = found.row.state() == NodeState::Draining;
-            let (node, domain) = (found.row.node_id, found.row.domain);
-            usage.push(NodeUsage { node, domain, capacity, stored, free, draining });
-        }
-        Ok((usage, unique_bytes))
-    }
-}
 
 fn invalid(message: impl Into<String>) -> DfsError {
     DfsError::new(ErrorCode::InvalidArgument, message)
@@ -149,7 +56,7 @@ impl Session {
             tracing::warn!(paused, "an operator paused or resumed rebalancing");
         }
         if request.start_now {
-            self.operations.rebalancing(|run| run.schedule.start());
+            self.replicas().rebalancing(|run| run.schedule.start());
         }
         self.balance_report(&self.view().await?, &v1::GetBalanceRequest::default())
     }
@@ -159,7 +66,7 @@ impl Session {
         view: &StateView,
         changes: &v1::GetBalanceRequest,
     ) -> Result<v1::BalanceReport, DfsError> {
-        let (mut plan, run) = self.operations.observe_balance(view)?;
+        let (mut plan, run) = self.replicas().observe_balance(view)?;
         if !changes.add.is_empty() || !changes.drain.is_empty() {
             plan = self.plan_with(view, changes)?;
         }
@@ -187,7 +94,7 @@ impl Session {
             bytes_to_move: plan.bytes_to_move(),
             unplaced_bytes: plan.unplaced,
             seconds: plan
-                .seconds(|node| repair_rate(self.parts().nodes.rebalancing.bytes_per_second, node.capacity)),
+                .seconds(|node| repair_rate(self.replicas().timing.repair_bytes_per_second, node.capacity)),
             deviation: plan.deviation(),
             above_threshold: plan.deviation() > START_DEVIATION,
             position: view.position().0,
@@ -199,7 +106,7 @@ impl Session {
         if changes.add.len().max(changes.drain.len()) > MAX_PLANNED_NODES {
             return Err(invalid(format!("too many nodes in one dry run (limit {MAX_PLANNED_NODES})")));
         }
-        let (mut nodes, unique_bytes) = self.operations.node_usage(view)?;
+        let (mut nodes, unique_bytes) = self.replicas().node_usage(view)?;
         for name in &changes.drain {
             find(view, &NodeId::new(name.as_str())?)?;
             let Some(node) = nodes.iter_mut().find(|node| node.node == *name) else {

@@ -70,7 +70,7 @@ impl Session {
             unchecked: page.unchecked.into_iter().map(unchecked).collect(),
             with_chunks,
             chunks_to_recode: Some(page.to_recode.chunks),
-            coding_obstacles: self.operations.coding_obstacles(&state, &page.to_recode, false)?,
+            coding_obstacles: self.replicas().coding_obstacles(&state, &page.to_recode, false)?,
             listed: page.listed.into_iter().filter_map(listed_message).collect(),
         })
     }

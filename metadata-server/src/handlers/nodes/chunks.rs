@@ -1,45 +1,15 @@
 //! Chunks by id: where they are, reports about replicas, and locations added by hand.
 
-use std::time::Duration;
-
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, TaskId};
+use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView};
 use metadata_core::rows::ChunkKey;
+use replica_manager::NodeTable;
 
-use super::challenge::{ChallengeExtent, ChallengeOutcome};
-use super::grants::{NodeAt, NodeTable};
-use crate::pipeline::Operations;
+use super::seam::view_of;
 use crate::pipeline::session::Session;
-use crate::raft::StateView;
-
-/// How long a node may take to read and hash a chunk.
-pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(5);
-
-/// What a node itself said of a chunk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Found {
-    Present,
-    /// It is there and quarantined, because its bytes do not hash to its id.
-    Quarantined,
-    Absent,
-    /// The node cannot say it now, for example while it rebuilds its index, or its answer is not to be believed.
-    Unknown,
-}
-
-/// The location of a copy, as commands name it.
-pub(crate) fn location_change(key: &ChunkKey, at: &NodeAt, epoch: u64) -> v1::LocationChange {
-    v1::LocationChange {
-        chunk: Some((*key).into()),
-        stored: Some(v1::StoredAt {
-            node_id: at.node.to_string(),
-            incarnation: at.incarnation.to_vec().into(),
-            epoch,
-        }),
-    }
-}
 
 pub(crate) fn locations_message(index: u32, chunk: &ChunkView, position: u64) -> v1::ChunkLocations {
     let stripe = chunk.own_stripe();
@@ -67,117 +37,8 @@ pub(crate) fn locations_message(index: u32, chunk: &ChunkView, position: u64) ->
     }
 }
 
-impl Operations {
-    /// Asks a node to read and hash a chunk. A distrusted node must also show all of it.
-    pub(crate) async fn probe(&self, at: &NodeAt, key: &ChunkKey) -> Result<Found, DfsError> {
-        let request = v1::ProbeRequest {
-            incarnation: at.incarnation.to_vec().into(),
-            chunks: vec![(*key).into()],
-            verify: true,
-        };
-        let answer = self.parts.nodes.control.probe(&at.target(), request, PROBE_LIMIT).await?;
-        let mut state = answer.results.first().map(v1::ProbeResult::state).unwrap_or_default();
-        if at.row.distrusted && !matches!(state, v1::ProbeState::Absent | v1::ProbeState::Corrupt) {
-            state = match self.challenge(at, *key, ChallengeExtent::Whole).await? {
-                ChallengeOutcome::Proved => v1::ProbeState::Present,
-                ChallengeOutcome::Failed if !self.is_last_copy(at, *key)? => v1::ProbeState::Absent,
-                _ => v1::ProbeState::Unknown,
-            };
-        }
-        Ok(match state {
-            v1::ProbeState::Present => Found::Present,
-            // So much is absent there that the node may have the wrong disk (leader/inventory.rs).
-            v1::ProbeState::Absent if self.parts.registry.holds_absence(&at.node, at.incarnation) => {
-                Found::Unknown
-            }
-            v1::ProbeState::Absent => Found::Absent,
-            v1::ProbeState::Corrupt => Found::Quarantined,
-            v1::ProbeState::Unknown | v1::ProbeState::Unspecified => Found::Unknown,
-        })
-    }
-
-    /// Which of these chunks, up to 256, a node says that it does not have. It reads none of them for this.
-    ///
-    /// # Errors
-    /// `unavailable` while so much is absent there that the node may have the wrong disk (leader/inventory.rs).
-    pub(crate) async fn absent(&self, at: &NodeAt, keys: &[ChunkKey]) -> Result<Vec<ChunkKey>, DfsError> {
-        if self.parts.registry.holds_absence(&at.node, at.incarnation) {
-            return Err(DfsError::new(ErrorCode::Unavailable, "too much is missing on the node"));
-        }
-        let request = v1::ProbeRequest {
-            incarnation: at.incarnation.to_vec().into(),
-            chunks: keys.iter().copied().map(Into::into).collect(),
-            verify: false,
-        };
-        let answer = self.parts.nodes.control.probe(&at.target(), request, PROBE_LIMIT).await?;
-        let said = keys.iter().zip(&answer.results);
-        Ok(said.filter(|(_, said)| said.state() == v1::ProbeState::Absent).map(|(key, _)| *key).collect())
-    }
-
-    /// Asks a node to touch a chunk. Answers the location that its receipt proves, or None if it does not have the
-    /// chunk.
-    pub(crate) async fn touch(
-        &self,
-        table: &NodeTable,
-        at: &NodeAt,
-        key: &ChunkKey,
-        view: &StateView,
-    ) -> Result<Option<v1::LocationChange>, DfsError> {
-        Ok(self.touch_all(table, at, &[*key], view, PROBE_LIMIT).await?.pop().flatten())
-    }
-
-    /// [`Operations::touch`] for up to 256 chunks, answered in their order. The node may take as long as `limit`.
-    /// The receipt of a distrusted node counts only after a verified read of the whole copy, which takes longer.
-    pub(crate) async fn touch_all(
-        &self,
-        table: &NodeTable,
-        at: &NodeAt,
-        keys: &[ChunkKey],
-        view: &StateView,
-        limit: Duration,
-    ) -> Result<Vec<Option<v1::LocationChange>>, DfsError> {
-        let task = TaskId(self.draw16());
-        let request = v1::TouchRequest {
-            incarnation: at.incarnation.to_vec().into(),
-            task_id: task.to_vec().into(),
-            epoch: view.position().0,
-            chunks: keys.iter().copied().map(Into::into).collect(),
-        };
-        let answer = self.parts.nodes.control.touch(&at.target(), request, limit).await?;
-        let mut answers = answer.receipts.into_iter();
-        let mut touched = Vec::with_capacity(keys.len());
-        for key in keys {
-            let bytes = answers.next().unwrap_or_default();
-            let receipt = match bytes.is_empty() {
-                true => None,
-                false => self.check_receipt(table, &bytes, task.0, key.realm)?,
-            };
-            let mut own = receipt.filter(|receipt| {
-                receipt.stored.node_id == at.node.as_str()
-                    && receipt.chunks.iter().any(|(chunk, _)| *chunk == key.chunk)
-            });
-            if at.row.distrusted && own.is_some() {
-                match self.challenge(at, *key, ChallengeExtent::Whole).await? {
-                    ChallengeOutcome::Proved => {}
-                    ChallengeOutcome::Failed | ChallengeOutcome::Obsolete => own = None,
-                    ChallengeOutcome::Unanswered => {
-                        let message = format!("node {} did not respond to a challenge", at.node);
-                        return Err(DfsError::new(ErrorCode::Unavailable, message));
-                    }
-                }
-            }
-            touched.push(own.map(|receipt| v1::LocationChange {
-                chunk: Some((*key).into()),
-                stored: Some(receipt.stored),
-            }));
-        }
-        Ok(touched)
-    }
-}
-
 impl Session {
-    /// A client could not read a copy. The node itself is asked, and is challenged if it denies the fault. The client
-    /// gets the same answer whether the chunk exists or not.
+    /// A client could not read a copy. It gets the same answer whether the chunk exists or not.
     pub(crate) async fn report_replica(
         &self,
         request: v1::ReportReplicaRequest,
@@ -196,37 +57,7 @@ impl Session {
             v1::report_replica_request::Problem::Unreachable => return done,
             v1::report_replica_request::Problem::Missing | v1::report_replica_request::Problem::Corrupt => {}
         }
-        // The view is taken before the node is asked, so the node's answer is newer than the list.
-        let view = self.view().await?;
-        let table = NodeTable::load(&self.operations, &view)?;
-        let Some(chunk) = query::chunk(&view, key)? else { return done };
-        let Some(at) = table.get(&node) else { return done };
-        let Some(copy) =
-            chunk.copies.iter().find(|copy| table.holder(copy).is_some_and(|holder| holder.node == node))
-        else {
-            return done;
-        };
-        if copy.doubted {
-            return done;
-        }
-        let changes = vec![location_change(&key, at, copy.epoch)];
-        match self.operations.probe(at, &key).await {
-            Ok(Found::Present) if at.row.distrusted => {}
-            Ok(Found::Present) => {
-                // One group, so that false reports cost the leader little.
-                let extent = ChallengeExtent::Group(u128::from_le_bytes(self.operations.draw16()) as u32);
-                if self.operations.challenge(at, key, extent).await? == ChallengeOutcome::Failed {
-                    self.operations.distrust(at, key, copy.epoch).await?;
-                }
-            }
-            Ok(Found::Absent | Found::Quarantined) => {
-                tracing::warn!(node = %node, chunk = %key.chunk, "the node has lost a copy, so it is not listed any more");
-                self.propose_as_cluster(Kind::StrikeLocations(v1::StrikeLocations { changes })).await?;
-            }
-            Ok(Found::Unknown) | Err(_) => {
-                self.propose_as_cluster(Kind::DoubtLocations(v1::DoubtLocations { changes })).await?;
-            }
-        }
+        self.replicas().report_replica(key, &node, self.deadline).await?;
         done
     }
 
@@ -268,7 +99,7 @@ impl Session {
         let looked_at = view.clone();
         let looking = self.scan(move |session| session.find_chunk(&looked_at, chunk, &request.file));
         let (index, found) = looking.await?;
-        let table = NodeTable::load(&self.operations, &view)?;
+        let table = NodeTable::load(self.replicas(), &view)?;
         let at = table
             .get(&node)
             .ok_or_else(|| DfsError::new(ErrorCode::NodeNotFound, format!("there is no node {node}")))?;
@@ -282,7 +113,7 @@ impl Session {
         if !at.alive {
             return Err(silent("it sends no heartbeats"));
         }
-        let touched = self.operations.touch(&table, at, &found.key, &view).await;
+        let touched = self.replicas().touch(&table, at, &found.key, &view_of(&view)).await;
         let change = touched.map_err(|error| match error.code {
             ErrorCode::Unavailable | ErrorCode::Timeout => silent(&error.message),
             _ => error,

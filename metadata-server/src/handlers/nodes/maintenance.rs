@@ -1,4 +1,4 @@
-//! An operator begins or ends the maintenance of a machine. `leader/repair.rs` and `leader/auto_drain.rs` honour it.
+//! An operator begins or ends the maintenance of a machine. Repair and automatic drains honour it.
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;

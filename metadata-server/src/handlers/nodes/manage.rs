@@ -7,8 +7,8 @@ use dfs_types::{DfsError, ErrorCode, NodeId, RealmId};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, CopyView, NodeView};
 use metadata_core::rows::ChunkKey;
+use replica_manager::NodeTable;
 
-use super::grants::NodeTable;
 use crate::pipeline::Method;
 use crate::pipeline::session::Session;
 
@@ -29,7 +29,7 @@ impl Session {
         number: u32,
         after: Option<ChunkKey>,
     ) -> Result<(u64, Option<ChunkKey>), DfsError> {
-        let table = NodeTable::load(&self.operations, kv)?;
+        let table = NodeTable::load(self.replicas(), kv)?;
         let elsewhere = |_, copy: &CopyView| {
             let drains =
                 copy.holder.leaves() && !copy.doubted && table.holder(copy).is_some_and(|at| at.alive);
@@ -50,7 +50,7 @@ impl Session {
     }
 
     pub(crate) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
-        let at = self.operations.node_at(found.row.clone())?;
+        let at = self.replicas().node_at(found.row.clone())?;
         let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
         let current = life.as_ref().filter(|life| at.alive && life.disk_state != v1::DiskState::Unspecified);
         let scrub = life.as_ref().and_then(|life| life.scrub.clone()).unwrap_or_default();
@@ -89,7 +89,7 @@ impl Session {
 
     /// Why the cluster does not take in the server that runs under this name. Empty if it does, or if none runs.
     fn waits_for(&self, node: &NodeId) -> String {
-        let server = self.parts().nodes.waiting.get(node, self.operations.now());
+        let server = self.replicas().waiting.get(node, self.operations.now());
         server.map(|server| server.why).unwrap_or_default()
     }
 
@@ -101,7 +101,7 @@ impl Session {
         let nodes = query::nodes_in_cluster(&view)?;
         let mut nodes: Vec<_> = nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?;
         // A server may wait under a name that the cluster does not know.
-        for (name, server) in self.parts().nodes.waiting.all(self.operations.now()) {
+        for (name, server) in self.replicas().waiting.all(self.operations.now()) {
             if !nodes.iter().any(|node| node.node_id == name.as_str()) {
                 let (node_id, address, waits_for) = (name.to_string(), server.address, server.why);
                 nodes.push(v1::NodeInfo { node_id, address, waits_for, ..Default::default() });
@@ -144,7 +144,7 @@ impl Session {
         let found = find(&self.view().await?, &id)?;
         if found.row.state() == v1::NodeState::Draining {
             // Its copies would count at once, although nobody knows whether they are there.
-            if !self.operations.node_at(found.row.clone())?.alive {
+            if !self.replicas().node_at(found.row.clone())?.alive {
                 return Err(DfsError::new(
                     ErrorCode::NodeConflict,
                     format!(
@@ -255,7 +255,7 @@ impl Session {
             let next = format!("{}; empty it first: dfsctl node drain {id} --wait", refused.message);
             return Ok(DfsError::new(refused.code, next));
         }
-        let alive = self.operations.node_at(found.row.clone())?.alive;
+        let alive = self.replicas().node_at(found.row.clone())?.alive;
         let (chunks, only_here) =
             (found.incarnation.chunks, self.only_here(&view, found.row.incarnation_number, None)?.0);
         let draining = found.row.state() == v1::NodeState::Draining;

@@ -1,5 +1,6 @@
 //! The leader's calls to chunk servers, by gRPC.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,18 +11,22 @@ use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::get_response::Part;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, NodeId};
-pub use replica_manager::{NodeControl, NodeTarget, RangeResponse};
+use replica_manager::{NodeControl, NodeTarget, RangeResponse};
 use tonic::transport::Channel;
 use transport::{ChannelPool, Expect, Role};
+
+const GATE_LOOK: Duration = Duration::from_millis(20);
 
 /// The real nodes, over mutual TLS.
 pub struct RemoteNodes {
     pool: ChannelPool,
+    /// Tests: delete tickets wait while this file exists.
+    ticket_gate: Option<PathBuf>,
 }
 
 impl RemoteNodes {
-    pub fn new(pool: ChannelPool) -> Self {
-        Self { pool }
+    pub fn new(pool: ChannelPool, ticket_gate: Option<PathBuf>) -> Self {
+        Self { pool, ticket_gate }
     }
 
     fn channel(&self, node: &NodeTarget) -> Result<Channel, DfsError> {
@@ -49,6 +54,18 @@ async fn within<T>(
             Err(DfsError::new(ErrorCode::Unavailable, format!("node {} did not answer in time", node.node)))
         }
     }
+}
+
+/// Lets a test make tickets late: they wait here while the file `gate` exists. While some wait, there is a file beside
+/// it, `gate` with the node's name as its extension.
+async fn wait_behind(gate: &Path, node: &NodeId) -> Result<(), DfsError> {
+    let sign = gate.with_extension(node.as_str());
+    while tokio::fs::try_exists(gate).await.unwrap_or(false) {
+        let io = |error| DfsError::new(ErrorCode::Io, format!("writing {}: {error}", sign.display()));
+        tokio::fs::write(&sign, b"held").await.map_err(io)?;
+        tokio::time::sleep(GATE_LOOK).await;
+    }
+    Ok(())
 }
 
 #[async_trait]
@@ -129,6 +146,9 @@ impl NodeControl for RemoteNodes {
         request: v1::DeleteChunksRequest,
         limit: Duration,
     ) -> Result<v1::DeleteChunksResponse, DfsError> {
+        if let Some(gate) = &self.ticket_gate {
+            wait_behind(gate, &node.node).await?;
+        }
         within(node, limit, self.client(node)?.delete(request)).await
     }
 

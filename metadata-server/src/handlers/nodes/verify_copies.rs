@@ -31,13 +31,13 @@ impl Session {
         let keys = keys.collect::<Result<Vec<_>, _>>()?;
         let node = NodeId::new(request.node_id.as_str())?;
         let row = find(&self.view().await?, &node)?.row;
-        let at = self.operations.node_at(row)?;
+        let at = self.replicas().node_at(row)?;
 
         let incarnation = at.incarnation.to_vec().into();
         let probe = v1::ProbeRequest { incarnation, chunks: request.chunks, verify: true };
         let limit = self.deadline.saturating_duration_since(Instant::now()).saturating_sub(TIME_TO_ANSWER);
         // The node's failure is not the call's: that would be retried at other metadata servers.
-        let (results, why) = match self.parts().nodes.control.probe(&at.target(), probe, limit).await {
+        let (results, why) = match self.replicas().nodes.probe(&at.target(), probe, limit).await {
             Ok(answer) => (answer.results, format!("node {node} is opening its index")),
             Err(error) => (Vec::new(), error.message),
         };

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::placement::{Candidate, place};
+use replica_manager::{NodeAt, NodeTable};
 
-use crate::handlers::nodes::grants::{NodeAt, NodeTable};
 use crate::pipeline::session::Session;
 
 /// Full nodes that an error names.

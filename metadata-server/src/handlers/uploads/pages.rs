@@ -10,10 +10,10 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_PAGE_CHUNKS, MAX_RECEIPTS_PER_CHUNK};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, RealmId, Secret, UploadId};
+use replica_manager::{NodeTable, ReceiptScope, VerifiedReceipt};
 
 use super::deferred::UploadTarget;
-use super::stripes::{ReceiptScope, direct_code};
-use crate::handlers::nodes::grants::{NodeTable, Receipted};
+use super::stripes::direct_code;
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
@@ -35,7 +35,7 @@ struct ReceiptCheck<'a> {
     realm: RealmId,
     /// With which the upload may write shards.
     code: Option<ErasureCode>,
-    verified: BTreeMap<&'a [u8], Option<Receipted>>,
+    verified: BTreeMap<&'a [u8], Option<VerifiedReceipt>>,
 }
 
 impl<'a> ReceiptCheck<'a> {
@@ -65,16 +65,19 @@ impl<'a> ReceiptCheck<'a> {
         let entry = ClearEntry { chunk: chunk_id, length: chunk.size as u32 };
         let of = ReceiptScope { scope: self.upload.0, realm: self.realm };
         let stripe = match &chunk.stripe {
-            Some(written) => self.operations.written_stripe(&self.table, of, self.code, chunk, written)?,
+            Some(written) => {
+                self.operations.replicas().written_stripe(&self.table, of, self.code, chunk, written)?
+            }
             None => None,
         };
         Ok(CheckedChunk { entry, secret, stored: stored.into_values().collect(), stripe })
     }
 
     /// None if the data directory that gave the receipt is gone.
-    fn verify(&mut self, bytes: &'a [u8]) -> Result<Option<&Receipted>, DfsError> {
+    fn verify(&mut self, bytes: &'a [u8]) -> Result<Option<&VerifiedReceipt>, DfsError> {
         if !self.verified.contains_key(bytes) {
-            let receipt = self.operations.check_receipt(&self.table, bytes, self.upload.0, self.realm)?;
+            let receipt =
+                self.operations.replicas().check_receipt(&self.table, bytes, self.upload.0, self.realm)?;
             self.verified.insert(bytes, receipt);
         }
         Ok(self.verified[bytes].as_ref())
@@ -156,7 +159,7 @@ impl Session {
     ) -> Result<Vec<CheckedChunk>, DfsError> {
         let mut check = ReceiptCheck {
             operations: &self.operations,
-            table: NodeTable::load(&self.operations, view)?,
+            table: NodeTable::load(self.replicas(), view)?,
             upload: id,
             realm: RealmId::from_slice(&row.realm_id)?,
             code: direct_code(row),

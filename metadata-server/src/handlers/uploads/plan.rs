@@ -14,12 +14,13 @@ use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
+use replica_manager::node_registry::heartbeats::Verdict;
+use replica_manager::{GrantFor, NodeAt, NodeTable};
 
 use super::deferred::UploadTarget;
 use super::full_nodes::spread_over_domains;
 use super::stripes::{StripePlanning, direct_code};
-use crate::handlers::nodes::grants::{GrantFor, NodeAt, NodeTable};
-use crate::node_registry::heartbeats::Verdict;
+use crate::handlers::nodes::seam::view_of;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
@@ -74,7 +75,7 @@ impl Session {
         let mut plans = Vec::with_capacity(request.sealed.len());
         let unsealed = with_stand_in_ids(&request.unsealed, &secrets)?;
         if !request.sealed.is_empty() || !unsealed.is_empty() {
-            let table = Arc::new(NodeTable::load(&self.operations, view)?);
+            let table = Arc::new(NodeTable::load(self.replicas(), view)?);
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
             let stored = self.stored_already(&table, view, realm, &policy, &request.sealed).await?;
@@ -121,7 +122,7 @@ impl Session {
                 }
                 self.put_grants(
                     &table,
-                    &GrantFor::caller(self.principal()?, id.0, realm, view)?.lasting(lifetime_ms),
+                    &GrantFor::caller(self.principal()?, id.0, realm, &view_of(view))?.lasting(lifetime_ms),
                     &bytes,
                 )
             };
@@ -166,7 +167,7 @@ impl Session {
             }
             listed.push(have);
         }
-        let unconfirmed = self.operations.confirm_copies(table, view, &listed, min_ack).await;
+        let unconfirmed = self.replicas().confirm_copies(table, &view_of(view), &listed, min_ack).await;
         let stored = listed.iter().filter(|have| unconfirmed.present(table, have) >= min_ack);
         Ok(stored.map(|have| (have.key.chunk, have.sealed_length)).collect())
     }
@@ -302,7 +303,7 @@ impl Session {
     /// or it has just been heard again.
     fn is_awaited(&self, at: &NodeAt) -> bool {
         let (registry, times, now) =
-            (&self.parts().registry, self.parts().nodes.liveness, self.operations.now());
+            (&self.parts().registry, self.replicas().liveness, self.operations.now());
         !at.takes_chunks()
             && !at.row.distrusted
             && matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Suspect)
@@ -320,7 +321,7 @@ impl Session {
         let mut grants = BTreeMap::new();
         for (node, bytes) in bytes {
             let at = table.get(node).expect("placement chose it from the table");
-            let grant = self.operations.put_grant(at, grant_for, *bytes)?;
+            let grant = self.replicas().put_grant(at, grant_for, *bytes)?;
             let address = v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() };
             grants.insert(node.clone(), v1::PlannedNode { node: Some(address), grant: grant.into() });
         }

@@ -10,11 +10,12 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_RECEIPTS_PER_CHUNK;
 use dfs_types::{ChunkKey, DfsError, ErasureCode, ErrorCode};
 use metadata_core::query::{self, ChunkView};
+use replica_manager::{GrantFor, NodeTable, ReceiptScope};
 
 use super::plan::{SHORT_GRANT_LIFETIME_MS, excluded};
-use super::stripes::{ReceiptScope, StripePlanning};
+use super::stripes::StripePlanning;
 use crate::handlers::cluster::content_backup::named_chunk;
-use crate::handlers::nodes::grants::{GrantFor, NodeTable};
+use crate::handlers::nodes::seam::view_of;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
@@ -34,8 +35,8 @@ impl Session {
                 chunks.iter().filter_map(|(key, _)| query::chunk(&scanned, *key).transpose()).collect()
             })
             .await?;
-        let table = Arc::new(NodeTable::load(&self.operations, view)?);
-        let unconfirmed = self.operations.confirm_copies(&table, view, &chunks, 1).await;
+        let table = Arc::new(NodeTable::load(self.replicas(), view)?);
+        let unconfirmed = self.replicas().confirm_copies(&table, &view_of(view), &chunks, 1).await;
         let lost = chunks.iter().filter(|chunk| unconfirmed.present(&table, chunk) == 0);
         Ok(lost.map(|chunk| (chunk.key, chunk.sealed_length)).collect())
     }
@@ -51,7 +52,7 @@ impl Session {
             return Ok(v1::ChunkPlan { stored: true, ..Default::default() });
         }
         let ChunkView { key, sealed_length, .. } = chunk;
-        let table = NodeTable::load(&self.operations, &view)?;
+        let table = NodeTable::load(self.replicas(), &view)?;
         let (seed, planned) = ([key.realm.to_vec(), key.chunk.to_vec()].concat(), BTreeMap::new());
         let mut stripe = None;
         // AddStripes takes shards only for a chunk that the state knows to be lost.
@@ -71,7 +72,7 @@ impl Session {
                 (None, key.realm, nodes, sealed_length)
             }
         };
-        let grant_for = GrantFor::caller(self.principal()?, SCOPE, realm, &view)?;
+        let grant_for = GrantFor::caller(self.principal()?, SCOPE, realm, &view_of(&view))?;
         // Nodes keep only so many grants of a user, and small chunks use them up fastest.
         let grant_for =
             if sealed_length < 1 << 20 { grant_for.lasting(SHORT_GRANT_LIFETIME_MS) } else { grant_for };
@@ -91,7 +92,7 @@ impl Session {
         let v1::CommitChunkRestoreRequest { key, receipts, shape, witness } = request;
         let view = self.view().await?;
         let chunk = named_chunk(&view, key)?;
-        let table = NodeTable::load(&self.operations, &view)?;
+        let table = NodeTable::load(self.replicas(), &view)?;
         let kind = match shape {
             Some(_) => self.restored_stripe(&table, &chunk, &v1::PageStripe { shape, receipts, witness })?,
             None => self.restored_replicas(&table, &chunk, &receipts)?,
@@ -116,7 +117,7 @@ impl Session {
         let named = v1::PageChunk { chunk_id, size, ..Default::default() };
         let of = ReceiptScope { scope: SCOPE, realm: chunk.key.realm };
         let stripe = self
-            .operations
+            .replicas()
             .written_stripe(table, of, chunk.erasure, &named, written)?
             .ok_or_else(send_again)?;
         let stripes = vec![v1::ChunkStripe { chunk: Some(chunk.key.into()), stripe: Some(stripe) }];
@@ -136,7 +137,7 @@ impl Session {
         let mut changes = Vec::new();
         for receipt in receipts {
             let receipt = self
-                .operations
+                .replicas()
                 .check_receipt(table, receipt, SCOPE, chunk.key.realm)?
                 .ok_or_else(send_again)?;
             if !receipt.chunks.contains(&(chunk.key.chunk, chunk.sealed_length)) {

@@ -12,7 +12,7 @@ use chunk_format::receipt::{NodeKeys, Receipt};
 use chunk_format::tree::{GROUP_BYTES, GroupHasher, proof};
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, Incarnation, NodeId, Position, RealmId, Secret};
-use metadata_server::handlers::nodes::node_control::{NodeControl, NodeTarget, RangeResponse};
+use replica_manager::{NodeControl, NodeTarget, RangeResponse};
 use tokio::sync::Barrier;
 
 use super::CLUSTER;

@@ -1,0 +1,207 @@
+//! Takes away copies that are not needed: a surplus after a dead node came back, from the fullest node; and those on a draining
+//! node once other nodes have all copies that are wanted. Before a copy goes, every copy that stays has just been
+//! verified and touched by its node, and apply checks the number of copies and their domains once more.
+//!
+//! The copies on a node that is only down stay in the state. The node may come back, and its copies may turn out to be
+//! the last ones. An operator who gives a node up drains it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use background_work::{Next, Work};
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
+use dfs_types::{DfsError, Incarnation, MonotonicMillis, NodeId};
+use metadata_core::balance::FillLevels;
+use metadata_core::query::{self, ChunkView, NodeView};
+use metadata_core::repair::surplus_copy;
+use metadata_core::rows::ChunkKey;
+
+use super::confirm::confirm;
+use crate::probe::location_change;
+use crate::{NodeTable, ReplicaManager, Timing};
+
+/// Chunks looked at in one unit.
+const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
+
+/// Walks over the chunks of each node once after it came up under this leadership. Walks over the chunks of draining
+/// nodes until they have none.
+pub struct Trim {
+    manager: Arc<ReplicaManager>,
+    timing: Timing,
+    /// Nodes that were walked over while they were up, with their incarnation and the time at which they came up.
+    walked: BTreeMap<NodeId, (Incarnation, u64)>,
+    /// When the next walk over a node that drains may begin.
+    drains: BTreeMap<NodeId, MonotonicMillis>,
+    walk: Option<Walk>,
+}
+
+struct Walk {
+    node: NodeId,
+    stamp: (Incarnation, u64),
+    draining: bool,
+    began: MonotonicMillis,
+    number: u32,
+    after: Option<ChunkKey>,
+    trimmed: u64,
+}
+
+impl Trim {
+    pub fn new(manager: Arc<ReplicaManager>, timing: Timing) -> Self {
+        Self { manager, timing, walked: BTreeMap::new(), drains: BTreeMap::new(), walk: None }
+    }
+
+    /// The next node that may have copies that are not needed.
+    fn next_walk(&mut self, nodes: Vec<NodeView>) -> Result<Option<Walk>, DfsError> {
+        let now = self.manager.now();
+        let mut next: Option<Walk> = None;
+        for found in nodes {
+            let node = NodeId::new(found.row.node_id.as_str())?;
+            let stamp = (Incarnation::from_slice(&found.row.incarnation)?, found.row.state_since_ms);
+            let (is_due, draining) = match found.row.state() {
+                v1::NodeState::Up => (self.walked.get(&node) != Some(&stamp), false),
+                v1::NodeState::Draining => (self.drains.get(&node).is_none_or(|due| *due <= now), true),
+                _ => (false, false),
+            };
+            if !draining {
+                self.drains.remove(&node);
+            }
+            // While the node is being rechecked, the numbers of copies are still changing.
+            if next.is_none() && is_due && found.incarnation.chunks > 0 && !found.incarnation.recheck {
+                let (number, began) = (found.row.incarnation_number, now);
+                next = Some(Walk { node, stamp, draining, began, number, after: None, trimmed: 0 });
+            }
+        }
+        Ok(next)
+    }
+
+    fn finish(&mut self, walk: Walk) {
+        if !walk.draining {
+            self.walked.insert(walk.node, walk.stamp);
+            return;
+        }
+        // After a long walk that took nothing away comes a rest.
+        let now = self.manager.now();
+        let rest = self.timing.background_ms.max(if walk.trimmed > 0 { 0 } else { now - walk.began });
+        self.drains.insert(walk.node, now + rest);
+    }
+}
+
+impl Work for Trim {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let view = self.manager.view()?;
+        let mut walk = match self.walk.take() {
+            Some(walk) => walk,
+            None => match self.next_walk(query::nodes(&view)?)? {
+                Some(walk) => walk,
+                None => return Ok(self.timing.pause()),
+            },
+        };
+        let page = query::chunks_of_node(&view, walk.number, walk.after, ROUND)?;
+        drop(view);
+        if walk.draining {
+            // The copy on a draining node is not counted in `present`.
+            let replaced = page.iter().filter(|chunk| chunk.present >= chunk.wanted);
+            let replaced: Vec<_> = replaced.map(|chunk| (chunk.key, walk.number)).collect();
+            walk.trimmed += shed(&self.manager, &replaced).await?;
+        } else {
+            let surplus = with_surplus(&page);
+            shed_surplus(&self.manager, &surplus).await?;
+        }
+        match page.last() {
+            Some(last) if page.len() == ROUND => {
+                walk.after = Some(last.key);
+                self.walk = Some(walk);
+            }
+            _ => self.finish(walk),
+        }
+        Ok(Next::Now)
+    }
+}
+
+/// Those of the chunks that have more copies than wanted.
+pub(super) fn with_surplus<'c>(chunks: impl IntoIterator<Item = &'c ChunkView>) -> Vec<ChunkKey> {
+    let surplus = chunks.into_iter().filter(|chunk| chunk.wanted > 0 && chunk.present > chunk.wanted);
+    surplus.map(|chunk| chunk.key).collect()
+}
+
+/// Takes copies off these chunks, from the fullest nodes, until none has more than are wanted. One whose nodes cannot be asked
+/// now is left to the walk of `domain_balance.rs`.
+pub(super) async fn shed_surplus(manager: &ReplicaManager, chunks: &[ChunkKey]) -> Result<(), DfsError> {
+    if chunks.is_empty() {
+        return Ok(());
+    }
+    loop {
+        let view = manager.view()?;
+        let mut fill = FillLevels::of(&query::nodes(&view)?);
+        let mut surplus = Vec::new();
+        for key in chunks {
+            let Some(chunk) = query::chunk(&view, *key)? else { continue };
+            if let Some(number) = surplus_copy(&chunk, &fill).map(|copy| copy.holder.number) {
+                fill.remove(number, chunk.sealed_length);
+                surplus.push((*key, number));
+            }
+        }
+        drop(view);
+        if shed(manager, &surplus).await? == 0 {
+            return Ok(());
+        }
+    }
+}
+
+/// Takes one copy away from each of these chunks, the one at the given node, after as many others as are wanted have
+/// been confirmed. Answers how many were taken away. The others stay until a later walk looks at them.
+pub(super) async fn shed(manager: &ReplicaManager, chunks: &[(ChunkKey, u32)]) -> Result<u64, DfsError> {
+    let mut trimmed = 0;
+    // One request to a node, and one command, takes no more chunks than this.
+    for chunks in chunks.chunks(MAX_CHUNKS_PER_BACKGROUND_COMMAND) {
+        trimmed += shed_batch(manager, chunks).await?;
+    }
+    Ok(trimmed)
+}
+
+async fn shed_batch(manager: &ReplicaManager, copies: &[(ChunkKey, u32)]) -> Result<u64, DfsError> {
+    let view = manager.view()?;
+    // The rows come from the view that gives the touches their epoch. So a touch never revives a copy that another worker has
+    // just trimmed.
+    let mut chunks: Vec<(ChunkView, u32)> = Vec::new();
+    for (key, number) in copies {
+        let can_spare = |chunk: &ChunkView| {
+            let others = chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.number != *number);
+            others.count() >= chunk.wanted as usize
+        };
+        chunks.extend(query::chunk(&view, *key)?.filter(can_spare).map(|chunk| (chunk, *number)));
+    }
+    let table = NodeTable::load(manager, &view)?;
+    let mut staying = Vec::new();
+    // A chunk in trash is not wanted, so no copy has to stay.
+    for (chunk, number) in chunks.iter().filter(|(chunk, _)| chunk.wanted > 0) {
+        let others = chunk.copies.iter().filter(|copy| copy.holder.number != *number);
+        staying.extend(others.map(|copy| (chunk.key, copy)));
+    }
+    let confirmed = confirm(manager, view, staying).await?;
+    let safe = chunks.iter().filter(|(chunk, _)| {
+        chunk.copies.iter().filter(|copy| confirmed.has(chunk.key, copy)).count() >= chunk.wanted as usize
+    });
+    let trims: Vec<v1::LocationChange> = safe
+        .filter_map(|(chunk, number)| {
+            let own = chunk.copies.iter().find(|copy| copy.holder.number == *number)?;
+            Some(location_change(&chunk.key, table.holder(own)?, confirmed.epoch))
+        })
+        .collect();
+    if trims.is_empty() {
+        return Ok(0);
+    }
+    // Apply decides. It keeps the copy if the others are in too few domains, or if one of them has gone meanwhile.
+    let trimmed = manager.propose(Kind::TrimLocations(v1::TrimLocations { changes: trims })).await?.count;
+    crate::telemetry::copies_trimmed(trimmed);
+    Ok(trimmed)
+}
+
+/// The pause between two looks at a long list in which there is rarely something to do: nine times as long as the last
+/// look.
+pub(super) fn slow_pause(timing: Timing, took: Duration) -> Next {
+    Next::After((9 * took).min(Duration::from_millis(timing.background_ms / 10)))
+}
