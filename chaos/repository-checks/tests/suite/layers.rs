@@ -289,7 +289,8 @@ fn the_table_itself_only_goes_downward() {
         for edge in *edges {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
-            let same_layer = *edge == "dfs-types" && ["dfs-proto", "admission", "background-work"].contains(name);
+            let same_layer =
+                *edge == "dfs-types" && ["dfs-proto", "admission", "background-work"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }
@@ -312,6 +313,36 @@ fn crates_that_decide_are_pure() {
             }
             for path in IMPURE_PATHS.iter().filter(|path| text.contains(**path)) {
                 wrong.push(format!("{}:{line} names {path}", file.display()));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// The same seed must give the same history.
+#[test]
+fn the_replica_manager_has_no_source_of_nondeterminism() {
+    const BANNED: [(&str, &str); 11] = [
+        ("HashMap", "BTreeMap"),
+        ("HashSet", "BTreeSet"),
+        ("select!", "a timeout"),
+        ("std::time::Instant", "tokio::time::Instant"),
+        ("Duration, Instant", "tokio::time::Instant"),
+        ("SystemTime", "the seam's clock"),
+        ("SystemClock", "the seam's clock"),
+        ("OsEntropy", "the seam's entropy"),
+        ("thread::", "ReplicaManager::scan"),
+        ("spawn_blocking", "ReplicaManager::scan"),
+        ("fs::", "the seam"),
+    ];
+    let lines = lines_outside_tests(&root().join("crates/replica-manager/src"));
+    assert!(lines.len() > 1000, "only {} lines were found", lines.len());
+    let mut wrong = Vec::new();
+    for (file, line, text) in lines {
+        for (name, instead) in BANNED {
+            let is_the_scan = name == "spawn_blocking" && file.ends_with("src/manager.rs");
+            if text.contains(name) && !is_the_scan {
+                wrong.push(format!("{}:{line} names {name}: use {instead}", file.display()));
             }
         }
     }

@@ -57,6 +57,18 @@ fn libraries_stay_where_they_are_needed() {
     }
 }
 
+/// A simulation runs all of it in memory.
+#[test]
+fn the_replica_manager_links_no_server_and_no_database() {
+    const OF_THE_SERVER: [&str; 6] =
+        ["metadata-server", "metadata-raft", "tonic", "hyper", "openraft", "rocksdb"];
+    let (server, manager) = (linked("metadata-server"), linked("replica-manager"));
+    for name in OF_THE_SERVER {
+        assert!(server.contains_key(name), "the metadata server has no {name}: correct this list");
+        assert!(!manager.contains_key(name), "replica-manager links {name}: pass it in through the seam");
+    }
+}
+
 #[test]
 fn the_sdk_builds_no_listener_and_no_exporter() {
     const FOR_SERVERS: [&str; 3] = ["axum", "opentelemetry-otlp", "opentelemetry_sdk"];
