@@ -16,7 +16,7 @@ pub struct Job {
     pub epoch: u64,
 }
 
-/// File names are those in `metadata-server/src/leader/`.
+/// File names are those in `crates/replica-manager/src/workers/`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Task {
     /// A client stores replicas or shards, or none if the plan says that they are stored already.
@@ -41,7 +41,7 @@ pub enum Task {
     Touch(Option<Reduction>),
     /// `trim.rs`, `recode.rs`, `unlisted_copies.rs` and `stray_shards.rs`, after their touches.
     Reduce(Reduction),
-    /// `housekeeping.rs::purge_trash`.
+    /// `garbage_collection.rs::purge_trash`.
     Purge,
     /// `inventory_walk.rs`, for a chunk that no file refers to.
     Orphan(Slot),
