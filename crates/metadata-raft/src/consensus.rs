@@ -274,6 +274,11 @@ impl Consensus {
         self.inner.peers.client(&member.name, &member.address)
     }
 
+    /// Whether a member catches up, so that the key of a bucket that is deleted now is erased later than usual.
+    pub fn postpones_erasure(&self) -> bool {
+        self.inner.local.state.erase_ceiling().is_some()
+    }
+
     /// Makes a snapshot now and lets the log before it be purged. Returns before it is done.
     pub async fn trigger_snapshot(&self) -> Result<(), DfsError> {
         let triggered = self.inner.local.raft.trigger().snapshot().await;

@@ -74,6 +74,10 @@ impl Retention {
             let wanted = snapshot.and_then(|id| id.index.checked_sub(self.keep_entries)).max(purged);
             let answers = self.ask(&now).await;
             self.note(&now, &answers, wanted.unwrap_or(0));
+            match self.holds.is_empty() {
+                true => self.state.release_erasure(),
+                false => self.state.hold_erasure(),
+            }
             if let Err(error) = self.remove_leftovers(&now, answers).await {
                 tracing::warn!(%error, "cannot remove the files of a snapshot transfer");
             }

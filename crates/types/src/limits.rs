@@ -295,6 +295,8 @@ pub const INVENTORY_INTERVAL_MS: u64 = 3_600 * 1000;
 /// The files of a metadata server may keep the key of a deleted bucket for so long. Erasing it makes a new snapshot
 /// and cuts the log, so it is not done for each bucket.
 pub const ERASE_DELAY_MS: u64 = 3_600 * 1000;
+/// And so much longer if the bucket was deleted while a member catches up.
+pub const MAX_ERASE_POSTPONEMENT_MS: u64 = 24 * 3_600 * 1000;
 /// How much data background copies may move to and from one chunk server.
 pub const REPAIR_BYTES_PER_SECOND: u64 = 64 * MIB;
 pub const TICK_MS: u64 = 1_000;

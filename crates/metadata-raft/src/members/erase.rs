@@ -10,9 +10,12 @@
 //!
 //! 1. wait until no view sees the old rows;
 //! 2. write the tables again that can have wrapped keys; they are few and small;
-//! 3. make a snapshot, behind which the log can be cut, and remove those that are in transfer;
+//! 3. make a snapshot, behind which the log can be cut, and remove the exports that can have the keys;
 //! 4. cut the log up to the position in question, and write what is left of it again;
 //! 5. note in the state's database how far it was erased. The leader asks for that with Hello.
+//!
+//! Steps 3 and 4 would make a member that catches up begin again. So an export is made from tables that were written again
+//! first, and buckets that are deleted later wait for that member, at most [`MAX_ERASE_POSTPONEMENT_MS`]. A rotation does not wait.
 //!
 //! If it is interrupted, it begins again after the next start. The note names this raft id, so it does not count for a
 //! member that gets this database as a snapshot.
@@ -24,8 +27,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_types::limits::DISK_LOOK_MS;
-use dfs_types::{DfsError, ErrorCode, Position};
+use dfs_types::limits::{DISK_LOOK_MS, MAX_ERASE_POSTPONEMENT_MS};
+use dfs_types::{Clock as _, DfsError, ErrorCode, Position, SystemClock};
+use metadata_core::query::ToErase;
 use tokio::time::{Instant, sleep};
 
 use crate::api::KeyReporter;
@@ -39,6 +43,8 @@ use crate::types::{Raft, RaftMetrics};
 const STEP_LIMIT: Duration = Duration::from_secs(60);
 /// How long a leader keeps its log for members that do not have it yet. Then they need a snapshot.
 const FOR_OTHERS: Duration = Duration::from_secs(10);
+/// The largest step back of the wall clock that counts as a correction.
+const CLOCK_STEP_MS: u64 = 10_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// What this member tells others about its keys.
@@ -67,7 +73,8 @@ pub async fn run(raft: Raft, log: LogStore, state: Arc<StateStore>, delay: Durat
     let mut soon_since = Instant::now().checked_sub(delay);
     loop {
         sleep(Duration::from_millis(DISK_LOOK_MS)).await;
-        let due = match due(&state, delay, &mut soon_since) {
+        let began = Instant::now();
+        let due = match due(&state, delay, &mut soon_since).await {
             Ok(Some(due)) => due,
             Ok(None) => continue,
             Err(error) => {
@@ -75,35 +82,100 @@ pub async fn run(raft: Raft, log: LogStore, state: Arc<StateStore>, delay: Durat
                 continue;
             }
         };
-        let began = Instant::now();
-        match erase(&raft, &log, &state, due).await {
+        match erase(&raft, &log, &state, due.upto).await {
             Ok(()) => {
+                // If all that waited is erased, later deletions have their own time.
+                if due.is_all {
+                    soon_since = Some(began);
+                }
                 tracing::info!(
-                    position = due.0,
+                    position = due.upto.0,
                     millis = began.elapsed().as_millis() as u64,
                     "old keys erased from the log and from older files"
                 );
             }
-            Err(error) => tracing::warn!(%error, position = due.0, "old keys are not erased yet"),
+            Err(error) => tracing::warn!(%error, position = due.upto.0, "old keys are not erased yet"),
         }
     }
 }
 
-/// Up to where something has to be erased now. `soon_since` remembers since when something waits that has time.
-fn due(
-    state: &StateStore,
+/// An erasure that is due.
+#[derive(PartialEq, Eq, Debug)]
+struct Erasure {
+    upto: Position,
+    /// False: later deletions wait for a member that catches up.
+    is_all: bool,
+}
+
+#[derive(PartialEq, Eq, Debug)]
+enum Decision {
+    Wait,
+    Erase(Erasure),
+    /// Due, but not before a member has caught up or its time is over.
+    Postpone(Erasure),
+}
+
+/// What decides about the next erasure.
+#[derive(Clone, Copy)]
+struct Backlog {
+    wanted: ToErase,
+    erased: Position,
+    /// Deleted keys have waited for their delay.
+    is_over: bool,
+    ceiling: Option<Position>,
+    has_export: bool,
+}
+
+impl Backlog {
+    fn decide(self) -> Decision {
+        let Self { wanted, erased, is_over, ceiling, has_export } = self;
+        // If one of the two is due, both are done with it.
+        let all = Erasure { upto: wanted.now.max(wanted.soon), is_all: true };
+        match ceiling {
+            _ if wanted.now > erased => Decision::Erase(all),
+            _ if wanted.soon <= erased => Decision::Wait,
+            // The source of a transfer does this at once, because after a restart it does not know the ceiling.
+            Some(upto) if upto > erased && (is_over || has_export) => {
+                Decision::Erase(Erasure { upto, is_all: upto >= all.upto })
+            }
+            _ if !is_over => Decision::Wait,
+            Some(_) => Decision::Postpone(all),
+            None => Decision::Erase(all),
+        }
+    }
+}
+
+/// What has to be erased now. `soon_since` remembers since when something waits that has time.
+async fn due(
+    state: &Arc<StateStore>,
     delay: Duration,
     soon_since: &mut Option<Instant>,
-) -> Result<Option<Position>, DfsError> {
+) -> Result<Option<Erasure>, DfsError> {
     let (wanted, erased) = (state.to_erase()?, state.erased().map_err(io)?);
     let waits = wanted.soon > erased;
-    let over = waits && soon_since.get_or_insert_with(Instant::now).elapsed() >= delay;
+    let is_over = waits && soon_since.get_or_insert_with(Instant::now).elapsed() >= delay;
     if !waits {
         *soon_since = None;
     }
-    // If one of the two is due, both are done with it.
-    let all = wanted.now.max(wanted.soon);
-    Ok((over || wanted.now > erased).then_some(all))
+    let (ceiling, has_export) = (state.erase_ceiling(), !state.exports.all().is_empty());
+    let postponed = match (Backlog { wanted, erased, is_over, ceiling, has_export }).decide() {
+        Decision::Wait => return Ok(None),
+        Decision::Erase(erasure) => return Ok(Some(erasure)),
+        Decision::Postpone(erasure) => erasure,
+    };
+    let now = SystemClock::new().unix_millis();
+    let Some(since) = state.erasure_postponed_since().map_err(io)? else {
+        tracing::info!("keys of deleted buckets are erased when a member has caught up, and within a day");
+        let state = Arc::clone(state);
+        return blocking(move || state.note_erasure_postponed(now).map_err(io)).await.map(|()| None);
+    };
+    Ok(has_waited_enough(since, now).then_some(postponed))
+}
+
+/// A clock that went back by more than a correction ends the wait too.
+fn has_waited_enough(since_unix_ms: u64, unix_ms: u64) -> bool {
+    unix_ms >= since_unix_ms.saturating_add(MAX_ERASE_POSTPONEMENT_MS)
+        || since_unix_ms.saturating_sub(unix_ms) > CLOCK_STEP_MS
 }
 
 fn late(what: &str) -> DfsError {
@@ -146,8 +218,13 @@ async fn erase(raft: &Raft, log: &LogStore, state: &Arc<StateStore>, upto: Posit
     }
 
     let store = Arc::clone(state);
-    blocking(move || store.exports.remove(|_| true).and_then(|()| store.clear_staging(u64::MAX)).map_err(io))
-        .await?;
+    blocking(move || {
+        store.exports.remove(|export| export.erased < upto).map_err(io)?;
+        // A later snapshot that this member fetches was made without the deleted keys.
+        let is_rotation = store.to_erase()?.now > store.erased().map_err(io)?;
+        store.clear_staging(if is_rotation { u64::MAX } else { last }).map_err(io)
+    })
+    .await?;
 
     let began = Instant::now();
     while !others_have(&raft.metrics().borrow(), last) && began.elapsed() < FOR_OTHERS {
@@ -174,4 +251,44 @@ fn others_have(metrics: &RaftMetrics, index: u64) -> bool {
     let Some(confirmed) = &metrics.replication else { return true };
     let mut others = confirmed.iter().filter(|(raft_id, _)| **raft_id != metrics.id);
     others.all(|(_, last)| last.is_some_and(|last| last.index >= index))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn erasure(upto: u64, is_all: bool) -> Erasure {
+        Erasure { upto: Position(upto), is_all }
+    }
+
+    #[test]
+    fn only_deletions_during_a_transfer_wait_for_it() {
+        let wanted = ToErase { now: Position(1), soon: Position(9) };
+        let idle = Backlog { wanted, erased: Position(2), is_over: true, ceiling: None, has_export: false };
+        assert_eq!(idle.decide(), Decision::Erase(erasure(9, true)));
+        assert_eq!(Backlog { is_over: false, ..idle }.decide(), Decision::Wait);
+
+        let held = Backlog { ceiling: Some(Position(5)), ..idle };
+        assert_eq!(held.decide(), Decision::Erase(erasure(5, false)));
+        assert_eq!(Backlog { is_over: false, ..held }.decide(), Decision::Wait);
+        assert_eq!(
+            Backlog { is_over: false, has_export: true, ..held }.decide(),
+            Decision::Erase(erasure(5, false))
+        );
+        assert_eq!(Backlog { erased: Position(5), ..held }.decide(), Decision::Postpone(erasure(9, true)));
+        assert_eq!(Backlog { erased: Position(9), ..held }.decide(), Decision::Wait);
+
+        let rotated = ToErase { now: Position(7), ..wanted };
+        assert_eq!(
+            Backlog { wanted: rotated, is_over: false, ..held }.decide(),
+            Decision::Erase(erasure(9, true))
+        );
+    }
+
+    #[test]
+    fn an_erasure_waits_for_at_most_a_day() {
+        let (since, day) = (1_000_000, 86_400_000);
+        let times = [0, since - 1, since, since + day - 1, since + day];
+        assert_eq!(times.map(|now| has_waited_enough(since, now)), [true, false, false, false, true]);
+    }
 }

@@ -14,10 +14,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
 use dfs_proto::v1::SnapshotFile;
+use dfs_types::Position;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -48,6 +49,8 @@ pub struct Export {
     /// Of the last entry that is applied in it.
     pub index: u64,
     pub total_bytes: u64,
+    /// It has no key that was replaced or deleted up to this position.
+    pub erased: Position,
     path: PathBuf,
     options: StoreOptions,
     /// Made by this process. Only then does damage in it say that the state is damaged.
@@ -83,7 +86,7 @@ impl Exports {
         for (name, path) in files::list_if_present(&dir)?.0 {
             match parse_name(&name).filter(|(reader, _)| !by_reader.contains_key(reader)) {
                 Some((reader, index)) => {
-                    by_reader.insert(reader, Export::of(path, reader, index, options, false)?);
+                    by_reader.insert(reader, Export::of(path, reader, index, options, None)?);
                 }
                 None => files::remove_entry(&path)?,
             }
@@ -104,6 +107,14 @@ impl Exports {
 
     pub fn all(&self) -> Vec<Arc<Export>> {
         lock(&self.by_reader).values().cloned().collect()
+    }
+
+    /// Calls `then` if there is no export and none is being made, and makes none meanwhile. Does not block.
+    pub(super) fn if_none(&self, then: impl FnOnce()) {
+        let changing = self.changing.try_lock();
+        if !matches!(changing, Err(TryLockError::WouldBlock)) && self.all().is_empty() {
+            then();
+        }
     }
 
     /// Removes the exports that `unwanted` picks. Their readers get errors from now on. Blocks.
@@ -144,12 +155,18 @@ impl StateStore {
             }
             exports.delete(&old)?;
         }
+        self.hold_erasure();
+        // A member that waits gets its state in any case. The next erasure removes an export that has old keys.
+        let erased = self.erase_from_tables().unwrap_or_else(|error| {
+            tracing::warn!(%error, "old keys are not erased before a snapshot is sent");
+            Position::ZERO
+        });
         let (meta, checkpoint) = self.checkpoint()?;
         let index = meta.last_log_id.map_or(0, |id| id.index);
         let path = exports.dir.join(format!("{reader:016x}-{index}"));
         fs::create_dir_all(&exports.dir)?;
         fs::rename(checkpoint.path(), &path)?;
-        let export = Export::of(path, reader, index, &exports.options, true)?;
+        let export = Export::of(path, reader, index, &exports.options, Some(erased))?;
         lock(&exports.by_reader).insert(reader, Arc::clone(&export));
         exports.created.notify_one();
         Ok(export)
@@ -157,12 +174,13 @@ impl StateStore {
 }
 
 impl Export {
+    /// `erased` is None for an export of an earlier process.
     fn of(
         path: PathBuf,
         reader: u64,
         index: u64,
         options: &StoreOptions,
-        fresh: bool,
+        erased: Option<Position>,
     ) -> io::Result<Arc<Self>> {
         Ok(Arc::new(Self {
             reader,
@@ -170,7 +188,8 @@ impl Export {
             total_bytes: files::list(&path)?.1,
             path,
             options: options.clone(),
-            fresh,
+            erased: erased.unwrap_or_default(),
+            fresh: erased.is_some(),
             verification: watch::Sender::new(Verification::NotBegun),
             verified_rows: AtomicU64::new(0),
             last_read: Mutex::new(Instant::now()),

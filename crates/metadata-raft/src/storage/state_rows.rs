@@ -24,6 +24,8 @@ const FENCED: &[u8] = b"fenced";
 const FORMER: &[u8] = b"former";
 /// Up to which position old keys were erased, and by which raft id (`members/erase.rs`).
 pub(super) const ERASED: &[u8] = b"erased";
+/// How far old keys were erased when a transfer made the next erasure wait, and the wall clock then.
+pub(super) const POSTPONED: &[u8] = b"erasure-postponed";
 
 pub(super) fn row<T: Frozen>(bytes: Option<Vec<u8>>, what: &str) -> Result<Option<T>, KvError> {
     let Some(bytes) = bytes else { return Ok(None) };

@@ -36,7 +36,7 @@ use super::machine::Machine;
 use super::snapshot::Arriving;
 use super::staging::{self, Staging};
 use super::state_rows::{
-    APPLIED, ERASED, Fence, RAFT_ID, applied_state, apply_entry, fence, flushed_state, former_members, row,
+    APPLIED, Fence, RAFT_ID, applied_state, apply_entry, fence, flushed_state, former_members, row,
 };
 use crate::kv::{DatabaseCounters, StateDb, StateView, StoreOptions};
 use crate::types::{Entry, LogId, Results, StoredMembership, encode};
@@ -98,6 +98,8 @@ pub struct StateStore {
     /// Locked for as long as files are fetched.
     pub staging: Mutex<Staging>,
     pub exports: Exports,
+    /// See [`Self::erase_ceiling`].
+    pub(super) erase_ceiling: Mutex<Option<Position>>,
     #[cfg(test)]
     pub crash_at: std::sync::Mutex<Option<super::install::InstallStep>>,
     // The log holds this store, and the database has the lock too, because views keep it open. So all databases are closed
@@ -199,6 +201,8 @@ impl StateStore {
             next: AtomicU64::new(number + 1),
             arriving: Arriving::default(),
             staging: Mutex::new(staging),
+            // The exports of an earlier process may have any key that is not erased yet.
+            erase_ceiling: Mutex::new((!exports.all().is_empty()).then_some(Position::ZERO)),
             exports,
             #[cfg(test)]
             crash_at: std::sync::Mutex::default(),
@@ -263,19 +267,6 @@ impl StateStore {
         self.machine.to_erase(&*self.db())
     }
 
-    /// The position up to which this member has erased what was replaced or deleted.
-    pub fn erased(&self) -> Result<Position, KvError> {
-        let noted: Option<(u64, u64)> = row(self.db().row(ERASED)?, "erased")?;
-        // In a database that came as a snapshot, the note is another member's, and says nothing about this log.
-        Ok(Position(noted.filter(|(raft_id, _)| *raft_id == self.raft_id).map_or(0, |(_, upto)| upto)))
-    }
-
-    /// The rows that were replaced or deleted until now.
-    pub fn old_rows(&self) -> OldRows {
-        let db = self.db();
-        OldRows { before: db.newest_write(), ranges: self.machine.erasable(), raft_id: self.raft_id, db }
-    }
-
     /// The size of the state on disk.
     pub fn bytes(&self) -> Result<u64, KvError> {
         self.db().bytes()
@@ -300,7 +291,7 @@ impl StateStore {
         Ok(view)
     }
 
-    fn latest(&self) -> MutexGuard<'_, Option<StateView>> {
+    pub(super) fn latest(&self) -> MutexGuard<'_, Option<StateView>> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -379,33 +370,6 @@ impl StateStore {
         self.hashes.clear();
         self.progress.send_modify(|progress| (progress.applied, progress.stands_still) = (applied, false));
         *self.latest() = None;
-    }
-}
-
-/// Rows that the state does not have any more, while its files may still have them.
-pub struct OldRows {
-    db: Arc<StateDb>,
-    before: u64,
-    ranges: Vec<(Vec<u8>, Vec<u8>)>,
-    raft_id: u64,
-}
-
-impl OldRows {
-    /// Whether no view is left that sees them. RocksDB keeps what a view sees.
-    pub fn are_unseen(&self) -> Result<bool, KvError> {
-        Ok(self.db.oldest_view()?.is_none_or(|oldest| oldest >= self.before))
-    }
-
-    /// Writes all tables again that can have them.
-    pub fn rewrite(self) -> Result<Self, KvError> {
-        self.db.rewrite(&self.ranges)?;
-        Ok(self)
-    }
-
-    /// Notes that nothing is left of them, neither here nor in this member's log.
-    pub fn note_erased(&self, upto: Position) -> Result<(), KvError> {
-        self.db.commit(&WriteSet::default(), &[(ERASED, encode(&(self.raft_id, upto.0)))])?;
-        self.db.make_durable()
     }
 }
 

@@ -123,6 +123,7 @@ impl Group {
             block_cache_bytes: 4 << 20,
             snapshot_entries: 1_000_000,
             keep_entries: 0,
+            erase_delay: Duration::ZERO,
             log_retention_bytes: Some(self.log_retention_bytes),
             cluster_call_counts_for: self.cluster_call_counts_for,
             founding_pause: self.founding_pause,

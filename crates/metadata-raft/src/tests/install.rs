@@ -8,7 +8,7 @@ use dfs_types::Position;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LeaderId, RaftSnapshotBuilder};
 
-use super::toy::{Toy, tick, total};
+use super::toy::{Toy, bucket_life, has_bucket_key, tick, total};
 use crate::kv::{Compression, StoreOptions};
 use crate::space::Space;
 use crate::storage::files;
@@ -19,7 +19,11 @@ use crate::storage::state_store::{StateError, StateStore};
 use crate::types::{Entry, EntryData, LogId};
 
 fn entry(term: u64, index: u64) -> Entry {
-    let entry = dfs_proto::v1::Entry { format: 1, commands: vec![tick(10)] };
+    entry_with(tick(10), term, index)
+}
+
+fn entry_with(command: dfs_proto::v1::Command, term: u64, index: u64) -> Entry {
+    let entry = dfs_proto::v1::Entry { format: 1, commands: vec![command] };
     let data = EntryData::new(&entry, Arc::default());
     Entry { log_id: LogId::new(LeaderId::new(term, 1), index), payload: EntryPayload::Normal(data) }
 }
@@ -143,6 +147,29 @@ async fn a_snapshot_that_is_built_late_does_not_replace_an_installed_one() {
     assert!(!received.exists(), "the received files would keep replaced tables on the disk");
     builder.build_snapshot().await.unwrap();
     assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta, meta);
+}
+
+#[test]
+fn an_export_has_no_deleted_key_and_its_hold_on_erasure_outlasts_a_restart() {
+    let (dir, state) = leader(1);
+    let [create, delete] = bucket_life();
+    state.apply(&[entry_with(create, 1, 2)]).unwrap();
+    assert!(has_bucket_key(state.checkpoint().unwrap().1.path()), "this test would not find a key");
+    state.apply(&[entry_with(delete, 1, 3)]).unwrap();
+    let export = state.export(2, 0).unwrap();
+    assert!(!has_bucket_key(export.path()));
+    state.release_erasure();
+    assert_eq!((export.erased, state.erase_ceiling()), (Position::new(3, 0), Some(Position::new(3, 0))));
+    state.note_erasure_postponed(77).unwrap();
+    drop((export, state));
+
+    let state = store(dir.path(), 1, false);
+    assert_eq!(state.erase_ceiling(), Some(Position::ZERO));
+    assert_eq!(state.erasure_postponed_since().unwrap(), Some(77));
+    state.exports.remove(|_| true).unwrap();
+    state.release_erasure();
+    state.old_rows().note_erased(Position::new(3, 0)).unwrap();
+    assert_eq!((state.erase_ceiling(), state.erasure_postponed_since().unwrap()), (None, None));
 }
 
 /// A call that was still reading when its server ended kept the database open. A server that was started again at once found the

@@ -1,5 +1,5 @@
-//! A small state machine for tests. It counts `Tick` and refuses everything else. Each result has its position. A
-//! hash over all writes shows whether two members applied the same.
+//! A small state machine for tests. It counts `Tick`, keeps the key of one bucket, and refuses everything else.
+//! Each result has its position. A hash over all writes shows whether two members applied the same.
 
 use std::path::Path;
 
@@ -9,6 +9,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, ErrorCode, Position};
 use metadata_core::apply::Applied;
 use metadata_core::kv::{KvError, KvRead, Overlay, Space};
+use metadata_core::query::ToErase;
 
 use crate::storage::machine::Machine;
 
@@ -31,6 +32,23 @@ pub fn bulky(millis: u64, bytes: usize) -> v1::Command {
 /// A tick that leaves a row of `bytes` in the state.
 pub fn stored(bytes: usize) -> v1::Command {
     v1::Command { principal_id: vec![7; bytes].into(), ..tick(1) }
+}
+
+pub const BUCKET_KEY: &[u8] = b"the wrapped key of a bucket";
+
+/// Creates the bucket with [`BUCKET_KEY`], and deletes it.
+pub fn bucket_life() -> [v1::Command; 2] {
+    let put = v1::PutBucket { wrapped_kek: Bytes::from_static(BUCKET_KEY), ..Default::default() };
+    [Kind::PutBucket(put), Kind::DropBucket(v1::DropBucket::default())]
+        .map(|kind| v1::Command { kind: Some(kind), ..Default::default() })
+}
+
+/// Whether any file below `dir` has [`BUCKET_KEY`].
+pub fn has_bucket_key(dir: &Path) -> bool {
+    std::fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| match std::fs::read(entry.path()) {
+        Ok(bytes) => bytes.windows(BUCKET_KEY.len()).any(|window| window == BUCKET_KEY),
+        Err(_) => has_bucket_key(&entry.path()),
+    })
 }
 
 fn read_total(kv: &dyn KvRead) -> Result<u64, KvError> {
@@ -86,6 +104,18 @@ impl Machine for Toy {
         Ok((total > 0).then_some(founding))
     }
 
+    fn to_erase(&self, kv: &dyn KvRead) -> Result<ToErase, DfsError> {
+        let deleted = kv
+            .get(Space::State, b"deleted")
+            .map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?;
+        let soon = deleted.map_or(0, |bytes| u64::from_be_bytes(bytes.as_ref().try_into().unwrap()));
+        Ok(ToErase { now: Position::ZERO, soon: Position(soon) })
+    }
+
+    fn erasable(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
+        vec![(b"key".to_vec(), b"kez".to_vec())]
+    }
+
     fn permit(&self, _: &dyn KvRead, _: &v1::Command) -> Result<(), DfsError> {
         Ok(())
     }
@@ -115,6 +145,17 @@ impl Machine for Toy {
                             command.principal_id.clone(),
                         );
                     }
+                }
+                Some(Kind::PutBucket(put)) => {
+                    overlay.put(Space::State, b"key".to_vec(), put.wrapped_kek.clone());
+                }
+                Some(Kind::DropBucket(_)) => {
+                    overlay.delete(Space::State, b"key".to_vec());
+                    overlay.put(
+                        Space::State,
+                        b"deleted".to_vec(),
+                        Bytes::copy_from_slice(&position.to_be_bytes()),
+                    );
                 }
                 _ => {
                     result.error = Some((&DfsError::new(ErrorCode::FailedPrecondition, "not a tick")).into());

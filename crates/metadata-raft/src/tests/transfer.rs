@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use transport::PeerIdentity;
 
 use super::group::{Group, PATIENCE, soon};
-use super::toy::{bulky, stored, tick};
+use super::toy::{bucket_life, bulky, has_bucket_key, stored, tick};
 use crate::storage::files;
 
 /// Sees the calls between members, and holds back those that read a file of a snapshot. Clones share it.
@@ -186,6 +186,42 @@ async fn the_log_is_retained_while_a_snapshot_is_fetched() {
     let shared = [tap.calls("Hello"), tap.calls("AppendEntries")].concat();
     let own = [tap.calls("FetchSnapshot"), tap.calls("ReadSnapshot")].concat();
     assert!(own.iter().all(|connection| !shared.contains(connection)));
+}
+
+/// Each deleted bucket removed the export and purged the log, so a large state never arrived.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_joins_while_buckets_are_deleted_and_no_old_key_stays() {
+    let group = Group::formed(&OLD).await.with_newcomer().await;
+    let (leader, adding) = (group.leader().await, group.begin_transfer().await);
+    let state = |name: &str| Arc::clone(&group.at(name).inner.local.state);
+    let has_key = |name: &str| has_bucket_key(group.places[name].dir.path());
+    until("both know of the transfer", || OLD.iter().all(|name| group.at(name).postpones_erasure())).await;
+    let (joined, deleted) = (AtomicBool::new(false), AtomicU64::new(0));
+    let deleting = async {
+        while !joined.load(Ordering::Relaxed) {
+            for command in bucket_life() {
+                deleted.store(group.propose(command).await.position, Ordering::Relaxed);
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
+    };
+    let joining = async {
+        let waits = |name: &str| state(name).erasure_postponed_since().unwrap().is_some();
+        until("the erasure is due, and waits", || OLD.into_iter().all(waits)).await;
+        assert!(has_key(&leader), "this test would not find a key");
+        group.losses.tap.limit.send_replace(None);
+        stop(adding).await;
+        group.add("m3").await;
+        joined.store(true, Ordering::Relaxed);
+    };
+    tokio::join!(deleting, joining);
+    assert_one_snapshot_from(&group.losses.tap.served(), &leader);
+    for name in ["m1", "m2", "m3"] {
+        until("it has erased", || state(name).erased().unwrap().0 >= deleted.load(Ordering::Relaxed)).await;
+        until("its old files are deleted", || !has_key(name)).await;
+    }
+    group.agree().await;
+    group.end().await;
 }
 
 /// Each member has other files, so a transfer that went on with the next leader would begin at its first byte.
