@@ -11,6 +11,7 @@ pub(crate) mod parallel;
 mod rare_writes;
 mod rewrite;
 mod rocks;
+mod sizing;
 #[cfg(test)]
 mod suite;
 

@@ -1,5 +1,5 @@
 //! How both databases are tuned: small write buffers and one shared block cache. With the default cache they stay below
-//! 300 MiB together, whatever their size on disk.
+//! 300 MiB together, whatever their size on disk. `sizing.rs` says what grows with the machine.
 
 use metadata_core::kv::Space;
 use rocksdb::statistics::{StatsLevel, Ticker};
@@ -9,7 +9,8 @@ use rocksdb::{
 };
 
 use super::damage::Damage;
-use super::deleted_content;
+use super::sizing::Sizing;
+use super::{deleted_content, parallel};
 
 /// How sorted tables and inline content are compressed on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -53,6 +54,7 @@ pub struct StoreOptions {
     pub(crate) damage: Damage,
     /// How many files each database may keep open.
     open_files: i32,
+    sizing: Sizing,
     /// The options of all databases are copies of this, and share its counters.
     base: Options,
     pub(super) trial: Trial,
@@ -81,6 +83,7 @@ impl StoreOptions {
             cache: Cache::new_hyper_clock_cache(block_cache_bytes, 0),
             damage: Damage::default(),
             open_files: most_open_files(server_kit::open_files()),
+            sizing: Sizing::new(parallel::cores(), block_cache_bytes),
             base,
             trial: Trial::default(),
         }
@@ -146,7 +149,8 @@ fn database(options: &StoreOptions, create: bool) -> Options {
     db.create_if_missing(create);
     db.create_missing_column_families(create);
     db.set_max_open_files(options.open_files);
-    db.set_max_background_jobs(2);
+    db.set_max_background_jobs(options.sizing.background_jobs);
+    db.set_max_subcompactions(options.sizing.subcompactions);
     db.set_keep_log_file_num(2);
     db.set_max_log_file_size(MIB);
     db.set_max_manifest_file_size(4 * MIB);
@@ -173,25 +177,27 @@ fn most_open_files(limit: u64) -> i32 {
 /// and recovery does not notice them. The WAL that an older release left is read and flushed when the database is opened.
 pub(super) fn state_options(options: &StoreOptions, create: bool) -> Options {
     let mut db = database(options, create);
-    db.set_db_write_buffer_size(64 * MIB);
+    db.set_db_write_buffer_size(64 * MIB * options.sizing.buffer_factor);
     // Without a WAL, only this keeps the families consistent with each other after a crash.
     db.set_atomic_flush(true);
     db
 }
 
 pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
+    let factor = options.sizing.buffer_factor;
     let mut small = Options::default();
     small.set_block_based_table_factory(&table(options));
     small.set_write_buffer_size(MIB);
     let mut state = Options::default();
     state.set_block_based_table_factory(&table(options));
-    state.set_write_buffer_size(16 * MIB);
+    state.set_write_buffer_size(16 * MIB * factor);
     state.set_compression_type(options.compression.rocks());
     state.set_level_compaction_dynamic_level_bytes(true);
     // The first level is about as large as the flushed tables that are merged into it at once. A larger one
     // would be rewritten as a whole for a little new data.
-    state.set_max_bytes_for_level_base(64 * MIB as u64);
+    state.set_max_bytes_for_level_base((64 * MIB * factor) as u64);
     state.set_target_file_size_base(16 * MIB as u64);
+    state.set_target_file_size_multiplier(options.sizing.table_multiplier);
     let mut inline = Options::default();
     let mut places = table(options);
     // Most rows here only say where in a blob file the content is. The larger a block is, the more of them come with it,
@@ -200,11 +206,11 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
     inline.set_block_based_table_factory(&places);
     // All families are flushed together when one buffer is full, and this one fills first. With a small
     // buffer the tables of the state would be small too, and would be merged the more often.
-    inline.set_write_buffer_size(32 * MIB);
+    inline.set_write_buffer_size(32 * MIB * factor);
     inline.set_compression_type(options.compression.rocks());
     inline.set_enable_blob_files(true);
     inline.set_min_blob_size(MIN_BLOB_BYTES);
-    inline.set_blob_file_size(64 * MIB as u64);
+    inline.set_blob_file_size((64 * MIB * factor) as u64);
     // Sealed content does not compress; what surrounds it is in the tables.
     inline.set_blob_compression_type(DBCompressionType::None);
     inline.set_enable_blob_gc(true);
