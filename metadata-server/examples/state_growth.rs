@@ -6,6 +6,7 @@
 //! scripts/cargo.sh run --release -p metadata-server --example state_growth -- files=300000 cache_mib=64
 //! scripts/cargo.sh run --release -p metadata-server --example state_growth -- state.write_buffer_size=33554432
 //! scripts/cargo.sh run --release -p metadata-server --example state_growth -- new_ids=0 even_writes=0
+//! scripts/cargo.sh run --release -p metadata-server --example state_growth -- blob_files=20000 snapshot_entries=256
 //! ```
 //!
 //! A million files need 8 GiB in the folder `dir`, which are deleted at the end. `state.NAME` and `inline.NAME` set an
@@ -21,6 +22,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -33,7 +35,7 @@ use metadata_core::policy;
 use metadata_core::rows::Kind;
 use metadata_core::rows::pages::Entry;
 use metadata_server::kv::{Compression, StoreOptions, Trial};
-use metadata_server::raft::{LoneState, Machine, MetadataMachine};
+use metadata_server::raft::{LoneState, Machine, MetadataMachine, StateError};
 use prost::Message;
 use rocksdb::perf::set_perf_stats;
 use rocksdb::statistics::Ticker;
@@ -66,6 +68,10 @@ struct Settings {
     new_ids: u64,
     /// 0: the databases leave their files to the system until they sync them.
     even_writes: u64,
+    /// The database has so many blob files before the first put.
+    blob_files: u64,
+    /// A snapshot is taken after so many entries. 0: never.
+    snapshot_entries: u64,
     dir: PathBuf,
     options: Vec<(Space, String, String)>,
 }
@@ -80,6 +86,8 @@ impl Settings {
             random_ids: 0,
             new_ids: 1,
             even_writes: 1,
+            blob_files: 0,
+            snapshot_entries: 0,
             dir: PathBuf::from("."),
             options: Vec::new(),
         };
@@ -93,6 +101,8 @@ impl Settings {
                 "random_ids" => &mut settings.random_ids,
                 "new_ids" => &mut settings.new_ids,
                 "even_writes" => &mut settings.even_writes,
+                "blob_files" => &mut settings.blob_files,
+                "snapshot_entries" => &mut settings.snapshot_entries,
                 "dir" => {
                     settings.dir = PathBuf::from(value);
                     continue;
@@ -136,8 +146,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         index: 0,
         syncing: Duration::ZERO,
         applying: Duration::ZERO,
+        longest_wait: Duration::ZERO,
+        snapshot: None,
         settings,
     };
+    if member.settings.blob_files > 0 {
+        member.state.add_blob_files(member.settings.blob_files, &options)?;
+    }
     member.begin()?;
 
     let files = member.settings.files;
@@ -152,6 +167,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         print(size, measured as f64, &member, &machine.take(), &Counts::now(&options).since(&before));
         made = size;
     }
+    member.end_snapshot()?;
+    let (millis, database_files) = (member.longest_wait.as_secs_f64() * 1e3, member.state.database_files()?);
+    println!("\nlongest wait for apply: {millis:.1} ms, with {database_files} database files");
     Ok(())
 }
 
@@ -164,6 +182,9 @@ struct Member {
     index: u64,
     syncing: Duration,
     applying: Duration,
+    /// Of one entry, with the part of a snapshot that comes before it.
+    longest_wait: Duration,
+    snapshot: Option<JoinHandle<Result<(), StateError>>>,
     settings: Settings,
 }
 
@@ -214,6 +235,13 @@ impl Member {
         Ok(())
     }
 
+    fn end_snapshot(&mut self) -> Result<(), Box<dyn Error>> {
+        if let Some(thread) = self.snapshot.take() {
+            thread.join().map_err(|_| "a snapshot panicked")??;
+        }
+        Ok(())
+    }
+
     fn apply(&mut self, commands: Vec<v1::Command>) -> Result<(), Box<dyn Error>> {
         self.index += 1;
         let entry = v1::Entry { format: ENTRY_FORMAT, commands }.encode_to_vec();
@@ -228,7 +256,15 @@ impl Member {
             self.syncing += began.elapsed();
         }
         let began = Instant::now();
+        // As in Raft, no snapshot begins while one is being taken.
+        if self.index.is_multiple_of(self.settings.snapshot_entries)
+            && self.snapshot.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            self.end_snapshot()?;
+            self.snapshot = Some(self.state.snapshot()?);
+        }
         let results = self.state.apply(self.index, entry.into())?;
+        self.longest_wait = self.longest_wait.max(began.elapsed());
         self.applying += began.elapsed();
         match results.into_iter().find_map(|result| result.error) {
             Some(error) => Err(format!("entry {} was refused: {}", self.index, error.message).into()),

@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any
 
 import document
+import growth
 import tables
-from results import BEFORE, MINIO, MODES, OURS, ROWS, SEAWEEDFS, Results
+from results import BEFORE, MINIO, MODES, OURS, ROWS, SEAWEEDFS, Results, describe_machine
 from servers import ADDRESS, BenchError, Certificate, Distribute, MinIO, SeaweedFS, System, Target, output, settings
 
 # Rounds by the size in a row's name. Each round gets new, empty servers, which bounds the disk space: no system gives
@@ -129,14 +130,40 @@ def run_mode(options: Options, mode: str) -> None:
         document.update(results)
 
 
+def run_growth(options: Options, mode: str, counts: list[int]) -> None:
+    folder = options.work / "growth"
+    folder.mkdir()
+    certificate = Certificate.issue(folder) if mode == "tls" else None
+    systems: list[System] = [
+        Distribute(OURS, options.programs, folder, certificate, current=True),
+        SeaweedFS(SEAWEEDFS, options.peers, folder, certificate),
+    ]
+    try:
+        targets = [target for system in systems for target in system.start() if not target.large_only]
+        figures = growth.measure(options.programs, targets, counts)
+        versions = ", ".join(f"{system.name} {system.version()}" for system in systems)
+    except BenchError:
+        print("\n".join(system.log_tails() for system in systems), file=sys.stderr)
+        raise
+    finally:
+        for system in systems:
+            system.stop()
+    print(f"\n{MODES[mode]}, on {describe_machine()}.\n{versions}.\n\n{figures}\n", flush=True)
+    shutil.rmtree(folder)
+
+
 def main() -> None:
     if os.getpid() != 1:
         raise BenchError("run scripts/bench-peers.sh, which makes the namespaces for this")
     options = Options.read()
+    counts = growth.read_counts(os.environ.get("COUNTS", ""))
     output(["ip", "link", "set", "lo", "up"])
     output(["ip", "address", "add", f"{ADDRESS}/32", "dev", "lo"])
     for mode in options.modes:
-        run_mode(options, mode)
+        if counts:
+            run_growth(options, mode, counts)
+        else:
+            run_mode(options, mode)
 
 
 if __name__ == "__main__":

@@ -61,5 +61,5 @@ pub use storage::files::replace as replace_file;
 pub use storage::identity::DirectoryLock;
 pub use storage::machine::{Machine, MetadataMachine};
 pub use storage::open::{OpenError, check_directory};
-pub use storage::state_store::current_database;
+pub use storage::state_store::{StateError, current_database};
 pub use storage::stopped::state_of_stopped_member;

@@ -4,11 +4,13 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use dfs_proto::v1;
 use openraft::{EntryPayload, LeaderId};
 
+use super::storage::files;
 use super::storage::identity::DirectoryLock;
 use super::storage::machine::Machine;
 use super::storage::state_store::{StateError, StateStore};
@@ -29,6 +31,21 @@ impl LoneState {
         let (lock, _) = taken.ok_or_else(|| io::Error::other("another process uses the folder"))?;
         let store = StateStore::create(dir, options, RAFT_ID, machine, Arc::new(lock))?;
         Ok(Self { store })
+    }
+
+    /// Makes the database look like that of a large state: it gets so many blob files with one value each.
+    pub fn add_blob_files(&self, count: u64, options: &StoreOptions) -> Result<(), StateError> {
+        Ok(self.store.db().add_blob_files(count, options)?)
+    }
+
+    pub fn database_files(&self) -> io::Result<usize> {
+        Ok(files::list(&self.store.path())?.0.len())
+    }
+
+    /// Takes a snapshot as a member does: apply waits for this call, and not for the thread.
+    pub fn snapshot(&self) -> Result<JoinHandle<Result<(), StateError>>, StateError> {
+        let (store, pending) = (Arc::clone(&self.store), self.store.begin_snapshot()?);
+        Ok(thread::spawn(move || store.finish_snapshot(pending).map(drop)))
     }
 
     /// Applies an encoded `v1::Entry`, as a member does when the entry is committed.

@@ -183,6 +183,10 @@ pub(super) fn state_options(options: &StoreOptions, create: bool) -> Options {
     db
 }
 
+pub(super) fn blob_file_bytes(options: &StoreOptions) -> u64 {
+    (64 * MIB * options.sizing.buffer_factor) as u64
+}
+
 pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
     let factor = options.sizing.buffer_factor;
     let mut small = Options::default();
@@ -210,7 +214,7 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
     inline.set_compression_type(options.compression.rocks());
     inline.set_enable_blob_files(true);
     inline.set_min_blob_size(MIN_BLOB_BYTES);
-    inline.set_blob_file_size((64 * MIB * factor) as u64);
+    inline.set_blob_file_size(blob_file_bytes(options));
     // Sealed content does not compress; what surrounds it is in the tables.
     inline.set_blob_compression_type(DBCompressionType::None);
     inline.set_enable_blob_gc(true);

@@ -24,7 +24,7 @@ use super::damage::{Damage, is_damage};
 use super::deleted_content::DeletedContent;
 use super::fronts::{Fronts, Moment};
 use super::new_ids::{Gap, NewIds};
-use super::options::{StoreOptions, state_families, state_options};
+use super::options::{StoreOptions, blob_file_bytes, state_families, state_options};
 use super::parallel;
 use super::rare_writes::RareWrites;
 use super::rewrite::rewrite_tables;
@@ -291,6 +291,27 @@ impl StateDb {
             rewrite_tables(&self.db, self.cf(family(Space::State)), Some(from), Some(to))?;
         }
         Ok(())
+    }
+
+    /// Gives the database so many more blob files, for a measurement. Blob files have their usual size afterwards.
+    pub(crate) fn add_blob_files(&self, count: u64, options: &StoreOptions) -> Result<(), KvError> {
+        let inline = self.cf(family(Space::Inline));
+        let set_size = |bytes: u64| {
+            let set = self.db.set_options_cf(inline, &[("blob_file_size", &bytes.to_string())]);
+            set.map_err(|error| self.failed(error))
+        };
+        set_size(1)?;
+        let mut writes = WriteSet::default();
+        for number in 0..count {
+            writes.put(
+                Space::Inline,
+                u128::from(number).to_be_bytes().to_vec(),
+                Bytes::from_static(&[0; 1024]),
+            );
+        }
+        self.commit(&writes, &[])?;
+        self.make_durable()?;
+        set_size(blob_file_bytes(options))
     }
 
     /// Begins to free the disk of the content of deleted small files, if that is much.

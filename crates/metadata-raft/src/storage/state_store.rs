@@ -239,7 +239,7 @@ impl StateStore {
         self.machine.apply(&view, view.position().log_index() + 1, &entry).map(drop).map_err(failed)
     }
 
-    pub(super) fn db(&self) -> Arc<StateDb> {
+    pub(crate) fn db(&self) -> Arc<StateDb> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 
