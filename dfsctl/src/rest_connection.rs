@@ -5,10 +5,8 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use dfs_client::{Client, DfsError, ErrorCode};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
+use http_body_util::{BodyExt, Full};
+use http_client::{Connection, HttpError, Incoming, read_body};
 use tokio::io::{AsyncRead, AsyncWrite};
 use transport::{Dialer, Expect, Role, Tls};
 
@@ -22,7 +20,7 @@ pub(crate) struct RestConnection {
     host: String,
     /// None: nobody knows who answers, so nothing is shown.
     authorization: Option<String>,
-    sender: SendRequest<Full<Bytes>>,
+    connection: Connection<Full<Bytes>>,
 }
 
 impl RestConnection {
@@ -39,15 +37,13 @@ impl RestConnection {
         host: &str,
         authorization: Option<String>,
     ) -> Result<Self, DfsError> {
-        let (sender, connection) =
-            handshake(TokioIo::new(stream)).await.map_err(|error| unavailable(host, &error))?;
-        tokio::spawn(connection);
-        Ok(Self { host: host.to_owned(), authorization, sender })
+        let connection = Connection::over(stream).await.map_err(|error| unavailable(host, &error))?;
+        Ok(Self { host: host.to_owned(), authorization, connection })
     }
 
     /// Whether the other side has ended the connection.
     pub fn is_closed(&self) -> bool {
-        self.sender.is_closed()
+        self.connection.is_closed()
     }
 
     /// Sends one request and reads the answer to its end. The connection can then take the next one.
@@ -57,8 +53,8 @@ impl RestConnection {
         body: Bytes,
     ) -> Result<http::Response<Bytes>, DfsError> {
         let (head, body) = self.begin(request, body).await?.into_parts();
-        let body = Limited::new(body, MAX_ANSWER_BYTES).collect().await.map_err(cut_off)?;
-        Ok(http::Response::from_parts(head, body.to_bytes()))
+        let body = read_body(body, MAX_ANSWER_BYTES).await.map_err(cut_off)?;
+        Ok(http::Response::from_parts(head, body))
     }
 
     /// Reads the document at `path` to its end, and returns how long it is. So it can be longer than other answers.
@@ -89,8 +85,7 @@ impl RestConnection {
             let message = format!("this cannot be sent as a request: {error}");
             DfsError::new(ErrorCode::InvalidArgument, message)
         })?;
-        self.sender.ready().await.map_err(|error| unavailable(&self.host, &error))?;
-        self.sender.send_request(request).await.map_err(|error| unavailable(&self.host, &error))
+        self.connection.send(request).await.map_err(|error| unavailable(&self.host, &error))
     }
 
     /// Gets a document. An answer with an error status is an error.
@@ -116,6 +111,6 @@ fn cut_off(error: impl Display) -> DfsError {
     DfsError::new(ErrorCode::Unavailable, message)
 }
 
-fn unavailable(address: &str, error: &hyper::Error) -> DfsError {
+fn unavailable(address: &str, error: &HttpError) -> DfsError {
     DfsError::new(ErrorCode::Unavailable, format!("{address} did not answer: {error}"))
 }

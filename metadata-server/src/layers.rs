@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// From below to above. Modules in one line may not use each other.
 const ORDER: &[&[&str]] = &[
-    &["telemetry", "http_client", "keyring", "password_forms", "start_again", "workers"],
+    &["telemetry", "keyring", "password_forms", "start_again", "workers"],
     &["audit"],
     &["pipeline", "handlers"],
     &["gauges", "bootstrap", "self_renewal", "backup_inspection"],

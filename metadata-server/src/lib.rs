@@ -16,7 +16,6 @@ pub mod bootstrap;
 pub mod config;
 pub mod gauges;
 pub mod handlers;
-mod http_client;
 pub mod keyring;
 #[cfg(test)]
 mod layers;

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use dfs_types::NodeId;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use http_client::{Connection, read_into};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -17,7 +18,7 @@ use crate::tls::Tls;
 
 /// A server that takes longer than this is not well.
 pub const PROBE_DEADLINE: Duration = Duration::from_secs(2);
-const MAX_ANSWER_BYTES: u64 = 16 * 1024;
+const MAX_ANSWER_BYTES: usize = 16 * 1024;
 
 /// The answer of the server.
 #[derive(Debug, PartialEq, Eq)]
@@ -58,26 +59,23 @@ async fn in_time(
 }
 
 async fn get(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     address: &str,
     path: &str,
 ) -> Result<Answer, TransportError> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .map_err(|source| TransportError::Connect { address: address.to_owned(), source })?;
-    let mut bytes = Vec::new();
+    let request = http::Request::get(path).header("host", address).header("connection", "close");
+    let request =
+        request.body(String::new()).map_err(|_| TransportError::Address(format!("{address}{path}")))?;
+    let mut connection = Connection::<String>::over(stream).await.map_err(|error| {
+        TransportError::Connect { address: address.to_owned(), source: std::io::Error::other(error) }
+    })?;
+    let Ok(response) = connection.send(request).await else {
+        return Ok(Answer { status: None, body: String::new() });
+    };
+    let (status, mut body) = (response.status().as_u16(), Vec::new());
     // The end may come as a reset or without TLS's goodbye: what came before it is the answer.
-    let _ = stream.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes).await;
-    Ok(read_answer(&bytes))
-}
-
-fn read_answer(bytes: &[u8]) -> Answer {
-    let text = String::from_utf8_lossy(bytes);
-    let status = text.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-    let body = text.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-    Answer { status, body: body.to_owned() }
+    let _ = read_into(response.into_body(), MAX_ANSWER_BYTES, &mut body).await;
+    Ok(Answer { status: Some(status), body: String::from_utf8_lossy(&body).into_owned() })
 }
 
 /// Asks the server of this machine that listens at `listen` (`ip:port`), with the authority's certificate
@@ -124,14 +122,28 @@ fn own_address(listen: SocketAddr) -> SocketAddr {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
-    #[test]
-    fn answers_are_read_and_garbage_is_none() {
-        let answer = read_answer(b"HTTP/1.1 503 X\r\ncontent-length: 2\r\n\r\n{}");
+    async fn read_answer(bytes: &'static [u8]) -> Answer {
+        let (near, mut far) = tokio::io::duplex(4096);
+        let serve = async move {
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                request.push(far.read_u8().await.unwrap());
+            }
+            far.write_all(bytes).await.unwrap();
+        };
+        tokio::join!(get(near, "node:1", "/ready"), serve).0.unwrap()
+    }
+
+    #[tokio::test]
+    async fn answers_are_read_and_garbage_is_none() {
+        let answer = read_answer(b"HTTP/1.1 503 X\r\ncontent-length: 2\r\n\r\n{}").await;
         assert_eq!(answer, Answer { status: Some(503), body: "{}".into() });
         for garbage in [&b""[..], b"\x15\x03\x03", b"HTTP/1.1 \xff\xff\xff", b"HTTP/1.1 2", b"}{"] {
-            assert_eq!(read_answer(garbage).status, None);
+            assert_eq!(read_answer(garbage).await.status, None);
         }
     }
 

@@ -17,13 +17,10 @@ use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, StreamBody};
+use http_client::{ClientConfig, start_tls};
 use hyper::body::Frame;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
@@ -31,6 +28,7 @@ use crate::CliError;
 use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
+type Sender = http_client::Connection<Content>;
 type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
 /// So much of an error is shown.
@@ -44,7 +42,7 @@ const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 pub(super) struct Server {
     address: String,
     /// None for plain HTTP.
-    tls: Option<TlsConnector>,
+    tls: Option<Arc<ClientConfig>>,
     /// For a gateway at an address that its certificate does not name.
     dialer: Option<Dialer>,
     /// The line `BENCH_BUCKET`: a bucket for this server alone.
@@ -71,7 +69,7 @@ impl Server {
                 let pem = std::fs::read(&ca).map_err(|error| CliError::io(format!("reading {ca}"), error))?;
                 let mut config = tls_config(Some(Path::new(&ca)))?;
                 config.alpn_protocols = vec![HTTP1.to_vec()];
-                (Some(TlsConnector::from(Arc::new(config))), Tls::client(&pem, None).ok().map(Dialer::new))
+                (Some(Arc::new(config)), Tls::client(&pem, None).ok().map(Dialer::new))
             }
             _ => return Err(CliError::usage(format!("{endpoint:?} is no URL of a server"))),
         };
@@ -114,29 +112,24 @@ impl Server {
     }
 
     /// The same code for every server, so that the client costs each of them the same.
-    async fn open(&self) -> io::Result<SendRequest<Content>> {
+    async fn open(&self) -> io::Result<Sender> {
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
         let Some(tls) = &self.tls else { return begin(stream).await };
         let host = self.address.rsplit_once(':').map_or(self.address.as_str(), |(host, _)| host);
-        let name =
-            ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
-        begin(tls.connect(name, BufReader::with_capacity(READ_AHEAD_BYTES, stream)).await?).await
+        let stream = BufReader::with_capacity(READ_AHEAD_BYTES, stream);
+        begin(start_tls(tls, host.trim_matches(['[', ']']), stream).await?).await
     }
 }
 
-async fn begin(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> io::Result<SendRequest<Content>> {
-    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    tokio::spawn(connection);
-    Ok(sender)
+async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Sender> {
+    Sender::over(stream).await.map_err(io::Error::other)
 }
 
 /// One connection, which serves one request after the other.
 pub(super) struct Connection {
     server: Arc<Server>,
-    sender: SendRequest<Content>,
+    sender: Sender,
 }
 
 impl Connection {
@@ -206,8 +199,7 @@ impl Connection {
         signed.ok_or_else(|| CliError::usage("the region or the access key has an invalid character"))?;
         head.headers.insert(CONTENT_LENGTH, length.into());
         let request = Request::from_parts(head, StreamBody::new(pieces).boxed_unsync());
-        self.sender.ready().await.map_err(|error| failed(&error))?;
-        let answer = self.sender.send_request(request).await.map_err(|error| failed(&error))?;
+        let answer = self.sender.send(request).await.map_err(|error| failed(&error))?;
         let content_length =
             answer.headers().get(CONTENT_LENGTH).and_then(|text| text.to_str().ok()?.parse().ok());
         let (status, mut body) = (answer.status(), answer.into_body());

@@ -8,10 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_transfer::s3_remote::tls_config;
 use http::{Method, StatusCode};
+use http_client::{ClientConfig, start_tls};
 use serde_json::Value;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::rest_connection::RestConnection;
 use crate::{CliError, Exit, text_file};
@@ -24,7 +23,7 @@ const BACKOFF: Duration = Duration::from_secs(2);
 pub(super) struct KubernetesApi {
     host: String,
     port: u16,
-    tls: TlsConnector,
+    tls: Arc<ClientConfig>,
 }
 
 /// The path of a kind of objects in the core API group, such as `secrets`.
@@ -57,7 +56,7 @@ impl KubernetesApi {
             .with_hint("`helm install` and `helm upgrade` run it as a job"));
         };
         let config = tls_config(Some(&Path::new(SERVICE_ACCOUNT).join("ca.crt")))?;
-        Ok(Self { host, port, tls: TlsConnector::from(Arc::new(config)) })
+        Ok(Self { host, port, tls: Arc::new(config) })
     }
 
     /// None only if the API server says that there is no such object.
@@ -108,10 +107,10 @@ impl KubernetesApi {
     ) -> Result<(StatusCode, Value), CliError> {
         // The kubelet replaces the token while a long job runs.
         let token = text_file::read(&Path::new(SERVICE_ACCOUNT).join("token"))?;
-        let name = ServerName::try_from(self.host.clone()).map_err(|error| self.unreachable(error))?;
         let socket = TcpStream::connect((self.host.as_str(), self.port)).await;
         let socket = socket.map_err(|error| self.unreachable(error))?;
-        let stream = self.tls.connect(name, socket).await.map_err(|error| self.unreachable(error))?;
+        let stream =
+            start_tls(&self.tls, &self.host, socket).await.map_err(|error| self.unreachable(error))?;
         let authorization = Some(format!("Bearer {}", token.trim()));
         let mut connection =
             RestConnection::over(stream, &host_and_port(&self.host, self.port), authorization).await?;

@@ -11,27 +11,21 @@ use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::addresses::is_public_ip;
-use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode};
-use http::Uri;
+use http::{Request, Uri};
+use http_client::{ClientConfig, Connection, TlsVersions, TrustRoots, USER_AGENT, start_tls};
 use metrics::counter;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
 
 /// One try, from the look-up of the name to the answer.
 const TRY_LIMIT: Duration = Duration::from_secs(10);
 /// The pauses before further tries.
 const PAUSES: [Duration; 3] = [Duration::from_secs(2), Duration::from_secs(10), Duration::from_secs(60)];
 const USUAL_PORT: u16 = 443;
-/// More of an answer is not read, because only its status counts.
-const MOST_ANSWER_BYTES: usize = 1024;
 
 /// Where to call, and whom to trust.
 #[derive(Clone, Debug)]
@@ -66,20 +60,11 @@ impl Webhook {
         }
         let file = |error: String| wrong(format!("webhook_ca: {}: {error}", authorities.display()));
         let pem = std::fs::read(authorities).map_err(|error| file(error.to_string()))?;
-        let certificates = CertificateDer::pem_slice_iter(&plain_text(&pem)).collect::<Result<Vec<_>, _>>();
-        let mut roots = RootCertStore::empty();
-        // A system's bundle may have some that rustls has no use for.
-        let (added, _) =
-            roots.add_parsable_certificates(certificates.map_err(|error| file(error.to_string()))?);
-        if added == 0 {
+        let roots = TrustRoots::from_intact_pem(&pem).map_err(file)?;
+        if roots.is_empty() {
             return Err(file("it has no certificate of an authority".to_owned()));
         }
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .map_err(|error| wrong(error.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let tls = roots.into_config(TlsVersions::Tls13);
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         Ok(Self {
             port: uri.port_u16().unwrap_or(USUAL_PORT),
@@ -111,8 +96,7 @@ impl Webhook {
         let found = tokio::net::lookup_host((self.host.as_str(), self.port)).await.map_err(failed)?;
         let address = choose(&self.host, found, self.may_be_internal)?;
         let socket = TcpStream::connect(address).await.map_err(failed)?;
-        let name = ServerName::try_from(self.host.clone()).map_err(|error| wrong(error.to_string()))?;
-        let stream = TlsConnector::from(Arc::clone(&self.tls)).connect(name, socket).await.map_err(failed)?;
+        let stream = start_tls(&self.tls, &self.host, socket).await.map_err(failed)?;
         send(stream, &self.host, &self.path, body).await
     }
 }
@@ -139,36 +123,30 @@ fn refused(host: &str) -> DfsError {
     ))
 }
 
-/// Sends one request over a connection of its own.
+/// Sends one request over a connection of its own. Only the status counts, so the body of the response is not read.
 async fn send(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     host: &str,
     path: &str,
     body: &str,
 ) -> Result<(), DfsError> {
-    let request = format!(
-        "POST {path} HTTP/1.1\r\nhost: {host}\r\nuser-agent: distribute/{}\r\ncontent-type: application/json\r\n\
-         content-length: {}\r\nconnection: close\r\n\r\n{body}",
-        env!("CARGO_PKG_VERSION"),
-        body.len()
-    );
-    let failed = |error: std::io::Error| DfsError::new(ErrorCode::Unavailable, error.to_string());
-    stream.write_all(request.as_bytes()).await.map_err(failed)?;
-    stream.flush().await.map_err(failed)?;
-    let mut answer = Vec::new();
-    while !answer.contains(&b'\n') && answer.len() < MOST_ANSWER_BYTES {
-        if stream.read_buf(&mut answer).await.map_err(failed)? == 0 {
-            break;
-        }
-    }
-    let line = answer.split(|byte| *byte == b'\r' || *byte == b'\n').next().unwrap_or_default();
-    let line = String::from_utf8_lossy(&line[..line.len().min(100)]).into_owned();
-    match line.split(' ').nth(1).unwrap_or_default() {
-        status if line.starts_with("HTTP/1.") && status.len() == 3 && status.starts_with('2') => Ok(()),
-        status if status.starts_with('3') => Err(wrong(
-            "it answered with a redirect, which is not followed: set the address to which it leads",
-        )),
-        _ => Err(DfsError::new(ErrorCode::Unavailable, format!("it answered {line:?}"))),
+    let request = Request::post(path)
+        .header("host", host)
+        .header("user-agent", USER_AGENT)
+        .header("content-type", "application/json")
+        .header("connection", "close")
+        .body(body.to_owned())
+        .map_err(|error| wrong(error.to_string()))?;
+    let unavailable = |why: String| DfsError::new(ErrorCode::Unavailable, why);
+    let failed = |error: http_client::HttpError| unavailable(format!("no HTTP response: {error}"));
+    let mut connection = Connection::<String>::over(stream).await.map_err(failed)?;
+    let status = connection.send(request).await.map_err(failed)?.status();
+    if status.is_success() {
+        Ok(())
+    } else if status.is_redirection() {
+        Err(wrong("it answered with a redirect, which is not followed: set the address to which it leads"))
+    } else {
+        Err(unavailable(format!("it answered {status}")))
     }
 }
 
@@ -209,6 +187,8 @@ pub async fn run(
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     #[test]
@@ -327,8 +307,8 @@ mod tests {
         for (answer, why) in [
             ("HTTP/1.1 302 Found\r\nlocation: http://127.0.0.1/\r\n\r\n", "redirect"),
             ("HTTP/1.1 500 Oops\r\n\r\n", "500"),
-            ("SSH-2.0 200\r\n", "SSH"),
-            ("", "answered"),
+            ("SSH-2.0 200\r\n", "no HTTP response"),
+            ("", "no HTTP response"),
         ] {
             let (failed, _) = exchange(answer).await;
             assert!(failed.unwrap_err().message.contains(why), "{answer}");

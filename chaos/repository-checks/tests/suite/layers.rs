@@ -20,7 +20,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // The formats of others: it needs nothing of ours.
     ("ipfs-format", 1, &[]),
     ("admission", 1, &["dfs-types"]),
-    ("transport", 2, &["dfs-types", "admission"]),
+    ("http-client", 1, &["dfs-types"]),
+    ("transport", 2, &["dfs-types", "admission", "http-client"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
     ("traces", 1, &[]),
     ("background-work", 1, &["dfs-types"]),
@@ -37,6 +38,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         "metadata-server",
         4,
         &[
+            "http-client",
             "dfs-types",
             "dfs-proto",
             "metadata-core",
@@ -105,12 +107,22 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     (
         "dfs-transfer",
         5,
-        &["atomic-file", "dfs-types", "dfs-proto", "chunk-format", "s3-protocol", "dfs-client", "tool-kit"],
+        &[
+            "http-client",
+            "atomic-file",
+            "dfs-types",
+            "dfs-proto",
+            "chunk-format",
+            "s3-protocol",
+            "dfs-client",
+            "tool-kit",
+        ],
     ),
     (
         "dfsctl",
         6,
         &[
+            "http-client",
             "tool-kit",
             "dfs-sync",
             "dfs-transfer",
@@ -289,8 +301,8 @@ fn the_table_itself_only_goes_downward() {
         for edge in *edges {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
-            let same_layer =
-                *edge == "dfs-types" && ["dfs-proto", "admission", "background-work"].contains(name);
+            let same_layer = *edge == "dfs-types"
+                && ["dfs-proto", "admission", "http-client", "background-work"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }

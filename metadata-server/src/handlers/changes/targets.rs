@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use dfs_types::{DfsError, ErrorCode};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Uri};
+use http_client::HttpClient;
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -20,8 +21,6 @@ use s3_protocol::event_record::RecordFormat;
 use serde::Deserialize;
 use server_kit::secret_file;
 use tokio::sync::Semaphore;
-
-use crate::http_client::HttpClient;
 
 const MAX_NOTIFICATION_TARGETS: usize = 64;
 /// Buckets that deliver to one target at once.

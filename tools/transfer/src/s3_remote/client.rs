@@ -11,9 +11,7 @@ use dfs_types::{Clock as _, SystemClock};
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH, HOST, PROXY_AUTHORIZATION};
 use http::{HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
-use hyper_util::client::legacy::connect::Connect;
-use hyper_util::client::legacy::{Client, ResponseFuture};
-use hyper_util::rt::TokioExecutor;
+use http_client::{HttpClient, PoolLimits, Proxy};
 use quick_xml::events::Event;
 use serde::de::DeserializeOwned;
 
@@ -21,28 +19,27 @@ use super::backoff::retry_after;
 use super::credentials::Credentials;
 use super::limiter::Limiter;
 use super::options::Endpoint;
-use super::proxy::Proxy;
 use super::response::IDLE_TIMEOUT;
 use super::resume::Remainder;
 use super::retry::{Cause, Failure, Health, Retries};
 use super::{S3Call, S3Error, S3Response, Signer};
 
-/// Below the 20 s after which AWS closes an idle connection.
-const POOL_TIMEOUT: Duration = Duration::from_secs(15);
-const MAX_IDLE_CONNECTIONS: usize = 64;
+pub(super) const POOL_LIMITS: PoolLimits = PoolLimits {
+    connect_timeout: Some(Duration::from_secs(10)),
+    // Below the 20 s after which AWS closes an idle connection.
+    idle_timeout: Duration::from_secs(15),
+    max_idle_connections: 64,
+};
 /// A request gets a second more for so many bytes of its body.
 const MIN_UPLOAD_BYTES_PER_SECOND: u64 = 32 << 10;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A page of 1,000 percent-encoded keys of 1,024 bytes fits several times.
 const MAX_XML_BYTES: usize = 16 << 20;
 
-/// Sends a request on one of its connections.
-type Pool = dyn Fn(Request<Full<Bytes>>) -> ResponseFuture + Send + Sync;
-
 /// Clones share the connections, and the limit on requests in flight.
 #[derive(Clone)]
 pub struct S3Client {
-    pool: Arc<Pool>,
+    pool: HttpClient,
     limiter: Arc<Limiter>,
     pub(super) shared: Arc<Shared>,
 }
@@ -57,12 +54,8 @@ pub(super) struct Shared {
 }
 
 impl S3Client {
-    pub(super) fn new(shared: Arc<Shared>, connector: impl Connect + Clone + Send + Sync + 'static) -> Self {
-        let pool: Client<_, Full<Bytes>> = Client::builder(TokioExecutor::new())
-            .pool_idle_timeout(POOL_TIMEOUT)
-            .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-            .build(connector);
-        Self { pool: Arc::new(move |request| pool.request(request)), limiter: Limiter::new(), shared }
+    pub(super) fn new(shared: Arc<Shared>, pool: HttpClient) -> Self {
+        Self { pool, limiter: Limiter::new(), shared }
     }
 
     /// Such as `https://minio.example.org:9000`.
@@ -201,7 +194,7 @@ impl S3Client {
             request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
         }
         let limit = IDLE_TIMEOUT + Duration::from_secs(call.body.len() as u64 / MIN_UPLOAD_BYTES_PER_SECOND);
-        let response = tokio::time::timeout(limit, (self.pool)(request)).await;
+        let response = tokio::time::timeout(limit, self.pool.request(request)).await;
         let response = response.map_err(|_| S3Error::timed_out(&name))?;
         let (head, body) = response.map_err(|error| S3Error::connection(&name, &error))?.into_parts();
         let (status, headers) = (head.status, head.headers);

@@ -7,7 +7,6 @@
 mod backoff;
 mod call;
 mod client;
-mod connector;
 mod credentials;
 mod encoding;
 mod error;

@@ -5,17 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
-use hyper_rustls::HttpsConnector;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore, crypto};
+use http_client::{ClientConfig, HttpClient, TlsVersions, TrustRoots};
 use tool_kit::{CliError, text_file};
 
 use super::S3Client;
-use super::client::Shared;
-use super::connector::Connector;
+use super::client::{POOL_LIMITS, Shared};
 use super::credentials::{Credentials, CredentialsFile, signer};
-use super::proxy::Proxy;
+use super::proxy;
 use super::retry::{DEFAULT_RETRY_TIME, Health};
 use super::variables::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, Variables};
 
@@ -67,16 +63,15 @@ impl S3Options {
             self.credentials.map(|path| CredentialsFile { path, profile, endpoint: variables.endpoint() });
         let ca = self.ca.or_else(|| variables.get(CA).map(PathBuf::from));
         let shared = Shared {
-            proxy: Proxy::choose(&endpoint, environment)?,
+            proxy: proxy::choose(&endpoint, environment)?,
             endpoint,
             virtual_hosted: self.virtual_hosted,
             credentials: Credentials::new(signer, file),
             retry_time: self.retry_time.unwrap_or(DEFAULT_RETRY_TIME),
             health: Health::default(),
         };
-        let connector =
-            HttpsConnector::from((Connector::new(shared.proxy.clone()), tls_config(ca.as_deref())?));
-        Ok(S3Client::new(Arc::new(shared), connector))
+        let pool = HttpClient::with_tls(tls_config(ca.as_deref())?, shared.proxy.clone(), POOL_LIMITS);
+        Ok(S3Client::new(Arc::new(shared), pool))
     }
 }
 
@@ -112,18 +107,10 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Endpoint, CliError> {
 
 /// TLS 1.2 and 1.3, trusting the CAs in this file or else those of the machine. It reads files.
 pub fn tls_config(ca: Option<&Path>) -> Result<ClientConfig, CliError> {
-    let mut roots = RootCertStore::empty();
-    if let Some(file) = ca {
-        let pem = text_file::read(file)?;
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten());
-        if roots.is_empty() {
-            return Err(CliError::usage(format!("{} has no CA certificate", file.display())));
-        }
-    } else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let Some(file) = ca else { return Ok(TrustRoots::of_system().into_config(TlsVersions::Tls12And13)) };
+    let roots = TrustRoots::from_pem(text_file::read(file)?.as_bytes());
+    if roots.is_empty() {
+        return Err(CliError::usage(format!("{} has no CA certificate", file.display())));
     }
-    let builder = ClientConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| CliError::failed(format!("setting up TLS: {error}")))?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    Ok(roots.into_config(TlsVersions::Tls12And13))
 }

@@ -5,65 +5,56 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_types::percent;
-use http::{HeaderValue, Uri};
+use http::HeaderValue;
+use http_client::Proxy;
 use tool_kit::CliError;
 
 use super::options::{Endpoint, parse_endpoint};
 
-#[derive(Clone, Debug)]
-pub(super) struct Proxy {
-    /// Without user and password.
-    pub uri: Uri,
-    pub authorization: Option<HeaderValue>,
+/// `variable` reads the environment. A name in lower case comes first, as with curl.
+pub(super) fn choose(
+    endpoint: &Endpoint,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Option<Proxy>, CliError> {
+    let either = |name: &str| variable(name).or_else(|| variable(&name.to_ascii_uppercase()));
+    let name = format!("{}_proxy", endpoint.scheme);
+    let Some(text) = either(&name) else { return Ok(None) };
+    let (host, port) = host_and_port(&endpoint.authority);
+    let port = port.unwrap_or(if endpoint.scheme == "https" { "443" } else { "80" });
+    let exceptions = either("no_proxy").unwrap_or_default().to_ascii_lowercase();
+    if exceptions.split([',', ' ']).any(|entry| covers(entry, host, port)) {
+        return Ok(None);
+    }
+    let proxy = parse(&text);
+    // A proxy on another machine has a loopback interface of its own.
+    if is_loopback(host) {
+        return Ok(proxy.filter(|proxy| is_loopback(host_and_port(proxy.uri.host().unwrap_or("")).0)));
+    }
+    // The text is not repeated, because it may have a password in it.
+    proxy.map(Some).ok_or_else(|| {
+        CliError::usage(format!("{} is not the URL of an HTTP proxy", name.to_ascii_uppercase())).with_hint(
+            "write http://[USER:PASSWORD@]HOST[:PORT], or name the S3 server in NO_PROXY; \
+                 proxies that speak SOCKS or TLS are not supported",
+        )
+    })
 }
 
-impl Proxy {
-    /// `variable` reads the environment. A name in lower case comes first, as with curl.
-    pub fn choose(
-        endpoint: &Endpoint,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<Option<Self>, CliError> {
-        let either = |name: &str| variable(name).or_else(|| variable(&name.to_ascii_uppercase()));
-        let name = format!("{}_proxy", endpoint.scheme);
-        let Some(text) = either(&name) else { return Ok(None) };
-        let (host, port) = host_and_port(&endpoint.authority);
-        let port = port.unwrap_or(if endpoint.scheme == "https" { "443" } else { "80" });
-        let exceptions = either("no_proxy").unwrap_or_default().to_ascii_lowercase();
-        if exceptions.split([',', ' ']).any(|entry| covers(entry, host, port)) {
-            return Ok(None);
-        }
-        let proxy = Self::parse(&text);
-        // A proxy on another machine has a loopback interface of its own.
-        if is_loopback(host) {
-            return Ok(proxy.filter(|proxy| is_loopback(host_and_port(proxy.uri.host().unwrap_or("")).0)));
-        }
-        // The text is not repeated, because it may have a password in it.
-        proxy.map(Some).ok_or_else(|| {
-            CliError::usage(format!("{} is not the URL of an HTTP proxy", name.to_ascii_uppercase()))
-                .with_hint(
-                    "write http://[USER:PASSWORD@]HOST[:PORT], or name the S3 server in NO_PROXY; \
-                 proxies that speak SOCKS or TLS are not supported",
-                )
-        })
+fn parse(text: &str) -> Option<Proxy> {
+    let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
+    let (user, address) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let server = parse_endpoint(&format!("{scheme}://{address}")).ok()?;
+    if server.scheme != "http" {
+        return None;
     }
-
-    fn parse(text: &str) -> Option<Self> {
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let (user, address) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let server = parse_endpoint(&format!("{scheme}://{address}")).ok()?;
-        if server.scheme != "http" {
-            return None;
-        }
-        let mut authorization = None;
-        if !user.is_empty() {
-            let colon = if user.contains(':') { "" } else { ":" };
-            let pair = percent::decode(user).unwrap_or_else(|| user.to_owned()) + colon;
-            let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(pair))).ok()?;
-            value.set_sensitive(true);
-            authorization = Some(value);
-        }
-        Some(Self { uri: format!("http://{}/", server.authority).parse().ok()?, authorization })
+    let mut authorization = None;
+    if !user.is_empty() {
+        let colon = if user.contains(':') { "" } else { ":" };
+        let pair = percent::decode(user).unwrap_or_else(|| user.to_owned()) + colon;
+        let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(pair))).ok()?;
+        value.set_sensitive(true);
+        authorization = Some(value);
     }
+    Some(Proxy { uri: format!("http://{}/", server.authority).parse().ok()?, authorization })
 }
 
 /// An IPv6 address loses its brackets.
@@ -115,7 +106,7 @@ mod tests {
     fn choose(endpoint: &str, variables: &[(&str, &str)]) -> Result<Option<Proxy>, CliError> {
         let variable =
             |name: &str| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned());
-        Proxy::choose(&parse_endpoint(endpoint).unwrap(), &variable)
+        super::choose(&parse_endpoint(endpoint).unwrap(), &variable)
     }
 
     #[test]

@@ -3,14 +3,14 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use hyper_util::rt::TokioIo;
+use http_client::{HttpClient, Stream};
 use tempfile::NamedTempFile;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tool_kit::{CliError, Exit};
 
-use super::connector::Stream;
+use super::client::POOL_LIMITS;
 use super::options::parse_endpoint;
 use super::variables::Variables;
 use super::*;
@@ -75,11 +75,11 @@ fn client_of(
     let connector = tower::service_fn(move |_: http::Uri| {
         let (near, far) = tokio::io::duplex(1 << 16);
         connect.send(far).unwrap();
-        std::future::ready(std::io::Result::Ok(Stream { io: TokioIo::new(near), is_forwarded: false }))
+        std::future::ready(std::io::Result::Ok(Stream::direct(near)))
     });
     let options = S3Options { endpoint: Some("http://s3.invalid".into()), ..S3Options::default() };
     let (client, file) = open(options, None).unwrap();
-    (S3Client::new(client.shared, connector), requests, file)
+    (S3Client::new(client.shared, HttpClient::over(connector, POOL_LIMITS)), requests, file)
 }
 
 /// The server sends these responses in turn, and then hangs up on everybody.

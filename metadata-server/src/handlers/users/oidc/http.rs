@@ -7,12 +7,12 @@ use std::time::Duration;
 use dfs_types::{DfsError, ErrorCode, percent};
 use http::header::{ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_TYPE};
 use http::{Request, StatusCode, Uri};
+use http_client::HttpClient;
 use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::oauth_error::OAuthError;
 use super::unusable;
-use crate::http_client::HttpClient;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a request that spends no code is sent again after a status 5xx.

@@ -5,8 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use http::Uri;
+use http::{HeaderValue, Uri};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
@@ -14,30 +13,42 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower::{Service, ServiceExt as _};
 
-use super::proxy::Proxy;
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+/// An HTTP proxy.
+#[derive(Clone, Debug)]
+pub struct Proxy {
+    /// Without user and password.
+    pub uri: Uri,
+    pub authorization: Option<HeaderValue>,
+}
+
 #[derive(Clone)]
-pub(super) struct Connector {
+pub(crate) struct Connector {
     tcp: HttpConnector,
     proxy: Option<Proxy>,
 }
 
-pub(super) struct Stream<T = TcpStream> {
-    pub io: TokioIo<T>,
+/// A connection of a pool.
+pub struct Stream<T = TcpStream> {
+    io: TokioIo<T>,
     /// Requests on it name the whole URL.
-    pub is_forwarded: bool,
+    is_forwarded: bool,
+}
+
+impl<T> Stream<T> {
+    /// One that leads to the server itself.
+    pub fn direct(io: T) -> Self {
+        Self { io: TokioIo::new(io), is_forwarded: false }
+    }
 }
 
 impl Connector {
-    pub fn new(proxy: Option<Proxy>) -> Self {
+    pub fn new(proxy: Option<Proxy>, timeout: Option<Duration>) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        tcp.set_connect_timeout(timeout);
         Self { tcp, proxy }
     }
 
@@ -59,7 +70,7 @@ impl Connector {
 impl Service<Uri> for Connector {
     type Response = Stream;
     type Error = BoxError;
-    type Future = BoxFuture<'static, Result<Stream, BoxError>>;
+    type Future = Pin<Box<dyn Future<Output = Result<Stream, BoxError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         Poll::Ready(Ok(()))

@@ -1,0 +1,76 @@
+//! TLS to servers outside the cluster, which are known by their host name. Those inside are the matter of `transport`.
+
+use std::io;
+use std::sync::Arc;
+
+use dfs_types::input::plain_text;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+#[derive(Clone, Copy, Debug)]
+pub enum TlsVersions {
+    Tls12And13,
+    Tls13,
+}
+
+/// The CAs from which a server's certificate may come. Certificates that rustls cannot use are skipped, because a system's
+/// bundle has some.
+pub struct TrustRoots(RootCertStore);
+
+impl TrustRoots {
+    /// Skips damaged sections.
+    pub fn from_pem(pem: &[u8]) -> Self {
+        Self::of(CertificateDer::pem_slice_iter(&plain_text(pem)).flatten().collect())
+    }
+
+    /// A damaged section is an error.
+    pub fn from_intact_pem(pem: &[u8]) -> Result<Self, String> {
+        let certificates = CertificateDer::pem_slice_iter(&plain_text(pem)).collect::<Result<Vec<_>, _>>();
+        certificates.map(Self::of).map_err(|error| error.to_string())
+    }
+
+    /// It reads files.
+    pub fn of_system() -> Self {
+        Self::of(rustls_native_certs::load_native_certs().certs)
+    }
+
+    /// For plain HTTP.
+    pub(crate) fn none() -> Self {
+        Self(RootCertStore::empty())
+    }
+
+    fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates);
+        Self(roots)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn into_config(self, versions: TlsVersions) -> ClientConfig {
+        let builder =
+            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        let builder = match versions {
+            TlsVersions::Tls12And13 => builder.with_safe_default_protocol_versions(),
+            TlsVersions::Tls13 => builder.with_protocol_versions(&[&rustls::version::TLS13]),
+        };
+        let builder = builder.expect("aws-lc has cipher suites for TLS 1.2 and 1.3");
+        builder.with_root_certificates(self.0).with_no_client_auth()
+    }
+}
+
+/// The handshake over a socket that the caller has connected. `host` is a name, or an IP address without brackets.
+pub async fn start_tls<S: AsyncRead + AsyncWrite + Unpin>(
+    config: &Arc<ClientConfig>,
+    host: &str,
+    socket: S,
+) -> io::Result<TlsStream<S>> {
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    TlsConnector::from(Arc::clone(config)).connect(name, socket).await
+}
