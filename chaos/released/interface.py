@@ -48,7 +48,7 @@ def flags(programs: Programs, *command: str) -> Iterator[Name]:
         yield from (Name("flag", subject, flag) for flag in (short, long) if flag)
     for variable in re.findall(r"\[env:\s+(\w+)", text):
         yield Name("variable", command[0], variable)
-    for listed in re.findall(r"(?ms)^Commands:\n(.*?)\n\n", text):
+    for listed in re.findall(r"(?ms)^(?:Commands|[A-Z][\w ]* commands):\n(.*?)\n\n", text):
         for below in re.findall(r"(?m)^  ([a-z][\w-]*)", listed):
             if below != "help":
                 yield Name("command", subject, below)

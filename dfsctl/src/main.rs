@@ -9,6 +9,7 @@ mod bucket;
 mod bucket_conversion;
 mod chunk;
 mod cluster;
+mod command_groups;
 mod context;
 mod context_command;
 mod cors;
@@ -75,6 +76,9 @@ const LAST_WORK: std::time::Duration = std::time::Duration::from_millis(300);
 /// How long a command that has ended waits for a collector of traces. Spans that it has not taken by then are lost.
 const LAST_SPANS: std::time::Duration = std::time::Duration::from_millis(500);
 
+/// Help is wrapped at this column, also on a wider terminal.
+const HELP_WIDTH: usize = 110;
+
 const EXAMPLES: &str = "\
 Examples:
   dfsctl bucket create photos
@@ -94,7 +98,7 @@ Exit codes: 0 ok, 1 failed or done in part, 2 usage, 3 not found, 4 conflict, 5 
 
 /// Stores files in a Distribute cluster and looks after it.
 #[derive(Parser)]
-#[command(name = "dfsctl", version = dfs_types::build::VERSION, after_help = EXAMPLES, max_term_width = 110)]
+#[command(name = "dfsctl", version = dfs_types::build::VERSION, after_help = EXAMPLES, max_term_width = HELP_WIDTH)]
 struct Cli {
     /// The cluster: a dfsctl.toml [env: DFSCTL_CONFIG] [default: the current context, then the dev cluster, then this machine's]
     #[arg(long, global = true, value_name = "FILE")]
@@ -186,9 +190,9 @@ enum Command {
     Man(shell::ManArgs),
 }
 
-/// The whole command line, with its examples.
+/// The whole command line, with its examples and groups.
 fn command() -> clap::Command {
-    examples::with_examples(Cli::command())
+    command_groups::with_groups(examples::with_examples(Cli::command()))
 }
 
 fn main() -> ExitCode {
