@@ -203,6 +203,8 @@ mod tests {
             }
         }
         documents.retain(|path| path.extension().is_some_and(|end| end == "md"));
+        // It is generated from the commands, and has their usage lines.
+        documents.retain(|path| !path.ends_with("reference/commands.md"));
         let (mut count, mut wrong) = (0, Vec::new());
         for path in documents {
             for line in command_lines(&std::fs::read_to_string(&path).unwrap()) {

@@ -10,7 +10,7 @@ use dfs_client::{Client, Memory, PutOptions, Writer};
 use serde_json::Value;
 
 use super::{Context, Scenario};
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
 use crate::shapes::Shapes;
 use crate::wait::until;
@@ -250,7 +250,14 @@ const REFUSED: &[(&str, i32)] = &[
     ("ls --no-such", 2),
 ];
 
+/// The generated pages of commands and settings say what the programs say.
+fn references_are_current() -> Result<()> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/references.py");
+    checked("scripts/references.py", Command::new(script).arg("--check").arg(binaries()?).output()?).map(drop)
+}
+
 fn command_line(context: &Context) -> Result<()> {
+    references_are_current()?;
     let options = ClusterOptions::default()
         .patient_members()
         .set("DFS_NODE_SUSPECT_MS", 2_000)
