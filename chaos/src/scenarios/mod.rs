@@ -102,6 +102,7 @@ mod sync_trees;
 mod sync_watch;
 mod syncs;
 mod traced;
+mod tutorial;
 mod unmounted;
 mod upgrade;
 mod wire;
@@ -289,6 +290,7 @@ pub const SCENARIOS: &[Scenario] = &[
     margins::ADMITTED_ROT,
     margins::ROTTEN_MARGIN,
     printed::PRINTED_COMMANDS,
+    tutorial::TUTORIAL,
     prove::PROVE,
     prove_evm::PROVE_EVM,
     s3::S3,

@@ -36,7 +36,7 @@ fn blocks(document: &str) -> Vec<&str> {
 
 /// Runs a line as a reader would: in a folder with `.dfs`, the programs in the PATH, and the cluster that `make run` started.
 /// A call with curl that answers with an error fails too.
-fn shell(cluster: &Cluster, script: &str) -> Result<String> {
+pub(super) fn shell(cluster: &Cluster, script: &str) -> Result<String> {
     let path = std::env::var("PATH").unwrap_or_default();
     let mut bash = Command::new("bash");
     bash.args([
