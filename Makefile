@@ -1,7 +1,7 @@
 # Distribute. `make` alone lists the targets. Each of them runs a script in scripts/.
 
 .DEFAULT_GOAL := help
-.PHONY: help dist images docs run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
+.PHONY: help dist images docs site run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
 	test-integration test-abuse test-webrtc test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
 
 help: ## this list
@@ -81,8 +81,12 @@ lint: doctor ## formatting, clippy, shell scripts, Python, the console, licences
 fmt: ## format the code
 	@cargo fmt --all
 
-docs: build ## write the documents that are made from the code
+docs: $(if $(DFS_BIN_DIR),,build-chaos) ## write the references that are generated from the code, then the site
 	@scripts/docs.sh
+	@scripts/site.sh
+
+site: ## only the manual as a searchable site in ./target/site/; compiles nothing
+	@scripts/site.sh
 
 bench: build ## figures of this machine, also with 12 chunk servers and 10^7 files (SCALE=0: without these)
 	@scripts/bench.sh
