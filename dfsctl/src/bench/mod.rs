@@ -5,8 +5,10 @@
 //! all processes, because that hardly changes when the machine is busy.
 
 mod cid;
+mod contender;
 mod floor;
 mod growth;
+mod interface;
 mod machine;
 mod pattern;
 mod rest;

@@ -3,7 +3,6 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
@@ -18,7 +17,7 @@ const BLOCK: usize = CHUNK_BYTES_FIRST as usize;
 pub(super) struct Pattern {
     block: Bytes,
     /// The number of the next block. It begins at random, so that two runs have different content.
-    stamp: Arc<AtomicU64>,
+    stamp: AtomicU64,
 }
 
 impl Pattern {
@@ -27,17 +26,16 @@ impl Pattern {
         let seed: [u8; 32] = OsEntropy.array();
         blake3::Hasher::new_keyed(&seed).finalize_xof().fill(&mut block);
         let stamp = u64::from_le_bytes(OsEntropy.array());
-        Self { block: block.into(), stamp: Arc::new(AtomicU64::new(stamp)) }
+        Self { block: block.into(), stamp: AtomicU64::new(stamp) }
     }
 
     /// `size` bytes of it.
     pub fn reader(&self, size: u64) -> PatternReader {
-        PatternReader { block: self.block.clone(), stamp: Arc::clone(&self.stamp), offset: 0, size }
+        self.reader_of(self.reserve(size), size)
     }
 
-    /// The same for those who only send it, and so need no copy of their own.
-    pub fn pieces(&self, size: u64) -> impl Iterator<Item = Bytes> + Send + use<> {
-        self.pieces_of(self.reserve(size), size)
+    pub fn reader_of(&self, stamp: u64, size: u64) -> PatternReader {
+        PatternReader { block: self.block.clone(), stamp, offset: 0, size }
     }
 
     /// The first stamp of new content of `size` bytes. With it, that content can be made and recognized.
@@ -45,6 +43,7 @@ impl Pattern {
         self.stamp.fetch_add(size.div_ceil(BLOCK as u64), Ordering::Relaxed)
     }
 
+    /// For those who only send it, and so need no copy of their own.
     pub fn pieces_of(&self, stamp: u64, size: u64) -> impl Iterator<Item = Bytes> + Send + use<> {
         let block = self.block.clone();
         (0..size).step_by(BLOCK).flat_map(move |offset| {
@@ -76,7 +75,7 @@ fn stamp_at(first: u64, offset: u64) -> [u8; 8] {
 
 pub(super) struct PatternReader {
     block: Bytes,
-    stamp: Arc<AtomicU64>,
+    stamp: u64,
     offset: u64,
     size: u64,
 }
@@ -90,13 +89,10 @@ impl AsyncRead for PatternReader {
         let place = (self.offset % BLOCK as u64) as usize;
         let left = (self.size - self.offset).min((BLOCK - place) as u64) as usize;
         let count = left.min(buffer.remaining());
-        if place == 0 && count >= 8 {
-            let stamp = self.stamp.fetch_add(1, Ordering::Relaxed);
-            buffer.put_slice(&stamp.to_le_bytes());
-            buffer.put_slice(&self.block[8..count]);
-        } else {
-            buffer.put_slice(&self.block[place..place + count]);
-        }
+        let number = stamp_at(self.stamp, self.offset);
+        let head = &number[place.min(number.len())..(place + count).min(number.len())];
+        buffer.put_slice(head);
+        buffer.put_slice(&self.block[place + head.len()..place + count]);
         self.offset += count as u64;
         Poll::Ready(Ok(()))
     }
@@ -106,6 +102,16 @@ impl AsyncRead for PatternReader {
 mod tests {
     use super::*;
     use tokio::io::AsyncReadExt;
+
+    #[tokio::test]
+    async fn a_reader_gives_the_content_of_its_stamp_in_reads_of_any_length() {
+        let (pattern, size) = (Pattern::new(), BLOCK as u64 + 5);
+        let mut reader = pattern.reader_of(7, size);
+        let mut content = vec![0; 3];
+        reader.read_exact(&mut content).await.unwrap();
+        reader.read_to_end(&mut content).await.unwrap();
+        assert!(content.len() as u64 == size && pattern.matches(7, 0, &content));
+    }
 
     #[tokio::test]
     async fn no_two_blocks_are_alike() {
@@ -122,7 +128,9 @@ mod tests {
     #[test]
     fn pieces_have_any_length_and_no_two_blocks_alike() {
         let pattern = Pattern::new();
-        let joined = |size: usize| pattern.pieces(size as u64).collect::<Vec<_>>().concat();
+        let joined = |size: usize| {
+            pattern.pieces_of(pattern.reserve(size as u64), size as u64).collect::<Vec<_>>().concat()
+        };
         for size in [0, 3, 8, 9, BLOCK, BLOCK + 1] {
             assert_eq!(joined(size).len(), size);
         }

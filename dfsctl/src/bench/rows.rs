@@ -4,20 +4,17 @@
 //! order, because the speed of a machine drifts. Rates and CPU times are medians of the turns. Percentiles are of all their
 //! requests together, since one turn at a large row has only a few.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use dfs_types::{Entropy, OsEntropy};
 use serde::Serialize;
 
+use super::contender::Contender;
 use super::floor::{Floor, Route};
-use super::pattern::Pattern;
+use super::interface::Interface;
 use super::percentile;
 use super::row::{Operation, Row, Rows};
-use super::s3_client::Server;
-use super::turn::{Load, Stored, Turn};
+use super::turn::Turn;
 use crate::{CliError, Output, format, table};
 
 /// A warm-up has this fraction of the time and the bytes of a turn.
@@ -61,20 +58,6 @@ impl RowArgs {
     }
 }
 
-/// One of the servers that are compared.
-pub(super) struct Contender {
-    name: String,
-    server: Arc<Server>,
-    pids: Vec<u32>,
-    bucket: String,
-    /// Its own, so that no content is deduplicated between two buckets of one cluster.
-    pattern: Arc<Pattern>,
-    /// New in each run, so that nothing is overwritten.
-    prefix: String,
-    /// By [`Row::folder`].
-    stored: BTreeMap<String, Vec<Stored>>,
-}
-
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Comparison {
     rows: Vec<Measured>,
@@ -116,23 +99,24 @@ pub(super) async fn compare(
         comparison.floor = Some(floor.map_err(|error| CliError::io(what, error))?);
     }
     for contender in &contenders {
-        contender.server.connect().await?.make_bucket(&contender.bucket).await?;
+        contender.interface.make_bucket(&contender.bucket).await?;
     }
     for (rotation, row) in args.row.iter().flat_map(|rows| &rows.0).enumerate() {
         output.note(format!("measuring {}", row.name));
         for contender in &mut contenders {
-            contender.prepare(row, args).await?;
+            prepare(contender, row, args).await?;
         }
         let mut taken: Vec<Vec<Turn>> = contenders.iter().map(|_| Vec::new()).collect();
         for turn in 0..turns as usize {
             for position in 0..contenders.len() {
                 let index = (rotation + turn + position) % contenders.len();
-                taken[index].push(contenders[index].turn(row, args.turn_seconds, args.turn_bytes).await?);
+                taken[index]
+                    .push(take_turn(&mut contenders[index], row, args.turn_seconds, args.turn_bytes).await?);
             }
         }
         for (contender, turns) in contenders.iter().zip(&taken) {
             let mut measured = Measured::of(row, &contender.name, turns);
-            if let Some(bound) = comparison.floor.as_ref().and_then(|floor| floor.of(row, contender.route()))
+            if let Some(bound) = comparison.floor.as_ref().and_then(|floor| floor.of(row, route(contender)?))
             {
                 (measured.floor_cpu_ms, measured.floor_ops_per_s) =
                     (Some(bound.cpu_ms), Some(bound.ops_per_s));
@@ -143,75 +127,43 @@ pub(super) async fn compare(
     Ok(comparison)
 }
 
-impl Contender {
-    pub fn load(file: &Path, pids: Vec<u32>, bucket: &str) -> Result<Self, CliError> {
-        let server = Server::load(file)?;
-        Ok(Self {
-            name: file.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
-            bucket: server.bucket.clone().unwrap_or_else(|| bucket.to_owned()),
-            server: Arc::new(server),
-            pids,
-            pattern: Arc::new(Pattern::new()),
-            prefix: format!("rows/{:08x}", u32::from_be_bytes(OsEntropy.array())),
-            stored: BTreeMap::new(),
-        })
-    }
+fn route(contender: &Contender) -> Option<Route> {
+    let Interface::S3(server) = &contender.interface else { return None };
+    Some(Route { client_tls: server.has_tls(), overhead: server.overhead.unwrap_or(DEFAULT_OVERHEAD) })
+}
 
-    fn route(&self) -> Route {
-        Route {
-            client_tls: self.server.has_tls(),
-            overhead: self.server.overhead.unwrap_or(DEFAULT_OVERHEAD),
-        }
+/// Puts what earlier rows have not left of the working set, and warms up.
+async fn prepare(contender: &mut Contender, row: &Row, args: &RowArgs) -> Result<(), CliError> {
+    let missing = row.working_set().saturating_sub(contender.stored(&row.folder()));
+    if missing > 0 {
+        let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
+        contender.run(&fill, row.folder(), 0, Duration::MAX, missing).await?;
+        sync().await?;
     }
+    let size = if row.operation == Operation::Put { row.size.min(WARM_UP_OBJECT_BYTES) } else { row.size };
+    let (time, bytes) = (args.turn_seconds / WARM_UP_DIVISOR, args.turn_bytes / u64::from(WARM_UP_DIVISOR));
+    take_turn(contender, &Row { size, ..row.clone() }, time, bytes).await.map(drop)
+}
 
-    /// Puts what earlier rows have not left of the working set, and warms up.
-    async fn prepare(&mut self, row: &Row, args: &RowArgs) -> Result<(), CliError> {
-        let missing = row.working_set().saturating_sub(self.stored.get(&row.folder()).map_or(0, Vec::len));
-        if missing > 0 {
-            let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
-            self.run(&fill, row.folder(), Duration::MAX, missing).await?;
-        }
-        let size =
-            if row.operation == Operation::Put { row.size.min(WARM_UP_OBJECT_BYTES) } else { row.size };
-        let (time, bytes) =
-            (args.turn_seconds / WARM_UP_DIVISOR, args.turn_bytes / u64::from(WARM_UP_DIVISOR));
-        self.turn(&Row { size, ..row.clone() }, time, bytes).await.map(drop)
+async fn take_turn(
+    contender: &mut Contender,
+    row: &Row,
+    time: Duration,
+    bytes: u64,
+) -> Result<Turn, CliError> {
+    let puts = row.operation == Operation::Put;
+    let max_requests = if puts { ((bytes / row.size) as usize).max(row.streams) } else { usize::MAX };
+    let turn = contender.run(row, row.folder(), row.working_set(), time, max_requests).await?;
+    if puts {
+        sync().await?;
     }
+    Ok(turn)
+}
 
-    async fn turn(&mut self, row: &Row, time: Duration, bytes: u64) -> Result<Turn, CliError> {
-        let max_requests = match row.operation {
-            Operation::Put => ((bytes / row.size) as usize).max(row.streams),
-            _ => usize::MAX,
-        };
-        self.run(row, row.folder(), time, max_requests).await
-    }
-
-    async fn run(
-        &mut self,
-        row: &Row,
-        folder: String,
-        time: Duration,
-        max_requests: usize,
-    ) -> Result<Turn, CliError> {
-        let prefix = format!("{}/{folder}/", self.prefix);
-        let stored = self.stored.entry(folder).or_default();
-        let load = Load {
-            server: Arc::clone(&self.server),
-            pattern: Arc::clone(&self.pattern),
-            bucket: self.bucket.clone(),
-            prefix,
-            row: row.clone(),
-            working_set: stored.iter().take(row.working_set()).cloned().collect(),
-            time,
-            max_requests,
-        };
-        let mut turn = load.run(&self.pids).await.map_err(|mut error| {
-            error.message = format!("{} at {}: {}", self.name, row.name, error.message);
-            error
-        })?;
-        stored.append(&mut turn.stored);
-        Ok(turn)
-    }
+/// What a server left unsynced would otherwise be written during the turn of the next one.
+async fn sync() -> Result<(), CliError> {
+    crate::blocking(rustix::fs::sync).await?;
+    Ok(())
 }
 
 impl Measured {

@@ -4,26 +4,24 @@
 //! The speed of a machine changes from one minute to the next, and the first large put often pays for memory that nobody has
 //! used yet. So those who are compared take turns, and the turn in the middle counts.
 //!
-//! With `--row`, [`rows`] measures instead.
+//! With `--row`, turns end by time, and [`rows`] sums them up. Both send their requests through a [`Contender`].
 
 use std::collections::BTreeMap;
 use std::iter::zip;
 use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use dfs_client::{Client, Progress};
-use dfs_types::{Entropy, OsEntropy};
 use serde::Serialize;
-use tokio::task::JoinSet;
 
-use super::machine::{self, CpuMeter};
-use super::pattern::Pattern;
-use super::percentile;
-use super::rows::{self, Comparison, Contender, RowArgs};
+use super::contender::Contender;
+use super::interface::Interface;
+use super::row::{Operation, Row};
+use super::rows::{self, Comparison, RowArgs};
 use super::s3_client::Server;
-use super::transfers::{ensure_bucket, read_all, write_all};
+use super::turn::Turn;
+use super::{machine, percentile};
 use crate::{CliError, Context, format, table};
 
 const GIB: f64 = (1u64 << 30) as f64;
@@ -104,178 +102,90 @@ struct Run {
     total_cpu_s: Option<f64>,
 }
 
-/// Who makes the requests.
-enum By {
-    S3(Arc<Server>),
-    Sdk(Client),
-}
-
-/// One of those who are compared.
-struct Interface {
-    name: String,
-    by: By,
-    pids: Pids,
-}
-
-/// Objects of one length.
-struct Objects {
-    paths: Arc<Vec<String>>,
-    size: u64,
-    parallel: usize,
-}
-
 pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
     if !args.pids.is_empty() && args.pids.len() != args.env.len() {
         return Err(CliError::usage("give --pids once for each --env, or leave it out"));
     }
+    let mut contenders = contenders(args, context).await?;
     if args.rows.any() {
-        let contenders = contenders(args, context)?;
         let comparison =
             rows::compare(&args.rows, args.turns.unwrap_or(3), contenders, context.output).await?;
         let figures = Figures { test: "s3", runs: Vec::new(), comparison };
         return context.output.result(&figures, || figures.comparison.text());
     }
-    let mut interfaces = interfaces(args, context).await?;
-    for interface in &interfaces {
-        interface.by.make_bucket(&args.bucket).await?;
+    for contender in &contenders {
+        contender.interface.make_bucket(&contender.bucket).await?;
     }
     let mut runs = Vec::new();
-    for (count, size) in [(args.count, args.size), (1, args.large)] {
-        for _ in 0..args.turns.unwrap_or(1) {
-            for interface in &interfaces {
-                let objects = Objects::new(args, count, size);
-                for operation in ["put", "get"] {
-                    context.output.note(format!("{}: {operation}, {}", interface.name, format::size(size)));
-                    runs.push(measure(interface, operation, &objects).await?);
+    for (count, size) in [(args.count as usize, args.size), (1, args.large)] {
+        for turn in 0..args.turns.unwrap_or(1) {
+            for contender in &mut contenders {
+                for operation in [Operation::Put, Operation::Get] {
+                    let name = format!("{}, {}", operation.name(), format::size(size));
+                    context.output.note(format!("{}: {name}", contender.name));
+                    let row = Row { name, operation, size, streams: args.parallel.max(1) };
+                    // A folder of its own, so that the gets read each object of this turn once.
+                    let folder = format!("{count}x{size}/{turn}");
+                    let taken = contender.run(&row, folder, count, Duration::MAX, count).await?;
+                    runs.push(Run::of(&contender.name, &row, taken));
                 }
             }
             // Nobody is always the first.
-            interfaces.rotate_left(1);
+            contenders.rotate_left(1);
         }
     }
     let figures = Figures { test: "s3", runs, comparison: Comparison::default() };
     context.output.result(&figures, || text(&figures))
 }
 
-/// The servers that `--env` names, or else the cluster's gateway and the SDK.
-async fn interfaces(args: &S3, context: &Context) -> Result<Vec<Interface>, CliError> {
+/// The servers that `--env` names, or else the cluster's gateway and, without `--row`, the SDK.
+async fn contenders(args: &S3, context: &Context) -> Result<Vec<Contender>, CliError> {
+    let (mut files, mut pids) = (args.env.clone(), args.pids.clone());
     if args.env.is_empty() {
         let config = context.config_file()?;
-        let pids = Pids(machine::pids(&config.with_file_name("cluster.json")));
-        let gateway = Arc::new(Server::load(&config.with_file_name("s3.env"))?);
-        return Ok(vec![
-            Interface { name: "s3".to_owned(), by: By::S3(gateway), pids: pids.clone() },
-            Interface { name: "sdk".to_owned(), by: By::Sdk(context.client().await?), pids },
-        ]);
+        files.push(config.with_file_name("s3.env"));
+        pids.push(Pids(machine::pids(&config.with_file_name("cluster.json"))));
     }
-    let servers = args.env.iter().enumerate().map(|(place, file)| {
-        Ok(Interface {
-            name: if args.env.len() == 1 { "s3".to_owned() } else { file.display().to_string() },
-            by: By::S3(Arc::new(Server::load(file)?)),
-            pids: args.pids.get(place).cloned().unwrap_or_default(),
-        })
-    });
-    servers.collect()
-}
-
-/// The servers that `--env` names, each called like its file, or else the cluster's gateway.
-fn contenders(args: &S3, context: &Context) -> Result<Vec<Contender>, CliError> {
-    if args.env.is_empty() {
-        let config = context.config_file()?;
-        let pids = machine::pids(&config.with_file_name("cluster.json"));
-        return Ok(vec![Contender::load(&config.with_file_name("s3.env"), pids, &args.bucket)?]);
+    let pids_of = |index: usize| pids.get(index).cloned().unwrap_or_default().0;
+    let mut contenders = Vec::new();
+    for (index, file) in files.iter().enumerate() {
+        let server = Server::load(file)?;
+        let (name, bucket) = if args.rows.any() {
+            (file.file_stem().unwrap_or_default().to_string_lossy().into_owned(), server.bucket.clone())
+        } else if files.len() == 1 {
+            ("s3".to_owned(), None)
+        } else {
+            (file.display().to_string(), None)
+        };
+        let bucket = bucket.unwrap_or_else(|| args.bucket.clone());
+        contenders.push(Contender::new(name, Interface::S3(Arc::new(server)), pids_of(index), bucket));
     }
-    let contenders = args.env.iter().enumerate().map(|(index, file)| {
-        Contender::load(file, args.pids.get(index).cloned().unwrap_or_default().0, &args.bucket)
-    });
-    contenders.collect()
-}
-
-impl Objects {
-    /// They have new names, so nothing is written over.
-    fn new(args: &S3, count: u32, size: u64) -> Self {
-        let folder = format!("/{}/s3/{:08x}", args.bucket, u32::from_be_bytes(OsEntropy.array()));
-        let paths = (0..count).map(|n| format!("{folder}/{:03}/{n}", n % 1000)).collect();
-        Self { paths: Arc::new(paths), size, parallel: args.parallel.clamp(1, count as usize) }
+    if args.env.is_empty() && !args.rows.any() {
+        let sdk = Interface::Sdk(context.client().await?);
+        contenders.push(Contender::new("sdk".to_owned(), sdk, pids_of(0), args.bucket.clone()));
     }
+    Ok(contenders)
 }
 
-async fn measure(interface: &Interface, operation: &'static str, objects: &Objects) -> Result<Run, CliError> {
-    let Interface { name, by, pids } = interface;
-    let (meter, start) = (CpuMeter::start(&pids.0), Instant::now());
-    let mut times = if operation == "put" { by.put(objects).await? } else { by.get(objects).await? };
-    let (time, cpu) = (start.elapsed(), meter.stop());
-    times.sort_unstable();
-    let count = objects.paths.len() as u64;
-    Ok(Run {
-        interface: name.clone(),
-        operation,
-        objects: count,
-        bytes_per_object: objects.size,
-        seconds: time.as_secs_f64(),
-        ops_per_s: count as f64 / time.as_secs_f64().max(1e-9),
-        mb_per_s: format::megabytes_per_second(count * objects.size, time),
-        p50_ms: percentile(&times, 50),
-        p99_ms: percentile(&times, 99),
-        client_cpu_s: cpu.client,
-        total_cpu_s: cpu.total,
-    })
-}
-
-impl By {
-    async fn make_bucket(&self, name: &str) -> Result<(), CliError> {
-        match self {
-            Self::S3(server) => server.connect().await?.make_bucket(name).await,
-            Self::Sdk(client) => ensure_bucket(client, name).await,
+impl Run {
+    fn of(interface: &str, row: &Row, turn: Turn) -> Self {
+        let Turn { mut latencies, elapsed, cpu, .. } = turn;
+        latencies.sort_unstable();
+        let count = latencies.len() as u64;
+        Self {
+            interface: interface.to_owned(),
+            operation: row.operation.name(),
+            objects: count,
+            bytes_per_object: row.size,
+            seconds: elapsed.as_secs_f64(),
+            ops_per_s: count as f64 / elapsed.as_secs_f64().max(1e-9),
+            mb_per_s: format::megabytes_per_second(count * row.size, elapsed),
+            p50_ms: percentile(&latencies, 50),
+            p99_ms: percentile(&latencies, 99),
+            client_cpu_s: cpu.client,
+            total_cpu_s: cpu.total,
         }
     }
-
-    async fn put(&self, objects: &Objects) -> Result<Vec<Duration>, CliError> {
-        match self {
-            Self::S3(server) => by_s3(server, objects, true).await,
-            Self::Sdk(client) => {
-                let progress = Progress::new();
-                Ok(write_all(client, &objects.paths, objects.size, objects.parallel, &progress).await?.1)
-            }
-        }
-    }
-
-    async fn get(&self, objects: &Objects) -> Result<Vec<Duration>, CliError> {
-        match self {
-            Self::S3(server) => by_s3(server, objects, false).await,
-            Self::Sdk(client) => {
-                Ok(read_all(client, &objects.paths, objects.parallel, &Progress::new()).await?.1)
-            }
-        }
-    }
-}
-
-/// Returns how long each request took.
-async fn by_s3(server: &Arc<Server>, objects: &Objects, puts: bool) -> Result<Vec<Duration>, CliError> {
-    let (pattern, size, lanes) = (Arc::new(Pattern::new()), objects.size, objects.parallel);
-    let mut tasks = JoinSet::new();
-    for lane in 0..lanes {
-        let (server, paths, pattern) = (Arc::clone(server), Arc::clone(&objects.paths), Arc::clone(&pattern));
-        tasks.spawn(async move {
-            let mut connection = server.connect().await?;
-            let mut times = Vec::new();
-            for path in paths.iter().skip(lane).step_by(lanes) {
-                let start = Instant::now();
-                if puts {
-                    connection.put(path, size, pattern.pieces(size)).await?;
-                } else if connection.get(path).await? != size {
-                    return Err(CliError::failed(format!("{path} has another length than what was put")));
-                }
-                times.push(start.elapsed());
-            }
-            Ok::<_, CliError>(times)
-        });
-    }
-    let mut times = Vec::new();
-    while let Some(done) = tasks.join_next().await {
-        times.extend(done.map_err(|error| CliError::failed(format!("a connection ended: {error}")))??);
-    }
-    Ok(times)
 }
 
 /// Of all turns of the same thing, the one in the middle: by CPU time if that is known, or else by the time that it took.

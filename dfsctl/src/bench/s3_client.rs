@@ -29,7 +29,7 @@ use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
 type Sender = http_client::Connection<Content>;
-type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
+pub(super) type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 
 /// So much of an error is shown.
 const MOST_TEXT: usize = 1000;
@@ -147,12 +147,7 @@ impl Connection {
         self.send(Method::PUT, path, length, content, &mut |_| ()).await?.succeeded(path).map(drop)
     }
 
-    /// Reads an object to its end, and returns its length.
-    pub async fn get(&mut self, path: &str) -> Result<u64, CliError> {
-        self.get_into(path, &mut |_| ()).await
-    }
-
-    /// The same, and shows each piece to `sink`.
+    /// Reads an object to its end, shows each piece to `sink`, and returns its length.
     pub async fn get_into(&mut self, path: &str, sink: Sink<'_>) -> Result<u64, CliError> {
         self.send(Method::GET, path, 0, empty(), sink).await?.succeeded(path)
     }

@@ -93,7 +93,7 @@ pub(super) async fn read_all(
     Ok((results.iter().map(|(bytes, _)| bytes).sum(), results.into_iter().map(|(_, time)| time).collect()))
 }
 
-fn share(client: &Client, parallel: usize) -> Client {
+pub(super) fn share(client: &Client, parallel: usize) -> Client {
     let all = client.config().memory_bytes;
     client.with_memory_bytes((all / parallel.max(1) as u64).max(16 << 20))
 }

@@ -1,4 +1,4 @@
-//! One server's turn at a row: streams that each send one request after the other, and check every response.
+//! One contender's turn at a row: streams that each send one request after the other, and check every response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,10 +8,10 @@ use dfs_types::{Entropy, OsEntropy};
 use futures::future::try_join_all;
 use tokio::task::JoinSet;
 
+use super::interface::{Interface, Stream};
 use super::machine::{CpuMeter, CpuSeconds};
 use super::pattern::Pattern;
 use super::row::{Operation, Row};
-use super::s3_client::{Connection, Server};
 use crate::CliError;
 
 /// What a server does just after its last response, such as writing a third copy, counts as its CPU time.
@@ -26,7 +26,7 @@ pub(super) struct Stored {
 
 /// The requests of a turn.
 pub(super) struct Load {
-    pub server: Arc<Server>,
+    pub interface: Interface,
     pub pattern: Arc<Pattern>,
     pub bucket: String,
     /// Of all keys that the row puts or lists.
@@ -51,7 +51,7 @@ impl Load {
     /// `pids` are the server's processes. Connections are made before the clock starts.
     pub async fn run(self, pids: &[u32]) -> Result<Turn, CliError> {
         let streams = self.row.streams.min(self.max_requests);
-        let connections = try_join_all((0..streams).map(|_| self.server.connect())).await?;
+        let connections = try_join_all((0..streams).map(|_| self.interface.connect(streams))).await?;
         let (load, next) = (Arc::new(self), Arc::new(AtomicUsize::new(streams)));
         let (meter, start) = (CpuMeter::start(pids), Instant::now());
         let mut tasks = JoinSet::new();
@@ -77,15 +77,11 @@ impl Load {
         let elapsed = start.elapsed();
         tokio::time::sleep(SETTLE).await;
         let cpu = meter.stop();
-        if !stored.is_empty() {
-            // What a server left unsynced would otherwise be written during the turn of the next one.
-            crate::blocking(rustix::fs::sync).await?;
-        }
         Ok(Turn { latencies, elapsed, cpu, stored })
     }
 
     /// Returns the object, if it put one.
-    async fn request(&self, connection: &mut Connection, number: usize) -> Result<Option<Stored>, CliError> {
+    async fn request(&self, connection: &mut Stream, number: usize) -> Result<Option<Stored>, CliError> {
         let Self { pattern, bucket, prefix, working_set, .. } = self;
         let size = self.row.size;
         let wrong = |what: String| Err(CliError::failed(what));
@@ -93,7 +89,7 @@ impl Load {
             Operation::Put => {
                 let path = format!("/{bucket}/{prefix}{:016x}", u64::from_be_bytes(OsEntropy.array()));
                 let stamp = pattern.reserve(size);
-                connection.put(&path, size, pattern.pieces_of(stamp, size)).await?;
+                connection.put(&path, pattern, stamp, size).await?;
                 return Ok(Some(Stored { path, stamp }));
             }
             Operation::Get => {
@@ -109,12 +105,12 @@ impl Load {
             }
             Operation::Head => {
                 let Stored { path, .. } = &working_set[number % working_set.len()];
-                if connection.head(path).await? != Some(size) {
+                if connection.s3()?.head(path).await? != Some(size) {
                     return wrong(format!("{path} has another length than what was put"));
                 }
             }
             Operation::List { keys } => {
-                let found = connection.count_keys(bucket, prefix, keys).await?;
+                let found = connection.s3()?.count_keys(bucket, prefix, keys).await?;
                 if found != keys {
                     return wrong(format!("/{bucket}/{prefix} lists {found} keys, but {keys} were put"));
                 }
@@ -134,6 +130,7 @@ mod tests {
     use bytes::Bytes;
     use http::Uri;
 
+    use super::super::s3_client::Server;
     use super::*;
 
     type Objects = Arc<Mutex<BTreeMap<String, Vec<u8>>>>;
@@ -164,7 +161,7 @@ mod tests {
         let (objects, pattern) = (Objects::default(), Arc::new(Pattern::new()));
         let server = serve(Arc::clone(&objects)).await;
         let load = |row: &str, working_set: &[Stored], time, max_requests| Load {
-            server: Arc::clone(&server),
+            interface: Interface::S3(Arc::clone(&server)),
             pattern: Arc::clone(&pattern),
             bucket: "bench".to_owned(),
             prefix: "rows/".to_owned(),
