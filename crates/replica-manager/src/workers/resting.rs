@@ -3,15 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dfs_types::{MonotonicMillis, NodeId};
+use dfs_types::{Backoff, MonotonicMillis, NodeId};
 use metadata_core::rows::ChunkKey;
 
 /// Chunks that rest and are remembered; beyond it all are tried again.
 const MAX_RESTING: usize = 10_000;
 
 pub struct Resting {
-    first_ms: u64,
-    longest_ms: u64,
+    backoff: Backoff,
     chunks: BTreeMap<ChunkKey, Rest>,
     /// The nodes that could be asked at the last look.
     able: BTreeSet<NodeId>,
@@ -19,14 +18,17 @@ pub struct Resting {
 
 struct Rest {
     until: MonotonicMillis,
-    millis: u64,
     tries: usize,
 }
 
 impl Resting {
     /// The first rest and the longest, in milliseconds.
     pub fn new(first_ms: u64, longest_ms: u64) -> Self {
-        Self { first_ms, longest_ms, chunks: BTreeMap::new(), able: BTreeSet::new() }
+        Self {
+            backoff: Backoff::from_millis(first_ms, longest_ms),
+            chunks: BTreeMap::new(),
+            able: BTreeSet::new(),
+        }
     }
 
     /// Ends all rests if one of these nodes, which can be asked now, could not be asked at the last look.
@@ -44,17 +46,15 @@ impl Resting {
     /// Notes a try, after which the chunk rests; which one it was, from 0. It rests at least as long as the try took,
     /// so that chunks whose tries are slow leave half of the time to others.
     pub fn tried(&mut self, key: ChunkKey, took_ms: u64, now: MonotonicMillis) -> usize {
-        let (millis, tries) = self
-            .chunks
-            .get(&key)
-            .map_or((self.first_ms, 0), |rest| ((rest.millis * 2).min(self.longest_ms), rest.tries + 1));
-        self.insert(key, Rest { until: now + millis.max(took_ms), millis, tries });
+        let tries = self.chunks.get(&key).map_or(0, |rest| rest.tries + 1);
+        let millis = self.backoff.delay_ms(u32::try_from(tries).unwrap_or(u32::MAX));
+        self.insert(key, Rest { until: now + millis.max(took_ms), tries });
         tries
     }
 
     /// The shortest rest, whatever was tried before: for what may change any moment.
     pub fn shortly(&mut self, key: ChunkKey, now: MonotonicMillis) {
-        self.insert(key, Rest { until: now + self.first_ms, millis: self.first_ms, tries: 0 });
+        self.insert(key, Rest { until: now + self.backoff.delay_ms(0), tries: 0 });
     }
 
     pub fn forget(&mut self, key: &ChunkKey) {
