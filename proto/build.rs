@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "join",
         "gateway",
         "gateway_status",
+        "transfers",
         "health",
         "machines",
         "chunk",

@@ -13,6 +13,7 @@ pub mod control;
 pub mod data;
 pub mod node;
 pub mod peers;
+mod probes;
 pub mod program;
 pub mod server;
 pub mod settings;

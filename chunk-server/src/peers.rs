@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dfs_proto::status::{ERROR_TRAILER, from_status};
+use dfs_proto::transfers::TransferLog;
+use dfs_proto::v1::NodeAddress;
 use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::cluster_client::ClusterClient;
 use dfs_types::limits::{DATA_MESSAGE_BYTES, MAX_ADDRESS_BYTES};
@@ -21,6 +23,8 @@ const MAX_DATA_MESSAGE: usize = DATA_MESSAGE_BYTES + 64 * 1024;
 /// Connections to each chunk server. One carries MAX_STREAMS_PER_CONNECTION streams. A stream that stalls takes a part of
 /// its connection's window, so there are a few connections side by side.
 const CONNECTIONS_PER_NODE: usize = 4;
+/// Few, so that a heartbeat stays small enough for a path on which large packets vanish.
+const OBSERVED_PER_HEARTBEAT: usize = 8;
 
 #[derive(Clone)]
 pub struct Peers {
@@ -28,6 +32,7 @@ pub struct Peers {
     to_metadata: ChannelPool,
     silence: Silence,
     turn: Arc<AtomicUsize>,
+    transfers: TransferLog,
 }
 
 /// A chunk server that a client or the leader named: its address, and the id that its certificate must show.
@@ -38,7 +43,7 @@ pub struct PeerNode {
 }
 
 impl PeerNode {
-    pub fn parse(node: Option<&dfs_proto::v1::NodeAddress>) -> Result<Self, DfsError> {
+    pub fn parse(node: Option<&NodeAddress>) -> Result<Self, DfsError> {
         let node = node.ok_or_else(|| DfsError::new(ErrorCode::InvalidArgument, "a node is missing"))?;
         if node.address.len() > MAX_ADDRESS_BYTES {
             return Err(DfsError::new(
@@ -51,6 +56,10 @@ impl PeerNode {
         }
         Ok(Self { id: NodeId::new(node.node_id.clone())?, address: node.address.clone() })
     }
+
+    pub fn named(&self) -> NodeAddress {
+        NodeAddress { node_id: self.id.to_string(), address: self.address.clone() }
+    }
 }
 
 impl Peers {
@@ -60,7 +69,18 @@ impl Peers {
             silence: Silence::new(dialer.clone()),
             to_metadata: ChannelPool::new(dialer),
             turn: Arc::default(),
+            transfers: TransferLog::new(OBSERVED_PER_HEARTBEAT),
         }
+    }
+
+    /// What this node has observed of others since its last heartbeat.
+    pub fn transfers(&self) -> &TransferLog {
+        &self.transfers
+    }
+
+    /// A connection that closes when the channel is dropped.
+    pub fn unshared_channel(&self, node: &PeerNode) -> Result<Channel, DfsError> {
+        Ok(self.to_metadata.dialer().channel(&node.address, expect_node(node))?)
     }
 
     pub fn channel(&self, node: &PeerNode) -> Result<Channel, DfsError> {

@@ -34,6 +34,7 @@ use crate::node::revoked;
 use crate::node::scrub_state::ScrubStatus;
 use crate::node::workers::NodeWorkers;
 use crate::peers::Peers;
+use crate::probes::EchoService;
 use crate::store::segment::OpenReport;
 use crate::store::{ChunkStore, StoreError, StoreKind};
 use crate::telemetry;
@@ -269,12 +270,14 @@ fn router(
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     let control = Routes::from(axum::Router::new()).add_service(control).into_axum_router();
+    let echo = Routes::from(axum::Router::new()).add_service(EchoService::server()).into_axum_router();
     let open = Routes::new(GrpcHealth::service(health.clone(), SERVICES))
         .into_axum_router()
         .merge(data_routes::routes(data));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     Ok(admission::for_anybody(open)
-        .merge(admission::for_metadata_servers(control))
+        .merge(admission::for_role(Role::MetadataServer, control))
+        .merge(admission::for_role(Role::ChunkServer, echo))
         .merge(health.routes())
         .merge(http::metrics_for_servers())
         .merge(http::reflection_for_servers(SERVICES)?)

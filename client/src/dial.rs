@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use dfs_proto::transfers::TransferLog;
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use tonic::transport::Channel;
@@ -14,10 +15,14 @@ use crate::Result;
 
 /// For so long after a node failed or was late, it is asked only after the others.
 const SHUN: Duration = Duration::from_secs(10);
+/// Nodes about which a gateway reports in one heartbeat.
+const OBSERVED_PER_HEARTBEAT: usize = 64;
 
 pub(crate) struct Dials {
     pool: ChannelPool,
     silence: Silence,
+    /// Only gateways report it.
+    pub transfers: TransferLog,
     /// By node id: when the node failed or was late last, and whether the leader knows it.
     failed: Mutex<BTreeMap<String, Failed>>,
 }
@@ -31,7 +36,8 @@ impl Dials {
     pub fn new(tls: Tls) -> Self {
         let dialer = Dialer::new(tls);
         let silence = Silence::new(dialer.clone());
-        Self { pool: ChannelPool::new(dialer), silence, failed: Mutex::default() }
+        let transfers = TransferLog::new(OBSERVED_PER_HEARTBEAT);
+        Self { pool: ChannelPool::new(dialer), silence, transfers, failed: Mutex::default() }
     }
 
     pub fn metadata(&self, address: &str) -> Result<Channel> {

@@ -32,6 +32,12 @@ impl Client {
         }
     }
 
+    /// How the gets from chunk servers went since the last call, for all clients that share this one's connections. A gateway
+    /// reports that in its heartbeat.
+    pub fn take_observed_transfers(&self) -> Vec<v1::ObservedTransfers> {
+        self.inner.dials.transfers.take()
+    }
+
     /// The same client with this credential: a ticket, an API key, or the access token of a session. It shares connections
     /// and all else.
     ///

@@ -322,8 +322,9 @@ impl ReadinessProbe {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let (s3_listen, quick_build) = (self.s3.to_string(), dfs_types::build::IS_QUICK);
         let program_replaced = server_kit::program_file::is_replaced();
+        let transfers = self.client.take_observed_transfers();
         let heartbeat =
-            Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build, program_replaced });
+            Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build, program_replaced, transfers });
         self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
     }
 }

@@ -84,7 +84,7 @@ async fn case(world: &World<'_>, service: &str, method: &str) -> Result<Case> {
         "Enrollment" => vec![(Who::Nobody, UNKNOWN), (Who::Admin, UNKNOWN)],
         // For servers, by their certificates.
         "Cluster" | "Gateway" | "Raft" | "Restarts" => Who::ALL.map(|who| (who, UNKNOWN)).into(),
-        "ChunkControl" => {
+        "ChunkControl" | "ChunkPeer" => {
             ask.for_node = true;
             Who::ALL.map(|who| (who, UNKNOWN)).into()
         }

@@ -75,6 +75,7 @@ pub async fn certificates(world: &World<'_>) -> Result<()> {
             "Cluster" => (gate, Role::ChunkServer),
             "Gateway" => (gate, Role::Gateway),
             "ChunkControl" => ("n1", Role::MetadataServer),
+            "ChunkPeer" => ("n1", Role::ChunkServer),
             _ => continue,
         };
         let ask = match method.as_str() {

@@ -7,8 +7,9 @@ use admission::Permit;
 use bytes::{Bytes, BytesMut};
 use chunk_format::tree::GroupHash;
 use dfs_proto::status::from_status;
+use dfs_proto::transfers::TimedTransfer;
 use dfs_proto::v1::{
-    CopyChunkRequest, CopyChunkResponse, ForwardTo, GetRequest, GetResponse, get_response::Part,
+    CopyChunkRequest, CopyChunkResponse, ForwardTo, GetRequest, GetResponse, TransferKind, get_response::Part,
 };
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 use dfs_types::{DfsError, ErrorCode, Position, TaskId};
@@ -79,6 +80,8 @@ pub(super) async fn counted(
 /// A copy on its way from another node.
 pub(super) struct Incoming {
     stream: Box<Streaming<GetResponse>>,
+    /// None once the copy has ended.
+    transfer: Option<TimedTransfer>,
     /// The hashes that the other node has of the groups; only of a quarantined copy.
     pub(super) stored: Vec<GroupHash>,
 }
@@ -103,6 +106,7 @@ impl Incoming {
             damaged: quarantined.is_some(),
         };
         let mut client = data.peers.chunk_data(node)?;
+        let transfer = Some(data.peers.transfers().begin(TransferKind::Get, node.named()));
         let call = async { client.get(request).await.map_err(|status| from_status(&status)) };
         let mut stream = within(IDLE, "the source's first answer", call).await?.into_inner();
         let Some(Part::Header(header)) = next_part(&mut stream).await? else {
@@ -114,7 +118,7 @@ impl Incoming {
             return Err(DfsError::new(ErrorCode::Integrity, text));
         }
         let stored = header.groups.as_chunks::<32>().0.to_vec();
-        Ok(Self { stream: Box::new(stream), stored })
+        Ok(Self { stream: Box::new(stream), transfer, stored })
     }
 
     /// The whole of a good copy, not yet hashed.
@@ -142,8 +146,16 @@ impl Incoming {
     /// None at the end of the copy.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, DfsError> {
         match next_part(&mut self.stream).await? {
-            None => Ok(None),
-            Some(Part::Data(slice)) if !slice.is_empty() => Ok(Some(slice)),
+            None => {
+                self.transfer = None;
+                Ok(None)
+            }
+            Some(Part::Data(slice)) if !slice.is_empty() => {
+                if let Some(transfer) = &mut self.transfer {
+                    transfer.moved(slice.len());
+                }
+                Ok(Some(slice))
+            }
             Some(Part::Data(_) | Part::Header(_)) => Err(out_of_form()),
         }
     }

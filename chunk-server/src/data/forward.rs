@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_proto::put::FIRST_ANSWER;
 use dfs_proto::status::from_status;
-use dfs_proto::v1::{PutFailure, PutRequest, PutResponse, put_request::Part};
+use dfs_proto::v1::{PutFailure, PutRequest, PutResponse, TransferKind, put_request::Part};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::StreamExt as _;
 use server_kit::request_id;
@@ -31,6 +31,9 @@ pub struct Forward {
     node: PeerNode,
     behind: Vec<NodeId>,
     peers: Peers,
+    sealed_length: u64,
+    /// For how long the next node has held this one up. The time in which bytes did not come from the caller is not in it.
+    waited: Duration,
 }
 
 /// What the nodes behind this one answered.
@@ -55,6 +58,8 @@ impl Forward {
             node,
             behind,
             peers: peers.clone(),
+            sealed_length,
+            waited: Duration::ZERO,
         }
     }
 
@@ -68,6 +73,7 @@ impl Forward {
             sent = timeout(self.stall, queue.send(slice)) => sent.ok(),
             () = self.peers.silent(&self.node, start) => None,
         };
+        self.waited += start.elapsed();
         match sent {
             Some(Ok(())) => true,
             // The call has ended. Its answer says whether it failed.
@@ -97,8 +103,10 @@ impl Forward {
                 answer = timeout(self.stall, call) => answer.ok(),
                 () = self.peers.silent(&self.node, start) => None,
             };
+            self.waited += start.elapsed();
             match answer {
                 Some(Ok(Ok(response))) => {
+                    self.observed(self.sealed_length);
                     return Forwarded { receipts: response.receipts, failures: response.failures };
                 }
                 Some(Ok(Err(error))) => self.failed = Some(error),
@@ -108,7 +116,15 @@ impl Forward {
                 None => self.give_up("did not answer", start),
             }
         }
+        self.observed(0);
         self.failures()
+    }
+
+    /// In a longer chain, nobody can tell here which node was slow. The node before the last one can.
+    fn observed(&self, bytes: u64) {
+        if self.behind.len() == 1 {
+            self.peers.transfers().record(TransferKind::Put, self.node.named(), bytes, self.waited);
+        }
     }
 
     fn give_up(&mut self, what: &str, since: Instant) {

@@ -15,6 +15,7 @@ use dfs_types::limits::{HEARTBEAT_DEADLINE_MS, NODE_HEARTBEAT_MS, NODE_SUSPECT_M
 use dfs_types::{ClusterId, DfsError, ErrorCode, Fingerprint, Position, RealmId, Secret};
 use server_kit::{Health, Next, Work};
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use transport::Tls;
 
 use super::Node;
@@ -25,7 +26,8 @@ use super::seen_position::SeenPosition;
 use super::workers::NodeWorkers;
 use super::{disk_state, mounts, revoked};
 use crate::blocking::BlockingPool;
-use crate::peers::{Peers, within};
+use crate::peers::{PeerNode, Peers, within};
+use crate::probes::probe;
 use crate::store::Usage;
 use crate::telemetry;
 
@@ -83,6 +85,8 @@ pub struct Heartbeats {
     interval: Duration,
     /// What was logged since the cluster last took a call. It is not logged every second.
     logged: BTreeSet<String>,
+    /// The last probe that the leader has asked for.
+    probing: Option<AbortOnDropHandle<()>>,
 }
 
 impl Heartbeats {
@@ -99,6 +103,7 @@ impl Heartbeats {
             disk_state: DiskState::Unspecified,
             interval: Duration::from_millis(NODE_HEARTBEAT_MS),
             logged: BTreeSet::new(),
+            probing: None,
         }
     }
 
@@ -299,6 +304,7 @@ impl Heartbeats {
             scrub: Some(self.membership.scrub.state().progress()),
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),
+            transfers: peers.transfers().take(),
             program_replaced: server_kit::program_file::is_replaced(),
             zone: self.membership.zone.clone(),
             address: advertise.clone(),
@@ -315,6 +321,11 @@ impl Heartbeats {
         }
         node.faults.reported(&faults);
         node.refusals.reported(&refusals);
+        if let Some(peer) = answer.probe.as_ref().and_then(|peer| PeerNode::parse(Some(peer)).ok())
+            && self.probing.as_ref().is_none_or(|last| last.is_finished())
+        {
+            self.probing = Some(AbortOnDropHandle::new(tokio::spawn(probe(peers.clone(), peer))));
+        }
         self.membership.workers.follow(answer.paused_workers);
         self.learn_revoked(answer.revoked).await?;
         self.learn_members(answer.members).await;

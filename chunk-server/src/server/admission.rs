@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use dfs_proto::status::{refusal_in, to_status};
 use dfs_types::ErrorCode;
@@ -16,14 +16,16 @@ use transport::{Caller, Role, require_peer};
 use super::first_message::FirstMessages;
 use crate::node::refusals::Refusals;
 
-/// Routes for metadata servers alone.
-pub(super) fn for_metadata_servers(routes: Router) -> Router {
-    routes.layer(from_fn(async |request: Request, next: Next| {
-        match require_peer(request.extensions(), Role::MetadataServer) {
-            Ok(_) => next.run(request).await,
-            Err(error) => to_status(&error).into_http(),
-        }
-    }))
+/// Routes for the servers of one role alone.
+pub(super) fn for_role(role: Role, routes: Router) -> Router {
+    routes.layer(from_fn_with_state(role, has_role))
+}
+
+async fn has_role(State(role): State<Role>, request: Request, next: Next) -> Response {
+    if let Err(error) = require_peer(request.extensions(), role) {
+        return to_status(&error).into_http();
+    }
+    next.run(request).await
 }
 
 /// Routes that anybody may call. The handler checks the grant in the first message before it takes more.

@@ -206,6 +206,7 @@ impl Cluster for FakeMetadata {
             members,
             paused_workers,
             founding_id: vec![0xf0; 16].into(),
+            probe: None,
         }))
     }
 }

@@ -11,6 +11,7 @@ mod get;
 mod greedy;
 mod membership;
 mod metadata;
+mod probes;
 mod put;
 mod put_memory;
 mod rebuild;
