@@ -42,6 +42,19 @@ pub fn place_beside(
     used: &Spread,
     seed: &[u8],
 ) -> Vec<NodeId> {
+    place_healthy(candidates, want, exclude, used, &BTreeSet::new(), seed)
+}
+
+/// The same if some nodes are `degraded`. One of them is chosen only if no other node spreads the copies as well, so a low health
+/// score costs neither a copy nor a domain.
+pub fn place_healthy(
+    candidates: &[Candidate],
+    want: usize,
+    exclude: &BTreeSet<NodeId>,
+    used: &Spread,
+    degraded: &BTreeSet<NodeId>,
+    seed: &[u8],
+) -> Vec<NodeId> {
     let mut ranked: Vec<(bool, u128, &Candidate)> = candidates
         .iter()
         .filter(|candidate| candidate.free > 0 && !exclude.contains(&candidate.node))
@@ -59,7 +72,8 @@ pub fn place_beside(
             .iter()
             .enumerate()
             .min_by_key(|(rank, (full, _, candidate))| {
-                (*full, used.crowding(&candidate.domain, &candidate.zone), *rank)
+                let crowding = used.crowding(&candidate.domain, &candidate.zone);
+                (*full, crowding, degraded.contains(&candidate.node), *rank)
             })
             .map(|(rank, _)| rank)
             .expect("not empty");
@@ -168,6 +182,21 @@ mod tests {
         for seed in 0..50u8 {
             let chosen = place_beside(&cluster(), 1, &BTreeSet::new(), &used, &[seed]);
             assert_eq!(names(&chosen), ["n5"]);
+        }
+    }
+
+    #[test]
+    fn a_degraded_node_is_chosen_only_for_its_domain_or_for_lack_of_others() {
+        let degraded = BTreeSet::from(["n2", "n5"].map(|name| NodeId::new(name).unwrap()));
+        for seed in 0..50u8 {
+            let chosen = |want| {
+                let none = BTreeSet::new();
+                let mut nodes =
+                    place_healthy(&cluster(), want, &none, &Spread::default(), &degraded, &[seed]);
+                nodes.retain(|node| degraded.contains(node));
+                names(&nodes).join(" ")
+            };
+            assert_eq!([2, 3, 4, 5].map(chosen), ["", "n5", "n5", "n5 n2"]);
         }
     }
 

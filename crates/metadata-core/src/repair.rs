@@ -11,7 +11,7 @@ use dfs_proto::v1::NodeState;
 use dfs_types::NodeId;
 
 use crate::balance::FillLevels;
-use crate::placement::{Candidate, place_beside};
+use crate::placement::{Candidate, place_healthy};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
 use crate::spread::{Spread, can_spare, crowding_of_shard, widens};
@@ -39,6 +39,13 @@ pub struct LiveNode {
     /// Chunks that copies under way are reading from it and writing to it.
     pub reads: usize,
     pub writes: usize,
+}
+
+impl LiveNode {
+    fn candidate(&self, free: u64) -> Candidate {
+        let (node, domain, zone) = (self.node.clone(), self.domain.clone(), self.zone.clone());
+        Candidate { node, domain, zone, free, capacity: self.capacity }
+    }
 }
 
 /// Copy one chunk from any of the sources to the target.
@@ -80,6 +87,8 @@ pub struct Limits {
 pub struct Avoid {
     pub targets: BTreeSet<(ChunkKey, NodeId)>,
     pub sources: BTreeSet<(ChunkKey, NodeId)>,
+    /// Nodes with a low health score, for all chunks. They are read last, and are targets only where no other node would do.
+    pub degraded: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -159,6 +168,9 @@ struct Present<'n> {
     spread: Spread,
 }
 
+/// A source behind its rank: whether its copy is doubted, whether it has failed and is degraded, its reads, and its name.
+type RankedSource<'n> = (bool, (bool, bool), usize, &'n NodeId, &'n LiveNode);
+
 impl<'n> Planner<'n> {
     fn new(nodes: &'n [LiveNode], avoid: &'n Avoid, limits: Limits) -> Self {
         let budget = |node| Budget { node, free: node.free, reads: node.reads, writes: node.writes };
@@ -192,9 +204,11 @@ impl<'n> Planner<'n> {
         possible: &[&LiveNode],
         want: usize,
     ) -> Vec<NodeId> {
+        let possible = self.without_needless_degraded(chunk, possible, &present.spread, want);
+        let (degraded, seed) = (&self.avoid.degraded, chunk.key.chunk.as_bytes());
         let place = |want: usize, refused: bool| {
-            let candidates = self.candidates(chunk, possible, refused);
-            place_beside(&candidates, want, &present.holders, &present.spread, chunk.key.chunk.as_bytes())
+            let candidates = self.candidates(chunk, &possible, refused);
+            place_healthy(&candidates, want, &present.holders, &present.spread, degraded, seed)
         };
         let mut targets = place(want, false);
         if targets.len() < want {
@@ -203,8 +217,31 @@ impl<'n> Planner<'n> {
         targets
     }
 
+    /// Leaves out the degraded nodes that would not be chosen if all nodes were idle. Waiting for a healthy node that is busy
+    /// takes less time than a copy to a degraded one.
+    fn without_needless_degraded<'p>(
+        &self,
+        chunk: &ChunkView,
+        possible: &[&'p LiveNode],
+        spread: &Spread,
+        want: usize,
+    ) -> Vec<&'p LiveNode> {
+        let degraded = &self.avoid.degraded;
+        if degraded.is_empty() {
+            return possible.to_vec();
+        }
+        let is_willing = |node: &&&LiveNode| {
+            degraded.contains(&node.node) || !self.avoid.targets.contains(&(chunk.key, node.node.clone()))
+        };
+        let idle: Vec<_> = possible.iter().filter(is_willing).map(|node| node.candidate(node.free)).collect();
+        let needed =
+            place_healthy(&idle, want, &BTreeSet::new(), spread, degraded, chunk.key.chunk.as_bytes());
+        let is_kept = |node: &&LiveNode| !degraded.contains(&node.node) || needed.contains(&node.node);
+        possible.iter().copied().filter(is_kept).collect()
+    }
+
     fn present(&self, chunk: &ChunkView) -> Present<'n> {
-        let mut sources: Vec<(bool, bool, usize, &NodeId, &LiveNode)> = Vec::new();
+        let mut sources: Vec<RankedSource<'n>> = Vec::new();
         let (mut holders, mut spread) = (BTreeSet::new(), Spread::default());
         for copy in chunk.copies.iter().filter(|copy| copy.holder.current) {
             let Some(budget) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
@@ -217,7 +254,8 @@ impl<'n> Planner<'n> {
             }
             if node.readable {
                 let failed = self.avoid.sources.contains(&(chunk.key, node.node.clone()));
-                sources.push((copy.doubted, failed, budget.reads, &node.node, node));
+                let degraded = self.avoid.degraded.contains(&node.node);
+                sources.push((copy.doubted, (failed, degraded), budget.reads, &node.node, node));
             }
         }
         if chunk.stripe.as_ref().is_some_and(|stripe| stripe.copies_where(|_, copy| copy.is_usable()) > 0) {
@@ -234,7 +272,7 @@ impl<'n> Planner<'n> {
                 spread.add(&node.domain, &node.zone);
             }
         }
-        sources.sort_by_key(|(doubted, failed, reads, name, _)| (*doubted, *failed, *reads, *name));
+        sources.sort_by_key(|(doubted, avoided, reads, name, _)| (*doubted, *avoided, *reads, *name));
         let sources = sources.into_iter().map(|(_, _, _, _, node)| node).collect();
         Present { sources, holders, spread }
     }
@@ -263,13 +301,7 @@ impl<'n> Planner<'n> {
             .filter(|budget| budget.free > chunk.sealed_length)
             .filter(|budget| budget.writes < most(budget.node, self.limits.per_target))
             .filter(|budget| is_second_choice(&budget.node.node) == refused)
-            .map(|budget| Candidate {
-                node: budget.node.node.clone(),
-                domain: budget.node.domain.clone(),
-                zone: budget.node.zone.clone(),
-                free: budget.free,
-                capacity: budget.node.capacity,
-            })
+            .map(|budget| budget.node.candidate(budget.free))
             .collect()
     }
 
@@ -476,6 +508,21 @@ mod tests {
         // If there is no other node, the one that refused is asked again.
         avoid.targets.insert((key, NodeId::new(other).unwrap()));
         assert_eq!(orders(&deficits, &nodes, &avoid, LIMITS)[0].target, target);
+    }
+
+    #[test]
+    fn a_degraded_node_is_read_last_and_is_a_target_only_if_no_other_can_be() {
+        let (_world, deficits, mut nodes) = lacking();
+        let degraded = ["n1", "n3"].map(|name| NodeId::new(name).unwrap()).into();
+        let avoid = Avoid { degraded, ..Avoid::default() };
+        let routes = |nodes: &[LiveNode], limits| {
+            let orders = orders(&deficits, nodes, &avoid, limits);
+            orders.iter().map(|order| format!("{} {}", order.sources[0], order.target)).collect::<Vec<_>>()
+        };
+        assert_eq!(routes(&nodes, LIMITS), ["n2 n4"; 4]);
+        assert_eq!(routes(&nodes, Limits { per_target: 1, ..LIMITS }), ["n2 n4"], "the others wait for n4");
+        (nodes[1].readable, nodes[3].writable) = (false, false);
+        assert_eq!(routes(&nodes, LIMITS), ["n1 n3"; 4]);
     }
 
     #[test]

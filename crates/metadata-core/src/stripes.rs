@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_types::{ErasureCode, NodeId};
 
-use crate::placement::{Candidate, place};
+use crate::placement::{Candidate, place_healthy};
 use crate::query::{ChunkView, CopyView, StripeView};
 use crate::rows::ChunkKey;
+use crate::spread::Spread;
 
 /// How a chunk is kept. While it is converted it has both.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,7 +74,19 @@ pub fn place_stripe(
     domains_in_cluster: usize,
     seed: &[u8],
 ) -> Option<Vec<NodeId>> {
-    let nodes = place(candidates, code.shards(), exclude, seed);
+    place_healthy_stripe(code, candidates, exclude, &BTreeSet::new(), domains_in_cluster, seed)
+}
+
+/// The same with as few `degraded` nodes as the spread allows.
+pub fn place_healthy_stripe(
+    code: ErasureCode,
+    candidates: &[Candidate],
+    exclude: &BTreeSet<NodeId>,
+    degraded: &BTreeSet<NodeId>,
+    domains_in_cluster: usize,
+    seed: &[u8],
+) -> Option<Vec<NodeId>> {
+    let nodes = place_healthy(candidates, code.shards(), exclude, &Spread::default(), degraded, seed);
     let chosen = candidates.iter().filter(|candidate| nodes.contains(&candidate.node));
     fits(code, chosen.map(|candidate| candidate.domain.as_str()), domains_in_cluster).then_some(nodes)
 }

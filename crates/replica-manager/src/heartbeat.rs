@@ -44,6 +44,7 @@ impl ReplicaManager {
             interval_ms: self.heartbeat_ms,
             redundancy: self.registry.redundancy(),
             founding_id: founding_to_note(&view)?,
+            probe: if heard { self.registry.node_observed(&node, request, now.0) } else { None },
             ..Default::default()
         })
     }

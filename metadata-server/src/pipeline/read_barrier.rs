@@ -72,6 +72,7 @@ impl Operations {
         let served = self.parts.pipeline.unreported_reads.take();
         let payload = v1::ReadIndexQuestion { served }.encode_to_vec().into();
         let answer: v1::ReadIndexAnswer = decode(self.ask_leader(&call, Method::ReadIndex, payload).await?)?;
+        self.parts.registry.follow_degraded(&answer.degraded_nodes);
         consensus.applied(Position(answer.position), call.deadline).await?;
         Ok(ReadBarrier::Follower)
     }
@@ -82,6 +83,7 @@ impl Operations {
             let user = Subject::User(PrincipalId::from_slice(&reads.principal_id)?);
             self.parts.audit.happened(Rule::Reads, user, reads.count.into());
         }
-        Ok(v1::ReadIndexAnswer { position: view.position().0 }.encode_to_vec().into())
+        let degraded_nodes = self.parts.registry.degraded().iter().map(ToString::to_string).collect();
+        Ok(v1::ReadIndexAnswer { position: view.position().0, degraded_nodes }.encode_to_vec().into())
     }
 }

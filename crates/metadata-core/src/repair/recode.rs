@@ -16,7 +16,8 @@ use dfs_types::{ErasureCode, NodeId};
 use super::{Avoid, Lack, Limits, LiveNode, Planner, RepairOrder};
 use crate::query::{ChunkView, CopyView, StripeView};
 use crate::rows::ChunkKey;
-use crate::stripes::{Form, fits, place_stripe, shard_bytes};
+use crate::spread::Spread;
+use crate::stripes::{Form, fits, place_healthy_stripe, shard_bytes};
 
 /// The bytes that a node may take for replicas that replace a stripe. They need more space, so this ends at 90 % of
 /// what the node can hold. On a disk that it shares with other files, that is less than its capacity.
@@ -105,12 +106,18 @@ impl Planner<'_> {
         if !fits(code, possible.iter().map(|node| node.domain.as_str()), domains_in_cluster) {
             return false;
         }
-        let seed = chunk.key.chunk.as_bytes();
-        let place =
-            |candidates: &[_]| place_stripe(code, candidates, &BTreeSet::new(), domains_in_cluster, seed);
-        let mut candidates = self.candidates(&shard, &possible, false);
+        let mut healthy =
+            self.without_needless_degraded(&shard, &possible, &Spread::default(), code.shards());
+        if !fits(code, healthy.iter().map(|node| node.domain.as_str()), domains_in_cluster) {
+            healthy = possible;
+        }
+        let (degraded, seed) = (&self.avoid.degraded, chunk.key.chunk.as_bytes());
+        let place = |candidates: &[_]| {
+            place_healthy_stripe(code, candidates, &BTreeSet::new(), degraded, domains_in_cluster, seed)
+        };
+        let mut candidates = self.candidates(&shard, &healthy, false);
         let targets = place(&candidates).or_else(|| {
-            candidates.extend(self.candidates(&shard, &possible, true));
+            candidates.extend(self.candidates(&shard, &healthy, true));
             place(&candidates)
         });
         let Some(targets) = targets.filter(|_| self.can_read(&encoder)) else { return true };

@@ -139,12 +139,13 @@ impl<'n> Planner<'n> {
             let readable = shard.copies.iter().filter(|copy| copy.holder.current).filter_map(|copy| {
                 let budget =
                     self.nodes.get(copy.holder.node_id.as_str()).filter(|budget| budget.node.readable)?;
-                Some((copy.doubted, budget.reads, index, &budget.node.node))
+                let degraded = self.avoid.degraded.contains(&budget.node.node);
+                Some((copy.doubted, degraded, budget.reads, index, &budget.node.node))
             });
             sources.extend(readable.min());
         }
         sources.sort_unstable();
-        let source = |(_, _, index, node): (bool, usize, usize, &NodeId)| ShardSource {
+        let source = |(_, _, _, index, node): (bool, bool, usize, usize, &NodeId)| ShardSource {
             index,
             id: stripe.shards[index].key.chunk,
             node: node.clone(),

@@ -2,6 +2,7 @@
 //!
 //! - [`registry`]: the handle to it, and what is kept of each node
 //! - [`heartbeats`]: what nodes say of themselves, and what follows from silence
+//! - [`health`], [`scores`]: which nodes are slow, from the transfers that nodes and gateways observe
 //! - [`known_copies`]: whether the copies that the state lists on a node are there
 //! - [`verified_times`]: when copies were last verified
 //! - [`census`]: how many disks, machines and zones may fail
@@ -14,6 +15,7 @@
 //! - [`unclaimed`]: what nodes keep while a recovery is open
 
 pub mod census;
+pub mod health;
 pub mod heartbeats;
 pub mod known_copies;
 pub mod nodes_ahead;
@@ -21,6 +23,7 @@ pub mod read_load;
 pub mod registry;
 pub mod reservations;
 pub mod room_on_nodes;
+pub mod scores;
 pub mod stray_shards;
 #[cfg(test)]
 mod tests;

@@ -14,10 +14,13 @@ use dfs_types::{Incarnation, MonotonicMillis, NodeId, UploadId};
 use metadata_core::rows::ChunkKey;
 
 use super::census::Census;
+use super::health::NodeHealth;
 use super::known_copies::Absence;
 use super::read_load::{ChunkToRead, ReadLoad, ReaderLocation};
 use super::reservations::Reservations;
 
+/// Behind the nodes that drain or are suspect, and before doubted copies.
+const DEGRADED_RELUCTANCE: u8 = 3;
 /// No copy has such an epoch.
 pub(super) const ASK_FOR_ALL: u64 = u64::MAX;
 
@@ -86,6 +89,7 @@ pub(super) struct Known {
     pub(super) walk_wishes: BTreeSet<NodeId>,
     pub(super) reservations: Reservations,
     reads: ReadLoad,
+    pub(super) health: NodeHealth,
     redundancy: Option<v1::Redundancy>,
     pub(super) census: Option<Census>,
     /// Of how many chunks of an open upload, from its beginning on, the copies were confirmed.
@@ -136,6 +140,7 @@ impl NodeRegistry {
     pub fn forget(&self, node: &NodeId) {
         let mut known = self.lock();
         known.lives.remove(node);
+        known.health.forget(node);
         known.walk_wishes.remove(node);
     }
 
@@ -146,7 +151,13 @@ impl NodeRegistry {
         reader: ReaderLocation<'_>,
         now: MonotonicMillis,
     ) {
-        let Known { lives, reads, .. } = &mut *self.lock();
+        let Known { lives, reads, health, .. } = &mut *self.lock();
+        let degraded = health.degraded();
+        for copy in chunks.iter_mut().flat_map(|chunk| &mut chunk.copies) {
+            if degraded.contains(copy.node) {
+                copy.reluctance = copy.reluctance.max(DEGRADED_RELUCTANCE);
+            }
+        }
         let streams = |node: &NodeId| lives.get(node).map_or(0, |life| life.streams);
         reads.order(chunks, reader, streams, now);
     }

@@ -111,11 +111,13 @@ impl Failures {
         self.sources.extend(source.map(|node| ((chunk, node.clone()), until)));
     }
 
-    pub fn avoid(&self, now: MonotonicMillis) -> Avoid {
+    /// These failures, and the nodes that are degraded.
+    pub fn avoid(&self, registry: &NodeRegistry, now: MonotonicMillis) -> Avoid {
         let young = |map: &BTreeMap<(ChunkKey, NodeId), MonotonicMillis>| {
             map.iter().filter(|(_, until)| **until > now).map(|(which, _)| which.clone()).collect()
         };
-        Avoid { targets: young(&self.targets), sources: young(&self.sources) }
+        let degraded = BTreeSet::clone(&registry.degraded());
+        Avoid { targets: young(&self.targets), sources: young(&self.sources), degraded }
     }
 }
 
@@ -288,15 +290,16 @@ mod tests {
         let (full, lost) = (DfsError::new(ErrorCode::NoSpace, ""), DfsError::new(ErrorCode::Unavailable, ""));
         failures.note(&order(1), &full, 0);
         failures.note(&order(2), &lost, 10);
-        let avoid = failures.avoid(10);
+        let registry = NodeRegistry::default();
+        let avoid = failures.avoid(&registry, 10);
         assert_eq!(
             (avoid.targets.len(), avoid.sources.len()),
             (2, 1),
             "no source is to blame for a full disk"
         );
         assert!(avoid.sources.contains(&(order(2).chunk, name("n1"))));
-        assert_eq!(failures.avoid(FAILURE_MS).targets.len(), 1);
-        assert_eq!(failures.avoid(FAILURE_MS + 10).targets.len(), 0);
+        assert_eq!(failures.avoid(&registry, FAILURE_MS).targets.len(), 1);
+        assert_eq!(failures.avoid(&registry, FAILURE_MS + 10).targets.len(), 0);
         for n in 0..2 * MAX_FAILURES {
             let mut order = order(1);
             order.chunk.chunk.0[..8].copy_from_slice(&(n as u64).to_be_bytes());

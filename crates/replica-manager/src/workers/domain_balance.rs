@@ -80,7 +80,8 @@ impl DomainBalance {
     ) -> Result<Option<ChunkKey>, DfsError> {
         let now = self.mover.manager.now();
         let nodes = self.mover.unloaded_nodes(table, NodeRegistry::unreserved);
-        let plan = repair::plan_domain_balance(crowded, &nodes, &self.failures.avoid(now), UNPACED);
+        let avoid = self.failures.avoid(&self.mover.manager.registry, now);
+        let plan = repair::plan_domain_balance(crowded, &nodes, &avoid, UNPACED);
         let outcome = self.mover.copy_and_list(table, plan.orders).await?;
         for (order, error) in &outcome.failed {
             self.failures.note(order, error, now);

@@ -57,14 +57,16 @@ impl Rebalance {
         Ok(!repair::plan(&deficits, &nodes, &Avoid::default(), UNPACED).orders.is_empty())
     }
 
-    /// The nodes for a round. One that is distrusted or has lost many chunks, perhaps to a wrong disk, takes no part.
+    /// The nodes for a round. One that is distrusted or degraded, or has lost many chunks, perhaps to a wrong disk, takes no part.
     fn nodes(&self, table: &NodeTable) -> Vec<LiveNode> {
         let registry = &self.mover.manager.registry;
         let mut nodes = self.mover.unloaded_nodes(table, NodeRegistry::unreserved);
+        let degraded = registry.degraded();
         for node in &mut nodes {
-            if table
-                .get(&node.node)
-                .is_some_and(|at| at.row.distrusted || registry.holds_absence(&at.node, at.incarnation))
+            if degraded.contains(&node.node)
+                || table
+                    .get(&node.node)
+                    .is_some_and(|at| at.row.distrusted || registry.holds_absence(&at.node, at.incarnation))
             {
                 (node.readable, node.writable) = (false, false);
             }

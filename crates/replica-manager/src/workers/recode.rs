@@ -85,8 +85,9 @@ impl Recode {
                     offered.push((order, sent));
                 }
                 Err(failure) => {
-                    let encoder = failure.target.is_none().then_some(&order.encoder);
-                    self.failures.blame(order.chunk, encoder, failure.target.as_ref(), self.manager.now());
+                    let source =
+                        failure.source.as_ref().or(failure.target.is_none().then_some(&order.encoder));
+                    self.failures.blame(order.chunk, source, failure.target.as_ref(), self.manager.now());
                     self.leftovers.note(order.chunk, sent, &order.targets, self.manager.now());
                     self.failed(order.chunk, &failure.error);
                 }
@@ -181,7 +182,8 @@ impl Work for Recode {
         self.backoff.look(able);
         page.retain(|chunk| self.backoff.is_over(&chunk.key, now));
         let limits = limits(self.timing, self.timing.repair_parallel.min(PAGE));
-        let plan = plan_recode(&page, &nodes, domains, &self.failures.avoid(now), limits);
+        let avoid = self.failures.avoid(&self.manager.registry, now);
+        let plan = plan_recode(&page, &nodes, domains, &avoid, limits);
         self.drop_all(&page, &plan.drops).await?;
         self.split_all(&table, &plan.splits).await?;
         self.replicate_all(&table, &plan.replicas).await?;

@@ -131,7 +131,7 @@ impl Repair {
         }
         let due: Vec<Deficit> = due.into_iter().filter(|deficit| !self.ask(&table, deficit)).collect();
         let nodes = live_nodes(&self.manager, &table, &self.pace, NodeRegistry::room_for_missing_copies);
-        let avoid = self.failures.avoid(self.manager.now());
+        let avoid = self.failures.avoid(&self.manager.registry, self.manager.now());
         let mut plan = repair::plan(&due, &nodes, &avoid, limits(self.timing, room));
         if !plan.hopeless.is_empty() && table.iter().any(|at| at.row.distrusted) {
             self.use_distrusted_nodes(&mut plan, due, nodes, &table, &avoid, room);

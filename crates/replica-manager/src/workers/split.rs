@@ -1,6 +1,8 @@
 //! Has a replica encoded. Two nodes compute the shard ids independently, and the stripe counts only if they agree.
 //! Its shards are verified on their disks, because the command that lists them drops the replicas.
 
+use std::collections::BTreeSet;
+
 use chunk_format::erasure::Stripe;
 use dfs_proto::v1;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, TaskId};
@@ -16,11 +18,13 @@ pub(super) struct SplitFailure {
     pub error: DfsError,
     /// The node that did not take its shard, if that was the cause.
     pub target: Option<NodeId>,
+    /// The node whose replica a witness failed to read. With neither this nor a target, the encoder is to blame.
+    pub source: Option<NodeId>,
 }
 
 impl From<DfsError> for SplitFailure {
     fn from(error: DfsError) -> Self {
-        Self { error, target: None }
+        Self { error, target: None, source: None }
     }
 }
 
@@ -86,11 +90,17 @@ pub(super) async fn split(
     // The witness comes first: if it fails, no shard has been written in vain.
     let second = nodes
         .split(&witness.target(), v1::SplitRequest { chunk: Some(witnessed), ..request.clone() }, limit)
-        .await?;
+        .await
+        .map_err(|error| SplitFailure {
+            error: error.context(format!("witness {}", order.witness)),
+            target: (!order.witness_has_replica).then(|| order.witness.clone()),
+            source: Some(if order.witness_has_replica { &order.witness } else { &order.encoder }.clone()),
+        })?;
     *sent = shard_ids(code, &second)?;
     let first = nodes
         .split(&encoder.target(), v1::SplitRequest { chunk: Some(chunk), targets, ..request }, limit)
-        .await?;
+        .await
+        .map_err(|error| error.context(format!("encoder {}", order.encoder)))?;
     drop((moving, reserved));
     *sent = shard_ids(code, &first)?;
     if first.shard_ids != second.shard_ids {
@@ -99,10 +109,8 @@ pub(super) async fn split(
         crate::telemetry::witnesses_differ();
         return Err(DfsError::new(ErrorCode::Integrity, "two nodes computed different shards").into());
     }
-    if let Some(failure) = first.failures.first() {
-        let error =
-            DfsError::new(ErrorCode::Unavailable, format!("node {}: {}", failure.node_id, failure.message));
-        return Err(SplitFailure { error, target: NodeId::new(failure.node_id.as_str()).ok() });
+    if let Some(failure) = blame(order, &first.failures, &manager.registry.degraded()) {
+        return Err(failure);
     }
     let mut checks = Vec::new();
     for (node, id) in order.targets.iter().zip(shard_ids(code, &first)?) {
@@ -112,6 +120,32 @@ pub(super) async fn split(
     let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
     let stripe = manager.new_stripe(table, of, stripe, sent, &first.receipts)?;
     Ok(v1::ChunkStripe { chunk: Some(key.into()), stripe: Some(stripe) })
+}
+
+/// Whose fault it is that shards were not stored. The encoder can only say which targets it did not reach. If that is all of them,
+/// or if it is degraded and they are not, the fault is its own.
+fn blame(
+    order: &SplitOrder,
+    failures: &[v1::PutFailure],
+    degraded: &BTreeSet<NodeId>,
+) -> Option<SplitFailure> {
+    let first = failures.first()?;
+    let target = NodeId::new(first.node_id.as_str()).ok();
+    let codes = [ErrorCode::Timeout as u32, ErrorCode::Unavailable as u32];
+    let none_answered = failures.iter().all(|failure| codes.contains(&failure.code));
+    let others = order.targets.iter().filter(|node| **node != order.encoder).count();
+    let is_slower =
+        degraded.contains(&order.encoder) && target.as_ref().is_none_or(|node| !degraded.contains(node));
+    if none_answered && (failures.len() >= others || is_slower) {
+        let message = format!(
+            "encoder {} could not send {} of {others} shards: check its network link and its MTU",
+            order.encoder,
+            failures.len()
+        );
+        return Some(DfsError::new(ErrorCode::Unavailable, message).into());
+    }
+    let error = DfsError::new(ErrorCode::Unavailable, format!("node {}: {}", first.node_id, first.message));
+    Some(SplitFailure { error, target, source: None })
 }
 
 /// A node that has the shard from an earlier try gives its receipt without reading it.
@@ -128,5 +162,42 @@ async fn verify_shard(
         }
         Err(error) => error,
     };
-    Err(SplitFailure { error, target: Some(at.node.clone()) })
+    Err(SplitFailure { error, target: Some(at.node.clone()), source: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use dfs_types::RealmId;
+
+    use super::*;
+
+    /// An encoder whose large packets vanished was chosen again and again, and the log named its first target.
+    #[test]
+    fn an_encoder_that_reaches_no_target_is_blamed_itself() {
+        let name = |text: &str| NodeId::new(text).unwrap();
+        let order = SplitOrder {
+            chunk: ChunkKey { realm: RealmId([0; 16]), chunk: ChunkId([0; 32]) },
+            sealed_length: 1 << 20,
+            code: ErasureCode::new(2, 1).unwrap(),
+            encoder: name("n1"),
+            witness: name("n2"),
+            witness_has_replica: true,
+            targets: ["n1", "n2", "n3"].map(name).into(),
+        };
+        let blamed = |failed: &[&str], code: ErrorCode, degraded: &[&str]| {
+            let failure = |node: &&str| v1::PutFailure {
+                node_id: (*node).into(),
+                code: code as u32,
+                message: String::new(),
+            };
+            let failures: Vec<_> = failed.iter().map(failure).collect();
+            let degraded = degraded.iter().copied().map(name).collect();
+            blame(&order, &failures, &degraded).map(|failure| failure.target.unwrap_or(name("n1")))
+        };
+        assert_eq!(blamed(&[], ErrorCode::Timeout, &[]), None);
+        assert_eq!(blamed(&["n3"], ErrorCode::Timeout, &[]), Some(name("n3")));
+        assert_eq!(blamed(&["n3"], ErrorCode::Timeout, &["n1"]), Some(name("n1")));
+        assert_eq!(blamed(&["n2", "n3"], ErrorCode::Timeout, &[]), Some(name("n1")));
+        assert_eq!(blamed(&["n2", "n3"], ErrorCode::NoSpace, &[]), Some(name("n2")));
+    }
 }

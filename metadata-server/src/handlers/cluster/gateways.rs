@@ -69,6 +69,10 @@ impl Operations {
             quick_build: heartbeat.quick_build,
             program_replaced: heartbeat.program_replaced,
         };
+        // A gateway that moves chunks calls the leader.
+        if self.leads() {
+            self.parts.registry.gateway_observed(&info.name, &heartbeat.transfers, self.now());
+        }
         self.seen_gateways().note(SeenGateway { info, certificate: certificate.fingerprint, at: self.now() });
     }
 

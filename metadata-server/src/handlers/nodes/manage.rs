@@ -72,6 +72,8 @@ impl Session {
             absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
             absence_held: life.as_ref().is_some_and(|life| life.absence.held),
             distrusted: found.row.distrusted,
+            health_score: self.parts().registry.health_score(&at.node).filter(|_| at.alive),
+            degraded: at.alive && self.parts().registry.degraded().contains(&at.node),
             proved_unix_ms: found.row.proved_unix_ms,
             chunks_only_here: 0,
             only_here_next: None,

@@ -11,9 +11,10 @@ use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
-use metadata_core::placement::{Candidate, place};
+use metadata_core::placement::{Candidate, place_healthy};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
+use metadata_core::spread::Spread;
 use replica_manager::node_registry::heartbeats::Verdict;
 use replica_manager::{GrantFor, NodeAt, NodeTable};
 
@@ -99,13 +100,17 @@ impl Session {
                 seed.extend_from_slice(chunk_id.as_bytes());
                 let stripe =
                     striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, &seed));
+                let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed);
                 let (code, nodes, each) = match stripe.transpose()?.flatten() {
-                    Some((nodes, each)) => (policy.erasure(), nodes, each),
-                    None => {
-                        let nodes =
-                            self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed)?;
-                        (None, nodes, chunk.sealed_length)
-                    }
+                    Some((nodes, each)) if self.are_healthy(&nodes) => (policy.erasure(), nodes, each),
+                    // The put would wait for a degraded node. Replicas are converted later, when nobody waits.
+                    Some((nodes, each)) => match replicas() {
+                        Ok(all) if all.len() >= policy.target as usize && self.are_healthy(&all) => {
+                            (None, all, chunk.sealed_length)
+                        }
+                        _ => (policy.erasure(), nodes, each),
+                    },
+                    None => (None, replicas()?, chunk.sealed_length),
                 };
                 for node in &nodes {
                     *bytes.entry(node.clone()).or_default() += each;
@@ -235,7 +240,8 @@ impl Session {
             }
             roomy.extend(self.candidate(at, user, sealed_length, planned));
         }
-        let mut nodes = place(&roomy, policy.target as usize, exclude, seed);
+        let (want, degraded) = (policy.target as usize, self.parts().registry.degraded());
+        let mut nodes = place_healthy(&roomy, want, exclude, &Spread::default(), &degraded, seed);
         let min_ack = policy.min_ack.max(1) as usize;
         if nodes.len() >= min_ack {
             if !spread_over_domains(&mut nodes, &roomy, min_ack, exclude, seed) {
@@ -281,6 +287,11 @@ impl Session {
                 roomy.len(),
             ),
         ))
+    }
+
+    fn are_healthy(&self, nodes: &[NodeId]) -> bool {
+        let degraded = self.parts().registry.degraded();
+        nodes.iter().all(|node| !degraded.contains(node))
     }
 
     /// The node as placement sees it, if this user can store so many bytes there beside those `planned`.

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::erasure::MIN_CODED_BYTES;
 use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
 use metadata_core::query::{ChunkView, StripeView};
-use metadata_core::stripes::{place_stripe, shard_bytes};
+use metadata_core::stripes::{place_healthy_stripe, shard_bytes};
 use replica_manager::{GrantFor, NodeTable};
 
 use crate::pipeline::session::Session;
@@ -42,7 +42,9 @@ impl Session {
         let user = self.principal_id()?;
         let candidates: Vec<_> =
             table.iter().filter_map(|at| self.candidate(at, user, bytes, planned)).collect();
-        Ok(place_stripe(code, &candidates, exclude, domains_in_cluster, seed).map(|nodes| (nodes, bytes)))
+        let degraded = self.parts().registry.degraded();
+        let nodes = place_healthy_stripe(code, &candidates, exclude, &degraded, domains_in_cluster, seed);
+        Ok(nodes.map(|nodes| (nodes, bytes)))
     }
 
     /// Where the shards of a chunk can be read. None: it has none, or the reader gets by with its replicas.
@@ -69,11 +71,12 @@ impl Session {
             return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
         }
         let (grant_for, mut shards) = (grant_for.for_shards(), Vec::new());
+        let degraded = self.parts().registry.degraded();
         for (index, shard) in (0..).zip(&stripe.shards) {
             for (copy, at) in shard.copies.iter().filter_map(|copy| Some((copy, table.holder(copy)?))) {
                 let v1::ForwardTo { node, grant } =
                     self.replicas().source(at, &grant_for, shard.key.chunk)?;
-                let unhealthy = copy.doubted || !at.alive;
+                let unhealthy = copy.doubted || !at.alive || degraded.contains(&at.node);
                 shards.push(v1::ReadShard { index, node: Some(v1::PlannedNode { node, grant }), unhealthy });
             }
         }
