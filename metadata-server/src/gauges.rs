@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
 use dfs_proto::v1::{HealthFinding, NodeState};
-use dfs_types::DfsError;
+use dfs_types::{DfsError, NodeId};
 use metadata_core::query;
 use metrics::{counter, gauge};
 use replica_manager::nodes_shown;
@@ -100,6 +100,8 @@ fn forget_nodes_except(kept: &BTreeSet<&str>) {
             "fs_node_absent_chunks",
             "fs_node_absence_held",
             "fs_node_distrusted",
+            "fs_node_degraded",
+            "fs_node_health_score",
             "fs_node_proof_due",
         ] {
             gauge!(metric, "node" => node.clone()).set(f64::NAN);
@@ -157,6 +159,7 @@ pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
             present.insert(node.row.node_id.as_str());
             nodes_shown().insert(node.row.node_id.clone());
             gauge!("fs_node_health_status", "node" => node.row.node_id.clone()).set(health(state));
+            health_score(operations, &NodeId::new(node.row.node_id.as_str())?, state);
         }
     }
     forget_nodes_except(&present);
@@ -164,6 +167,14 @@ pub fn cluster(operations: &Operations) -> Result<(), DfsError> {
         gauge!("fs_nodes", "state" => state).set(count as f64);
     }
     Ok(())
+}
+
+fn health_score(operations: &Operations, node: &NodeId, state: NodeState) {
+    let registry = &operations.parts.registry;
+    let is_degraded = state != NodeState::Down && registry.degraded().contains(node);
+    gauge!("fs_node_degraded", "node" => node.to_string()).set(f64::from(u8::from(is_degraded)));
+    let score = registry.health_score(node).map_or(f64::NAN, f64::from);
+    gauge!("fs_node_health_score", "node" => node.to_string()).set(score);
 }
 
 fn state_comparison(consensus: &Consensus, view: &StateView) -> Result<(), DfsError> {

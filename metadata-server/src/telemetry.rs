@@ -222,6 +222,18 @@ pub const METRICS: &[Metric] = &[
         "Leader: challenges for proofs of possession: proved, failed or unanswered",
     ),
     Metric::new(
+        "fs_node_degraded",
+        Gauge,
+        &["node"],
+        "Leader, by chunk server: 1 while its health score is so low that others are used in its place",
+    ),
+    Metric::new(
+        "fs_node_health_score",
+        Gauge,
+        &["node"],
+        "Leader, by chunk server: its speed in percent of the others', as nodes and gateways observe it",
+    ),
+    Metric::new(
         "fs_node_distrusted",
         Gauge,
         &["node"],

@@ -23,6 +23,7 @@ mod containers;
 mod content_backup;
 mod copies;
 mod damaged;
+mod degraded;
 mod diverged;
 mod erasure;
 mod erasure_faults;
@@ -210,6 +211,8 @@ pub const SCENARIOS: &[Scenario] = &[
     catch_up::WIPED_MEMBER_CATCHES_UP,
     members::CUT_LOG,
     damaged::ALL_COPIES_DAMAGED,
+    degraded::DEGRADED_NODE,
+    degraded::DEGRADED_ENCODER,
     index::FLIPPED_INDEX,
     erasure::ERASURE_LOSSES,
     erasure::ERASURE_CONVERSION,
@@ -340,6 +343,7 @@ pub const LONGEST: &[&str] = &[
 pub const ALONE: &[&str] = &[
     "bounded-memory",
     "combined",
+    "degraded-node",
     "greedy-user",
     "helm-walk",
     "interrupted-walks",

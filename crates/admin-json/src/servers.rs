@@ -49,6 +49,10 @@ pub struct Node {
     pub absence_held: bool,
     /// It has failed a proof of possession, and gets no new chunks.
     pub distrusted: bool,
+    /// From 0 to 100: its speed in percent of the others'. Null if too few have observed it.
+    pub health_score: Option<u32>,
+    /// Its health score is low, so it is used only where no other node would do.
+    pub degraded: bool,
     /// When it last completed a round of challenges.
     #[schema(format = DateTime)]
     pub last_proof: Option<String>,
@@ -152,6 +156,8 @@ impl Node {
             absent_chunks: node.absent_chunks,
             absence_held: node.absence_held,
             distrusted: node.distrusted,
+            health_score: node.health_score,
+            degraded: node.degraded,
             last_proof: dialect.time_if_any(node.proved_unix_ms),
             version: node.version.clone(),
             program_replaced: node.program_replaced,

@@ -66,6 +66,12 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
         let message = format!("chunk server {name} has failed a proof of possession");
         found.push(Finding::problem("node_distrusted", message, distrust_remedy(name)));
     }
+    if node.degraded {
+        let message = format!("chunk server {name} is much slower than the others, or its transfers stall");
+        let remedy =
+            "check its network link, its MTU and its disk; it comes back by itself once the cause is gone";
+        found.push(Finding::warning("node_degraded", message, remedy));
+    }
     if node.absence_held {
         let message =
             format!("chunk server {name} lacked {} chunks at its last inventory", node.absent_chunks);
@@ -174,6 +180,12 @@ fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::Severity;
+
+    #[test]
+    fn a_degraded_node_is_a_warning() {
+        let found = of_node(&v1::NodeInfo { degraded: true, ..Default::default() }, false);
+        assert_eq!((found.len(), found[0].code, found[0].severity), (1, "node_degraded", Severity::Warning));
+    }
 
     #[test]
     fn a_gateway_that_names_no_version_is_outdated() {

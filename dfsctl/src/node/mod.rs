@@ -134,9 +134,10 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
         "CAPACITY",
         "FILL",
         "CHUNKS",
+        "SCORE",
         "VERSION",
     ];
-    let less = ["RECLAIMABLE", "ZONE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
+    let less = ["RECLAIMABLE", "ZONE", "SCORE", "DOMAIN", "CAPACITY", "USED", "CHUNKS", "ADDRESS"];
     let row = |node: &v1::NodeInfo| {
         [
             node.node_id.clone(),
@@ -150,6 +151,7 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
             format::size(node.capacity),
             format::percent(taken(node), node.capacity),
             node.chunks.to_string(),
+            node.health_score.map_or_else(|| "-".to_owned(), |score| score.to_string()),
             shown_version(&node.version, node.program_replaced),
         ]
     };
@@ -166,6 +168,10 @@ pub(crate) fn listed(nodes: &[v1::NodeInfo]) -> String {
             distrust_remedy(name)
         );
     }
+    for name in nodes.iter().filter(|node| node.degraded).map(|node| &node.node_id) {
+        lines +=
+            &format!("\n{name} is much slower than the others: check its network link, its MTU and its disk");
+    }
     for says in nodes.iter().filter_map(missing_chunks) {
         lines += &format!("\n{says}");
     }
@@ -178,6 +184,7 @@ fn shown_state(node: &v1::NodeInfo) -> &'static str {
         _ if !node.waits_for.is_empty() => "waiting",
         (v1::NodeState::Up, _) if node.distrusted => "distrusted",
         (v1::NodeState::Up, disk @ (v1::DiskState::Full | v1::DiskState::ReadOnly)) => disk.word(),
+        (v1::NodeState::Up, _) if node.degraded => "degraded",
         _ => state(node.state),
     }
 }

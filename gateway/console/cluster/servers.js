@@ -22,6 +22,7 @@ const version = (server) => [server.version, server.programReplaced && badge("Re
 function nodeState(node) {
   if (node.waitsFor) return badge("Waiting", "warn");
   if (node.distrusted && node.state === "NODE_STATE_UP") return badge("Distrusted", "bad");
+  if (node.degraded && node.state === "NODE_STATE_UP" && !hasDiskTrouble(node)) return badge("Degraded", "warn");
   const tone = node.state === "NODE_STATE_UP" ? "ok" : node.state === "NODE_STATE_DOWN" ? "bad" : "warn";
   return [badge(stateName(node.state), tone), hasDiskTrouble(node) && badge(stateName(node.diskState), "bad")];
 }
