@@ -4,6 +4,7 @@
 //! database is exactly as it was after some batch. [`StateDb::make_durable`] flushes, and so does closing it.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::ffi::CStr;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,11 +27,12 @@ use super::fronts::{Fronts, Moment};
 use super::new_ids::{Gap, NewIds};
 use super::options::{StoreOptions, blob_file_bytes, state_families, state_options};
 use super::parallel;
-use super::rare_writes::RareWrites;
+use super::rare_writes::{NodeWrites, RareWrites};
 use super::rewrite::rewrite_tables;
 
 /// The crate has no name for this property.
 const OLDEST_SNAPSHOT_SEQUENCE: &CStr = c"rocksdb.oldest-snapshot-sequence";
+const BLOB_FILES: &CStr = c"rocksdb.num-blob-files";
 const LIVE_FILE_BYTES: [&CStr; 2] = [c"rocksdb.live-sst-files-size", c"rocksdb.live-blob-file-size"];
 /// So much is read at once where all files are read from their beginning to their end.
 const READ_AHEAD_BYTES: usize = 1 << 20;
@@ -42,6 +44,7 @@ pub struct StateDb {
     db: DB,
     fronts: Fronts,
     rare_writes: RareWrites,
+    node_writes: NodeWrites,
     /// None: a measurement does without.
     new_ids: Option<NewIds>,
     deleted_content: DeletedContent,
@@ -107,6 +110,7 @@ impl StateDb {
             db,
             fronts: Fronts::default(),
             rare_writes: RareWrites::default(),
+            node_writes: NodeWrites::default(),
             new_ids: Some(NewIds::default()),
             deleted_content: DeletedContent::default(),
             damage,
@@ -138,7 +142,7 @@ impl StateDb {
         given_up: &(dyn Fn() -> bool + Sync),
     ) -> Result<(), rocksdb::Error> {
         let tables = self.db.live_files()?;
-        let mut ranges = Vec::new();
+        let mut ranges: Vec<(&str, parallel::KeyRange)> = Vec::new();
         for name in ["default", family(Space::State), family(Space::Inline)] {
             let own = tables.iter().filter(|table| table.column_family_name == name);
             let starts = own.filter_map(|table| table.start_key.clone()).collect();
@@ -164,6 +168,22 @@ impl StateDb {
             rows.status()
         });
         read.map(drop)
+    }
+
+    /// Whether its folder has all tables, and as many blob files as it needs. A file that is open can be read although it
+    /// was deleted. False proves nothing, because a compaction may have ended meanwhile.
+    pub(crate) fn has_all_files(&self) -> bool {
+        let blob_files = self.db.property_int_value_cf(self.cf(family(Space::Inline)), BLOB_FILES);
+        let (Ok(blob_files), Ok(tables), Ok(listed)) =
+            (blob_files, self.db.live_files(), fs::read_dir(self.path()))
+        else {
+            return false;
+        };
+        let names: BTreeSet<String> =
+            listed.flatten().filter_map(|file| file.file_name().into_string().ok()).collect();
+        let found = names.iter().filter(|name| name.ends_with(".blob")).count() as u64;
+        found >= blob_files.unwrap_or_default()
+            && tables.iter().all(|table| names.contains(table.name.trim_start_matches('/')))
     }
 
     /// The bytes of its tables and blob files.
@@ -208,6 +228,7 @@ impl StateDb {
         }
         let _writing = self.fronts.writing(writes);
         let _writing_rare = self.rare_writes.writing(writes);
+        let _writing_nodes = self.node_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
         let mut options = WriteOptions::default();
         options.disable_wal(true);
@@ -398,6 +419,8 @@ struct Pinned {
     moment: Moment,
     /// Of [`RareWrites`], at this moment.
     generation: Option<u64>,
+    /// Of [`NodeWrites`].
+    node_generation: Option<u64>,
     position: Position,
 }
 
@@ -407,7 +430,7 @@ impl StateView {
         db: Arc<StateDb>,
         position: impl FnOnce(&dyn Fn(&[u8]) -> Result<Option<Vec<u8>>, KvError>) -> Result<Position, KvError>,
     ) -> Result<Self, KvError> {
-        let before = db.rare_writes.generation();
+        let (before, nodes_before) = (db.rare_writes.generation(), db.node_writes.generation());
         let database: *const DB = &db.db;
         // SAFETY: the snapshot borrows the database inside `db`. An Arc's content never moves, the
         // Arc is kept beside the snapshot for as long as it lives, and is declared after it, so it
@@ -415,8 +438,9 @@ impl StateView {
         #[allow(unsafe_code)]
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
         let generation = before.filter(|_| db.rare_writes.generation() == before);
+        let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
-        Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, position }) })
+        Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position }) })
     }
 
     /// The last position of the last applied entry, or zero if nothing was applied.
@@ -447,5 +471,9 @@ impl KvRead for StateView {
             Space::State => inner.db.scan_at(&inner.moment, from, to, rows),
             Space::Inline => rows(from),
         }
+    }
+
+    fn node_generation(&self) -> Option<u64> {
+        self.inner.node_generation
     }
 }

@@ -14,6 +14,9 @@ use super::state_store::{POINTER, POINTER_HEAD, StateError, StateStore};
 use crate::kv::StateDb;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, encode};
 
+/// So often in a row a file must seem to be gone. One listing may overlap the end of a compaction.
+const LISTINGS: usize = 2;
+
 /// The steps of an installation. After a crash at any of them the state must be the old one or the new one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum InstallStep {
@@ -95,8 +98,20 @@ impl StateStore {
             Err(error) => return Err(error.into()),
         };
         db.free_deleted_content();
+        self.look_for_lost_files(&db);
         let snapshot_id = format!("{:016x}-{}", self.raft_id, last_log_id.map_or(0, |id| id.index));
         Ok(SnapshotMeta { last_log_id, last_membership, snapshot_id })
+    }
+
+    /// A file that is gone must be noticed before the next start, which would give the data up whatever the others have.
+    /// A listing of the folder only raises the suspicion. A checkpoint decides, and notes the damage. Blocks.
+    fn look_for_lost_files(&self, db: &StateDb) {
+        if self.options.damage.is_found() || (0..LISTINGS).any(|_| db.has_all_files()) {
+            return;
+        }
+        if let Err(error) = self.checkpoint() {
+            tracing::error!(%error, "the state cannot be copied, so no other member can get it from here");
+        }
     }
 
     /// The content of every snapshot that Raft holds. A member that needs the state gets an export.

@@ -327,7 +327,6 @@ async fn a_state_that_cannot_be_copied_stops_no_member() {
     let tables: Vec<_> = files.filter(|path| path.extension().is_some_and(|end| end == "sst")).collect();
     assert!(!tables.is_empty());
     tables.iter().for_each(|path| fs::remove_file(path).unwrap());
-    assert!(opened.state.checkpoint().is_err());
     let mut machine = machine(&opened);
     let made = machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     assert_eq!(made.meta.last_log_id, Some(id(1, 3)));
