@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
+use dfs_types::Position;
 use dfs_types::limits::LOG_RETENTION_BYTES;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -31,6 +32,9 @@ use super::types::{LogId, Raft, RaftMetrics};
 const POLL: Duration = Duration::from_secs(2);
 /// A hold and an export last so long without a sign of their member: enough for a reboot.
 const GRACE: Duration = Duration::from_secs(600);
+
+/// By raft id: what each other member that answers has said, learners included.
+type Answers = BTreeMap<u64, v1::HelloResponse>;
 
 pub(super) struct Retention {
     raft: Raft,
@@ -74,10 +78,7 @@ impl Retention {
             let wanted = snapshot.and_then(|id| id.index.checked_sub(self.keep_entries)).max(purged);
             let answers = self.ask(&now).await;
             self.note(&now, &answers, wanted.unwrap_or(0));
-            match self.holds.is_empty() {
-                true => self.state.release_erasure(),
-                false => self.state.hold_erasure(),
-            }
+            self.set_erase_ceiling(&now, &answers);
             if let Err(error) = self.remove_leftovers(&now, answers).await {
                 tracing::warn!(%error, "cannot remove the files of a snapshot transfer");
             }
@@ -91,20 +92,29 @@ impl Retention {
         }
     }
 
-    /// The last index in the log of each other member that answers, learners included.
-    async fn ask(&self, metrics: &RaftMetrics) -> BTreeMap<u64, u64> {
+    /// Only the leader decides that erasures wait (`storage/erasure.rs`). While there is none, a wait can end but not begin.
+    fn set_erase_ceiling(&self, metrics: &RaftMetrics, answers: &Answers) {
+        match metrics.current_leader.and_then(|raft_id| answers.get(&raft_id)) {
+            Some(leader) => self.state.follow_erasure(leader.erase_ceiling.map(Position)),
+            None if self.holds.is_empty() => self.state.release_erasure(),
+            None if metrics.current_leader == Some(metrics.id) => self.state.hold_erasure(),
+            None => {}
+        }
+    }
+
+    async fn ask(&self, metrics: &RaftMetrics) -> Answers {
         let others = metrics.membership_config.nodes().filter(|(raft_id, _)| **raft_id != metrics.id);
         let asked = others.map(|(raft_id, node)| async move {
             let answer = self.greeter.ask(&node.name, &node.address).await.ok()?;
-            (answer.raft_id == *raft_id).then_some((*raft_id, answer.last_log_index))
+            (answer.raft_id == *raft_id).then_some((*raft_id, answer))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    fn note(&mut self, metrics: &RaftMetrics, answers: &BTreeMap<u64, u64>, wanted: u64) {
-        for (raft_id, last) in answers {
-            match *last < wanted {
-                true => self.holds.insert(*raft_id, (*last, Instant::now())),
+    fn note(&mut self, metrics: &RaftMetrics, answers: &Answers, wanted: u64) {
+        for (raft_id, answer) in answers {
+            match answer.last_log_index < wanted {
+                true => self.holds.insert(*raft_id, (answer.last_log_index, Instant::now())),
                 false => self.holds.remove(raft_id),
             };
         }
@@ -147,10 +157,11 @@ impl Retention {
     }
 
     /// Removes exports that nobody fetches, and staged files of a snapshot that the state has overtaken.
-    async fn remove_leftovers(&self, metrics: &RaftMetrics, answers: BTreeMap<u64, u64>) -> io::Result<()> {
+    async fn remove_leftovers(&self, metrics: &RaftMetrics, answers: Answers) -> io::Result<()> {
         let (state, members) = (Arc::clone(&self.state), Arc::clone(&metrics.membership_config));
         let is_over = move |export: &Export| {
-            let arrived = answers.get(&export.reader).is_some_and(|last| *last >= export.index);
+            let arrived =
+                answers.get(&export.reader).is_some_and(|reader| reader.last_log_index >= export.index);
             let left =
                 members.nodes().next().is_some() && members.membership().get_node(&export.reader).is_none();
             export.idle() > if arrived || left { POLL } else { GRACE }

@@ -131,7 +131,8 @@ impl Backlog {
         let Self { wanted, erased, is_over, ceiling, has_export } = self;
         // If one of the two is due, both are done with it.
         let all = Erasure { upto: wanted.now.max(wanted.soon), is_all: true };
-        match ceiling {
+        // The leader's ceiling may be a deletion that is not applied here yet.
+        match ceiling.map(|ceiling| ceiling.min(all.upto)) {
             _ if wanted.now > erased => Decision::Erase(all),
             _ if wanted.soon <= erased => Decision::Wait,
             // The source of a transfer does this at once, because after a restart it does not know the ceiling.
@@ -277,6 +278,11 @@ mod tests {
         );
         assert_eq!(Backlog { erased: Position(5), ..held }.decide(), Decision::Postpone(erasure(9, true)));
         assert_eq!(Backlog { erased: Position(9), ..held }.decide(), Decision::Wait);
+
+        assert_eq!(
+            Backlog { ceiling: Some(Position(12)), ..idle }.decide(),
+            Decision::Erase(erasure(9, true))
+        );
 
         let rotated = ToErase { now: Position(7), ..wanted };
         assert_eq!(

@@ -388,6 +388,7 @@ impl RaftRpc for RaftService {
             program_replaced: server_kit::program_file::is_replaced(),
             machine: server_kit::machine::name().unwrap_or_default(),
             damaged: local.greeter.damaged.borrow().is_some(),
+            erase_ceiling: local.state.erase_ceiling().map(|ceiling| ceiling.0),
         }))
     }
 }

@@ -95,6 +95,15 @@ impl StateStore {
         self.ceiling().get_or_insert_with(|| self.to_erase().unwrap_or_default().soon);
     }
 
+    /// Takes the leader's ceiling, because the leader tells callers when a key will be gone. A ceiling never sinks: a leader
+    /// that has restarted does not know what it promised. This has no effect while there is an export, or one is being made.
+    pub fn follow_erasure(&self, of_leader: Option<Position>) {
+        self.exports.if_none(|| {
+            let mut ceiling = self.ceiling();
+            *ceiling = of_leader.and(of_leader.max(*ceiling));
+        });
+    }
+
     /// No member is behind. This has no effect while there is an export, or one is being made.
     pub fn release_erasure(&self) {
         self.exports.if_none(|| *self.ceiling() = None);

@@ -8,7 +8,7 @@ use dfs_types::Position;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LeaderId, RaftSnapshotBuilder};
 
-use super::toy::{Toy, bucket_life, has_bucket_key, tick, total};
+use super::toy::{Toy, bucket_life, has_bucket_key, stored, tick, total};
 use crate::kv::{Compression, StoreOptions};
 use crate::space::Space;
 use crate::storage::files;
@@ -132,6 +132,42 @@ async fn a_snapshot_has_no_files_and_is_flushed_beside_apply() {
     assert_eq!(built.meta.last_log_id, Some(entry(1, 2).log_id));
     assert!(flushed() > before);
     assert!(files::list(&dir.path().join("snapshots")).unwrap().0.is_empty());
+}
+
+#[test]
+fn a_snapshot_notices_a_deleted_table_or_blob_file() {
+    for ending in ["sst", "blob"] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StoreOptions::new(Compression::None, 4 << 20);
+        let lock = Arc::new(DirectoryLock::take(dir.path()).unwrap().unwrap().0);
+        let state = StateStore::create(dir.path(), &options, 1, Arc::new(Toy), lock).unwrap();
+        state.apply(&[entry_with(stored(1000), 1, 1)]).unwrap();
+        let snapshot = || state.finish_snapshot(state.begin_snapshot().unwrap()).unwrap().last_log_id;
+        assert_eq!(snapshot(), Some(entry(1, 1).log_id));
+        assert!(state.db().has_all_files() && !options.damage.is_found());
+        let mut paths = files::list(&state.path()).unwrap().0.into_iter().map(|(_, path)| path);
+        let lost = paths.find(|path| path.extension().is_some_and(|end| end == ending)).unwrap();
+        std::fs::remove_file(lost).unwrap();
+        assert_eq!(snapshot(), Some(entry(1, 1).log_id));
+        assert!(options.damage.is_found(), "{ending}");
+    }
+}
+
+#[test]
+fn a_follower_postpones_only_what_the_leader_postpones() {
+    let (_dir, state) = leader(1);
+    let followed = [Some(5), Some(0), Some(7), None].map(|of_leader| {
+        state.follow_erasure(of_leader.map(Position));
+        state.erase_ceiling().map(|ceiling| ceiling.0)
+    });
+    assert_eq!(followed, [Some(5), Some(5), Some(7), None]);
+    state.export(2, 0).unwrap();
+    state.follow_erasure(None);
+    assert_eq!(
+        state.erase_ceiling(),
+        Some(Position::ZERO),
+        "a source that has lost the lead keeps its export"
+    );
 }
 
 #[tokio::test]
