@@ -4,17 +4,19 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
+use super::tutorial::output_matches;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
 use crate::curl::Curl;
 use crate::faults::needs;
-use crate::wait::call_seconds;
+use crate::wait::{call_seconds, until};
 
 pub const PRINTED_COMMANDS: Scenario = Scenario {
     name: "printed-commands",
@@ -23,15 +25,28 @@ pub const PRINTED_COMMANDS: Scenario = Scenario {
 };
 
 const README: &str = include_str!("../../../README.md");
+const SYNC_GUIDE: &str = include_str!("../../../docs/guides/sync-and-restore.md");
 /// What the README calls the port of a metadata server.
 const ADDRESS: &str = "127.0.0.1:PORT";
 /// The same for the port of a gateway for HTTP.
 const WEB_ADDRESS: &str = "127.0.0.1:WEB_PORT";
 const LENGTH: u64 = 9_000_000;
 
-/// The blocks of code in a document.
+/// The blocks of code in a document that name no language.
 fn blocks(document: &str) -> Vec<&str> {
-    document.split("```\n").skip(1).step_by(2).collect()
+    document.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix('\n')).collect()
+}
+
+/// Types the first session of a document in one shell, and compares its output. The cluster of `make run` is up already.
+fn session(cluster: &Cluster, preparation: &str, document: &str) -> Result<()> {
+    let block = document.split("```").find_map(|block| block.strip_prefix("console\n"));
+    let block = block.context("a session")?.trim_start_matches("$ make run\n...\n");
+    let commands: Vec<&str> = block.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
+    let shown: Vec<&str> = block.lines().filter(|line| !line.starts_with("$ ")).collect();
+    let printed = shell(cluster, &format!("{preparation}{}", commands.join("\n")))?;
+    let lines: Vec<&str> = printed.lines().collect();
+    ensure!(output_matches(&shown, &lines), "the session\n{block}printed\n{printed}");
+    Ok(())
 }
 
 /// Runs a line as a reader would: in a folder with `.dfs`, the programs in the PATH, and the cluster that `make run` started.
@@ -64,7 +79,9 @@ fn printed_commands(context: &Context) -> Result<()> {
     let here = cluster.scratch();
     // `make run` keeps the cluster in `.dfs`, and the README names files there.
     std::os::unix::fs::symlink(cluster.data_dir(), here.join(".dfs"))?;
-    let [make, variables, dfsctl, curl, every_call, aws, http, by_cid] = blocks(README)[..] else {
+    let variables = README.lines().find_map(|line| line.strip_prefix("$ export ")).context("an export")?;
+    let variables = &format!("export {variables}\n");
+    let [make, dfsctl, curl, every_call, aws, http, by_cid] = blocks(README)[..] else {
         anyhow::bail!(
             "README.md has other blocks of commands than this scenario knows: {:#?}",
             blocks(README)
@@ -87,6 +104,7 @@ fn printed_commands(context: &Context) -> Result<()> {
     for line in dfsctl.lines() {
         shell(&cluster, &format!("{variables}{line}"))?;
     }
+    session(&cluster, "", SYNC_GUIDE)?;
     let server = cluster.role("metadata-server")?.into_iter().next().context("a metadata server")?;
     let address = &server.addresses["api"];
     shell(&cluster, &curl.replace(ADDRESS, address))?;
@@ -125,7 +143,10 @@ fn published(cluster: &Cluster, variables: &str, lines: &str) -> Result<()> {
 /// system.
 fn s3_tools(cluster: &Cluster, said: &str, readme: &str) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
-    let preparation = format!("PATH=$PATH:{}\n", python.parent().context("a folder")?.display());
+    let folder = python.parent().context("a folder")?.display();
+    let preparation = format!("PATH=$PATH:{folder}\nexport AWS_EC2_METADATA_DISABLED=true\n");
+    // It prints a number of copies, which a slow node lowers for a while.
+    until("the README's session", Duration::from_secs(90), || session(cluster, &preparation, README))?;
     shell(cluster, &format!("{preparation}{readme}"))?;
 
     let (_, printed) = said.split_once("For S3 tools, after this line:").with_context(|| said.to_owned())?;
@@ -213,5 +234,6 @@ mod tests {
     #[test]
     fn blocks_are_what_stands_between_the_marks() {
         assert_eq!(blocks("a\n```\nb\nc\n```\nd\n```\ne\n```\n"), ["b\nc\n", "e\n"]);
+        assert_eq!(blocks("```console\n$ a\n```\nb\n```\nc\n```\n"), ["c\n"]);
     }
 }

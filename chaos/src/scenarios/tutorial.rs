@@ -66,7 +66,7 @@ fn line_matches(shown: &str, printed: &str) -> bool {
     words.next().is_none()
 }
 
-fn output_matches(shown: &[&str], printed: &[&str]) -> bool {
+pub(super) fn output_matches(shown: &[&str], printed: &[&str]) -> bool {
     match shown.split_first() {
         None => printed.is_empty(),
         Some((&ELLIPSIS, rest)) => {
