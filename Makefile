@@ -53,7 +53,7 @@ test: doctor ## unit, property and in-process tests; no root, no fixed port
 test-integration: build-chaos ## all scenarios on clusters of real processes (SET=ci or SET=mandatory for fewer)
 	@scripts/test.sh integration
 
-test-abuse: build-chaos ## only the tests of what people try who mean harm
+test-abuse: build-chaos ## only the tests of attacks and malformed requests
 	@scripts/test.sh abuse
 
 test-webrtc: doctor ## Helia in Chromium against a bridge with WebRTC-direct, which no other test compiles

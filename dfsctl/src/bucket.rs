@@ -420,14 +420,14 @@ fn public(bucket: &v1::Bucket) -> Option<String> {
     if bucket.public {
         return Some(format!(
             "{name} IS PUBLIC: everybody who reaches a gateway can use it without a credential. To end that, use `dfsctl bucket \
-             unshare {name} everyone`. If the bucket is still public, its access list or its policy allows it: `dfsctl bucket \
+             unshare {name} everyone`. If the bucket is still public, its ACL or its policy allows it: `dfsctl bucket \
              policy {name}` shows the policy"
         ));
     }
     bucket.public_files.then(|| {
         format!(
-            "{name} HAS PUBLIC FILES: the access lists of these files let everybody read them without a credential. S3 tools can \
-             change the lists, for example `aws --endpoint-url GATEWAY s3api put-object-acl --acl private`"
+            "{name} HAS PUBLIC FILES: the ACLs of these files let everybody read them without a credential. S3 tools can \
+             change them, for example `aws --endpoint-url GATEWAY s3api put-object-acl --acl private`"
         )
     })
 }

@@ -203,10 +203,12 @@ pub async fn put_list(request: &Request, body: Body) -> Result<Response, S3Error
         (Some(document), false) => Some(read_list(&document)?),
         (None, true) => None,
         (Some(_), true) => {
-            let message = "the access list must be either in the body or in headers, and not in both";
+            let message = "give the ACL either in the body or in headers, not in both";
             return Err(S3Error::new("InvalidRequest", message));
         }
-        (None, false) => return Err(S3Error::new("InvalidRequest", "the request names no access list")),
+        (None, false) => {
+            return Err(S3Error::new("InvalidRequest", "the request has no ACL in its body or its headers"));
+        }
     };
     if request.address.target() == Target::Object {
         let set = request.client().set_file_access(request.file()?, list).await;
@@ -221,7 +223,7 @@ pub async fn put_list(request: &Request, body: Body) -> Result<Response, S3Error
 }
 
 fn read_list(document: &Element) -> Result<AccessList, S3Error> {
-    let malformed = || S3Error::new("MalformedACLError", "the body is not an access list of S3");
+    let malformed = || S3Error::new("MalformedACLError", "the body is not a valid AccessControlPolicy");
     let grants = document.child("AccessControlList").ok_or_else(malformed)?;
     let owner = match document.child("Owner").and_then(|owner| owner.text_of("ID")) {
         Some(text) => user(text)?,
@@ -261,7 +263,7 @@ fn user(text: &str) -> Result<Bytes, S3Error> {
 /// Users of a cluster have no mail addresses.
 pub fn no_addresses() -> S3Error {
     let message =
-        "an access list names users by their ids, which GetBucketAcl shows, and not by mail addresses";
+        "an ACL must name users by their ids, which GetBucketAcl shows, and not by e-mail addresses";
     S3Error::new("UnresolvableGrantByEmailAddress", message)
 }
 

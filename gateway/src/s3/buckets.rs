@@ -97,7 +97,7 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
             // Nobody shall believe that a public bucket is private now, or the other way round.
             let is_public = request.header("x-amz-acl").is_some_and(|list| list.starts_with("public-"));
             if own.public != is_public {
-                let message = "you have this bucket already, with another access list";
+                let message = "you have this bucket already, with another ACL";
                 return Err(S3Error::new("BucketAlreadyExists", message));
             }
             // Who wants object lock must not take a bucket for one that has it.

@@ -1,12 +1,12 @@
-//! Around every request of a gateway: counts and times it, and gives it one of the places for requests that are served at
-//! once.
+//! Admission control and metrics for every request of a gateway: middleware that counts and times it, and takes a permit
+//! (a "place") from the fair limiter of concurrent requests.
 //!
-//! The place is taken as soon as somebody has proved who calls, and before the body is read. So strangers take no places,
-//! and one user cannot take all of them. If others have waited for long although they have little, the newest request of
-//! the user who has most is ended. Clients send it again.
+//! The permit is taken once the caller is authenticated, and before the body is read. So unauthenticated requests hold none,
+//! and one user cannot hold all. If users with few permits have waited too long, the newest request of the user with the most
+//! is cancelled, and its client retries.
 //!
-//! A place stands for as much memory as each request has without asking. An answer that is longer, and in memory as a
-//! whole, takes more of them until it is sent. Lists can be so long.
+//! A permit covers `GATEWAY_FREE_BYTES` of memory. A longer buffered response, such as a listing, holds more permits until it
+//! is sent.
 
 use std::convert::Infallible;
 use std::pin::pin;

@@ -170,7 +170,7 @@ impl Session {
             && !list.owner.is_empty()
             && list.owner != owner
         {
-            let message = "an access list cannot give a file to somebody else";
+            let message = "an ACL cannot change the owner of a file";
             return Err(DfsError::new(ErrorCode::PermissionDenied, message));
         }
         let kind = Kind::SetFileAccess(v1::SetFileAccess {
