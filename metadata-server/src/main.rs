@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Also for RocksDB. With a million files a sixth of the leader's time went into the system's own allocator
-/// (docs/decisions.md).
+/// Also for RocksDB, whose cache has blocks of all sizes: with a million files glibc's allocator takes a sixth of the leader's
+/// time. This costs 20 MiB. Version 3 of mimalloc takes 60 MiB more, and jemalloc over a minute to compile.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

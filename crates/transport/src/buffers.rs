@@ -4,6 +4,8 @@
 //! much as encrypting a record. A large buffer saves most of these calls, but thousands of connections cannot each have one.
 //! So a process has a few. A connection takes one for reading or for writing, and only while there are bytes in it. If it gets
 //! none, it does not wait, and goes on with short reads and writes. Peers that hold all of them only slow others down a little.
+//!
+//! The price is up to 8 MiB in each process, and one more copy of what is read ahead.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};

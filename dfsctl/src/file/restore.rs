@@ -1,5 +1,8 @@
 //! `dfsctl restore`. An older version becomes current by a copy inside the cluster. So no content is sent, nothing is
 //! dropped, and a restore can be undone in turn.
+//!
+//! A copy needs no command of its own, and passes the same checks of rights and quotas as any write. The price is a command
+//! for each file, so a folder does not change at one instant.
 
 mod copies;
 mod feed;

@@ -1,4 +1,8 @@
 //! `dfsctl join`: this machine becomes part of a cluster.
+//!
+//! A token carries the root's key and not its hash, at the price of 44 characters. It serves as the trust anchor of the first
+//! handshake, so no code accepts an unverified server. The joiner sends bare public keys with a signature, because all else
+//! in a CSR would be ignored.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! The files of the page, which `build.rs` embeds, and the Content Security Policy under which they run.
+//!
+//! The page has no build step, so a gateway needs only Rust, and what runs in the browser is what was reviewed. The price is
+//! about 45 requests at the first load, and tsc does not check the attributes in templates.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,7 @@
 //! Single-use login codes of `dfsctl dev console`. Each is a file that holds an API key and is named by the hash of the code.
+//!
+//! Removing a file happens once, and needs no new kind of credential, but dfsctl and the gateway must share a disk. An API
+//! key in the URL would stay valid in terminal logs.
 
 use std::path::Path;
 use std::time::Duration;

@@ -2,6 +2,10 @@
 //!
 //! What users have stored never becomes a document, script or style sheet of this origin: every response is an attachment in a
 //! sandbox, and its type is `image/svg+xml` or `application/octet-stream`.
+//!
+//! Downloads come from this origin so that the cookie authorizes them: no URL holds a secret, and previews work where the
+//! browser does not trust the web port's certificate. Isolation rests on those headers, and a download can outlast its access
+//! token.
 
 use std::sync::Arc;
 

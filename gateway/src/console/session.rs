@@ -1,4 +1,7 @@
 //! `POST /session/ACTION`: logging in, staying so, and logging out. Tokens go into cookies and never into a body.
+//!
+//! A provider redirects to the page, which posts that URL here. So no GET changes anything, and every cookie is `Strict`. A
+//! callback route would need a `Lax` cookie and an exception from the check of `Origin`.
 
 use std::sync::Arc;
 use std::time::Duration;

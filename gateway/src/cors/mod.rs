@@ -2,6 +2,9 @@
 //! read the answer that its user would get anyway.
 //!
 //! - [`page`]: who asks, and what the rules say. [`remembered`]: the rules.
+//!
+//! A preflight is not signed and so has no ticket. A gateway may therefore read every bucket's rules, which give no right to
+//! a file. They are not in the bucket's row, because nearly every command reads that.
 
 pub mod page;
 pub mod remembered;

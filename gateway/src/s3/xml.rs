@@ -1,4 +1,9 @@
 //! The documents of S3. They are small and regular, so a writer of nested elements is enough for all that go out.
+//!
+//! Without `encoding-type=url`, a listing has the control characters of keys as numeric references, as at AWS, although XML
+//! 1.0 forbids them. A strict parser then fails. That beats the alternatives: with a replaced character a client skips keys
+//! when it sends the marker back, and with omitted keys a backup is silently incomplete. Responses that only repeat a key of
+//! the request do replace them, or boto3 could not begin a multipart upload to such a key.
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;

@@ -3,6 +3,9 @@
 //! Somebody asks for a block by its digest, and that is all that is known to be right. The digests of the blocks below it
 //! come from the metadata service. They are right if the block that they make has the digest that is known already. So each
 //! inner block on the way to a leaf proves the digests of the next one, and the last one proves those of the leaves.
+//!
+//! A version never changes, so a leaf is compared once and not for each reader. That costs 32 bytes for each block of recently
+//! read files.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

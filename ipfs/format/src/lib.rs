@@ -7,6 +7,9 @@
 //! A published file is not stored as blocks. `FileDigester` computes the digests of its blocks from the content, and
 //! `Layout` says for each of them which bytes of the file it holds or to which others it links. So every block can be made
 //! again from the content and the digests. docs/reference/formats.md describes how they are kept.
+//!
+//! No library does this for us: a gateway makes one block from a file's digests on request, whereas libraries make all blocks
+//! from the content, and we found none that writes large folders.
 
 mod block;
 pub mod car;

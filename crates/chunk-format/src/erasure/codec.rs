@@ -1,5 +1,10 @@
 //! Reed-Solomon over GF(2^8), and the only place that names the library which computes it. The format is the formula in
 //! docs/reference/formats.md: `tests/oracle.rs` and the self-test hold the library to it.
+//!
+//! The library takes any matrix, is pure Rust, and picks SIMD kernels for the CPU. It is young and those kernels are unsafe
+//! code, so its version is pinned and every result is checked against an id. ISA-L gives the same bytes but needs nasm and
+//! autotools. The crates reed-solomon-erasure and reed-solomon-simd each have a code of their own, which would tie the stored
+//! bytes to one crate.
 
 use dfs_types::limits::FRAME_BYTES;
 use rusty_erasure::Matrix;

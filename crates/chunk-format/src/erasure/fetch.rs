@@ -1,5 +1,11 @@
 //! What to ask a chunk server for to get rows of a shard, and what it sends. The server takes a shard for a chunk: the rows
 //! are its groups, and the trailer is the tail that comes with every range.
+//!
+//! Reads are checked against the chunk id, which also covers what was decoded. Checking shard ids too would hash every byte
+//! twice, so that happens only after a failure. A short last frame shares its group with the first tags, so a read of another
+//! frame cannot check these tags or the commitment. The frame itself is checked, and its key comes from the manifest: a wrong
+//! tag can fail a read, and cannot change its bytes. Putting the short frame into every trailer would make that outgrow its
+//! one group.
 
 use std::ops::Range;
 

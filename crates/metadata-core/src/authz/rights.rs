@@ -1,5 +1,7 @@
 //! What a role may do at most. One table says which right an operation needs, and another which rights a role has. What
 //! a caller may do in a certain bucket is decided by [`authorize`](super::authorize).
+//!
+//! It is not generated from the .proto files, because one list is easy to review.
 
 use dfs_proto::v1::Role;
 use dfs_types::{DfsError, ErrorCode};

@@ -1,4 +1,8 @@
 //! RemoveLink: removes a share link. From this command on nobody can use it.
+//!
+//! A tombstone of 18 bytes stays for ever. The client draws a link's secret and sends only its id, so any user who knows the
+//! URL could otherwise ask for that id again. The id cannot depend on the maker, because released clients compute it from the
+//! secret alone.
 
 use dfs_proto::v1;
 use dfs_types::{CredentialId, ErrorCode, PrincipalId};

@@ -1,5 +1,8 @@
 //! RemovePrincipal: removes a user or a group, with its credentials and permissions. The row keeps the name, so that
 //! people still see who wrote a file. The name itself is free again.
+//!
+//! Users cannot disable or remove themselves, so each such command leaves an administrator who can act, without a counter of
+//! them.
 
 use dfs_proto::v1;
 

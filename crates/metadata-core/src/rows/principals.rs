@@ -1,4 +1,6 @@
 //! Who may call, by id, by the hash of the API key, and by name.
+//!
+//! Users and groups share one set of names, so no command or permission has to say which kind it means.
 
 use dfs_proto::v1;
 use dfs_types::PrincipalId;

@@ -1,5 +1,7 @@
 //! Published files and folders, and how they are found: by the digest of any of their blocks, by file, and by key. Also the
 //! versions that are to be published.
+//!
+//! The index hashes each digest again, because a publisher could otherwise send thousands that begin like another user's.
 
 use std::ops::RangeInclusive;
 

@@ -1,5 +1,8 @@
 //! What each bucket has, and what all buckets of a user have together, with their quotas. Also the versions that are
 //! kept for a while, so that the oldest can make room for others, and where they have to.
+//!
+//! A put must know the usage without looking at files, and a user can have any number of buckets, so both bucket and owner
+//! have a sum. These are rows of their own, because the rows of buckets and users are cached, and must change rarely.
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, FileId, PrincipalId};

@@ -3,6 +3,10 @@
 //! An administrator sets bytes and files. Each allowance grows with them, at a rate at which it costs the metadata servers
 //! about as much as the files themselves can. Each has a base, so that a small quota is still of use. Without a quota there is
 //! no limit.
+//!
+//! So every quota bounds the metadata too. Fixed bounds that suit a large user would let a small one fill the disks, and a
+//! part cannot count as a file, because one file can have 10,000. The price: a guest's empty uploads can use up the owner's
+//! allowance for a day, unless the bucket has a quota.
 
 use dfs_proto::v1;
 use dfs_types::limits::{KIB, MIB};

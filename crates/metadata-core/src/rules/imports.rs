@@ -2,6 +2,10 @@
 //!
 //! An origin is only shown. Lifecycle rules, retention and restores count from the arrival, so a false time deletes nothing.
 //! `authz/confinement.rs` keeps all other credentials from writing while an import is open.
+//!
+//! An origin's time may be a minute ahead, because two clocks never agree. An administrator can take an import over, because
+//! sessions end. An imported write names its predecessor even if that is a delete marker: `if_version` is 0 for every marker,
+//! so two runs could repeat one.
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;

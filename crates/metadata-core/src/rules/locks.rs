@@ -14,6 +14,9 @@
 //!
 //! A retention is over when both clocks of the cluster say so. Cluster time stands still while there is no leader, and wall
 //! clocks can be wrong. So a lock can last longer than it should, and never ends too early.
+//!
+//! Locked versions are not counted, because a lock ends by time and without a command. A purge looks at the versions instead,
+//! and refuses a file that has more than one command may read.
 
 use dfs_proto::v1;
 use dfs_proto::v1::{LockMode, Versioning};

@@ -2,6 +2,9 @@
 //!
 //! Commands cannot be compared for that: each try has other random keys and ids. So the leader gives each command a fingerprint
 //! of what the caller sent, and the stored result keeps it.
+//!
+//! Results are kept for 2^20 log entries, because as many positions would be only 16 entries. So the busier the cluster, the
+//! sooner a request is too old to repeat.
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, PrincipalId, RequestId};

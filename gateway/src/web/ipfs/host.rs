@@ -1,5 +1,8 @@
 //! Host names that say which content is meant, such as `CID.ipfs.example.com`. To browsers each of them is a site of its own,
 //! so the pages of one cannot touch those of another. The setting `ipfs_hosts` has the names behind them.
+//!
+//! Against the specification, `x-forwarded-host` counts only if the host is none of `ipfs_hosts`. Any caller can send that
+//! header, to read another origin or to poison a cache.
 
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue};

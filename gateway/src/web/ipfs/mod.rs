@@ -14,6 +14,8 @@
 //!   the content type.
 //! - [`browsers`] sets the headers for browsers and caches, and [`errors`] has the error messages.
 //! - [`routing`] answers which peers have a CID.
+//!
+//! This is no crate of its own, because it needs the gateway's tickets, cache, memory budget and error pages.
 
 mod address;
 mod block;

@@ -6,6 +6,9 @@
 //!
 //! Sizes and places of 4 GiB and more, and 65,535 files and more, need the fields of zip64. All other zips do without, so
 //! old programs read them too.
+//!
+//! The crate `zip` writes to something that blocks, so each slow visitor would hold a thread, and `async_zip` copies all
+//! content. People without an account often have no program for tar.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use chrono::{DateTime, Datelike as _, Timelike as _};

@@ -1,5 +1,8 @@
 //! Blocks that are in memory on their way to peers. Each peer may always have one, so nobody waits for others, also if
 //! these take nothing of what they wanted. What is left over is shared, and makes the transfers fast.
+//!
+//! If all slots were shared, a few peers that read nothing could hold them all. The price is memory for one block for each
+//! connection.
 
 use std::sync::Arc;
 

@@ -1,5 +1,7 @@
 //! The transports on which browsers connect. They only listen: a WebSocket address has a path, so dialing one would let a peer
 //! choose an HTTP request that the bridge sends.
+//!
+//! These ports have no default: an upgrade must not open a port, and WebSocket is of little use without a TLS proxy.
 
 use std::error::Error;
 use std::pin::Pin;

@@ -4,6 +4,9 @@
 //! libp2p allows a peer more and more, the longer its answers take and the faster it sends. Helia sends all that it may in one
 //! frame, and the library ends a connection when a frame is longer than 1 MiB. So the connection can end in the middle of a
 //! large file, and all blocks that are under way are lost. Other programs send short frames.
+//!
+//! The price: with a round trip of 100 ms, one stream carries 10 MiB a second. Asking Helia for fewer blocks would not help,
+//! because it decides how many go into one message, and one block can have 2 MiB.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;

@@ -2,6 +2,9 @@
 //!
 //! One task reads the awaited feeds after the state has changed, so apply knows nothing of waiters, and a thousand of them on one
 //! bucket cost one look-up.
+//!
+//! A read that waited would hold a user's slot on the leader, and the SDK would hedge it. The response is only a hint, so
+//! watchers also read every 15 s.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

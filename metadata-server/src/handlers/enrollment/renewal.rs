@@ -1,5 +1,9 @@
 //! RenewCertificate on the leader. A signature by the enrolled key is the proof, so an expired certificate or a revoked issuer
 //! strands no server. The new certificate has the key, role and names of the row, whatever the old one says.
+//!
+//! The first machine, a cluster that opts in, a server with a new key and a machine that joined after a restored backup all
+//! have a valid certificate and no row. One rule enrolls them: the root or the current issuing CA has signed it, and no
+//! unrevoked key has that name. Of two valid certificates for one name, the first to ask wins.
 
 use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::{self, ServerRole};

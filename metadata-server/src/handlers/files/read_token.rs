@@ -2,6 +2,10 @@
 //!
 //! The caller holds the token under a MAC, so the state knows nothing of reads and keeps no version for them.
 //! `authz/begun_read.rs` in metadata-core decides what a token allows.
+//!
+//! A token costs one MAC. A lease would cost a command for each read, and let a reader delay a purge; opening versions by
+//! their guessable numbers would show readers the history. The price: a read breaks off if the bucket does not keep the
+//! replaced version.
 
 use bytes::Bytes;
 use dfs_proto::v1;

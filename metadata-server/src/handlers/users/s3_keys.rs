@@ -1,5 +1,7 @@
 //! S3 keys, with which users sign requests to gateways. Each has a label, and perhaps an end and a restriction, as the API
 //! keys in `api_keys.rs`.
+//!
+//! Access keys of our own form cannot be imported, because revoked ones leave no record.
 
 use std::ops::RangeInclusive;
 

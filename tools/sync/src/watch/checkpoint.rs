@@ -1,4 +1,8 @@
 //! Whether the two sides are still those of which the baseline speaks. If not, the sync stops, or entries are dropped.
+//!
+//! The stored cursor only proves that the bucket's history is unbroken, and is checked between reading and deleting. An
+//! expired one cannot be told from a recovery. The guard against deleting over half begins at 3 files, or deleting a folder's
+//! only file would stop the sync.
 
 use std::sync::Arc;
 

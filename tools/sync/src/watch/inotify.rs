@@ -1,5 +1,8 @@
 //! Turns inotify events into local hints. No watch is recursive: the scan adds that of a directory before it reads it. So no change
 //! falls between the two, what the scan leaves out has no watch, and the full scan after a queue overflow renews all of them.
+//!
+//! The recursive mode of `notify` cannot leave out a directory, and adds no watch for one whose event was lost. Calling
+//! inotify directly would need our own thread and map of watches, in which bind mounts give a watch several paths.
 
 use std::io::ErrorKind::{InvalidFilename, NotADirectory, NotFound, PermissionDenied};
 use std::path::{Path, PathBuf};

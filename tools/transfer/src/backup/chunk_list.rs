@@ -1,4 +1,6 @@
 //! The sorted list of the chunks that a snapshot needs, as pages in `metadata/`.
+//!
+//! Like the snapshot's description it is not encrypted, so pruning needs no retired master key.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use dfs_client::Client;

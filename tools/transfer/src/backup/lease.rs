@@ -1,4 +1,8 @@
 //! Holds the lease that keeps a backup's chunks from garbage collection, and other runs away from its repository.
+//!
+//! The lease is taken before the snapshot and keeps what is deleted after it. So a later listing of the running cluster has
+//! every chunk of the snapshot, and survives a change of leader. Listing the snapshot itself would put RocksDB into dfsctl,
+//! or pin a checkpoint on one server. A lock object in the repository would need conditional puts and a wall clock.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! Recomputes the ETag of content as it passes, by the source's parts, and its BLAKE3 hash.
+//!
+//! `--opaque-etags` treats all objects like those encrypted with KMS, so that a server with other ETags can be left too.
 
 use dfs_client::v1::EntityTag;
 use md5::{Digest as _, Md5};

@@ -1,4 +1,9 @@
 //! The metadata entry by which a copy names its origin. It tells copies from files that were written at the destination.
+//!
+//! Versions differ between clusters, and not every file has a content hash. With the source's version in each copy, two
+//! listings tell what is pending, whereas a replayed log would never make up for a missed delete. A copy is replaced or
+//! deleted only if the source's own history shows that version. The checkpoint only adds evidence: losing it causes stops and
+//! conflicts, and no loss.
 
 use std::collections::BTreeMap;
 

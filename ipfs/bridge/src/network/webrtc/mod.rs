@@ -1,5 +1,9 @@
 //! WebRTC-direct, version 1: the certificate, and a listener that bounds handshakes. [`connection`]: one connection.
 //! [`stream`]: one stream.
+//!
+//! It is a Cargo feature because its library is an alpha release, adds about 80 crates, and speaks a protocol version that
+//! Chrome plans to end. The library keeps memory for each failed handshake, so the port closes after a fixed number, to
+//! protect the other transports. Any peer that reaches the port can cause that.
 
 mod connection;
 mod stream;

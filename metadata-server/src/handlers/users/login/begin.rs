@@ -1,4 +1,7 @@
 //! The two calls that need no credential: a login, and the renewal of a session.
+//!
+//! The stored hash is fetched from the leader. This member's state may be a moment old, and would then refuse a new password
+//! and accept a replaced one.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

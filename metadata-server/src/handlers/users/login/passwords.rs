@@ -2,6 +2,9 @@
 //! threads that serve nothing else meanwhile, and few may wait.
 //!
 //! A name that does not exist costs the same as a wrong password, so the time says nothing about who has an account.
+//!
+//! The pepper is a secret of the state, so a backup without the master key allows no guessing. One derived from the master
+//! key would make all passwords wrong at a rotation.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use dfs_proto::v1;

@@ -1,4 +1,7 @@
 //! What the leader does for logins: it begins, renews and ends sessions, and sets passwords.
+//!
+//! The previous refresh token works without a time limit, or a user whose response was lost while there was no leader would be
+//! logged out. The price: a copied session is noticed only after one side has renewed it twice.
 
 use bytes::Bytes;
 use chunk_format::login::RefreshToken;

@@ -5,6 +5,11 @@
 //!
 //! Times are compared with the median of the members' wall clocks, which is in the state, and with cluster time. So the
 //! clock of a single member changes no verdict.
+//!
+//! With `exp` alone, setting the clocks back would revive old tokens. The price of `cluster_exp` is a claim that is not
+//! standard. A token still ends early if most wall clocks jump forward.
+//!
+//! `jsonwebtoken` uses aws-lc, which is in the tree anyway. It never sees the clock or chooses the key.
 
 use dfs_proto::v1;
 use dfs_types::limits::{ACCESS_TOKEN_MS, MAX_ACCESS_TOKEN_BYTES, TOKEN_LEEWAY_MS};

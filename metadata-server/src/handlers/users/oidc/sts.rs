@@ -1,4 +1,9 @@
 //! AssumeRole: a gateway passes on a provider's token, and gets temporary S3 credentials for its caller.
+//!
+//! Every process calls STS, so a row for each call would flood the log. An access key therefore carries its own expiry, which
+//! makes it 100 characters long, and its secret derives from it and one secret of the identity. The session token cannot hold
+//! the expiry, because a streamed body is checked by access key alone. An identity's credentials are revoked together, by a
+//! new credential id: a new secret alone would leave the gateways' tickets valid for hours.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
