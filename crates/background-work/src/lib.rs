@@ -23,6 +23,9 @@ use tokio_util::sync::CancellationToken;
 use self::status::Control;
 pub use self::status::{WorkerState, WorkerStatus};
 
+/// The path under which servers use this crate, and by which log filters name it.
+const LOG_TARGET: &str = "server_kit::worker";
+
 /// A paused worker that is not nudged finds out after this time that it was resumed.
 const PAUSE_POLL: Duration = Duration::from_secs(1);
 
@@ -159,7 +162,7 @@ impl Workers {
         let mut tasks = std::mem::take(&mut *lock(&self.shared.tasks));
         let finished = timeout_at(deadline, async { while tasks.join_next().await.is_some() {} }).await;
         if finished.is_err() {
-            tracing::warn!(workers = tasks.len(), "cutting off workers that did not finish");
+            tracing::warn!(target: LOG_TARGET, workers = tasks.len(), "cutting off workers that did not finish");
             tasks.shutdown().await;
         }
         for control in lock(&self.shared.all).values() {
@@ -204,13 +207,13 @@ async fn run(
                 failures = failures.saturating_add(1);
                 // The log mentions work that goes on failing less and less often.
                 if failures.is_power_of_two() {
-                    tracing::warn!(worker = name, code = %error.code, %error, failures, "background work failed");
+                    tracing::warn!(target: LOG_TARGET, worker = name, code = %error.code, %error, failures, "background work failed");
                 }
                 control.failed(&error.to_string(), WorkerState::Retrying);
                 Some(wait)
             }
             Err(_) => {
-                tracing::error!(worker = name, "background work panicked and stays off until a restart");
+                tracing::error!(target: LOG_TARGET, worker = name, "background work panicked and stays off until a restart");
                 control.failed("panic", WorkerState::Failed);
                 return signals.panicked.cancel();
             }

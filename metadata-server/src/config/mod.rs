@@ -323,11 +323,12 @@ impl ServerSettings for Settings {
 /// left out unless somebody asks for them.
 fn log_level(given: Option<&str>) -> String {
     let given = given.unwrap_or("info");
-    // Of two directives for one target the later one counts, so those that name `metadata_raft` themselves win.
+    // Of two directives for one target the later one counts, so those that name a crate themselves win.
     let mut directives: Vec<&str> = given.split(',').collect();
     // For the same reason `metadata_server::raft` must follow `metadata_server`.
     directives.sort_by_key(|directive| directive.starts_with("metadata_server::"));
-    let implied: String = directives.into_iter().filter_map(for_raft_crate).map(|one| one + ",").collect();
+    let implied = directives.into_iter().flat_map(|one| [for_raft_crate(one), for_replica_manager(one)]);
+    let implied: String = implied.flatten().map(|one| one + ",").collect();
     let openraft = if given.contains("openraft") { "" } else { ",openraft=off" };
     format!("{implied}{given}{openraft}")
 }
@@ -340,22 +341,40 @@ fn for_raft_crate(directive: &str) -> Option<String> {
     Some(format!("metadata_raft{rest}"))
 }
 
+/// The same for the crate `replica_manager`. A directive for the leader's workers holds for its workers.
+fn for_replica_manager(directive: &str) -> Option<String> {
+    let rest = directive.strip_prefix("metadata_server")?;
+    if let Some(rest) = rest.strip_prefix("::leader") {
+        return Some(format!("replica_manager::workers{rest}"));
+    }
+    let keeps_its_path = ["=", "[", "::node_registry"].iter().any(|start| rest.starts_with(start));
+    keeps_its_path.then(|| format!("replica_manager{rest}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::log_level;
 
     #[test]
-    fn a_log_filter_for_the_server_covers_its_consensus() {
+    fn a_log_filter_for_the_server_covers_its_consensus_and_its_replica_manager() {
         for (given, implied) in [
             ("info", ""),
-            ("info,metadata_server=debug", "metadata_raft=debug,"),
-            ("metadata_server[request]=debug", "metadata_raft[request]=debug,"),
+            ("info,metadata_server=debug", "metadata_raft=debug,replica_manager=debug,"),
+            (
+                "metadata_server[request]=debug",
+                "metadata_raft[request]=debug,replica_manager[request]=debug,",
+            ),
             ("metadata_server::raft=debug", "metadata_raft=debug,"),
             ("metadata_server::raft::members=trace", "metadata_raft::members=trace,"),
-            ("metadata_server::raft=off,metadata_server=debug", "metadata_raft=debug,metadata_raft=off,"),
+            (
+                "metadata_server::raft=off,metadata_server=debug",
+                "metadata_raft=debug,replica_manager=debug,metadata_raft=off,",
+            ),
             ("metadata_server::kv=warn", "metadata_raft::kv=warn,"),
-            ("metadata_server::leader=debug", ""),
-            ("metadata_raft=warn,metadata_server=debug", "metadata_raft=debug,"),
+            ("metadata_server::leader=debug", "replica_manager::workers=debug,"),
+            ("metadata_server::leader::repair=debug", "replica_manager::workers::repair=debug,"),
+            ("metadata_server::rest=debug", ""),
+            ("metadata_raft=warn,metadata_server=debug", "metadata_raft=debug,replica_manager=debug,"),
         ] {
             let filter = log_level(Some(given));
             assert_eq!(filter, format!("{implied}{given},openraft=off"));
