@@ -45,6 +45,12 @@ pub trait KvRead {
 
     /// Pairs with `from <= key < to` in byte order, at most `limit`.
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError>;
+
+    /// Views that give the same number have the same rows of nodes, so what is decoded from these can be cached. None: not
+    /// known.
+    fn node_generation(&self) -> Option<u64> {
+        None
+    }
 }
 
 impl<T: KvRead + ?Sized> KvRead for &T {
@@ -54,6 +60,10 @@ impl<T: KvRead + ?Sized> KvRead for &T {
 
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
         (**self).scan(space, from, to, limit)
+    }
+
+    fn node_generation(&self) -> Option<u64> {
+        (**self).node_generation()
     }
 }
 

@@ -84,7 +84,8 @@ pub fn place_healthy(
     chosen
 }
 
-fn nearly_full(candidate: &Candidate) -> bool {
+/// Such a node is chosen only when nothing else is left.
+pub fn nearly_full(candidate: &Candidate) -> bool {
     candidate.free < candidate.capacity / 64
 }
 

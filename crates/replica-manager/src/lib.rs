@@ -4,8 +4,8 @@
 //!
 //! - `seam`, `node_control`: what it needs. `settings`, `manager`: how it is made.
 //! - `registration`, `heartbeat`: what nodes tell it. [`node_registry`]: what it remembers of that.
-//! - `node_table`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`: how it addresses nodes, and checks
-//!   what they say. Puts and reads use these too.
+//! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`: how it addresses nodes,
+//!   and checks what they say. Puts and reads use these too.
 //! - `workers`: the background work of one leadership.
 //! - `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`: what it tells operators.
 
@@ -19,6 +19,7 @@ mod heartbeat;
 mod listed_copies;
 mod manager;
 mod node_control;
+mod node_rows;
 mod node_table;
 mod probe;
 mod rebalancing;

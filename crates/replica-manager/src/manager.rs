@@ -19,6 +19,7 @@ use crate::node_registry::registry::{KnownNode, NodeRegistry};
 use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
+use crate::node_rows::NodeRowCache;
 use crate::{
     LivenessTimes, MetadataLog, NodeControl, NodeSecrets, RebalanceRun, ScanMode, Seam, Settings, Timing,
     View,
@@ -46,6 +47,7 @@ pub struct ReplicaManager {
     pub(crate) strays: StrayShards,
     pub(crate) recode_failure: RecodeFailure,
     pub(crate) keys: NodeKeyCache,
+    pub(crate) node_rows: NodeRowCache,
     pub(crate) rebalance_run: Mutex<RebalanceRun>,
 }
 
@@ -71,6 +73,7 @@ impl ReplicaManager {
             strays: StrayShards::default(),
             recode_failure: RecodeFailure::default(),
             keys: NodeKeyCache::default(),
+            node_rows: NodeRowCache::default(),
             rebalance_run: Mutex::new(RebalanceRun::new(0, Schedule::new(timing.rebalance_delay_ms))),
         })
     }

@@ -1,14 +1,17 @@
 //! Chunk servers as plans see them: the rows of the state, and whether this leader hears each of them.
 
-use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 use dfs_proto::v1;
-use dfs_types::{DfsError, ErrorCode, Incarnation, NodeId};
+use dfs_types::{DfsError, ErrorCode, Incarnation, MonotonicMillis, NodeId};
 use metadata_core::kv::KvRead;
-use metadata_core::query::{self, ChunkView, CopyView};
+use metadata_core::query::{ChunkView, CopyView};
+use metadata_core::spread::Spread;
 
 use crate::node_registry::read_load::{ReadableCopy, ReaderLocation};
-use crate::{NodeTarget, ReplicaManager};
+use crate::node_registry::registry::NodeRegistry;
+use crate::node_rows::NodeRows;
+use crate::{LivenessTimes, NodeTarget, ReplicaManager};
 
 /// One chunk server: its row, and whether this leader hears it.
 #[derive(Clone)]
@@ -45,30 +48,50 @@ impl NodeAt {
     }
 }
 
-/// All nodes at one moment.
+/// All nodes at one moment. It reads no row while no node has changed, and asks only for the liveness of the nodes that are used.
+/// That takes the lock of the registry.
 pub struct NodeTable {
-    nodes: BTreeMap<NodeId, NodeAt>,
+    rows: Arc<NodeRows>,
+    /// By the index of the node. It is asked once, so that a plan sees one answer.
+    alive: Vec<OnceLock<bool>>,
+    /// None: the rows say which nodes are alive.
+    registry: Option<NodeRegistry>,
+    times: LivenessTimes,
+    now: MonotonicMillis,
 }
 
 impl NodeTable {
     pub fn load(manager: &ReplicaManager, kv: &dyn KvRead) -> Result<Self, DfsError> {
-        let mut nodes = BTreeMap::new();
-        for found in query::nodes(kv)? {
-            let at = manager.node_at(found.row)?;
-            nodes.insert(at.node.clone(), at);
-        }
-        Ok(Self { nodes })
+        Ok(Self::new(manager.node_rows.get(kv)?, &manager.registry, manager.liveness, manager.now()))
+    }
+
+    pub(crate) fn new(
+        rows: Arc<NodeRows>,
+        registry: &NodeRegistry,
+        times: LivenessTimes,
+        now: MonotonicMillis,
+    ) -> Self {
+        let alive = rows.nodes.iter().map(|_| OnceLock::new()).collect();
+        Self { rows, alive, registry: Some(registry.clone()), times, now }
     }
 
     /// For a follower, which knows only what the leader has committed about silent nodes.
     pub fn take_liveness_from_rows(&mut self) {
-        for at in self.nodes.values_mut() {
-            at.alive = matches!(at.row.state(), v1::NodeState::Up | v1::NodeState::Draining);
-        }
+        self.registry = None;
+    }
+
+    fn at(&self, index: usize) -> &NodeAt {
+        let [silent, alive] = &self.rows.nodes[index];
+        let is_alive = match &self.registry {
+            Some(registry) => *self.alive[index]
+                .get_or_init(|| registry.is_alive(&alive.node, alive.incarnation, self.times, self.now)),
+            None => matches!(alive.row.state(), v1::NodeState::Up | v1::NodeState::Draining),
+        };
+        if is_alive { alive } else { silent }
     }
 
     pub fn get(&self, node: &NodeId) -> Option<&NodeAt> {
-        self.nodes.get(node)
+        self.rows.nodes.binary_search_by(|[at, _]| at.node.cmp(node)).ok().map(|index| self.at(index))
     }
 
     /// A node that a plan has named.
@@ -77,19 +100,39 @@ impl NodeTable {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &NodeAt> {
-        self.nodes.values()
+        (0..self.rows.nodes.len()).map(|index| self.at(index))
+    }
+
+    /// Removed nodes included.
+    pub fn node_count(&self) -> usize {
+        self.rows.nodes.len()
+    }
+
+    /// At most `size` of the nodes that are up in the state, drawn by the seed alone.
+    pub fn sample(&self, size: usize, seed: &[u8]) -> impl Iterator<Item = &NodeAt> {
+        self.rows.sample(size, seed).into_iter().map(|index| self.at(index))
+    }
+
+    /// One copy in each domain that has a node which is up in the state.
+    pub fn widest_spread(&self) -> &Spread {
+        &self.rows.widest
+    }
+
+    /// As [`metadata_core::query::domains_in_cluster`].
+    pub fn domains_in_cluster(&self) -> usize {
+        self.rows.domains_in_cluster
     }
 
     /// The node that holds a copy, if it still is the incarnation that was given it.
     pub fn holder(&self, copy: &CopyView) -> Option<&NodeAt> {
         let node = NodeId::new(copy.holder.node_id.as_str()).ok()?;
-        self.nodes.get(&node).filter(|at| copy.holder.current && at.incarnation == copy.holder.incarnation)
+        self.get(&node).filter(|at| copy.holder.current && at.incarnation == copy.holder.incarnation)
     }
 
     /// Where a reader is that names a failure domain, or else a zone.
     pub fn locate<'a>(&'a self, label: &'a str) -> ReaderLocation<'a> {
-        match self.iter().find(|at| at.row.domain == label) {
-            Some(at) => ReaderLocation { domain: label, zone: &at.row.zone },
+        match self.rows.zones.get(label) {
+            Some(zone) => ReaderLocation { domain: label, zone },
             None => ReaderLocation { domain: "", zone: label },
         }
     }

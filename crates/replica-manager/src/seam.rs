@@ -116,4 +116,8 @@ impl KvRead for View {
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
         self.rows.scan(space, from, to, limit)
     }
+
+    fn node_generation(&self) -> Option<u64> {
+        self.rows.node_generation()
+    }
 }

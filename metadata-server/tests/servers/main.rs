@@ -26,6 +26,7 @@ mod listed_copies;
 mod login;
 mod long_answers;
 mod machines;
+mod many_nodes;
 mod master_key;
 mod matrix;
 mod members;

@@ -22,7 +22,7 @@ use crate::rows::uploads::{Uploads, UploadsByActivity};
 use crate::rows::versions::Newest;
 use crate::rows::{ChunkKey, RowError};
 use crate::rules::chunks::{self, settle};
-use crate::rules::features::{RELEASE_0_3, RELEASE_0_4};
+use crate::rules::features::{RELEASE_0_3, RELEASE_0_4, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::purges::{Unfit, fit};
 use crate::rules::stripes::OfferedStripe;
@@ -213,8 +213,12 @@ fn reference(
     }
     let seen = recovery::seen_since(ctx, &row)?;
     let (mut copies, domains) = chunks::counting(ctx, &seen)?;
-    let spread = ctx.eligible_domains()?.min(policy.min_ack as usize);
-    let mut is_durable = copies >= policy.min_ack && domains >= spread;
+    // Members of release 0.9 always read the rows of all nodes here, and refuse the page if one of them is inconsistent.
+    if ctx.feature_level()? < RELEASE_0_10 {
+        ctx.eligible_domains()?;
+    }
+    let spread = policy.min_ack as usize;
+    let mut is_durable = copies >= policy.min_ack && ctx.are_enough_domains(domains, spread)?;
     let offer = shown.stripe.map(|stripe| OfferedStripe::new(ctx, key, &row, stripe)).transpose()?;
     let offer = offer.flatten().filter(|offer| offer.suits(&row));
     let stripe = match &offer {
@@ -227,8 +231,8 @@ fn reference(
         let counts = |_, copy: &CopyView| copy.counts() && copy.epoch >= since;
         let shards = stripe.copies_where(counts);
         // A stripe without a spare shard is never enough, and no code is asked to survive more than one domain.
-        is_durable |=
-            shards >= policy.min_ack.max(2) && stripe.domains_where(counts) as usize >= spread.min(2);
+        is_durable |= shards >= policy.min_ack.max(2)
+            && ctx.are_enough_domains(stripe.domains_where(counts) as usize, spread.min(2))?;
         copies = copies.max(shards);
     }
     let is_kept = shown.referenced && !row.refs.is_empty() && is_somewhere(ctx, &row, stripe.as_ref())?;
@@ -261,8 +265,13 @@ fn is_somewhere(
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
-    use crate::rules::features::RELEASE_0_2;
+    use crate::apply::{ENTRY_FORMAT, apply_entry};
+    use crate::kv::{KvError, KvPair, KvRead, Overlay, Space};
+    use crate::rows::{self, nodes::Nodes};
+    use crate::rules::features::{RELEASE_0_2, RELEASE_0_9};
     use crate::testing::{CLUSTER, World, begin, bucket, commit, page};
     use dfs_types::PrincipalId;
 
@@ -451,5 +460,61 @@ mod tests {
         assert!(length < dfs_types::limits::MAX_COMMAND_BYTES, "{length}");
         let more = v1::AppendPage { clear: vec![1; 1025 * 36].into(), ..c };
         assert_eq!(check(&more).unwrap_err().code, ErrorCode::LimitExceeded);
+    }
+
+    /// Counts the rows that are read.
+    struct CountingKv<'a>(&'a dyn KvRead, Cell<usize>);
+
+    impl KvRead for CountingKv<'_> {
+        fn get(&self, space: Space, key: &[u8]) -> Result<Option<bytes::Bytes>, KvError> {
+            self.1.set(self.1.get() + 1);
+            self.0.get(space, key)
+        }
+
+        fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
+            self.0.scan(space, from, to, limit).inspect(|found| self.1.set(self.1.get() + found.len()))
+        }
+    }
+
+    /// The rows that apply reads for the page and the commit of a put.
+    fn rows_read_by_a_put(level: u32, nodes: usize) -> usize {
+        let (mut world, ann, photos) = World::at_level(level).and_nodes(&["a", "b", "c"], 3);
+        let c = begin(&world, ann, &photos, "a", 3);
+        let upload = world.ok(ann, c).created_id;
+        let at = ["n1", "n2", "n3"].map(|name| world.at(name));
+        let mut state = Overlay::new(&world.kv);
+        for n in 3..nodes {
+            // These come first by name, and share a domain, as the disks of one machine do.
+            let (node_id, up) = (format!("disk{n}"), v1::NodeState::Up.into());
+            let row = v1::NodeRow { node_id, domain: "d".into(), state: up, ..Default::default() };
+            rows::put::<Nodes>(&mut state, &rows::Tail(row.node_id.clone()), &row);
+        }
+        let command =
+            |kind| v1::Command { principal_id: ann.to_vec().into(), kind: Some(kind), ..Default::default() };
+        let commands = vec![command(page(&upload, 0, &[1], &at)), command(commit(&upload, 1))];
+        let (counted, entry) =
+            (CountingKv(&state, Cell::new(0)), v1::Entry { format: ENTRY_FORMAT, commands });
+        let applied = apply_entry(&counted, world.log_index + 1, &entry).unwrap();
+        assert!(applied.results.iter().all(|result| result.error.is_none()), "{:?}", applied.results);
+        counted.1.get()
+    }
+
+    #[test]
+    fn a_put_reads_as_many_rows_with_1000_nodes_as_with_3() {
+        assert_eq!(rows_read_by_a_put(RELEASE_0_10, 1_000), rows_read_by_a_put(RELEASE_0_10, 3));
+        assert_eq!(rows_read_by_a_put(RELEASE_0_9, 1_000), rows_read_by_a_put(RELEASE_0_9, 3) + 997);
+    }
+
+    #[test]
+    fn copies_in_one_domain_are_enough_only_if_no_other_takes_any() {
+        for level in [RELEASE_0_9, RELEASE_0_10] {
+            let (mut world, ann, photos) = World::at_level(level).and_nodes(&["a", "a", "b"], 3);
+            let c = begin(&world, ann, &photos, "a", 3);
+            let upload = world.ok(ann, c).created_id;
+            let at = [world.at("n1"), world.at("n2")];
+            world.fails(ann, page(&upload, 0, &[1], &at), ErrorCode::ChunksMissing);
+            world.set_state("n3", v1::NodeState::Down);
+            world.ok(ann, page(&upload, 0, &[1], &at));
+        }
     }
 }

@@ -289,6 +289,12 @@ impl<'a> Ctx<'a> {
         Ok(domains.len())
     }
 
+    /// Whether `found` domains are as many as are `wanted`, or as can take copies. The rows of all nodes are read only if
+    /// they are fewer than wanted.
+    pub fn are_enough_domains(&mut self, found: usize, wanted: usize) -> Result<bool, RowError> {
+        Ok(found >= wanted || found >= self.eligible_domains()?)
+    }
+
     /// The number of this incarnation, if it is or was one of this node's.
     pub fn incarnation_number(&mut self, node_id: &str, incarnation: &[u8]) -> Result<Option<u32>, Fault> {
         let incarnation = Incarnation::from_slice(incarnation)?;

@@ -101,8 +101,8 @@ pub use master_key::{
     to_erase,
 };
 pub use nodes::{
-    NodeView, is_in_maintenance, node, node_by_incarnation, nodes, nodes_in_cluster, nodes_to_recheck,
-    redundancy, zone_to_store,
+    NodeView, is_in_maintenance, node, node_by_incarnation, node_rows, nodes, nodes_in_cluster,
+    nodes_to_recheck, redundancy, zone_to_store,
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
@@ -119,7 +119,8 @@ pub use sessions::{
     identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
 };
 pub use stripes::{
-    ShardView, StripeView, domains_in_cluster, realm_has_chunks, recode_demand, recodings_page,
+    ShardView, StripeView, domains_in_cluster, domains_that_stay, realm_has_chunks, recode_demand,
+    recodings_page,
 };
 pub use succession::succession;
 pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};

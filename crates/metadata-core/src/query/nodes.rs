@@ -26,8 +26,12 @@ pub fn nodes_in_cluster(kv: &dyn KvRead) -> Result<Vec<NodeView>, DfsError> {
 
 /// All nodes, removed ones included, by name.
 pub fn nodes(kv: &dyn KvRead) -> Result<Vec<NodeView>, DfsError> {
-    let rows = rows::scan::<Nodes>(kv, &(), None, MAX_NODES)?;
-    rows.into_iter().map(|(_, row)| with_incarnation(kv, row)).collect()
+    node_rows(kv)?.into_iter().map(|row| with_incarnation(kv, row)).collect()
+}
+
+/// The same without their incarnations.
+pub fn node_rows(kv: &dyn KvRead) -> Result<Vec<v1::NodeRow>, DfsError> {
+    Ok(rows::scan::<Nodes>(kv, &(), None, MAX_NODES)?.into_iter().map(|(_, row)| row).collect())
 }
 
 pub fn node(kv: &dyn KvRead, node_id: &str) -> Result<Option<NodeView>, DfsError> {

@@ -99,8 +99,13 @@ pub fn realm_has_chunks(kv: &dyn KvRead, realm: RealmId) -> Result<bool, DfsErro
 /// How many failure domains have a node that is to stay. Nodes that are down count: otherwise an outage of all domains
 /// but one would let whole stripes into that one.
 pub fn domains_in_cluster(kv: &dyn KvRead) -> Result<usize, RowError> {
+    let nodes = rows::scan::<Nodes>(kv, &(), None, MAX_NODES)?;
+    Ok(domains_that_stay(nodes.iter().map(|(_, node)| node)))
+}
+
+/// [`domains_in_cluster`] for rows that are decoded already.
+pub fn domains_that_stay<'a>(nodes: impl Iterator<Item = &'a v1::NodeRow>) -> usize {
     let stays =
-        |node: &v1::NodeRow| !matches!(node.state(), v1::NodeState::Draining | v1::NodeState::Removed);
-    let nodes = rows::scan::<Nodes>(kv, &(), None, MAX_NODES)?.into_iter().map(|(_, node)| node);
-    Ok(nodes.filter(stays).map(|node| node.domain).collect::<BTreeSet<_>>().len())
+        |node: &&v1::NodeRow| !matches!(node.state(), v1::NodeState::Draining | v1::NodeState::Removed);
+    nodes.filter(stays).map(|node| &node.domain).collect::<BTreeSet<_>>().len()
 }

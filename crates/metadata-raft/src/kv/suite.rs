@@ -516,3 +516,22 @@ fn tables_that_could_not_be_written_again_are_an_error() {
     db.commit(&set(&[(Space::State, b"ka", Some(b"new"))]), &[]).unwrap();
     assert!(db.rewrite(&all).is_err());
 }
+
+#[test]
+fn views_share_a_node_generation_only_while_no_node_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = |name: &str| Arc::new(StateDb::open(&dir.path().join(name), &options(), true).unwrap());
+    let pin = |db: &Arc<StateDb>| StateView::pin(Arc::clone(db), |_| Ok(Position(0))).unwrap();
+    let db = open("db");
+    let old = pin(&db);
+    let first = old.node_generation();
+    let after_writing = |kind: Kind, value: Option<&[u8]>| {
+        db.commit(&set(&[(Space::State, &[kind as u8, 1], value)]), &[]).unwrap();
+        pin(&db).node_generation()
+    };
+    assert_eq!(after_writing(Kind::Incarnation, Some(b"row")), first);
+    let (written, deleted) = (after_writing(Kind::Node, Some(b"row")), after_writing(Kind::Node, None));
+    let all = [first, written, deleted, pin(&open("other")).node_generation()];
+    assert_eq!(all.into_iter().flatten().collect::<std::collections::BTreeSet<_>>().len(), 4);
+    assert_eq!(old.node_generation(), first);
+}

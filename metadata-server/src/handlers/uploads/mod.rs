@@ -13,3 +13,4 @@ mod multipart;
 mod pages;
 mod realms;
 mod restore;
+mod sampled_placement;

@@ -11,7 +11,7 @@ use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
-use metadata_core::placement::{Candidate, place_healthy};
+use metadata_core::placement::{Candidate, place, place_healthy};
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
 use metadata_core::spread::Spread;
@@ -20,6 +20,7 @@ use replica_manager::{GrantFor, NodeAt, NodeTable};
 
 use super::deferred::UploadTarget;
 use super::full_nodes::spread_over_domains;
+use super::sampled_placement::PlacementRequest;
 use super::stripes::{StripePlanning, direct_code};
 use crate::handlers::nodes::seam::view_of;
 use crate::pipeline::session::Session;
@@ -82,7 +83,7 @@ impl Session {
             let stored = self.stored_already(&table, view, realm, &policy, &request.sealed).await?;
             let striping = match direct_code(row) {
                 Some(code) => {
-                    let domains_in_cluster = query::domains_in_cluster(view)?;
+                    let domains_in_cluster = table.domains_in_cluster();
                     Some(StripePlanning { code, table: &table, exclude: &exclude, domains_in_cluster })
                 }
                 None => None,
@@ -230,6 +231,13 @@ impl Session {
         seed: &[u8],
     ) -> Result<Vec<NodeId>, DfsError> {
         let user = self.principal_id()?;
+        let pieces = policy.target as usize;
+        let request = PlacementRequest { pieces, bytes: sealed_length, user, planned, seed };
+        let sampled =
+            self.place_in_sample(table, request, |sample| Some(place(sample, pieces, exclude, seed)));
+        if let Some(nodes) = sampled {
+            return Ok(nodes);
+        }
         let (mut live, mut opening, mut roomy) = (0, 0, Vec::new());
         for at in table.iter().filter(|at| at.takes_chunks()) {
             live += 1;

@@ -6,9 +6,10 @@ use dfs_proto::v1;
 use dfs_types::erasure::MIN_CODED_BYTES;
 use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
 use metadata_core::query::{ChunkView, StripeView};
-use metadata_core::stripes::{place_healthy_stripe, shard_bytes};
+use metadata_core::stripes::{place_healthy_stripe, place_stripe, shard_bytes};
 use replica_manager::{GrantFor, NodeTable};
 
+use super::sampled_placement::PlacementRequest;
 use crate::pipeline::session::Session;
 
 /// The code with which this upload may write shards itself. In the shared realm the chunk may become another user's, and
@@ -40,6 +41,13 @@ impl Session {
         let StripePlanning { code, table, exclude, domains_in_cluster } = *planning;
         let bytes = shard_bytes(code, chunk.sealed_length);
         let user = self.principal_id()?;
+        let request = PlacementRequest { pieces: code.shards(), bytes, user, planned, seed };
+        let sampled = self.place_in_sample(table, request, |sample| {
+            place_stripe(code, sample, exclude, domains_in_cluster, seed)
+        });
+        if let Some(nodes) = sampled {
+            return Ok(Some((nodes, bytes)));
+        }
         let candidates: Vec<_> =
             table.iter().filter_map(|at| self.candidate(at, user, bytes, planned)).collect();
         let degraded = self.parts().registry.degraded();
