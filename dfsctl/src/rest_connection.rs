@@ -6,7 +6,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use dfs_client::{Client, DfsError, ErrorCode};
 use http_body_util::{BodyExt, Full};
-use http_client::{Connection, HttpError, Incoming, read_body};
+use http_client::{Connection, Incoming, read_body};
 use tokio::io::{AsyncRead, AsyncWrite};
 use transport::{Dialer, Expect, Role, Tls};
 
@@ -111,6 +111,6 @@ fn cut_off(error: impl Display) -> DfsError {
     DfsError::new(ErrorCode::Unavailable, message)
 }
 
-fn unavailable(address: &str, error: &HttpError) -> DfsError {
+fn unavailable(address: &str, error: &std::io::Error) -> DfsError {
     DfsError::new(ErrorCode::Unavailable, format!("{address} did not answer: {error}"))
 }

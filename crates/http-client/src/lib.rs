@@ -12,16 +12,15 @@ mod pool;
 #[cfg(feature = "external")]
 mod tls;
 
-pub use connection::{Connection, HttpError, read_body, read_into};
-#[cfg(feature = "external")]
-pub use connector::{Proxy, Stream};
+pub use connection::{Connection, read_body, read_into, send_once};
 pub use hyper::body::Incoming;
 #[cfg(feature = "external")]
-pub use pool::{HttpClient, PoolLimits};
-#[cfg(feature = "external")]
-pub use rustls::ClientConfig;
-#[cfg(feature = "external")]
-pub use tls::{TlsVersions, TrustRoots, start_tls};
+pub use {
+    connector::{Proxy, Stream},
+    pool::{HttpClient, PoolLimits},
+    rustls::ClientConfig,
+    tls::{TrustRoots, start_tls},
+};
 
 /// For requests of servers to webhooks and identity providers.
 pub const USER_AGENT: &str = concat!("distribute/", env!("CARGO_PKG_VERSION"));

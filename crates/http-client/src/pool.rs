@@ -17,7 +17,7 @@ use rustls::ClientConfig;
 use crate::USER_AGENT;
 use crate::connection::{read_body, root_cause};
 use crate::connector::{Connector, Proxy};
-use crate::tls::{TlsVersions, TrustRoots};
+use crate::tls::TrustRoots;
 
 const MAX_HTTP_RESPONSE_BYTES: usize = 256 << 10;
 /// Below the 5 s after which Node.js and Apache close an idle connection.
@@ -47,7 +47,7 @@ impl fmt::Debug for HttpClient {
 impl HttpClient {
     /// For the server of this URL, without a proxy. It trusts the CAs of the PEM file, or else those of the system.
     pub fn new(url: &Uri, ca: Option<&Path>) -> Result<Self, String> {
-        let mut roots = TrustRoots::none();
+        let mut roots = TrustRoots::of(Vec::new());
         if let Some(file) = ca {
             let pem = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
             roots = TrustRoots::from_pem(&pem);
@@ -65,7 +65,7 @@ impl HttpClient {
             idle_timeout: IDLE_CONNECTION,
             max_idle_connections: usize::MAX,
         };
-        Ok(Self::with_tls(roots.into_config(TlsVersions::Tls12And13), None, limits))
+        Ok(Self::with_tls(roots.into_config(), None, limits))
     }
 
     /// A request over plain HTTP must bring the proxy's `proxy-authorization` itself.

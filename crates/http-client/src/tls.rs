@@ -6,16 +6,10 @@ use std::sync::Arc;
 use dfs_types::input::plain_text;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-
-#[derive(Clone, Copy, Debug)]
-pub enum TlsVersions {
-    Tls12And13,
-    Tls13,
-}
 
 /// The CAs from which a server's certificate may come. Certificates that rustls cannot use are skipped, because a system's
 /// bundle has some.
@@ -38,12 +32,7 @@ impl TrustRoots {
         Self::of(rustls_native_certs::load_native_certs().certs)
     }
 
-    /// For plain HTTP.
-    pub(crate) fn none() -> Self {
-        Self(RootCertStore::empty())
-    }
-
-    fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
+    pub(crate) fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates);
         Self(roots)
@@ -53,13 +42,18 @@ impl TrustRoots {
         self.0.is_empty()
     }
 
-    pub fn into_config(self, versions: TlsVersions) -> ClientConfig {
-        let builder =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-        let builder = match versions {
-            TlsVersions::Tls12And13 => builder.with_safe_default_protocol_versions(),
-            TlsVersions::Tls13 => builder.with_protocol_versions(&[&rustls::version::TLS13]),
-        };
+    /// TLS 1.2 and 1.3.
+    pub fn into_config(self) -> ClientConfig {
+        self.config(rustls::DEFAULT_VERSIONS)
+    }
+
+    pub fn into_tls13_config(self) -> ClientConfig {
+        self.config(&[&rustls::version::TLS13])
+    }
+
+    fn config(self, versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
         let builder = builder.expect("aws-lc has cipher suites for TLS 1.2 and 1.3");
         builder.with_root_certificates(self.0).with_no_client_auth()
     }

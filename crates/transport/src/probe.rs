@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use dfs_types::NodeId;
-use http_client::{Connection, read_into};
+use http_client::{read_into, send_once};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -40,8 +40,8 @@ pub async fn probe(
     path: &str,
 ) -> Result<Answer, TransportError> {
     let asking = async {
-        get(dialer.open(address, expect, &[b"http/1.1", crate::tls::IDENTITY_ALPN]).await?, address, path)
-            .await
+        let stream = dialer.open(address, expect, &[b"http/1.1", crate::tls::IDENTITY_ALPN]).await?;
+        Ok(get(stream, address, path).await)
     };
     in_time(address, asking).await
 }
@@ -62,20 +62,15 @@ async fn get(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     address: &str,
     path: &str,
-) -> Result<Answer, TransportError> {
-    let request = http::Request::get(path).header("host", address).header("connection", "close");
-    let request =
-        request.body(String::new()).map_err(|_| TransportError::Address(format!("{address}{path}")))?;
-    let mut connection = Connection::<String>::over(stream).await.map_err(|error| {
-        TransportError::Connect { address: address.to_owned(), source: std::io::Error::other(error) }
-    })?;
-    let Ok(response) = connection.send(request).await else {
-        return Ok(Answer { status: None, body: String::new() });
+) -> Answer {
+    let request = http::Request::get(path).header("host", address);
+    let Ok(response) = send_once(stream, request, String::new()).await else {
+        return Answer { status: None, body: String::new() };
     };
     let (status, mut body) = (response.status().as_u16(), Vec::new());
     // The end may come as a reset or without TLS's goodbye: what came before it is the answer.
     let _ = read_into(response.into_body(), MAX_ANSWER_BYTES, &mut body).await;
-    Ok(Answer { status: Some(status), body: String::from_utf8_lossy(&body).into_owned() })
+    Answer { status: Some(status), body: String::from_utf8_lossy(&body).into_owned() }
 }
 
 /// Asks the server of this machine that listens at `listen` (`ip:port`), with the authority's certificate
@@ -105,7 +100,7 @@ pub async fn probe_own_plain(listen: &str, path: &str) -> Result<Answer, Transpo
     let address = own_address(listen).to_string();
     let asking = async {
         let failed = |source| TransportError::Connect { address: address.clone(), source };
-        get(TcpStream::connect(&address).await.map_err(failed)?, &address, path).await
+        Ok(get(TcpStream::connect(&address).await.map_err(failed)?, &address, path).await)
     };
     in_time(&address, asking).await
 }
@@ -135,7 +130,7 @@ mod tests {
             }
             far.write_all(bytes).await.unwrap();
         };
-        tokio::join!(get(near, "node:1", "/ready"), serve).0.unwrap()
+        tokio::join!(get(near, "node:1", "/ready"), serve).0
     }
 
     #[tokio::test]

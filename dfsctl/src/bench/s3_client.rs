@@ -19,7 +19,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, StreamBody};
 use http_client::{ClientConfig, start_tls};
 use hyper::body::Frame;
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
@@ -100,7 +100,7 @@ impl Server {
         let mut sender = self.open().await;
         if let (Err(_), Some(dialer)) = (&sender, &self.dialer) {
             let stream = dialer.open(&self.address, &Expect::any(Role::Gateway), &[HTTP1]).await;
-            sender = begin(stream.map_err(DfsError::from)?).await;
+            sender = Sender::over(stream.map_err(DfsError::from)?).await;
         }
         let sender =
             sender.map_err(|error| CliError::io(format!("connecting to {}", self.address), error))?;
@@ -115,15 +115,11 @@ impl Server {
     async fn open(&self) -> io::Result<Sender> {
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
-        let Some(tls) = &self.tls else { return begin(stream).await };
+        let Some(tls) = &self.tls else { return Sender::over(stream).await };
         let host = self.address.rsplit_once(':').map_or(self.address.as_str(), |(host, _)| host);
         let stream = BufReader::with_capacity(READ_AHEAD_BYTES, stream);
-        begin(start_tls(tls, host.trim_matches(['[', ']']), stream).await?).await
+        Sender::over(start_tls(tls, host.trim_matches(['[', ']']), stream).await?).await
     }
-}
-
-async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> io::Result<Sender> {
-    Sender::over(stream).await.map_err(io::Error::other)
 }
 
 /// One connection, which serves one request after the other.

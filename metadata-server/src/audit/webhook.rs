@@ -13,7 +13,7 @@ use dfs_proto::v1;
 use dfs_types::addresses::is_public_ip;
 use dfs_types::{DfsError, ErrorCode};
 use http::{Request, Uri};
-use http_client::{ClientConfig, Connection, TlsVersions, TrustRoots, USER_AGENT, start_tls};
+use http_client::{ClientConfig, TrustRoots, USER_AGENT, send_once, start_tls};
 use metrics::counter;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -64,14 +64,13 @@ impl Webhook {
         if roots.is_empty() {
             return Err(file("it has no certificate of an authority".to_owned()));
         }
-        let tls = roots.into_config(TlsVersions::Tls13);
-        let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
+        let path = uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
         Ok(Self {
             port: uri.port_u16().unwrap_or(USUAL_PORT),
             host,
             path,
             may_be_internal,
-            tls: Arc::new(tls),
+            tls: Arc::new(roots.into_tls13_config()),
         })
     }
 
@@ -97,7 +96,12 @@ impl Webhook {
         let address = choose(&self.host, found, self.may_be_internal)?;
         let socket = TcpStream::connect(address).await.map_err(failed)?;
         let stream = start_tls(&self.tls, &self.host, socket).await.map_err(failed)?;
-        send(stream, &self.host, &self.path, body).await
+        send(stream, &self.host_header(), &self.path, body).await
+    }
+
+    fn host_header(&self) -> String {
+        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        if self.port == USUAL_PORT { host } else { format!("{host}:{}", self.port) }
     }
 }
 
@@ -133,14 +137,10 @@ async fn send(
     let request = Request::post(path)
         .header("host", host)
         .header("user-agent", USER_AGENT)
-        .header("content-type", "application/json")
-        .header("connection", "close")
-        .body(body.to_owned())
-        .map_err(|error| wrong(error.to_string()))?;
+        .header("content-type", "application/json");
     let unavailable = |why: String| DfsError::new(ErrorCode::Unavailable, why);
-    let failed = |error: http_client::HttpError| unavailable(format!("no HTTP response: {error}"));
-    let mut connection = Connection::<String>::over(stream).await.map_err(failed)?;
-    let status = connection.send(request).await.map_err(failed)?.status();
+    let response = send_once(stream, request, body.to_owned()).await;
+    let status = response.map_err(|error| unavailable(format!("no HTTP response: {error}")))?.status();
     if status.is_success() {
         Ok(())
     } else if status.is_redirection() {
@@ -264,15 +264,35 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn a_host_that_the_operator_has_named_is_called_at_a_local_address() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("https://{}/hook", listener.local_addr().unwrap());
+    fn ca_file() -> tempfile::NamedTempFile {
         let ca = tempfile::NamedTempFile::new().unwrap();
         let authority =
             transport::Authority::create(dfs_types::ClusterId([1; 16]), &dfs_types::SystemClock::new())
                 .unwrap();
         std::fs::write(ca.path(), authority.cert_pem()).unwrap();
+        ca
+    }
+
+    #[test]
+    fn the_request_names_the_host_port_and_path_of_the_url() {
+        let ca = ca_file();
+        for (url, host, path) in [
+            ("https://hooks.example", "hooks.example", "/"),
+            ("https://hooks.example:443?y=1", "hooks.example", "/?y=1"),
+            ("https://user:secret@hooks.example:8443/x?y=1", "hooks.example:8443", "/x?y=1"),
+            ("https://[::1]/x", "[::1]", "/x"),
+            ("https://[::1]:8443/x", "[::1]:8443", "/x"),
+        ] {
+            let webhook = Webhook::new(url, ca.path(), &["::1".to_owned()]).unwrap();
+            assert_eq!((webhook.host_header().as_str(), webhook.path.as_str()), (host, path), "{url}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_host_that_the_operator_has_named_is_called_at_a_local_address() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/hook", listener.local_addr().unwrap());
+        let ca = ca_file();
         assert!(Webhook::new(&url, ca.path(), &[]).unwrap_err().message.contains("webhook_internal_hosts"));
         let webhook = Webhook::new(&url, ca.path(), &["127.0.0.1".to_owned()]).unwrap();
         tokio::select! {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
-use http_client::{ClientConfig, HttpClient, TlsVersions, TrustRoots};
+use http_client::{ClientConfig, HttpClient, TrustRoots};
 use tool_kit::{CliError, text_file};
 
 use super::S3Client;
@@ -107,10 +107,10 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Endpoint, CliError> {
 
 /// TLS 1.2 and 1.3, trusting the CAs in this file or else those of the machine. It reads files.
 pub fn tls_config(ca: Option<&Path>) -> Result<ClientConfig, CliError> {
-    let Some(file) = ca else { return Ok(TrustRoots::of_system().into_config(TlsVersions::Tls12And13)) };
+    let Some(file) = ca else { return Ok(TrustRoots::of_system().into_config()) };
     let roots = TrustRoots::from_pem(text_file::read(file)?.as_bytes());
     if roots.is_empty() {
         return Err(CliError::usage(format!("{} has no CA certificate", file.display())));
     }
-    Ok(roots.into_config(TlsVersions::Tls12And13))
+    Ok(roots.into_config())
 }
