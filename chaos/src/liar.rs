@@ -94,7 +94,7 @@ async fn forward(proxy: &Proxy, request: Request) -> Result<Response> {
         }
         body = bytes.into();
     }
-    let channel = if head.uri.path().contains("ChunkData") { &proxy.data } else { &proxy.control };
+    let channel = if head.uri.path().contains("ChunkControl") { &proxy.control } else { &proxy.data };
     Ok(channel.clone().oneshot(Request::from_parts(head, tonic::body::Body::new(body))).await?.map(Body::new))
 }
 

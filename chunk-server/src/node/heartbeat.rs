@@ -305,6 +305,7 @@ impl Heartbeats {
             revoked_position: self.revoked_position,
             refusals: refusals.clone(),
             transfers: peers.transfers().take(),
+            answers_probes: true,
             program_replaced: server_kit::program_file::is_replaced(),
             zone: self.membership.zone.clone(),
             address: advertise.clone(),

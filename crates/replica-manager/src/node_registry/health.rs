@@ -71,6 +71,8 @@ pub struct NodeHealth {
 #[derive(Default)]
 struct ScoredNode {
     address: String,
+    /// A node of release 0.9 would refuse each probe, and count that for the audit log.
+    answers_probes: bool,
     heard: MonotonicMillis,
     /// Earlier observations do not count.
     settled: MonotonicMillis,
@@ -100,14 +102,14 @@ struct Vote {
 
 impl NodeHealth {
     /// A heartbeat of a node at this address.
-    pub fn heard(&mut self, node: &NodeId, address: &str, now: MonotonicMillis) {
+    pub fn heard(&mut self, node: &NodeId, address: &str, answers_probes: bool, now: MonotonicMillis) {
         let new = || ScoredNode { heard: now, settled: now + SETTLE_MS, ..ScoredNode::default() };
         let scored = self.nodes.entry(node.clone()).or_insert_with(new);
         // A saturated link delays heartbeats too, and that must not clear a degraded node.
         if !scored.is_alive(now) && scored.held_until.is_none() {
             scored.settled = now + SETTLE_MS;
         }
-        scored.heard = now;
+        (scored.heard, scored.answers_probes) = (now, answers_probes);
         address.clone_into(&mut scored.address);
     }
 
@@ -184,7 +186,7 @@ impl NodeHealth {
                 changes.push(HealthChange { node: node.clone(), degraded, score: scored.score });
             }
         }
-        let ring = self.nodes.iter().filter(|(_, scored)| scored.is_alive(now) && now >= scored.settled);
+        let ring = self.nodes.iter().filter(|(_, scored)| scored.can_be_probed(now));
         self.ring = ring.map(|(node, _)| node.clone()).collect();
         let degraded = self.nodes.iter().filter(|(_, scored)| scored.held_until.is_some());
         self.degraded = Arc::new(degraded.map(|(node, _)| node.clone()).collect());
@@ -209,6 +211,10 @@ impl NodeHealth {
 impl ScoredNode {
     fn is_alive(&self, now: MonotonicMillis) -> bool {
         now < self.heard + NODE_SUSPECT_MS
+    }
+
+    fn can_be_probed(&self, now: MonotonicMillis) -> bool {
+        self.answers_probes && self.is_alive(now) && now >= self.settled
     }
 
     /// True if the node has become degraded, or has recovered. A silent node does neither: liveness has it.

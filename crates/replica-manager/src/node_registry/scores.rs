@@ -19,7 +19,7 @@ impl NodeRegistry {
     ) -> Option<v1::NodeAddress> {
         let (changes, probe) = {
             let health = &mut self.lock().health;
-            health.heard(node, &heartbeat.address, now);
+            health.heard(node, &heartbeat.address, heartbeat.answers_probes, now);
             health.observed(&Observer::Node(node.clone()), &heartbeat.transfers, now);
             (health.evaluate(now), health.next_probe(node, now))
         };

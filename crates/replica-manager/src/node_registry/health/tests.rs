@@ -35,7 +35,7 @@ impl Fleet {
         for _ in 0..seconds {
             self.now += 1_000;
             for from in 0..self.count {
-                self.health.heard(&id(from), &from.to_string(), self.now);
+                self.health.heard(&id(from), &from.to_string(), true, self.now);
                 self.changes += self.health.evaluate(self.now).len();
                 if let Some(peer) = self.health.next_probe(&id(from), self.now) {
                     let to: usize = peer.address.parse().unwrap();
@@ -153,4 +153,20 @@ fn what_was_observed_of_a_silent_node_is_forgotten() {
     fleet.count = 5;
     fleet.run(30, |_, _, _| FAST);
     assert_eq!((fleet.changes, fleet.health.score(&id(4))), (0, Some(100)));
+}
+
+#[test]
+fn a_node_of_release_0_9_neither_probes_nor_is_probed() {
+    let (mut health, mut probed) = (NodeHealth::default(), BTreeSet::new());
+    for now in (1..60).map(|second| second * 1_000) {
+        for from in 0..4 {
+            health.heard(&id(from), &from.to_string(), from != 0, now);
+            health.evaluate(now);
+            if let Some(peer) = health.next_probe(&id(from), now) {
+                assert_ne!(from, 0);
+                probed.insert(peer.node_id);
+            }
+        }
+    }
+    assert_eq!(Vec::from_iter(probed), ["n1", "n2", "n3"]);
 }
