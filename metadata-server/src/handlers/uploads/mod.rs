@@ -7,6 +7,7 @@ pub(crate) mod stripes;
 pub(crate) mod transaction;
 
 mod deferred;
+mod degraded_stripe;
 mod full_nodes;
 mod listed_copies;
 mod multipart;

@@ -104,9 +104,8 @@ impl Session {
                 let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed);
                 let (code, nodes, each) = match stripe.transpose()?.flatten() {
                     Some((nodes, each)) if self.are_healthy(&nodes) => (policy.erasure(), nodes, each),
-                    // The put would wait for a degraded node. Replicas are converted later, when nobody waits.
                     Some((nodes, each)) => match replicas() {
-                        Ok(all) if all.len() >= policy.target as usize && self.are_healthy(&all) => {
+                        Ok(all) if self.may_stand_in(&table, &policy, chunk.sealed_length, &nodes, &all) => {
                             (None, all, chunk.sealed_length)
                         }
                         _ => (policy.erasure(), nodes, each),
@@ -295,11 +294,6 @@ impl Session {
                 roomy.len(),
             ),
         ))
-    }
-
-    fn are_healthy(&self, nodes: &[NodeId]) -> bool {
-        let degraded = self.parts().registry.degraded();
-        nodes.iter().all(|node| !degraded.contains(node))
     }
 
     /// The node as placement sees it, if this user can store so many bytes there beside those `planned`.
