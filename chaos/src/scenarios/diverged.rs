@@ -169,7 +169,7 @@ fn plant_tickets(db: &StateDb) -> Result<WriteSet> {
     let mut state = metadata_core::kv::Overlay::new(db);
     let ticket = v1::PositionRow { position: metadata_core::query::applied(db)?.0 };
     let mut counters = metadata_core::query::counters(db)?;
-    for ((number, chunk), ()) in rows::scan::<NodeChunks>(db, &(), None, usize::MAX)? {
+    for ((number, chunk), _) in rows::scan::<NodeChunks>(db, &(), None, usize::MAX)? {
         let mut incarnation = rows::get::<Incarnations>(&state, &number)?.context("a copy's incarnation")?;
         incarnation.purges += 1;
         counters.pending_purges += 1;

@@ -39,7 +39,7 @@ use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::manifests::Manifests;
 use crate::rows::master_key::MasterKeys;
 use crate::rows::meta::{ClusterMeta, Field};
-use crate::rows::node_chunks::NodeChunks;
+use crate::rows::node_chunks::{self, NodeChunks};
 use crate::rows::nodes::Nodes;
 use crate::rows::pages::{self, PageStarts, Pages};
 use crate::rows::parts::{Multiparts, Parts, listed_as};
@@ -529,6 +529,13 @@ fn check_locations(
         let index = one::<NodeChunks>(kv, &(location.incarnation_number, key))?;
         hold(index.is_some(), || {
             format!("chunk {} is not listed at incarnation {}", key.chunk, location.incarnation_number)
+        })?;
+        let allowed = [v1::NodeChunkRow::default(), node_chunks::row_of(location)];
+        hold(index.is_some_and(|index| allowed.contains(&index)), || {
+            format!(
+                "the list of incarnation {} is outdated for chunk {}",
+                location.incarnation_number, key.chunk
+            )
         })?;
         let incarnation = one::<Incarnations>(kv, &location.incarnation_number)?
             .ok_or_else(|| format!("no incarnation {}", location.incarnation_number))?;

@@ -4,6 +4,9 @@
 //! as long as the page took, and nine times as long while it serves users. So a look at a hundred nodes takes
 //! as long as one at the largest of them. For large clusters the leader is the limit, because it reads its own
 //! list for every page and may use half of one core for that.
+//!
+//! A walk counts only when it is whole, and the next leader begins it anew. So the leader finishes walks instead of advancing
+//! all: the one that began first goes on first, and another begins only while none that has begun is due.
 
 use std::collections::BTreeMap;
 
@@ -23,6 +26,8 @@ pub struct Walks {
     interval_ms: u64,
     nodes: BTreeMap<NodeId, NodeWalk>,
     under_way: usize,
+    /// How many walks have begun.
+    begun: u64,
     /// How long the leader worked on the last page. The next one is expected to take as long.
     page_micros: u64,
     /// When the leader may begin the next page.
@@ -37,6 +42,27 @@ struct NodeWalk {
     state: State,
     /// How long the leader was expected to work on the page under way.
     expected_micros: u64,
+    /// Its next walk begins before those of other nodes.
+    is_wanted: bool,
+    /// The number of its last walk among all that have begun. 0: it had none.
+    turn: u64,
+    priority: Priority,
+}
+
+/// Orders the nodes whose first walk has not begun, the least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Priority {
+    /// When it last passed a round of challenges, if the next one is due. Otherwise `u64::MAX`.
+    pub proved_ms: u64,
+    /// Each leader draws another one, so that leaders which change often leave out no node.
+    pub lot: u64,
+}
+
+impl NodeWalk {
+    /// Of the nodes that are due, the least is asked.
+    fn rank(&self) -> (bool, bool, u64, Priority) {
+        (self.state == State::Waiting, !self.is_wanted, self.turn, self.priority)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,6 +89,7 @@ impl Walks {
             interval_ms,
             nodes: BTreeMap::new(),
             under_way: 0,
+            begun: 0,
             page_micros: FIRST_PAGE_MICROS,
             leader_due_micros: 0,
         }
@@ -78,22 +105,41 @@ impl Walks {
     }
 
     /// A node can be asked. It is due at once if its data directory is a new one, or if somebody wants it
-    /// looked at and it is not being looked at already.
+    /// looked at and it is not being looked at already. Such a node goes before others that wait.
     pub fn able(&mut self, node: &NodeId, incarnation: Incarnation, wanted: bool) {
         match self.nodes.get_mut(node) {
             Some(walk) if walk.incarnation == incarnation => {
                 walk.is_able = true;
                 if wanted && walk.state == State::Waiting {
-                    walk.due_micros = 0;
+                    (walk.due_micros, walk.is_wanted) = (0, true);
                 }
             }
             // The answer of the directory before is still to come.
             Some(walk) if walk.state == State::Asked => {}
-            _ => {
-                let (is_able, state) = (true, State::Waiting);
-                let walk = NodeWalk { incarnation, is_able, due_micros: 0, state, expected_micros: 0 };
+            known => {
+                let walk = NodeWalk {
+                    incarnation,
+                    is_able: true,
+                    due_micros: 0,
+                    state: State::Waiting,
+                    expected_micros: 0,
+                    is_wanted: wanted || known.is_some(),
+                    turn: 0,
+                    priority: Priority::default(),
+                };
                 self.nodes.insert(node.clone(), walk);
             }
+        }
+    }
+
+    /// Whether the node was named with [`Walks::able`].
+    pub fn knows(&self, node: &NodeId) -> bool {
+        self.nodes.contains_key(node)
+    }
+
+    pub fn set_priority(&mut self, node: &NodeId, priority: Priority) {
+        if let Some(walk) = self.nodes.get_mut(node) {
+            walk.priority = priority;
         }
     }
 
@@ -109,9 +155,11 @@ impl Walks {
             return None;
         }
         let waiting = self.nodes.iter_mut().filter(|(_, walk)| walk.is_able && walk.state != State::Asked);
-        let (node, walk) = waiting.min_by_key(|(_, walk)| walk.due_micros)?;
-        if walk.due_micros > now {
-            return None;
+        let due = waiting.filter(|(_, walk)| walk.due_micros <= now);
+        let (node, walk) = due.min_by_key(|(_, walk)| walk.rank())?;
+        if walk.state == State::Waiting {
+            self.begun += 1;
+            (walk.turn, walk.is_wanted) = (self.begun, false);
         }
         (walk.state, walk.expected_micros) = (State::Asked, self.page_micros);
         self.under_way += 1;
@@ -236,5 +284,64 @@ mod tests {
         assert_eq!(walks.wait(40), Some(60_000));
         walks.look(|_| false);
         assert!(walks.nodes.is_empty());
+    }
+
+    /// One leadership over 40 nodes of 20 pages, for which the leader is the limit: all would take 32 s. Returns the nodes
+    /// whose walks ended within `millis`, in that order.
+    fn lead(millis: u64, priority: impl Fn(usize) -> Priority) -> Vec<usize> {
+        let (mut walks, mut pages, mut done) = (Walks::new(3_600_000), [0; 40], Vec::new());
+        for n in 0..pages.len() {
+            walks.able(&name(&format!("n{n}")), A, false);
+            walks.set_priority(&name(&format!("n{n}")), priority(n));
+        }
+        let (cost, mut now) = (PageCost { node_micros: 50_000, leader_micros: 20_000 }, 0);
+        while now < millis {
+            for node in asked(&mut walks, now) {
+                let n: usize = node[1..].parse().unwrap();
+                pages[n] += 1;
+                if pages[n] < 20 {
+                    walks.page_done(&name(&node), cost, false, now);
+                } else {
+                    walks.walk_done(&name(&node), cost, now);
+                    done.push(n);
+                }
+            }
+            now += walks.wait(now).unwrap().max(1);
+        }
+        done
+    }
+
+    #[test]
+    fn the_oldest_proofs_come_first_and_are_finished_before_others_begin() {
+        let done = lead(4_000, |n| Priority { proved_ms: 100 - n as u64, lot: n as u64 });
+        assert_eq!(done, [39, 38, 37, 36]);
+    }
+
+    /// With all nodes advancing side by side, no walk ended within a leadership of an eighth of the whole time.
+    #[test]
+    fn every_node_completes_an_inventory_although_leaders_change() {
+        let (mut proved, mut drawn) = ([0; 40], std::collections::BTreeSet::new());
+        for term in 1..=10 {
+            for n in lead(4_000, |n| Priority { proved_ms: proved[n], lot: 0 }) {
+                proved[n] = term;
+            }
+        }
+        assert!(!proved.contains(&0), "{proved:?}");
+        // While no round is due, nothing in the state says whose turn it is.
+        for term in 0..150 {
+            let lot =
+                |n: usize| blake3::hash(&[term, n as u8]).as_bytes()[..8].try_into().map(u64::from_le_bytes);
+            drawn.extend(lead(4_000, |n| Priority { proved_ms: u64::MAX, lot: lot(n).unwrap() }));
+        }
+        assert_eq!(drawn.len(), 40);
+    }
+
+    #[test]
+    fn a_node_that_has_just_registered_goes_before_those_that_wait() {
+        let mut walks = Walks::new(60_000);
+        for (node, wanted) in [("n1", false), ("n2", true)] {
+            walks.able(&name(node), A, wanted);
+        }
+        assert_eq!(asked(&mut walks, 0), ["n2"]);
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::QueueNodeDeficits) -> OpResult {
     let step = (c.count as usize).min(MAX_CHUNKS_PER_BACKGROUND_COMMAND);
     let after = recheck::cursor(&incarnation)?.map(|key| (number, key));
     let page = rows::scan::<NodeChunks>(ctx.kv(), &number, after.as_ref(), step)?;
-    for ((_, key), ()) in &page {
+    for ((_, key), _) in &page {
         ctx.work_off::<NodeChunks>(&(number, *key));
         let before = ctx.must_get::<Chunks>(key)?;
         let mut row = before.clone();

@@ -46,7 +46,7 @@ pub(super) fn unlisted_deficits(kv: &dyn KvRead, mut limit: usize) -> Result<Unl
             unlisted.unexamined += (share as u64).max(1);
         }
         limit -= page.len();
-        for ((_, key), ()) in page {
+        for ((_, key), _) in page {
             match dry_run.settle(key) {
                 Ok(Some(DeficitChange { key, from: None, to: Some(priority) })) => {
                     unlisted.found.push(Deficit { priority, chunk: view_chunk(kv, &mut roster, key)? });

@@ -133,8 +133,7 @@ pub fn pending_purges(
     Ok(page.into_iter().map(|((_, chunk), row)| PendingPurge { chunk, position: row.position }).collect())
 }
 
-/// Up to `limit` chunks with a copy on this incarnation, behind `after`. Draining and comparing inventories
-/// need them.
+/// Up to `limit` chunks with a copy on this incarnation, behind `after`.
 pub fn chunks_of_node(
     kv: &dyn KvRead,
     number: u32,
@@ -144,13 +143,14 @@ pub fn chunks_of_node(
     let after = after.map(|key| (number, key));
     let mut roster = Roster::default();
     let page = rows::scan::<NodeChunks>(kv, &number, after.as_ref(), limit)?;
-    let view = |((number, key), ()): Pair<NodeChunks>| -> Result<ChunkView, DfsError> {
+    let view = |((number, key), _): Pair<NodeChunks>| -> Result<ChunkView, DfsError> {
         Ok(view_chunk(kv, &mut roster, key).map_err(|error| error.through::<NodeChunks>(&(number, key)))?)
     };
     page.into_iter().map(view).collect()
 }
 
-/// The same in the order of keys, with nothing but key and epoch.
+/// The same in the order of keys, with nothing but key and epoch. It is one sequential read, and a look-up for each copy that
+/// has not changed since feature level 10 began.
 pub fn listed_at(
     kv: &dyn KvRead,
     number: u32,
@@ -160,14 +160,23 @@ pub fn listed_at(
     let after = after.map(|key| (number, key));
     let page = rows::scan::<NodeChunks>(kv, &number, after.as_ref(), limit)?;
     page.into_iter()
-        .map(|((_, key), ())| {
-            let row = rows::must_get::<Chunks>(kv, &key)
-                .map_err(|error| error.through::<NodeChunks>(&(number, key)))?;
-            let at = row.locations.iter().find(|location| location.incarnation_number == number);
-            let (epoch, doubted) = at.map_or((0, false), |location| (location.epoch, location.doubted));
-            Ok(ListedCopy { key, epoch, doubted })
+        .map(|((_, key), row)| match row.epoch {
+            0 => look_up_listed(kv, number, key),
+            epoch => Ok(ListedCopy { key, epoch, doubted: row.doubted }),
         })
         .collect()
+}
+
+/// A copy of [`listed_at`] as its chunk's row has it.
+///
+/// # Errors
+/// `inconsistent` if that row is missing or unreadable. The error names the row of the list, which can be set aside.
+pub fn look_up_listed(kv: &dyn KvRead, number: u32, key: ChunkKey) -> Result<ListedCopy, DfsError> {
+    let row =
+        rows::must_get::<Chunks>(kv, &key).map_err(|error| error.through::<NodeChunks>(&(number, key)))?;
+    let at = row.locations.iter().find(|location| location.incarnation_number == number);
+    let (epoch, doubted) = at.map_or((0, false), |location| (location.epoch, location.doubted));
+    Ok(ListedCopy { key, epoch, doubted })
 }
 
 /// Open uploads that got no page since cluster time `before_ms`, the longest idle first. EndUpload takes them.
@@ -206,7 +215,9 @@ mod tests {
     use dfs_proto::v1::command::Kind;
 
     use super::*;
+    use crate::kv::Space;
     use crate::query;
+    use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
     use crate::testing::{CLUSTER, World, change, commit, delete, page, upload_id};
 
     fn number(world: &World, name: &str) -> u32 {
@@ -239,6 +250,38 @@ mod tests {
             chunks.iter().map(|chunk| (chunk.key, chunk.present)).collect::<Vec<_>>(),
             [(two, 2), (three, 2)]
         );
+    }
+
+    #[test]
+    fn from_level_10_the_list_of_a_node_needs_no_look_up_and_older_rows_get_one() {
+        let (mut world, ann, photos) = World::at_level(RELEASE_0_9).and_nodes(&["a", "b", "c"], 3);
+        world.file(ann, &photos, "old", &[1, 2], &["n1", "n2"]);
+        let ([one, two, three], n1) = ([1, 2, 3].map(|n| world.chunk_key(ann, n)), number(&world, "n1"));
+        let touch = |world: &mut World, key| {
+            let changes = vec![change(key, world.at("n1"))];
+            world.ok(CLUSTER, Kind::AddLocations(v1::AddLocations { changes }));
+        };
+        let stored =
+            |world: &World, key| world.kv.get(Space::State, &rows::key_bytes::<NodeChunks>(&(n1, key)));
+        touch(&mut world, one);
+        assert_eq!(
+            stored(&world, one).unwrap().unwrap().as_ref(),
+            [rows::FORMAT],
+            "as release 0.9 writes it"
+        );
+
+        world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_10 }));
+        touch(&mut world, two);
+        world.file(ann, &photos, "new", &[3], &["n1", "n2"]);
+        let changes = vec![change(three, world.at("n1"))];
+        world.ok(CLUSTER, Kind::DoubtLocations(v1::DoubtLocations { changes }));
+        let expected = [one, two, three].map(|key| look_up_listed(&world.kv, n1, key).unwrap());
+        assert!(expected[0].epoch > 0 && expected[2].doubted);
+        world.plant::<Chunks>(&two, None);
+        world.plant::<Chunks>(&three, None);
+        assert_eq!(listed_at(&world.kv, n1, None, 9).unwrap(), expected);
+        let missing = look_up_listed(&world.kv, n1, two).unwrap_err();
+        assert_eq!(missing.row, rows::key_bytes::<NodeChunks>(&(n1, two)));
     }
 
     /// Repair takes the chunks in this order, and operators see these numbers.

@@ -109,7 +109,7 @@ impl NodeScan {
         let after = self.after.map(|key| (number, key));
         let page = rows::scan::<NodeChunks>(kv, &number, after.as_ref(), self.limits.page)?;
         let mut dry_run = DryRun::new(kv)?;
-        for (listed, ()) in &page {
+        for (listed, _) in &page {
             if self.batch.len() == self.limits.batch {
                 return Ok(RecheckStep::Scanned);
             }

@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 
+use super::features::RELEASE_0_10;
 use super::recheck::DeficitChange;
 use super::{lower, stripes};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::policy::copies_of;
 use crate::rows::chunks::Chunks;
 use crate::rows::deficits::{Deficits, LEAVING, LOST};
-use crate::rows::node_chunks::NodeChunks;
+use crate::rows::node_chunks::{self, NodeChunks};
 use crate::rows::trash::Trash;
 use crate::rows::{ChunkKey, RowError};
 
@@ -183,8 +184,16 @@ fn settle_locations(
         lower(&mut incarnation.bytes, old.sealed_length);
         lower(&mut incarnation.trash_chunks, u64::from(was_in_trash));
     }
+    let repeats_locations = row.locations != old.locations && ctx.feature_level()? >= RELEASE_0_10;
+    for location in row.locations.iter().filter(|location| !old.locations.contains(location)) {
+        let listed = (location.incarnation_number, key);
+        if repeats_locations {
+            ctx.put::<NodeChunks>(&listed, &node_chunks::row_of(location));
+        } else if !had.contains(&location.incarnation_number) {
+            ctx.put::<NodeChunks>(&listed, &v1::NodeChunkRow::default());
+        }
+    }
     for number in has.difference(&had) {
-        ctx.put::<NodeChunks>(&(*number, key), &());
         let incarnation = ctx.incarnation(*number)?;
         incarnation.chunks += 1;
         incarnation.bytes += row.sealed_length;

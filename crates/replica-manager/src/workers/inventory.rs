@@ -1,5 +1,5 @@
-//! Compares what nodes really have with what the state lists there. All nodes are walked over side by side, slowly and
-//! a page at a time ([`metadata_core::walks`]).
+//! Compares what nodes really have with what the state lists there. Nodes are walked over side by side, slowly and
+//! a page at a time. [`metadata_core::walks`] says in which order.
 //!
 //! Owner: [`Inventory`], in memory only, so a new leader begins again. An inventory alone changes nothing. It finds
 //! candidates, which are checked again:
@@ -39,7 +39,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, MonotonicMillis, NodeId};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::query;
-use metadata_core::walks::{PageCost, Walks};
+use metadata_core::walks::{PageCost, Priority, Walks};
 use tokio::task::JoinSet;
 
 use super::challenge_round::ChallengeSchedule;
@@ -55,6 +55,8 @@ pub struct Inventory {
     timing: Timing,
     walks: Walks,
     schedule: ChallengeSchedule,
+    /// From which this leader draws the order of the nodes.
+    seed: [u8; 16],
     /// Walks that rest between two pages.
     resting: BTreeMap<NodeId, Walk>,
     /// Pages that are being asked for and compared, at most one of each node.
@@ -69,8 +71,8 @@ impl Inventory {
             if timing.challenge_interval_ms == 0 { u64::MAX } else { timing.challenge_interval_ms };
         let walks = Walks::new(timing.inventory_interval_ms.min(between_rounds));
         let schedule = ChallengeSchedule::new(timing.challenge_interval_ms, manager.draw16());
-        let (resting, asked) = (BTreeMap::new(), JoinSet::new());
-        Self { manager, timing, walks, schedule, resting, asked, next_look: 0 }
+        let (resting, asked, seed) = (BTreeMap::new(), JoinSet::new(), manager.draw16());
+        Self { manager, timing, walks, schedule, seed, resting, asked, next_look: 0 }
     }
 
     /// Notes which nodes can be asked now.
@@ -86,10 +88,18 @@ impl Inventory {
         }
         self.walks.look(|node| table.get(node).is_some());
         self.resting.retain(|node, _| table.get(node).is_some());
+        let registry = &self.manager.registry;
+        // Every node registers with a new leader, which is no reason to prefer one.
+        let has_listened = registry.has_listened(self.manager.liveness, now);
         for at in table.iter().filter(|at| can_answer(&self.manager, at)) {
-            let registry = &self.manager.registry;
             let wanted = self.walks.hears_wishes(&at.node) && registry.take_walk_wish(&at.node);
+            let wanted = wanted && (has_listened || self.walks.knows(&at.node));
             self.walks.able(&at.node, at.incarnation, wanted);
+            let is_due = has_rounds && self.schedule.is_due(at.row.proved_ms, cluster_ms);
+            let hash = blake3::hash([self.seed, at.incarnation.0].as_flattened());
+            let lot = u64::from_le_bytes(std::array::from_fn(|index| hash.as_bytes()[index]));
+            let proved_ms = if is_due { at.row.proved_ms } else { u64::MAX };
+            self.walks.set_priority(&at.node, Priority { proved_ms, lot });
         }
         Ok(())
     }

@@ -28,6 +28,8 @@ const PAGE: usize = MAX_INVENTORY_ENTRIES as usize;
 const PAGE_LIMIT: Duration = Duration::from_secs(10);
 /// Absent chunks remembered while they are counted; the others are looked for again.
 const MAX_ABSENT_KEPT: usize = 4096;
+/// Of each page, the chunks of so many listed copies are looked up, so that a missing or unreadable row is found in time.
+const SPOT_CHECKS: usize = 64;
 /// How long a node is not asked for its next page while the leader still has much to settle of earlier ones.
 const BACKLOG_MICROS: u64 = 50_000;
 
@@ -145,9 +147,11 @@ pub(super) async fn page(
     let mut node_micros = asked.elapsed().as_micros() as u64;
 
     let (after, number, is_counting) = (walk.after, at.row.incarnation_number, walk.stage == Stage::Counting);
+    let lot = u128::from_le_bytes(manager.draw16()) as usize;
     let comparing = manager.scan("comparing inventories", move || {
         let began = Instant::now();
         let (mut compared, listed) = compared(&view, number, after, &answer)?;
+        check_rows(&view, number, &listed, &compared.absent, lot)?;
         compared.orphans.retain(|_| is_counting);
         let suspects = (may_be_shards(&view, &compared.orphans)?, referenced(&view, &compared.orphans)?);
         Ok::<_, DfsError>((compared, listed, suspects, view, answer, began.elapsed().as_micros() as u64))
@@ -206,6 +210,20 @@ fn compared(
     compared.spare = lacking;
     listed.retain(|copy| compared.next.is_none_or(|last| copy.key <= last));
     Ok((compared, listed))
+}
+
+/// Looks up the chunks of the absent copies, and of some listed ones that the lot chooses. An inconsistent row must not count
+/// as a loss of the node.
+fn check_rows(
+    view: &View,
+    number: u32,
+    listed: &[ListedCopy],
+    absent: &[ChunkKey],
+    lot: usize,
+) -> Result<(), DfsError> {
+    let (before, from) = listed.split_at(lot % listed.len().max(1));
+    let drawn = from.iter().chain(before).take(SPOT_CHECKS).map(|copy| &copy.key);
+    drawn.chain(absent).try_for_each(|key| query::look_up_listed(view, number, *key).map(drop))
 }
 
 /// Those of the orphans that have no row, in a realm that may be that of the shards of known chunks.
