@@ -289,8 +289,7 @@ async fn a_silent_node_is_called_down_and_its_chunks_get_new_copies() {
     assert_eq!(repaired.wanted, 3);
     assert_eq!(server.fleet.copies.lock().unwrap().as_slice(), [(NodeId::new("n4").unwrap(), file.chunk.id)]);
 
-    // The dead node comes back with its copy. There is one copy too many now, and one is deleted. Tickets are not counted:
-    // the trim and the domain balance may choose different copies, and the touch of one then outdates the ticket of the other.
+    // The dead node comes back with its copy. There is one copy too many now, and one is deleted.
     server.add_node("n1", "n1").await;
     eventually("the surplus copy is gone", || async {
         let worst = file.copies(&server).await;

@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::sync::Barrier;
 use transport::Role;
 
-use crate::support::uploads::{data_on, stored_file};
+use crate::support::uploads::{data_on, file_of_many_chunks, stored_file};
 use crate::support::{TestCluster, TestServer, code, eventually, mutation, registration};
 
 async fn set(server: &TestServer, name: &str, node: &str, paused: bool) -> Result<(), DfsError> {
@@ -60,6 +60,27 @@ async fn paused_repair_lists_the_copy_under_way_and_begins_no_other() {
     assert_eq!(until_state(&server, "repair", "paused").await.runs, paused.runs);
     set(&server, "repair", "", false).await.unwrap();
     eventually("the third copy", || async { second.is_at(&server, "n3").then_some(()) }).await;
+    server.stop().await;
+}
+
+/// The pass over all chunks goes on during the pause, and has more than one page.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_surplus_copy_waits_for_a_paused_trim_and_then_goes() {
+    const CHUNKS: usize = 1_100;
+    let nodes = ["n1", "n2", "n3", "n4"];
+    let mut server = TestServer::start_with(|settings| {
+        (settings.inventory_interval_ms, settings.challenge_interval_ms) = (Some(500), Some(0));
+    })
+    .await;
+    data_on(&mut server, &nodes).await;
+    set(&server, "trim", "", true).await.unwrap();
+    until_state(&server, "trim", "paused").await;
+    file_of_many_chunks(&server, "/data/many", CHUNKS, &nodes).await;
+    let copies = || server.fleet.nodes.lock().unwrap().values().map(|node| node.chunks.len()).sum::<usize>();
+    server.wait_for(1_000).await;
+    assert_eq!(copies(), 4 * CHUNKS);
+    set(&server, "trim", "", false).await.unwrap();
+    eventually("three copies of each", || async { (copies() == 3 * CHUNKS).then_some(()) }).await;
     server.stop().await;
 }
 

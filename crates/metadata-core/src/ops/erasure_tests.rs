@@ -479,6 +479,20 @@ fn the_status_counts_the_failures_that_a_stripe_survives() {
 }
 
 #[test]
+fn a_pass_meets_the_shards_of_a_stripe_with_their_chunk() {
+    let cluster = Cluster::coded("a a b b c c");
+    let (kv, key) = (&cluster.world.kv, cluster.key(1));
+    let mut met = query::range_page(kv, &(key..=key), 9, None).unwrap().chunks;
+    met.retain(|chunk| chunk.key != key);
+    assert_eq!(met.len(), 6);
+    for shard in met {
+        let own = query::chunk(kv, shard.key).unwrap().unwrap();
+        assert_eq!((own.wanted, own.present, own.copies), (shard.wanted, shard.present, shard.copies));
+        assert!(query::range_page(kv, &(shard.key..=shard.key), 9, None).unwrap().chunks.is_empty());
+    }
+}
+
+#[test]
 fn rebalancing_moves_a_shard_only_where_its_stripe_loses_nothing() {
     for (domain, moves) in [("a", true), ("b", false), ("d", true)] {
         let cluster = Cluster::coded(&format!("a a b b c c {domain}"));

@@ -10,6 +10,7 @@ mod bucket_settings;
 mod bucket_versions;
 mod buckets;
 mod certificates;
+mod chunk_pass;
 mod chunks;
 mod cluster;
 mod conversions;
@@ -64,6 +65,7 @@ pub use bucket_settings::{bucket_tags, cors, cors_by_name};
 pub use bucket_versions::{ListedVersion, VersionsPage};
 pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};
 pub use certificates::revoked_certificates;
+pub use chunk_pass::{RangePage, range_page, ranges_of_pass};
 pub(crate) use chunks::view;
 pub use chunks::{
     ChunkView, CopyView, WorstChunk, begins_page, chunk, chunk_of_version, lost_chunk, own_chunk, worst_chunk,

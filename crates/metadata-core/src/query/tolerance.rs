@@ -53,7 +53,7 @@ pub fn tolerance_of_deficits(kv: &dyn KvRead, disks: &ReadableDisks) -> Result<O
 }
 
 /// Of the better form of a chunk. None for a chunk in trash, and for a shard.
-fn of_row(
+pub(super) fn of_row(
     kv: &dyn KvRead,
     key: ChunkKey,
     row: &v1::ChunkRow,

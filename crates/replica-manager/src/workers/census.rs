@@ -1,74 +1,170 @@
-//! Walks over all chunks to find how many disks, machines and zones may fail. It proposes nothing, and takes a tenth of
-//! one core at most.
+//! The one sequential pass over all chunks. It finds how many disks, machines and zones may fail, and marks work for `trim.rs` and
+//! `domain_balance.rs`. It proposes nothing.
+//!
+//! A pass begins at a random key and wraps, so leaders that change often leave out no range. Whatever changes during a pass has the
+//! next one.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use background_work::{Next, Work};
-use dfs_types::{DfsError, MonotonicMillis};
-use metadata_core::query;
+use dfs_proto::v1;
+use dfs_types::{ChunkId, DfsError, MonotonicMillis, NodeId, RealmId};
+use metadata_core::query::{self, ChunkView};
 use metadata_core::rows::ChunkKey;
+use metadata_core::spread::Spread;
 use metadata_core::tolerance::ReadableDisks;
 use tokio::time::Instant;
 
+use super::copying::nodes_to_ask;
+use super::domain_balance::{is_crowded, writable_domains};
+use super::marked_ranges::MarkedRanges;
+use super::trim::{has_surplus, slow_pause};
 use crate::node_registry::census::Census;
-use crate::{NodeAt, NodeTable, ReplicaManager, Timing};
+use crate::{NodeAt, NodeTable, ReplicaManager, Timing, View};
 
-/// The rest after a page or a walk, as a multiple of its duration.
+/// The rest after a page or a pass, as a multiple of its duration.
 const REST_FACTOR: u32 = 9;
-/// Between two walks an idle worker pauses at least so often: a minute by default.
-const PAUSES_BETWEEN_WALKS: u64 = 60;
+/// Between two passes an idle worker pauses at least so often: a minute by default.
+const PAUSES_BETWEEN_PASSES: u64 = 60;
 
-pub struct CensusWalk {
+pub struct ChunkPass {
     manager: Arc<ReplicaManager>,
     timing: Timing,
-    /// The disks at the beginning of the last walk. When they are others, the next one is due at once.
+    surplus: MarkedRanges,
+    crowded: MarkedRanges,
+    /// The disks at the beginning of the last pass. When they are others, the next census is due at once.
     disks: ReadableDisks,
-    due: MonotonicMillis,
-    walk: Option<(Census, ChunkKey)>,
+    census_due: MonotonicMillis,
+    /// The same for the domains, and the search for crowded chunks. None: they changed during that pass.
+    domains: Option<Spread>,
+    balance_due: MonotonicMillis,
+    /// The incarnations that were up with chunks at the beginning of the last pass, and since when. Another one may have brought
+    /// surplus copies back.
+    holders: BTreeSet<(u32, u64)>,
+    pass: Option<Pass>,
 }
 
-impl CensusWalk {
-    pub fn new(manager: Arc<ReplicaManager>, timing: Timing) -> Self {
-        Self { manager, timing, disks: ReadableDisks::new(), due: 0, walk: None }
+struct Pass {
+    /// The last one is read next.
+    left: Vec<RangeInclusive<ChunkKey>>,
+    census: Census,
+    marks_surplus: bool,
+    marks_crowded: bool,
+}
+
+impl ChunkPass {
+    pub(super) fn new(
+        manager: Arc<ReplicaManager>,
+        timing: Timing,
+        surplus: MarkedRanges,
+        crowded: MarkedRanges,
+    ) -> Self {
+        let (disks, holders) = (ReadableDisks::new(), BTreeSet::new());
+        Self {
+            manager,
+            timing,
+            surplus,
+            crowded,
+            disks,
+            census_due: 0,
+            domains: None,
+            balance_due: 0,
+            holders,
+            pass: None,
+        }
+    }
+
+    /// Begins a pass if one is due.
+    fn begin(&mut self, view: &View, table: &NodeTable, needs_census: bool) -> Result<(), DfsError> {
+        let (manager, now) = (&self.manager, self.manager.now());
+        // A new leader learns the machine of a node when that registers.
+        let is_awaited = |at: &NodeAt| {
+            at.alive && manager.registry.life(&at.node).is_some_and(|life| life.heard.is_none())
+        };
+        if table.iter().any(is_awaited) {
+            return Ok(());
+        }
+        // A node that still opens its store confirms no copy, and during its recheck the numbers of copies are changing.
+        let open = nodes_to_ask(manager, table);
+        let mut holders = BTreeSet::new();
+        for found in query::nodes(view)? {
+            let (row, counts) = (found.row, found.incarnation);
+            let is_open = NodeId::new(row.node_id.as_str()).is_ok_and(|node| open.contains(&node));
+            if row.state() == v1::NodeState::Up && is_open && counts.chunks > 0 && !counts.recheck {
+                holders.insert((row.incarnation_number, row.state_since_ms));
+            }
+        }
+        let (disks, domains) = (manager.readable_disks(table), Some(writable_domains(manager, table)));
+        let marks_crowded = now >= self.balance_due || domains != self.domains;
+        let marks_surplus = marks_crowded || !holders.is_subset(&self.holders);
+        if marks_surplus || (needs_census && (now >= self.census_due || disks != self.disks)) {
+            let mut chunk = [0; 32];
+            manager.entropy.fill(&mut chunk);
+            let drawn = ChunkKey { realm: RealmId(manager.draw16()), chunk: ChunkId(chunk) };
+            let left = query::ranges_of_pass(view, drawn)?.into_iter().rev().collect();
+            self.pass = Some(Pass { left, census: Census::new(now), marks_surplus, marks_crowded });
+            (self.disks, self.domains, self.holders) = (disks, domains, holders);
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, pass: Pass, needs_census: bool) {
+        let (timing, now) = (self.timing, self.manager.now());
+        if pass.marks_crowded {
+            self.balance_due = now + timing.inventory_interval_ms;
+        }
+        if needs_census {
+            let rest = (u64::from(REST_FACTOR) * (now - pass.census.began)).min(timing.inventory_interval_ms);
+            self.census_due = now + rest.max(timing.background_ms.saturating_mul(PAUSES_BETWEEN_PASSES));
+            self.manager.registry.set_census(Some(pass.census));
+        }
     }
 }
 
-impl Work for CensusWalk {
+impl Work for ChunkPass {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        let (registry, began, now) = (&self.manager.registry, Instant::now(), self.manager.now());
-        let view = self.manager.view()?;
+        let (began, view) = (Instant::now(), self.manager.view()?);
         // The status looks at so few by itself.
-        if query::counters(&view)?.chunks <= query::TOLERANCE_PAGE as u64 {
-            registry.set_census(None);
-            (self.walk, self.due) = (None, 0);
-            return Ok(self.timing.pause());
+        let needs_census = query::counters(&view)?.chunks > query::TOLERANCE_PAGE as u64;
+        if !needs_census {
+            self.manager.registry.set_census(None);
+            self.census_due = 0;
         }
         let table = NodeTable::load(&self.manager, &view)?;
-        let disks = self.manager.readable_disks(&table);
-        // A new leader learns the machine of a node when that registers.
-        let is_awaited =
-            |at: &NodeAt| at.alive && registry.life(&at.node).is_some_and(|life| life.heard.is_none());
-        let (mut census, after) = match self.walk.take() {
-            Some((census, after)) => (census, Some(after)),
-            None if (now < self.due && disks == self.disks) || table.iter().any(is_awaited) => {
-                return Ok(self.timing.pause());
-            }
-            None => {
-                self.disks.clone_from(&disks);
-                (Census::new(now), None)
-            }
-        };
-        let page = query::tolerance_page(&view, &disks, after)?;
-        census.add(page.least, &disks);
-        match page.next {
-            Some(next) => self.walk = Some((census, next)),
-            None => {
-                let rest =
-                    (u64::from(REST_FACTOR) * (now - census.began)).min(self.timing.inventory_interval_ms);
-                self.due = now + rest.max(self.timing.background_ms.saturating_mul(PAUSES_BETWEEN_WALKS));
-                registry.set_census(Some(census));
-            }
+        if self.pass.is_none() {
+            self.begin(&view, &table, needs_census)?;
         }
-        Ok(Next::After(began.elapsed() * REST_FACTOR))
+        let Some(pass) = &mut self.pass else { return Ok(self.timing.pause()) };
+        // After an error the same page is read again.
+        let keys = pass.left.last().cloned().expect("a pass ends with its last range");
+        let disks = self.manager.readable_disks(&table);
+        let reading = self.manager.scan("the pass over all chunks", move || {
+            query::range_page(&view, &keys, query::TOLERANCE_PAGE, Some(&disks)).map(|page| (page, disks))
+        });
+        let (page, disks) = reading.await??;
+        pass.census.add(page.least, &disks);
+        if pass.marks_surplus {
+            self.surplus.mark(page.chunks.iter().filter(|chunk| has_surplus(chunk)));
+        }
+        if pass.marks_crowded {
+            let domains = writable_domains(&self.manager, &table);
+            // One that lacks copies is judged after its repair, for which the domain balance waits.
+            let is_marked = |chunk: &&ChunkView| chunk.present < chunk.wanted || is_crowded(chunk, &domains);
+            self.crowded.mark(page.chunks.iter().filter(is_marked));
+            self.domains.take_if(|at_first| *at_first != domains);
+        }
+        pass.left.pop();
+        pass.left.extend(page.rest);
+        // A census alone takes a tenth of one core at most.
+        let next = match pass.marks_surplus {
+            true => slow_pause(self.timing, began.elapsed()),
+            false => Next::After(began.elapsed() * REST_FACTOR),
+        };
+        if let Some(pass) = self.pass.take_if(|pass| pass.left.is_empty()) {
+            self.finish(pass, needs_census);
+        }
+        Ok(next)
     }
 }

@@ -13,6 +13,7 @@ mod inventory;
 mod inventory_walk;
 mod liveness;
 mod lost_chunks;
+mod marked_ranges;
 mod moving;
 mod rebalance;
 mod recheck;
@@ -35,6 +36,7 @@ use dfs_types::{DfsError, ErrorCode};
 use futures::future::BoxFuture;
 use metadata_core::query;
 
+use self::marked_ranges::MarkedRanges;
 use crate::ReplicaManager;
 
 impl ReplicaManager {
@@ -43,6 +45,7 @@ impl ReplicaManager {
         let (manager, timing) = (|| Arc::clone(self), self.timing);
         let pace = copying::Pace::new(timing.repair_bytes_per_second);
         let mover = || moving::Mover::new(manager(), timing, term, pace.clone());
+        let (surplus, crowded) = (MarkedRanges::default(), MarkedRanges::default());
         macro_rules! start {
             ($name:expr, $work:expr) => {
                 self.start_worker(workers, $name, $work)
@@ -59,17 +62,17 @@ impl ReplicaManager {
         start!("repair", repair::Repair::new(manager(), timing, term, pace.clone()));
         start!("recode", recode::Recode::new(manager(), timing, term, pace.clone()));
         start!("stray-shards", stray_shards::StrayShardCheck::new(manager(), timing, term));
-        start!("domain-balance", domain_balance::DomainBalance::new(mover()));
+        start!("domain-balance", domain_balance::DomainBalance::new(mover(), crowded.clone()));
         start!(query::REBALANCE_WORKER, rebalance::Rebalance::new(mover()));
         start!("lost-chunks", lost_chunks::LostChunks::new(manager(), timing, term));
-        start!("trim", trim::Trim::new(manager(), timing));
+        start!("trim", trim::Trim::new(manager(), timing, surplus.clone()));
         start!("convert", convert::Convert::new(manager(), timing));
         start!("tickets", tickets::Tickets::new(manager(), timing, term));
         start!("inventory", inventory::Inventory::new(manager(), timing));
         if timing.auto_drain_ms > 0 {
             start!("auto-drain", auto_drain::AutoDrain::new(manager(), timing));
         }
-        start!("census", census::CensusWalk::new(manager(), timing));
+        start!("census", census::ChunkPass::new(manager(), timing, surplus, crowded));
         start!("reservations", garbage_collection::EndedUploads::new(manager(), timing));
         start!("recheck", recheck::Recheck::new(manager(), timing));
         start!("liveness", stateless!(liveness::step));

@@ -1,6 +1,6 @@
 //! Moves chunks between nodes, for the domain balance and for rebalancing: copy, list, touch, trim. This file copies and lists,
 //! and `trim.rs` does the rest. The chunk has one copy too many in between, never one too few. If the leader changes there,
-//! the next one's first walk (`domain_balance.rs`) trims the surplus, and its inventory finds copies that were not listed.
+//! the next one's first pass (`census.rs`) finds the surplus, and its inventory finds copies that were not listed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -28,7 +28,7 @@ const ROWS_PER_ROUND: usize = 2048;
 const DEFICITS_SAMPLED: usize = 64;
 /// After a round that failed, the worker waits for so many of its idle pauses.
 const BACKOFF_PAUSES: u64 = 10;
-/// Old copies that could not be trimmed so often are left to the walk of `domain_balance.rs`.
+/// Old copies that could not be trimmed so often are left to the pass of `census.rs`.
 const MAX_TRIM_TRIES: u32 = 30;
 
 pub struct Rebalance {

@@ -13,35 +13,33 @@ use background_work::{Next, Work};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-use dfs_types::{DfsError, Incarnation, MonotonicMillis, NodeId};
+use dfs_types::{DfsError, MonotonicMillis, NodeId};
 use metadata_core::balance::FillLevels;
 use metadata_core::query::{self, ChunkView, NodeView};
 use metadata_core::repair::surplus_copy;
 use metadata_core::rows::ChunkKey;
 
 use super::confirm::confirm;
+use super::marked_ranges::MarkedRanges;
 use crate::probe::location_change;
 use crate::{NodeTable, ReplicaManager, Timing};
 
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
-/// Walks over the chunks of each node once after it came up under this leadership. Walks over the chunks of draining
-/// nodes until they have none.
+/// Takes off the surplus copies that the pass over all chunks has marked (`census.rs`). Walks over the chunks of draining nodes
+/// until they have none.
 pub struct Trim {
     manager: Arc<ReplicaManager>,
     timing: Timing,
-    /// Nodes that were walked over while they were up, with their incarnation and the time at which they came up.
-    walked: BTreeMap<NodeId, (Incarnation, u64)>,
+    surplus: MarkedRanges,
     /// When the next walk over a node that drains may begin.
     drains: BTreeMap<NodeId, MonotonicMillis>,
-    walk: Option<Walk>,
+    walk: Option<DrainWalk>,
 }
 
-struct Walk {
+struct DrainWalk {
     node: NodeId,
-    stamp: (Incarnation, u64),
-    draining: bool,
     began: MonotonicMillis,
     number: u32,
     after: Option<ChunkKey>,
@@ -49,86 +47,95 @@ struct Walk {
 }
 
 impl Trim {
-    pub fn new(manager: Arc<ReplicaManager>, timing: Timing) -> Self {
-        Self { manager, timing, walked: BTreeMap::new(), drains: BTreeMap::new(), walk: None }
+    pub(super) fn new(manager: Arc<ReplicaManager>, timing: Timing, surplus: MarkedRanges) -> Self {
+        Self { manager, timing, surplus, drains: BTreeMap::new(), walk: None }
     }
 
-    /// The next node that may have copies that are not needed.
-    fn next_walk(&mut self, nodes: Vec<NodeView>) -> Result<Option<Walk>, DfsError> {
+    /// The next node that drains and is due.
+    fn next_walk(&mut self, nodes: Vec<NodeView>) -> Result<Option<DrainWalk>, DfsError> {
         let now = self.manager.now();
-        let mut next: Option<Walk> = None;
+        let mut next: Option<DrainWalk> = None;
         for found in nodes {
             let node = NodeId::new(found.row.node_id.as_str())?;
-            let stamp = (Incarnation::from_slice(&found.row.incarnation)?, found.row.state_since_ms);
-            let (is_due, draining) = match found.row.state() {
-                v1::NodeState::Up => (self.walked.get(&node) != Some(&stamp), false),
-                v1::NodeState::Draining => (self.drains.get(&node).is_none_or(|due| *due <= now), true),
-                _ => (false, false),
-            };
-            if !draining {
+            if found.row.state() != v1::NodeState::Draining {
                 self.drains.remove(&node);
+                continue;
             }
+            let is_due = self.drains.get(&node).is_none_or(|due| *due <= now);
             // While the node is being rechecked, the numbers of copies are still changing.
             if next.is_none() && is_due && found.incarnation.chunks > 0 && !found.incarnation.recheck {
-                let (number, began) = (found.row.incarnation_number, now);
-                next = Some(Walk { node, stamp, draining, began, number, after: None, trimmed: 0 });
+                let number = found.row.incarnation_number;
+                next = Some(DrainWalk { node, began: now, number, after: None, trimmed: 0 });
             }
         }
         Ok(next)
     }
 
-    fn finish(&mut self, walk: Walk) {
-        if !walk.draining {
-            self.walked.insert(walk.node, walk.stamp);
-            return;
-        }
-        // After a long walk that took nothing away comes a rest.
-        let now = self.manager.now();
-        let rest = self.timing.background_ms.max(if walk.trimmed > 0 { 0 } else { now - walk.began });
-        self.drains.insert(walk.node, now + rest);
-    }
-}
-
-impl Work for Trim {
-    async fn step(&mut self) -> Result<Next, DfsError> {
+    /// One page of a node that drains. False: none is due.
+    async fn drain_page(&mut self) -> Result<bool, DfsError> {
         let view = self.manager.view()?;
         let mut walk = match self.walk.take() {
             Some(walk) => walk,
             None => match self.next_walk(query::nodes(&view)?)? {
                 Some(walk) => walk,
-                None => return Ok(self.timing.pause()),
+                None => return Ok(false),
             },
         };
         let page = query::chunks_of_node(&view, walk.number, walk.after, ROUND)?;
         drop(view);
-        if walk.draining {
-            // The copy on a draining node is not counted in `present`.
-            let replaced = page.iter().filter(|chunk| chunk.present >= chunk.wanted);
-            let replaced: Vec<_> = replaced.map(|chunk| (chunk.key, walk.number)).collect();
-            walk.trimmed += shed(&self.manager, &replaced).await?;
-        } else {
-            let surplus = with_surplus(&page);
-            shed_surplus(&self.manager, &surplus).await?;
-        }
+        // The copy on a draining node is not counted in `present`.
+        let replaced = page.iter().filter(|chunk| chunk.present >= chunk.wanted);
+        let replaced: Vec<_> = replaced.map(|chunk| (chunk.key, walk.number)).collect();
+        walk.trimmed += shed(&self.manager, &replaced).await?;
         match page.last() {
             Some(last) if page.len() == ROUND => {
                 walk.after = Some(last.key);
                 self.walk = Some(walk);
             }
-            _ => self.finish(walk),
+            _ => {
+                // After a long walk that took nothing away comes a rest.
+                let now = self.manager.now();
+                let rest = self.timing.background_ms.max(if walk.trimmed > 0 { 0 } else { now - walk.began });
+                self.drains.insert(walk.node, now + rest);
+            }
         }
-        Ok(Next::Now)
+        Ok(true)
+    }
+
+    /// One page of the marked chunks. False: there is none, or they must wait.
+    async fn surplus_page(&mut self) -> Result<bool, DfsError> {
+        if self.surplus.is_empty() {
+            return Ok(false);
+        }
+        let view = self.manager.view()?;
+        // While a node that came back is being rechecked, the numbers of copies are still changing.
+        let is_rechecked =
+            |found: &NodeView| found.row.state() == v1::NodeState::Up && found.incarnation.recheck;
+        if query::nodes(&view)?.iter().any(is_rechecked) {
+            return Ok(false);
+        }
+        let mut page = self.surplus.take_page(&view)?;
+        drop(view);
+        page.retain(has_surplus);
+        let keys: Vec<ChunkKey> = page.iter().map(|chunk| chunk.key).collect();
+        shed_surplus(&self.manager, &keys).await.inspect_err(|_| self.surplus.mark(&page))?;
+        Ok(true)
     }
 }
 
-/// Those of the chunks that have more copies than wanted.
-pub(super) fn with_surplus<'c>(chunks: impl IntoIterator<Item = &'c ChunkView>) -> Vec<ChunkKey> {
-    let surplus = chunks.into_iter().filter(|chunk| chunk.wanted > 0 && chunk.present > chunk.wanted);
-    surplus.map(|chunk| chunk.key).collect()
+impl Work for Trim {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let (drained, trimmed) = (self.drain_page().await, self.surplus_page().await);
+        Ok(self.timing.again_if(drained? | trimmed?))
+    }
+}
+
+pub(super) fn has_surplus(chunk: &ChunkView) -> bool {
+    chunk.wanted > 0 && chunk.present > chunk.wanted
 }
 
 /// Takes copies off these chunks, from the fullest nodes, until none has more than are wanted. One whose nodes cannot be asked
-/// now is left to the walk of `domain_balance.rs`.
+/// now is left to a later pass over all chunks.
 pub(super) async fn shed_surplus(manager: &ReplicaManager, chunks: &[ChunkKey]) -> Result<(), DfsError> {
     if chunks.is_empty() {
         return Ok(());
