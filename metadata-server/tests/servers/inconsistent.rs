@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use crate::support::uploads::{data_on, stored_file};
 use crate::support::{TestCluster, code, eventually, mutation, state_database};
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 use metadata_core::kv::{Space, WriteSet};
-use metadata_core::rows::{self, files::Files};
+use metadata_core::rows::{self, ChunkKey, chunks::Chunks, files::Files};
 use metadata_server::kv::{Compression, StateDb, StoreOptions};
 
 fn put(path: &str, content: &'static str) -> v1::PutInlineRequest {
@@ -79,6 +80,39 @@ async fn an_inconsistent_row_costs_no_other_file() {
     for server in cluster.servers {
         server.stop().await;
     }
+}
+
+/// The pass over all chunks cannot meet a row that is missing.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_inventory_sets_aside_a_copy_whose_chunk_has_no_row() {
+    let mut cluster = TestCluster::start(1).await;
+    let (mut server, nodes) = (cluster.servers.remove(0), ["n1", "n2", "n3"]);
+    data_on(&mut server, &nodes).await;
+    let file = stored_file(&server, "/data/a", b"content", &nodes).await;
+    let mut writes = WriteSet::default();
+    let key = ChunkKey { realm: file.realm, chunk: file.chunk.id };
+    writes.delete(Space::State, rows::key_bytes::<Chunks>(&key));
+    let disk = server.stop_for_now().await;
+    change_state(disk.path(), &writes);
+
+    let mut server = cluster.start_again("m1", disk).await;
+    server.health.until_ready().await;
+    for name in nodes {
+        server.add_node(name, name).await;
+    }
+    eventually("the status lists the row", || {
+        let mut admin = server.admin();
+        async move {
+            let status = admin.cluster_status(v1::ClusterStatusRequest {}).await.ok()?.into_inner();
+            status
+                .inconsistent
+                .iter()
+                .any(|found| found.row.starts_with("Chunk ") && found.missing)
+                .then_some(())
+        }
+    })
+    .await;
+    server.stop().await;
 }
 
 /// If a row is wrong on one member only, that member must not decide alone. It stops, like a member whose

@@ -132,9 +132,9 @@ pub use usage::{
     bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,
 };
 pub use work::{
-    Deficit, DeficitClasses, PendingPurge, chunks_of_node, deficit_classes, deficits_by_copies,
-    deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_at,
-    look_up_listed, lost_page, oldest_request, pending_purges, trash_due,
+    Deficit, DeficitClasses, PendingPurge, check_listed, chunks_of_node, deficit_classes, deficits_by_copies,
+    deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_at, lost_page,
+    oldest_request, pending_purges, trash_due,
 };
 
 /// Look-ups without authorization, for what the cluster does for itself: workers of the leader, keys, and rows that an

@@ -167,11 +167,24 @@ pub fn listed_at(
         .collect()
 }
 
-/// A copy of [`listed_at`] as its chunk's row has it.
+/// Reads the rows of these chunks of an incarnation's list, and the rows that they refer to.
 ///
 /// # Errors
-/// `inconsistent` if that row is missing or unreadable. The error names the row of the list, which can be set aside.
-pub fn look_up_listed(kv: &dyn KvRead, number: u32, key: ChunkKey) -> Result<ListedCopy, DfsError> {
+/// `inconsistent` if one is missing or unreadable. The error names the row of the list, which can be set aside.
+pub fn check_listed(
+    kv: &dyn KvRead,
+    number: u32,
+    keys: impl IntoIterator<Item = ChunkKey>,
+) -> Result<(), DfsError> {
+    let mut roster = Roster::default();
+    for key in keys {
+        view_chunk(kv, &mut roster, key).map_err(|error| error.through::<NodeChunks>(&(number, key)))?;
+    }
+    Ok(())
+}
+
+/// A copy of [`listed_at`] as its chunk's row has it.
+fn look_up_listed(kv: &dyn KvRead, number: u32, key: ChunkKey) -> Result<ListedCopy, DfsError> {
     let row =
         rows::must_get::<Chunks>(kv, &key).map_err(|error| error.through::<NodeChunks>(&(number, key)))?;
     let at = row.locations.iter().find(|location| location.incarnation_number == number);
@@ -280,7 +293,7 @@ mod tests {
         world.plant::<Chunks>(&two, None);
         world.plant::<Chunks>(&three, None);
         assert_eq!(listed_at(&world.kv, n1, None, 9).unwrap(), expected);
-        let missing = look_up_listed(&world.kv, n1, two).unwrap_err();
+        let missing = check_listed(&world.kv, n1, [one, two]).unwrap_err();
         assert_eq!(missing.row, rows::key_bytes::<NodeChunks>(&(n1, two)));
     }
 

@@ -36,7 +36,7 @@ use std::time::Duration;
 use background_work::{Next, Work};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{DfsError, MonotonicMillis, NodeId};
+use dfs_types::{DfsError, ErrorCode, MonotonicMillis, NodeId};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::query;
 use metadata_core::walks::{PageCost, Priority, Walks};
@@ -136,7 +136,10 @@ impl Inventory {
             }
             Err(error) => {
                 tracing::info!(node = %walk.node, code = %error.code, %error, "the node's inventory is tried again later");
-                self.walks.given_up(&walk.node, RETRY_MS, now);
+                // No other worker reads the whole list of a node that is up, and each walk would end at the same row.
+                let names_row = error.code == ErrorCode::Inconsistent && !error.row.is_empty();
+                let is_set_aside = names_row && self.manager.set_aside(error).await.is_ok();
+                self.walks.given_up(&walk.node, if is_set_aside { 0 } else { RETRY_MS }, now);
             }
         }
         Ok(())

@@ -28,8 +28,10 @@ const PAGE: usize = MAX_INVENTORY_ENTRIES as usize;
 const PAGE_LIMIT: Duration = Duration::from_secs(10);
 /// Absent chunks remembered while they are counted; the others are looked for again.
 const MAX_ABSENT_KEPT: usize = 4096;
-/// Of each page, the chunks of so many listed copies are looked up, so that a missing or unreadable row is found in time.
-const SPOT_CHECKS: usize = 64;
+/// In a cluster of up to so many chunks, each walk looks for inconsistent rows behind every listed copy. In a larger one it draws
+/// a share that costs as much.
+const MAX_CHUNKS_CHECKED: u64 = 1 << 20;
+const MIN_CHECKS_PER_PAGE: usize = 64;
 /// How long a node is not asked for its next page while the leader still has much to settle of earlier ones.
 const BACKLOG_MICROS: u64 = 50_000;
 
@@ -212,7 +214,7 @@ fn compared(
     Ok((compared, listed))
 }
 
-/// Looks up the chunks of the absent copies, and of some listed ones that the lot chooses. An inconsistent row must not count
+/// Looks up the chunks of the absent copies, and of the listed ones from the lot on. An inconsistent row must not count
 /// as a loss of the node.
 fn check_rows(
     view: &View,
@@ -222,8 +224,10 @@ fn check_rows(
     lot: usize,
 ) -> Result<(), DfsError> {
     let (before, from) = listed.split_at(lot % listed.len().max(1));
-    let drawn = from.iter().chain(before).take(SPOT_CHECKS).map(|copy| &copy.key);
-    drawn.chain(absent).try_for_each(|key| query::look_up_listed(view, number, *key).map(drop))
+    let share = PAGE as u64 * MAX_CHUNKS_CHECKED / query::counters(view)?.chunks.max(MAX_CHUNKS_CHECKED);
+    let drawn = from.iter().chain(before).take(MIN_CHECKS_PER_PAGE.max(share as usize));
+    let keys: BTreeSet<ChunkKey> = drawn.map(|copy| copy.key).chain(absent.iter().copied()).collect();
+    query::check_listed(view, number, keys)
 }
 
 /// Those of the orphans that have no row, in a realm that may be that of the shards of known chunks.
