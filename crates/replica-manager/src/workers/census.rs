@@ -28,6 +28,8 @@ use crate::{NodeAt, NodeTable, ReplicaManager, Timing, View};
 const REST_FACTOR: u32 = 9;
 /// Between two passes an idle worker pauses at least so often: a minute by default.
 const PAUSES_BETWEEN_PASSES: u64 = 60;
+/// A pass that has found surplus copies is repeated after so many pauses, and then after twice as many each time.
+const PAUSES_BEFORE_REPEAT: u64 = 10;
 
 pub struct ChunkPass {
     manager: Arc<ReplicaManager>,
@@ -43,6 +45,9 @@ pub struct ChunkPass {
     /// The incarnations that were up with chunks at the beginning of the last pass, and since when. Another one may have brought
     /// surplus copies back.
     holders: BTreeSet<(u32, u64)>,
+    /// A trim can fail, and a repair that was under way can add a surplus copy behind the pass. None: the last one found none.
+    repeat_due: Option<MonotonicMillis>,
+    repeat_pauses: u64,
     pass: Option<Pass>,
 }
 
@@ -52,6 +57,7 @@ struct Pass {
     census: Census,
     marks_surplus: bool,
     marks_crowded: bool,
+    has_found_surplus: bool,
 }
 
 impl ChunkPass {
@@ -72,11 +78,13 @@ impl ChunkPass {
             domains: None,
             balance_due: 0,
             holders,
+            repeat_due: None,
+            repeat_pauses: PAUSES_BEFORE_REPEAT,
             pass: None,
         }
     }
 
-    /// Begins a pass if one is due.
+    /// Begins a pass if one is due. One that marks work takes the place of a census alone, which is slow.
     fn begin(&mut self, view: &View, table: &NodeTable, needs_census: bool) -> Result<(), DfsError> {
         let (manager, now) = (&self.manager, self.manager.now());
         // A new leader learns the machine of a node when that registers.
@@ -98,13 +106,19 @@ impl ChunkPass {
         }
         let (disks, domains) = (manager.readable_disks(table), Some(writable_domains(manager, table)));
         let marks_crowded = now >= self.balance_due || domains != self.domains;
-        let marks_surplus = marks_crowded || !holders.is_subset(&self.holders);
-        if marks_surplus || (needs_census && (now >= self.census_due || disks != self.disks)) {
+        let has_returned = !holders.is_subset(&self.holders);
+        if has_returned {
+            self.repeat_pauses = PAUSES_BEFORE_REPEAT;
+        }
+        let marks_surplus = marks_crowded || has_returned || self.repeat_due.is_some_and(|due| now >= due);
+        let is_census_due = needs_census && (now >= self.census_due || disks != self.disks);
+        if marks_surplus || (is_census_due && self.pass.is_none()) {
             let mut chunk = [0; 32];
             manager.entropy.fill(&mut chunk);
             let drawn = ChunkKey { realm: RealmId(manager.draw16()), chunk: ChunkId(chunk) };
             let left = query::ranges_of_pass(view, drawn)?.into_iter().rev().collect();
-            self.pass = Some(Pass { left, census: Census::new(now), marks_surplus, marks_crowded });
+            let census = Census::new(now);
+            self.pass = Some(Pass { left, census, marks_surplus, marks_crowded, has_found_surplus: false });
             (self.disks, self.domains, self.holders) = (disks, domains, holders);
         }
         Ok(())
@@ -115,8 +129,15 @@ impl ChunkPass {
         if pass.marks_crowded {
             self.balance_due = now + timing.inventory_interval_ms;
         }
+        let rest = (u64::from(REST_FACTOR) * (now - pass.census.began)).min(timing.inventory_interval_ms);
+        if pass.has_found_surplus {
+            let pauses = timing.background_ms.saturating_mul(self.repeat_pauses);
+            self.repeat_due = Some(now.saturating_add(rest.max(pauses)));
+            self.repeat_pauses = self.repeat_pauses.saturating_mul(2);
+        } else if pass.marks_surplus {
+            (self.repeat_due, self.repeat_pauses) = (None, PAUSES_BEFORE_REPEAT);
+        }
         if needs_census {
-            let rest = (u64::from(REST_FACTOR) * (now - pass.census.began)).min(timing.inventory_interval_ms);
             self.census_due = now + rest.max(timing.background_ms.saturating_mul(PAUSES_BETWEEN_PASSES));
             self.manager.registry.set_census(Some(pass.census));
         }
@@ -133,7 +154,7 @@ impl Work for ChunkPass {
             self.census_due = 0;
         }
         let table = NodeTable::load(&self.manager, &view)?;
-        if self.pass.is_none() {
+        if self.pass.as_ref().is_none_or(|pass| !pass.marks_surplus) {
             self.begin(&view, &table, needs_census)?;
         }
         let Some(pass) = &mut self.pass else { return Ok(self.timing.pause()) };
@@ -146,6 +167,7 @@ impl Work for ChunkPass {
         let (page, disks) = reading.await??;
         pass.census.add(page.least, &disks);
         if pass.marks_surplus {
+            pass.has_found_surplus |= page.chunks.iter().any(has_surplus);
             self.surplus.mark(page.chunks.iter().filter(|chunk| has_surplus(chunk)));
         }
         if pass.marks_crowded {
