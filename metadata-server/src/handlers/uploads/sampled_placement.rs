@@ -50,13 +50,15 @@ impl Session {
     }
 }
 
-/// Whether pieces in these domains and zones use as many of each as they can, and none has more than its share.
+/// Whether pieces in these domains and zones use as many of each as they can, none has more than its share, and no domain
+/// has less.
 fn is_even(labels: &[(&str, &str)], widest: &Spread) -> bool {
     let spread = Spread::of(labels.iter().copied());
     let share = |among: usize| labels.len().div_ceil(among.max(1));
     let has_its_share = |(domain, zone): &(&str, &str)| {
         let (in_domain, in_zone) = spread.crowding(domain, zone);
-        in_domain <= share(widest.domains()) && in_zone <= share(widest.zones())
+        (labels.len() / widest.domains().max(1)..=share(widest.domains())).contains(&in_domain)
+            && in_zone <= share(widest.zones())
     };
     spread.is_as_wide_as(widest, labels.len() as u32) && labels.iter().all(has_its_share)
 }
@@ -74,5 +76,6 @@ mod tests {
         assert!(!is_even(&[a, a, b], &Spread::of([a, b, c])), "a domain is left out");
         assert!(!is_even(&[a, b, c], &Spread::of([a, b, c, d])), "a zone is left out");
         assert!(!is_even(&[a, a, a, b], &Spread::of([a, b])), "one domain has too many");
+        assert!(!is_even(&[a, a, a, b, b, b, c], &Spread::of([a, b, c])), "one domain has too few");
     }
 }
