@@ -13,6 +13,7 @@ use crate::jobs::{Job, Reduction, Task};
 use crate::metadata::{SharedRows, Snapshot};
 use crate::plans;
 use crate::properties::Mechanism;
+use crate::safety::ticket_deletes;
 use crate::slots::{Node, SLOTS, Slot, SlotSet};
 
 #[derive(Clone)]
@@ -289,7 +290,8 @@ impl Cluster {
     }
 
     fn delete_below(&mut self, protocol: &Protocol, slot: Slot) -> Option<()> {
-        if self.disks[slot.index()] >= self.tickets[slot.index()] && protocol.has(Guard::DeleteBelowEpoch) {
+        let is_newer = !ticket_deletes(self.tickets[slot.index()], self.disks[slot.index()]);
+        if is_newer && protocol.has(Guard::DeleteBelowEpoch) {
             protocol.reach(Mechanism::LateTicket);
             return None;
         }

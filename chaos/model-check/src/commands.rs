@@ -2,13 +2,17 @@
 
 use bytes::Bytes;
 use dfs_proto::v1::{self, command::Kind};
-use dfs_types::BucketId;
+use dfs_types::{BucketId, ClusterId, PrincipalId, RealmId};
 use metadata_core::apply::LATEST_FEATURE_LEVEL;
 use metadata_core::policy;
 use metadata_core::rows::pages::{Entry, clear_list};
 
 use crate::slots::{CHUNK, Node, PIECES, Slot, SlotSet, code, piece_key};
 
+pub const CLUSTER: ClusterId = ClusterId([0xc1; 16]);
+pub const ADMIN: PrincipalId = PrincipalId([USER; 16]);
+/// The administrator's.
+pub const REALM: RealmId = CHUNK.realm;
 pub const BUCKET: BucketId = BucketId([0xb0; 16]);
 pub const CAPACITY: u64 = 1 << 40;
 const BUCKET_NAME: &str = "model";
@@ -156,10 +160,10 @@ pub fn command(kind: Kind) -> v1::Command {
     v1::Command { principal_id: id(if by_user { USER } else { 0 }), kind: Some(kind), ..Default::default() }
 }
 
-/// Founds a cluster with one bucket, and these nodes in a failure domain each.
-pub fn founding(nodes: impl Iterator<Item = Node>, redundancy: Redundancy) -> Vec<Kind> {
-    let bootstrap = Kind::Bootstrap(v1::Bootstrap {
-        cluster_id: id(0xc1),
+/// The first command of [`CLUSTER`], at the latest feature level.
+pub fn bootstrap() -> Kind {
+    Kind::Bootstrap(v1::Bootstrap {
+        cluster_id: CLUSTER.to_vec().into(),
         admin_id: id(USER),
         admin_name: "admin".into(),
         admin_key_hash: sealed(32),
@@ -170,7 +174,11 @@ pub fn founding(nodes: impl Iterator<Item = Node>, redundancy: Redundancy) -> Ve
         wrapped_shared_realm_secret: sealed(66),
         feature_level: LATEST_FEATURE_LEVEL,
         ..Default::default()
-    });
+    })
+}
+
+/// Founds a cluster with one bucket, and these nodes in a failure domain each.
+pub fn founding(nodes: impl Iterator<Item = Node>, redundancy: Redundancy) -> Vec<Kind> {
     let bucket = Kind::PutBucket(v1::PutBucket {
         bucket_id: BUCKET.to_vec().into(),
         name: BUCKET_NAME.into(),
@@ -191,7 +199,7 @@ pub fn founding(nodes: impl Iterator<Item = Node>, redundancy: Redundancy) -> Ve
             ..Default::default()
         })
     };
-    [bootstrap, bucket].into_iter().chain(nodes.map(register)).collect()
+    [bootstrap(), bucket].into_iter().chain(nodes.map(register)).collect()
 }
 
 pub fn entry() -> Entry {

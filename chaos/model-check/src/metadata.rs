@@ -11,7 +11,7 @@ use metadata_core::kv::KvPair;
 use metadata_core::recheck::{RecheckPlanner, RecheckStep};
 use metadata_core::rows::purged::PendingPurges;
 use metadata_core::rows::{self, Pair, Row};
-use metadata_core::{KvError, KvRead, Space, apply_entry, query, validate};
+use metadata_core::{KvError, KvRead, Space, WriteSet, apply_entry, query, validate};
 
 use crate::commands::{Proposal, command};
 use crate::configurations::Configuration;
@@ -73,11 +73,15 @@ impl SharedRows {
         validate(&entry.commands[0]).expect("the model sends well-formed commands");
         let mut applied = apply_entry(self, index, &entry).expect("apply does not stop the member");
         assert!(applied.inconsistent.is_empty(), "{entry:?} met {:?}", applied.inconsistent);
-        for ((space, key), value) in applied.writes.map {
+        self.commit(applied.writes);
+        applied.results.remove(0)
+    }
+
+    pub fn commit(&mut self, writes: WriteSet) {
+        for ((space, key), value) in writes.map {
             assert!(space == Space::State || value.is_none(), "the model has no inline files");
             self.write(key, value);
         }
-        applied.results.remove(0)
     }
 
     /// Works off the queues that involve no chunk server: changes of policy, and references to release.

@@ -7,21 +7,24 @@ use crate::commands::Proposal;
 use crate::explore::Protocol;
 use crate::fingerprint::Summary;
 use crate::metadata::Outcome;
+use crate::safety::ChunkSafety;
 use crate::slots::SlotSet;
 
 /// The first property that this state violates.
 pub fn violation(protocol: &Protocol, cluster: &Cluster) -> Option<String> {
     let (summary, on_disk) = (&cluster.metadata.summary, cluster.on_disk());
-    // A reader finds only listed pieces. It can wait for a node that is down.
-    // A state that went back has to find the pieces again, so there it is enough that they exist.
-    let findable = if summary.recovery.is_some() { on_disk } else { summary.listed.and(on_disk) };
-    let is_readable = findable.yields(0);
+    let chunk = ChunkSafety {
+        is_referenced: summary.is_referenced,
+        state_went_back: summary.recovery.is_some(),
+        listed_pieces_suffice: summary.listed.and(on_disk).yields(0),
+        stored_pieces_suffice: on_disk.yields(0),
+    };
     let mut committed = (1..=cluster.uploads).filter(|file| cluster.acknowledged & (1 << file) != 0);
-    if let Some(file) = committed.find(|file| !is_readable || !summary.files.contains(file)) {
+    if let Some(file) = committed.find(|file| !chunk.is_readable() || !summary.files.contains(file)) {
         return Some(format!("the committed version of f{file} is unreadable"));
     }
-    if summary.is_referenced && !is_readable {
-        return Some("a referenced chunk has no readable form".into());
+    if let Some(violation) = chunk.violation() {
+        return Some(violation.into());
     }
     // The counterexample of a removed guard has to go all the way to lost data.
     if protocol.removed.is_some() {
