@@ -66,8 +66,9 @@ test-upgrade: build-chaos ## a cluster of each release gets these programs under
 test-chaos: build-chaos ## every scenario with drawn seeds and more rounds, the mixture of faults for five minutes
 	@scripts/test.sh chaos
 
-soak: build-chaos ## only the mixture of faults, for an hour (CHAOS_SECONDS=N for longer)
+soak: build-chaos ## the mixture of faults for an hour (CHAOS_SECONDS=N), then new seeds of the simulation for half as long
 	@scripts/test.sh soak
+	@scripts/simulate.sh --seconds $$(($${CHAOS_SECONDS:-3600} / 2))
 
 model-check: doctor ## every interleaving of the storage protocol in small clusters, and a counterexample for each rule
 	@scripts/model-check.sh

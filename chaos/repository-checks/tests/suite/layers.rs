@@ -146,6 +146,19 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("dfs-object-store", 4, &["dfs-types", "dfs-client"]),
     // It reads the repository and links none of our crates.
     ("model-check", 3, &["dfs-types", "dfs-proto", "metadata-core"]),
+    (
+        "simulation",
+        4,
+        &[
+            "dfs-types",
+            "dfs-proto",
+            "background-work",
+            "chunk-format",
+            "metadata-core",
+            "model-check",
+            "replica-manager",
+        ],
+    ),
     ("repository-checks", 1, &[]),
     // metadata-core and metadata-server: to read a stopped server's own state.
     (
