@@ -82,7 +82,15 @@ def dead_node(store):
     until("the new pods", lambda: all(map(is_ready, store.pods().values())))
     status = store.wait_healthy()
     assert [one["voter"] and one["reachable"] for one in status["members"]] == [True] * 3, status["members"]
-    until("copies on the new volume", lambda: store.nodes()[lost["chunk-server"]]["chunks"] > 0)
+
+    def has_three_copies():
+        copies = sum(one["chunks"] for one in store.nodes().values() if one["state"] == "up")
+        return copies >= 3 * status["chunks"] > 0
+
+    until("three copies of every chunk", has_three_copies)
+    # A fourth chunk server has taken all copies before the new volume was there, which then gets only new ones.
+    with store.under_load():
+        until("copies on the new volume", lambda: store.nodes()[lost["chunk-server"]]["chunks"] > 0)
 
 
 def backup(store):
