@@ -2,9 +2,9 @@
 //! does not become whole, and the run fails.
 
 use dfs_proto::v1::{self, NodeState, command::Kind};
-use dfs_types::{DfsError, NodeId};
+use dfs_types::{ChunkKey, DfsError, NodeId};
 use metadata_core::coding_obstacles::TOO_FEW_NODES;
-use metadata_core::query::{self, NodeView};
+use metadata_core::query::{self, ChunkView, CopyView, NodeView};
 use replica_manager::ReplicaManager;
 
 use crate::catalog::{self, CHUNKS};
@@ -127,12 +127,18 @@ impl State {
             })
     }
 
-    /// The files that a restore has brought back without their content, once the cluster says that they are lost.
+    /// The files that a restore has brought back without their content, once the cluster says that they are lost, or once they
+    /// keep the drain of a dead node from ending (`docs/operations/nodes.md`).
     fn delete_forfeit_files(&mut self) {
-        let is_lost = |chunk: &usize| {
-            self.chunks[*chunk].is_forfeit
-                && self.chunk(*chunk).is_some_and(|chunk| chunk.present + chunk.leaving() == 0)
+        let may_be_read = |(_, copy): &(ChunkKey, &CopyView)| {
+            copy.counts() || (copy.is_usable() && !self.nodes[self.node_named(&copy.holder.node_id)].is_gone)
         };
+        let has_no_form = |view: ChunkView| {
+            view.present + view.leaving() == 0
+                || catalog::margin(view.pieces().filter(may_be_read).map(|(key, _)| key)).is_none()
+        };
+        let is_lost =
+            |chunk: &usize| self.chunks[*chunk].is_forfeit && self.chunk(*chunk).is_some_and(has_no_form);
         let lost = self.files.iter().filter(|(_, file)| file.chunks.iter().any(is_lost));
         let numbers: Vec<u64> = lost.map(|(number, _)| *number).collect();
         numbers.into_iter().for_each(|number| self.delete_file(number));
