@@ -50,6 +50,7 @@ mod shell;
 mod stopped_state;
 mod stored_keys;
 mod stranger;
+mod transcript;
 pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Process};

@@ -10,13 +10,13 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::tutorial::output_matches;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
 use crate::curl::Curl;
 use crate::faults::needs;
-use crate::wait::{call_seconds, until};
+use crate::transcript::{output_matches, shell};
+use crate::wait::until;
 
 pub const PRINTED_COMMANDS: Scenario = Scenario {
     name: "printed-commands",
@@ -47,30 +47,6 @@ fn session(cluster: &Cluster, preparation: &str, document: &str) -> Result<()> {
     let lines: Vec<&str> = printed.lines().collect();
     ensure!(output_matches(&shown, &lines), "the session\n{block}printed\n{printed}");
     Ok(())
-}
-
-/// Runs a line as a reader would: in a folder with `.dfs`, the programs in the PATH, and the cluster that `make run` started.
-/// A call with curl that answers with an error fails too.
-pub(super) fn shell(cluster: &Cluster, script: &str) -> Result<String> {
-    let path = std::env::var("PATH").unwrap_or_default();
-    let mut bash = Command::new("bash");
-    bash.args([
-        "-euo",
-        "pipefail",
-        "-c",
-        &format!("curl() {{ command curl --fail-with-body \"$@\"; }}\n{script}"),
-    ])
-    .current_dir(cluster.scratch())
-    .env("PATH", format!("{}:{path}", binaries()?.display()))
-    .env("DFSCTL_CONFIG", cluster.data_dir().join("dfsctl.toml"))
-    .env("DFSCTL_TIMEOUT", call_seconds().to_string())
-    .env("XDG_STATE_HOME", cluster.scratch().join(".state"))
-    // rclone makes a folder for its configuration, even if it only looks for one.
-    .env("XDG_CONFIG_HOME", cluster.scratch().join(".config"))
-    .env("DFS_DATA_DIR", cluster.data_dir())
-    .env("DFS_BIN_DIR", binaries()?);
-    println!("  {}", script.lines().last().unwrap_or_default());
-    Ok(String::from_utf8(checked(script, bash.output()?)?)?)
 }
 
 fn printed_commands(context: &Context) -> Result<()> {

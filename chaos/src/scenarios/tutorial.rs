@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::printed::shell;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries};
 use crate::faults::needs;
+use crate::transcript::{output_matches, shell};
 use crate::wait::until;
 
 pub const TUTORIAL: Scenario = Scenario {
@@ -19,8 +19,6 @@ pub const TUTORIAL: Scenario = Scenario {
 };
 
 const PAGE: &str = include_str!("../../../docs/tutorial.md");
-/// Stands for any lines, or for the rest of a line.
-const ELLIPSIS: &str = "...";
 /// Longer than the repair delay.
 const REPAIR_TIME: Duration = Duration::from_secs(90);
 
@@ -42,41 +40,6 @@ fn steps(page: &str) -> Result<Vec<Step<'_>>> {
         }
     }
     Ok(steps)
-}
-
-/// Whether a word of the page is different in each run: a time, a date, an address, or a long number such as a version.
-fn varies(word: &str) -> bool {
-    let digits = word.chars().filter(char::is_ascii_digit).count();
-    let is_number = word.trim_end_matches([')', ';']).chars().all(|c| c.is_ascii_digit());
-    digits >= 5 && (is_number || word.contains([':', '-']))
-}
-
-fn line_matches(shown: &str, printed: &str) -> bool {
-    let mut words = printed.split_whitespace();
-    for wanted in shown.split_whitespace() {
-        if wanted == ELLIPSIS {
-            return true;
-        }
-        let fits =
-            |word: &str| word == wanted || (varies(wanted) && word.contains(|c: char| c.is_ascii_digit()));
-        if !words.next().is_some_and(fits) {
-            return false;
-        }
-    }
-    words.next().is_none()
-}
-
-pub(super) fn output_matches(shown: &[&str], printed: &[&str]) -> bool {
-    match shown.split_first() {
-        None => printed.is_empty(),
-        Some((&ELLIPSIS, rest)) => {
-            (0..=printed.len()).any(|skipped| output_matches(rest, &printed[skipped..]))
-        }
-        Some((line, rest)) => {
-            printed.first().is_some_and(|first| line_matches(line, first))
-                && output_matches(rest, &printed[1..])
-        }
-    }
 }
 
 fn tutorial(_: &Context) -> Result<()> {
@@ -135,22 +98,5 @@ mod tests {
         assert_eq!(found, [Step { command: "a", output: vec![] }, Step { command: "b", output: vec!["c"] }]);
         assert!(steps("```\nnever run\n```\n").is_err());
         assert!(steps(PAGE).unwrap().len() > 20);
-    }
-
-    #[test]
-    fn only_what_varies_may_differ() {
-        assert!(line_matches("a (6.57 MiB, version 1179648)", "a  (6.57 MiB, version 65536)"));
-        assert!(line_matches("n1 127.0.0.1:22878 2026-12-30", "n1 127.0.0.1:4000 2027-01-01"));
-        assert!(line_matches("copies 3 of 3 ...", "copies 3 of 3 (worst chunk 0)"));
-        assert!(!line_matches("copies 3 of 3 ...", "copies 2 of 3 (worst chunk 0)"));
-        assert!(!line_matches("90433fcbd9e16297 -", "90433fcbd9e16298 -"));
-        assert!(!line_matches("a", "a b") && !line_matches("a b", "a"));
-    }
-
-    #[test]
-    fn lines_are_left_out_only_where_the_page_says_so() {
-        assert!(output_matches(&["...", "b", "..."], &["a", "b"]));
-        assert!(!output_matches(&["...", "c", "..."], &["a", "b"]));
-        assert!(!output_matches(&["a"], &["a", "b"]) && !output_matches(&[], &["a"]));
     }
 }
