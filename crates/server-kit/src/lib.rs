@@ -4,6 +4,7 @@
 //! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`, `admission`,
 //! `background-work` and `traces`.
 
+pub mod allocations;
 pub mod blocking;
 pub mod build;
 pub mod certificates;
