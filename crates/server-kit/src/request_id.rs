@@ -71,8 +71,9 @@ pub async fn scope<T>(id: RequestIdText, work: impl Future<Output = T>) -> T {
     scope_in(span, id, work).await
 }
 
-async fn scope_in<T>(span: Span, id: RequestIdText, work: impl Future<Output = T>) -> T {
-    CURRENT.scope(id, work.instrument(span)).await
+/// Not an `async fn`, whose future would hold `work` twice.
+fn scope_in<T>(span: Span, id: RequestIdText, work: impl Future<Output = T>) -> impl Future<Output = T> {
+    CURRENT.scope(id, work.instrument(span))
 }
 
 /// Calls of users begin a trace if they bring none. Calls that servers make by themselves do not.
@@ -114,14 +115,11 @@ fn span_name(request: &Request, methods: &GrpcMethods) -> String {
 
 /// Makes `work`, to be spawned, a part of the request and span of the task that spawns it.
 pub fn carry<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
-    let (id, span) = (current(), Span::current());
-    async move {
-        match id {
-            Some(id) => CURRENT.scope(id, work).await,
-            None => work.await,
-        }
-    }
-    .instrument(span)
+    let work = match current() {
+        Some(id) => CURRENT.scope(id, work).left_future(),
+        None => work.right_future(),
+    };
+    work.instrument(Span::current())
 }
 
 /// Puts the current request's id and trace, if there are, into the headers of a call to another server.

@@ -55,6 +55,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::AccessSetting;
+use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, Method};
 use s3_protocol::Operation;
@@ -95,7 +96,7 @@ async fn answer(
     });
     let mut answer = answer.unwrap_or_else(|error| error.about(path).into_response());
     if let Some((page, bucket)) = page {
-        crate::cors::show(&gateway, &bucket, &page, answer.headers_mut()).await;
+        Box::pin(crate::cors::show(&gateway, &bucket, &page, answer.headers_mut())).await;
     }
     if let Some(id) = request_id::current().and_then(|id| HeaderValue::from_str(id.as_str()).ok()) {
         answer.headers_mut().insert("x-amz-request-id", id);
@@ -115,7 +116,7 @@ async fn serve(
 ) -> Result<Response, S3Error> {
     if head.method == Method::OPTIONS {
         *name = Some("Preflight");
-        return cors::preflight(&gateway, &head).await;
+        return Box::pin(cors::preflight(&gateway, &head)).await;
     }
     // The one operation whose path is neither a bucket nor an object.
     if head.method == Method::POST
@@ -126,11 +127,11 @@ async fn serve(
     }
     let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
     if sts::is_sts(&head, &address) {
-        return Ok(sts::serve(&gateway, head, body, name).await);
+        return Ok(Box::pin(sts::serve(&gateway, head, body, name)).await);
     }
     if post_object::is_form(&head, &address) {
         *name = Some("PostObject");
-        return post_object::post(gateway, head, address, body).await;
+        return Box::pin(post_object::post(gateway, head, address, body)).await;
     }
     let query = percent::query(head.uri.query().unwrap_or_default())
         .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
@@ -156,11 +157,25 @@ async fn check_and_run(operation: Operation, request: &Request, body: Body) -> R
     refused::check(&request.head.method, request.headers())?;
     locks::check(operation, request.headers())?;
     request.check_owner("x-amz-expected-bucket-owner", &request.address.bucket).await?;
-    let mut answer = run(operation, request, body).await?;
+    let mut answer = run_boxed(operation, request, body).await?;
     if route::takes_customer_key(operation) {
         customer_key::confirm(request.headers(), answer.headers_mut());
     }
     Ok(answer)
+}
+
+/// A future is as large as its largest branch, and each layer above moves all of it. So the frequent operations get a box of
+/// their own size, and the others share one.
+fn run_boxed(
+    operation: Operation,
+    request: &Request,
+    body: Body,
+) -> BoxFuture<'_, Result<Response, S3Error>> {
+    match operation {
+        Operation::GetObject | Operation::HeadObject => Box::pin(objects::get(request)),
+        Operation::PutObject => Box::pin(objects::put(request, body)),
+        _ => Box::pin(run(operation, request, body)),
+    }
 }
 
 async fn run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {
