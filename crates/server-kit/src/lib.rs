@@ -29,6 +29,7 @@ pub mod program_file;
 pub mod request_id;
 pub mod secret_file;
 pub mod shutdown;
+mod span_fields;
 pub mod systemd;
 #[cfg(any(test, feature = "test-folder"))]
 pub mod test_folder;

@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::format::{JsonFields, Writer};
+use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormattedFields};
@@ -22,6 +22,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
 use crate::LogFile;
+use crate::span_fields::SpanFields;
 use crate::systemd::Journal;
 
 #[derive(
@@ -114,7 +115,7 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, LogError> {
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match settings.format {
         LogFormat::Json => fmt::layer()
-            .fmt_fields(JsonFields::new())
+            .fmt_fields(SpanFields)
             .event_format(JsonLine { server: settings.server.clone() })
             .with_writer(writer)
             .boxed(),
@@ -147,13 +148,13 @@ struct JsonLine {
     server: String,
 }
 
-impl<S> FormatEvent<S, JsonFields> for JsonLine
+impl<S> FormatEvent<S, SpanFields> for JsonLine
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
 {
     fn format_event(
         &self,
-        context: &FmtContext<'_, S, JsonFields>,
+        context: &FmtContext<'_, S, SpanFields>,
         mut writer: Writer<'_>,
         event: &Event<'_>,
     ) -> std::fmt::Result {
@@ -162,10 +163,8 @@ where
         SystemTime.format_time(&mut Writer::new(&mut time))?;
         for span in context.event_scope().into_iter().flat_map(|scope| scope.from_root()) {
             let extensions = span.extensions();
-            let fields = extensions.get::<FormattedFields<JsonFields>>();
-            if let Some(Ok(Value::Object(fields))) = fields.map(|f| serde_json::from_str(&f.fields)) {
-                // These fields are only for collectors of traces.
-                line.extend(fields.into_iter().filter(|(name, _)| !name.starts_with("otel.")));
+            if let Some(written) = extensions.get::<FormattedFields<SpanFields>>() {
+                line.extend(SpanFields::parse(&written.fields));
             }
         }
         event.record(&mut IntoMap(&mut line));
@@ -249,13 +248,19 @@ mod tests {
         let lines = Lines::default();
         let sink = lines.clone();
         let subscriber = fmt()
-            .fmt_fields(JsonFields::new())
+            .fmt_fields(SpanFields)
             .event_format(JsonLine { server: "chunk-server/n1".into() })
             .with_writer(move || sink.clone())
             .finish();
         tracing::subscriber::with_default(subscriber, || {
             let outer = tracing::info_span!("request", request_id = "r-1", path = "/x\n\"y").entered();
-            let inner = tracing::info_span!("store", chunk = 7, otel.name = "x").entered();
+            let late = tracing::field::Empty;
+            let inner =
+                tracing::info_span!("store", chunk = 6, otel.name = "x", late, odd = f64::NAN).entered();
+            inner
+                .record("chunk", 7)
+                .record("late", tracing::field::display("é\\\u{1}\","))
+                .record("otel.name", "y");
             tracing::info!(bytes = 12, full = false, level = "debug", target = %"n3", "stored");
             drop((inner, outer));
         });
@@ -271,6 +276,7 @@ mod tests {
             ("request_id", "r-1".into()),
             ("path", "/x\n\"y".into()),
             ("chunk", 7.into()),
+            ("late", "é\\\u{1}\",".into()),
             ("bytes", 12.into()),
             ("full", false.into()),
         ] {
