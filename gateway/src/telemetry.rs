@@ -2,7 +2,7 @@
 //! operations and never a path or anything else that a caller chooses.
 
 use axum::response::Response;
-use metrics::{counter, histogram};
+use metrics::{SharedString, counter, histogram};
 use server_kit::metrics::Kind::{Counter, Histogram};
 use server_kit::metrics::Metric;
 use tokio::time::Instant;
@@ -61,18 +61,18 @@ pub struct Operation(pub &'static str);
 
 /// Measures one request until it is dropped.
 pub struct Timer {
-    operation: String,
+    operation: SharedString,
     begun: Instant,
 }
 
 impl Timer {
     /// `name` is for answers that do not say which operation it was.
-    pub fn answered(begun: Instant, name: String, answer: &Response) -> Self {
+    pub fn answered(begun: Instant, name: SharedString, answer: &Response) -> Self {
         let operation = match answer.extensions().get::<Operation>() {
-            Some(Operation(name)) => (*name).to_owned(),
+            Some(Operation(name)) => SharedString::const_str(name),
             None => name,
         };
-        let status = answer.status().as_str().to_owned();
+        let status = server_kit::metrics::status_label(answer.status());
         counter!("fs_gateway_requests_total", "operation" => operation.clone(), "status" => status)
             .increment(1);
         Self { operation, begun }
@@ -81,7 +81,7 @@ impl Timer {
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        let operation = std::mem::take(&mut self.operation);
+        let operation = std::mem::replace(&mut self.operation, SharedString::const_str(""));
         let took = self.begun.elapsed().as_secs_f64();
         histogram!("fs_gateway_request_duration_seconds", "operation" => operation).record(took);
     }

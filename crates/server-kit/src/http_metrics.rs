@@ -4,6 +4,7 @@
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use metrics::{Label, SharedString};
 use tokio::time::Instant;
 
 use crate::GrpcMethods;
@@ -30,7 +31,7 @@ impl Drop for InFlight {
 pub async fn middleware(State(methods): State<GrpcMethods>, request: Request, next: Next) -> Response {
     let grpc = is_grpc(request.headers())
         .then(|| methods.find(request.uri().path()).unwrap_or(UNKNOWN_METHOD).to_owned());
-    let route = request.extensions().get::<MatchedPath>().map_or("none", MatchedPath::as_str).to_owned();
+    let route = request.extensions().get::<MatchedPath>().cloned();
     let method = method_label(request.method());
     let start = Instant::now();
     let in_flight = InFlight::new();
@@ -40,15 +41,18 @@ pub async fn middleware(State(methods): State<GrpcMethods>, request: Request, ne
     match grpc {
         Some(called) => {
             let code = response.headers().get("grpc-status").map_or(OK, |value| code_name(value.as_bytes()));
-            let labels = [("method", called), ("code", code.to_owned())];
-            metrics::counter!("fs_grpc_requests_total", &labels).increment(1);
-            metrics::histogram!("fs_grpc_request_duration_seconds", &labels).record(took);
+            let labels = [Label::new("method", called), Label::new("code", code)];
+            metrics::counter!("fs_grpc_requests_total", labels.to_vec()).increment(1);
+            metrics::histogram!("fs_grpc_request_duration_seconds", Vec::from(labels)).record(took);
         }
         None => {
-            let status = response.status().as_str().to_owned();
-            let labels = [("route", route), ("method", method.to_owned()), ("status", status)];
-            metrics::counter!("fs_http_requests_total", &labels).increment(1);
-            metrics::histogram!("fs_http_request_duration_seconds", &labels).record(took);
+            let route =
+                route.map_or(SharedString::const_str("none"), |route| route.as_str().to_owned().into());
+            let status = crate::metrics::status_label(response.status());
+            let labels =
+                [Label::new("route", route), Label::new("method", method), Label::new("status", status)];
+            metrics::counter!("fs_http_requests_total", labels.to_vec()).increment(1);
+            metrics::histogram!("fs_http_request_duration_seconds", Vec::from(labels)).record(took);
         }
     }
     response

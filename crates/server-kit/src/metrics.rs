@@ -133,6 +133,18 @@ pub const COMMON: &[Metric] = &[
     Metric::new("fs_worker_paused", Gauge, &["worker"], "1 while an operator has paused the worker"),
     Metric::new("process_resident_memory_bytes", Gauge, &[], "Resident memory of the process"),
     Metric::new("process_cpu_seconds_total", Counter, &[], "User and system CPU time of the process"),
+    Metric::new(
+        "process_allocations_total",
+        Counter,
+        &[],
+        "Heap allocations, without those of C and C++ libraries",
+    ),
+    Metric::new(
+        "process_allocated_bytes_total",
+        Counter,
+        &[],
+        "Bytes of all heap allocations so far, freed or not",
+    ),
     Metric::new("process_open_fds", Gauge, &[], "Open files, sockets among them"),
     Metric::new("process_start_time_seconds", Gauge, &[], "When the process started, in seconds since 1970"),
 ];
@@ -279,6 +291,12 @@ fn describe(metric: &Metric) {
     }
 }
 
+/// An HTTP status as a label. The frequent ones allocate nothing, also when they are cloned.
+pub fn status_label(status: http::StatusCode) -> metrics::SharedString {
+    let frequent = ["200", "204", "206", "304", "404"].into_iter().find(|text| *text == status.as_str());
+    frequent.map_or_else(|| status.as_str().to_owned().into(), metrics::SharedString::const_str)
+}
+
 /// The rows of a table as Markdown, by name.
 pub fn markdown(table: &[Metric]) -> String {
     let mut rows: Vec<&Metric> = table.iter().collect();
@@ -340,6 +358,9 @@ fn process_figures(node: &str, started_unix_ms: u64, text: &mut String) {
     if let Some(seconds) = cpu_seconds() {
         put("process_cpu_seconds_total", "counter", seconds);
     }
+    let allocations = crate::allocations::total();
+    put("process_allocations_total", "counter", allocations.calls as f64);
+    put("process_allocated_bytes_total", "counter", allocations.bytes as f64);
     if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
         put("process_open_fds", "gauge", open.count() as f64);
     }

@@ -24,8 +24,8 @@ use dfs_client::{DfsError, ErrorCode};
 use dfs_types::PrincipalId;
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MAX_HEADER_LIST_BYTES, MAX_URI_BYTES, RECALL_AFTER_MS};
 use futures::{FutureExt as _, stream};
-use http::Method;
 use http::header::CONTENT_LENGTH;
+use metrics::SharedString;
 use tokio::time::Instant;
 use transport::RequestUser;
 use transport::body::{NextFrame, Observed};
@@ -205,12 +205,12 @@ pub fn until_sent(
 }
 
 /// The pattern of the route with its method, or only the method if there are no routes, as on the port for S3.
-fn name(request: &Request) -> String {
-    let known = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE, Method::OPTIONS];
-    let method = known.iter().find(|known| *known == request.method()).map_or("other", Method::as_str);
+fn name(request: &Request) -> SharedString {
+    let known = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
+    let method = known.into_iter().find(|known| *known == request.method().as_str()).unwrap_or("other");
     match request.extensions().get::<MatchedPath>() {
-        Some(route) => format!("{method} {}", route.as_str()),
-        None => method.to_owned(),
+        Some(route) => format!("{method} {}", route.as_str()).into(),
+        None => method.into(),
     }
 }
 
