@@ -109,7 +109,7 @@ impl Heads {
 
     /// At its LF. The CR is the last of `line` if the whole line was kept. False: it should state the size of a chunk.
     fn line_ended(&mut self) -> bool {
-        let line = std::mem::take(&mut self.line);
+        let mut line = std::mem::take(&mut self.line);
         self.last = 0;
         let text = line.strip_suffix(b"\r").unwrap_or(&line);
         match self.place {
@@ -123,6 +123,11 @@ impl Heads {
             }
             Place::Trailer => {}
             Place::Head | Place::Body(_) | Place::Rest => self.head_goes_on(text),
+        }
+        // The next line uses the same memory, unless a long one has made it large.
+        if line.capacity() <= 4 * KEPT {
+            line.clear();
+            self.line = line;
         }
         true
     }
