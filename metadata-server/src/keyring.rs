@@ -19,6 +19,7 @@ use dfs_types::{
     Secret, SigningKeyId, UploadId,
 };
 use metadata_core::query::{KeyOf, OldKey};
+use s3_protocol::sigv4_keys::SigV4Keys;
 
 /// The generation a new bucket's key has.
 pub const FIRST_KEK_GENERATION: u32 = 1;
@@ -30,6 +31,7 @@ pub struct Keyring {
     file: Option<PathBuf>,
     known: Arc<RwLock<Known>>,
     entropy: Arc<dyn Entropy>,
+    sigv4_keys: Arc<SigV4Keys>,
 }
 
 struct Known {
@@ -97,7 +99,7 @@ fn wrap_kind(of: KeyOf) -> (WrapKind, &'static str) {
 impl Keyring {
     pub fn new(masters: Masters, entropy: Arc<dyn Entropy>) -> Self {
         let known = Known { masters, needed: Vec::new(), trouble: String::new() };
-        Self { file: None, known: Arc::new(RwLock::new(known)), entropy }
+        Self { file: None, known: Arc::new(RwLock::new(known)), entropy, sigv4_keys: Arc::default() }
     }
 
     /// Reads a master key file: lines of `GENERATION:64 hex digits`.
@@ -416,6 +418,10 @@ impl Keyring {
 
     pub fn s3_secret(&self, key: &CredentialId, record: &[u8]) -> Result<Secret<32>, DfsError> {
         self.unwrap(WrapKind::S3Secret, "the secret of an S3 key", key.as_bytes(), record)
+    }
+
+    pub fn sigv4_keys(&self) -> &SigV4Keys {
+        &self.sigv4_keys
     }
 
     pub fn wrap_version_key(&self, kek: &Kek, bound: &VersionBinding, key: &Secret<32>) -> Vec<u8> {

@@ -3,7 +3,7 @@
 //! - [`operation`]: the table of operations. [`route`]: which of them a request is. [`scope`]: what its ticket allows.
 //! - [`request`]: a request as far as it was signed.
 //! - [`canonical`]: the signed text of an HTTP request. [`sigv4`], [`sigv2`]: what that text says, and whether a secret has
-//!   signed it. [`validity`]: for how long it is good.
+//!   signed it. [`validity`]: for how long it is good. [`sigv4_keys`]: a cache of signing keys.
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 //! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
@@ -26,6 +26,7 @@ pub mod rule_file;
 pub mod scope;
 pub mod sigv2;
 pub mod sigv4;
+pub mod sigv4_keys;
 pub mod stored_headers;
 pub mod validity;
 pub mod xml;

@@ -89,19 +89,27 @@ pub fn is_signed_for_sts(shown: &v1::SignatureV4, secret: &str) -> bool {
 }
 
 fn signature_for(service: &str, shown: &v1::SignatureV4, secret: &str) -> Option<hmac::Tag> {
+    Some(signature_by(&signing_key_for(service, secret, &shown.scope, &shown.time)?, shown))
+}
+
+fn signature_by(key: &hmac::Key, shown: &v1::SignatureV4) -> hmac::Tag {
     let request = hex(digest::digest(&digest::SHA256, &shown.request).as_ref());
     let text = format!("AWS4-HMAC-SHA256\n{}\n{}\n{request}", shown.time, shown.scope);
-    Some(hmac::sign(&signing_key_for(service, secret, &shown.scope, &shown.time)?, text.as_bytes()))
+    hmac::sign(key, text.as_bytes())
 }
 
 /// A client signs the path as it sends it, or in its canonical encoding. Browsers and proxies change the encoding on the way.
 pub fn is_signed(shown: &v1::SignatureV4, secret: &str) -> bool {
-    let is_good = |shown: &v1::SignatureV4| {
-        signature(shown, secret).is_some_and(|signature| equal(signature.as_ref(), &shown.signature))
-    };
-    is_good(shown)
-        || with_canonical_path(&shown.request)
-            .is_some_and(|text| is_good(&v1::SignatureV4 { request: text.into(), ..shown.clone() }))
+    signing_key(secret, &shown.scope, &shown.time).is_some_and(|key| is_signed_by(&key, shown))
+}
+
+/// The same with the signing key of the request's scope.
+pub(crate) fn is_signed_by(key: &hmac::Key, shown: &v1::SignatureV4) -> bool {
+    let is_good = |shown: &v1::SignatureV4| equal(signature_by(key, shown).as_ref(), &shown.signature);
+    steps(S3, &shown.scope, &shown.time).is_some()
+        && (is_good(shown)
+            || with_canonical_path(&shown.request)
+                .is_some_and(|text| is_good(&v1::SignatureV4 { request: text.into(), ..shown.clone() })))
 }
 
 /// The same request for the same key.

@@ -104,7 +104,7 @@ pub fn decide(
     validity.check(now_ms(kv)?)?;
     let secret = secret_of(keyring, key, access_key(request))?;
     let is_signed = match shown {
-        Some(Shown::V4(shown)) => sigv4::is_signed(shown, &secret),
+        Some(Shown::V4(shown)) => keyring.sigv4_keys().is_signed(shown, &secret),
         Some(Shown::V2(shown)) => sigv2::is_signed(shown, &secret),
         Some(Shown::Form(_) | Shown::Unsigned(_)) | None => false,
     };
