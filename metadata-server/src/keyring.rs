@@ -8,8 +8,9 @@
 //! that has a new one earlier than the others does not use it yet. The file is read again while the server runs
 //! ([`Keyring::reread`]). A key that the state needs is kept even if it is gone from the file, and the server says so.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use chunk_format::keys::{self, Kek, Master, Masters, VersionBinding, WrapKind};
 use dfs_proto::v1;
@@ -23,6 +24,9 @@ use s3_protocol::sigv4_keys::SigV4Keys;
 
 /// The generation a new bucket's key has.
 pub const FIRST_KEK_GENERATION: u32 = 1;
+
+/// Secrets of S3 keys and signing keys that are kept unwrapped. A full cache is emptied.
+const MOST_UNWRAPPED: usize = 4096;
 
 /// Cheap to clone; clones share the keys.
 #[derive(Clone)]
@@ -40,6 +44,14 @@ struct Known {
     needed: Vec<bytes::Bytes>,
     /// Why the file is not used as it is now.
     trouble: String,
+    /// By kind and id. Emptied whenever a master key may have gone.
+    unwrapped: Mutex<BTreeMap<(u8, [u8; 16]), Unwrapped>>,
+}
+
+struct Unwrapped {
+    record: Vec<u8>,
+    /// Boxed, so that the map leaves no copies when it moves its entries.
+    secret: Box<Secret<32>>,
 }
 
 impl Known {
@@ -98,7 +110,8 @@ fn wrap_kind(of: KeyOf) -> (WrapKind, &'static str) {
 
 impl Keyring {
     pub fn new(masters: Masters, entropy: Arc<dyn Entropy>) -> Self {
-        let known = Known { masters, needed: Vec::new(), trouble: String::new() };
+        let known =
+            Known { masters, needed: Vec::new(), trouble: String::new(), unwrapped: Mutex::default() };
         Self { file: None, known: Arc::new(RwLock::new(known)), entropy, sigv4_keys: Arc::default() }
     }
 
@@ -141,6 +154,7 @@ impl Keyring {
                     tracing::info!(?generations, "the master key file was read again");
                 }
                 known.masters = found;
+                known.unwrapped = Mutex::default();
                 known.trouble.clear();
             }
             Err(trouble) if trouble != known.trouble => {
@@ -337,9 +351,28 @@ impl Keyring {
         id: &[u8; 16],
         record: &[u8],
     ) -> Result<Secret<32>, DfsError> {
-        keys::unwrap(&self.known().masters, kind, id, record).map_err(|error| {
-            DfsError::new(ErrorCode::Internal, format!("{what} cannot be unwrapped: {error}"))
-        })
+        let known = self.known();
+        let open = || {
+            keys::unwrap(&known.masters, kind, id, record).map_err(|error| {
+                DfsError::new(ErrorCode::Internal, format!("{what} cannot be unwrapped: {error}"))
+            })
+        };
+        // Every S3 request needs these two. Keys to content are not kept, because deleting their bucket must erase them.
+        if !matches!(kind, WrapKind::S3Secret | WrapKind::SigningSecret) {
+            return open();
+        }
+        let (name, lock) =
+            ((kind as u8, *id), || known.unwrapped.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Some(kept) = lock().get(&name).filter(|kept| kept.record == record) {
+            return Ok(Secret::clone(&kept.secret));
+        }
+        let secret = open()?;
+        let mut unwrapped = lock();
+        if unwrapped.len() >= MOST_UNWRAPPED {
+            unwrapped.clear();
+        }
+        unwrapped.insert(name, Unwrapped { record: record.to_vec(), secret: Box::new(secret.clone()) });
+        Ok(secret)
     }
 
     pub fn wrap_bucket_kek(&self, bucket: &BucketId, kek: &Kek) -> Vec<u8> {
@@ -510,6 +543,21 @@ mod tests {
         assert!(both.upload_secret(&UploadId([3; 16]), &record).is_err());
         assert!(keyring(&two).realm_secret(&realm, &record).is_err());
         assert!(both.has_master(&old.master().1));
+    }
+
+    #[test]
+    fn a_cached_secret_is_given_only_for_its_record_and_while_its_master_is_there() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::load(&write(dir.path(), &line(1), 0o600), Arc::new(OsEntropy)).unwrap();
+        let (key, secrets) = (CredentialId([3; 16]), [keyring.draw(), keyring.draw()]);
+        let records = secrets.each_ref().map(|secret| keyring.wrap_s3_secret(&key, secret));
+        for index in [0, 0, 1, 1, 0] {
+            assert!(keyring.s3_secret(&key, &records[index]).unwrap().expose() == secrets[index].expose());
+        }
+        assert!(keyring.signing_secret(&SigningKeyId([3; 16]), &records[0]).is_err());
+        write(dir.path(), &line(2), 0o600);
+        keyring.reread(|_| false);
+        assert!(keyring.s3_secret(&key, &records[0]).is_err());
     }
 
     fn line(generation: u32) -> String {
