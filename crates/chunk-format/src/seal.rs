@@ -133,20 +133,40 @@ pub fn open_in_place(
 ) -> Result<Bytes, FormatError> {
     check_lengths(plain_length, sealed.len() as u64)?;
     let tail = sealed.split_off(plain_length as usize);
+    open_joined(secret, plain_length, id, sealed, std::iter::empty(), &tail)
+}
+
+/// The same for a chunk in pieces: the frames in `sealed`, those of `more`, and the tail. A frame of `more` is appended just
+/// before its turn, so it comes from memory once.
+pub(crate) fn open_joined<'a>(
+    secret: &ContentSecret,
+    plain_length: u64,
+    id: &ChunkId,
+    mut sealed: BytesMut,
+    mut more: impl Iterator<Item = &'a [u8]>,
+    tail: &[u8],
+) -> Result<Bytes, FormatError> {
+    check_lengths(plain_length, plain_length + tail.len() as u64)?;
     let keys = ChunkKeys::derive(secret, header(plain_length));
-    let (tags, mut opened) = match keys.check_tail(&tail) {
+    let (tags, mut opened) = match keys.check_tail(tail) {
         Ok(tags) => (tags, Ok(())),
         Err(error) => (&[][..], Err(error)),
     };
     let mut hasher = blake3::Hasher::new();
-    for (index, frame) in sealed.chunks_mut(FRAME_BYTES).enumerate() {
+    for index in 0..frame_count(plain_length) as usize {
+        let (start, end) = (index * FRAME_BYTES, ((index + 1) * FRAME_BYTES).min(plain_length as usize));
+        if sealed.len() == start {
+            let next = more.next().and_then(|frame| frame.get(..end - start));
+            sealed.extend_from_slice(next.ok_or(FormatError::RowsMissing)?);
+        }
+        let frame = &mut sealed[start..end];
         hasher.update(frame);
         // Opened while the frame is still in the cache. What the hash says of all frames is known only at the end.
         if opened.is_ok() {
             opened = keys.open_frames(plain_length, index as u32, frame, &tags[index..=index]);
         }
     }
-    if *hasher.update(&tail).finalize().as_bytes() != id.0 {
+    if *hasher.update(tail).finalize().as_bytes() != id.0 {
         return Err(FormatError::ChunkIdMismatch);
     }
     opened.map(|()| sealed.freeze())

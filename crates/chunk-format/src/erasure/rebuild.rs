@@ -7,12 +7,13 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 use dfs_types::ChunkId;
+use dfs_types::limits::FRAME_BYTES;
 
 use super::codec::reconstruct;
 use super::stripe::row_bytes;
 use super::{Shard, ShardRows, ShardTrailer, Stripe, trailer};
 use crate::error::FormatError;
-use crate::seal::{ContentSecret, SealedChunk, frame_count, open_in_place};
+use crate::seal::{ContentSecret, SealedChunk, frame_count, open_in_place, open_joined};
 
 impl Stripe {
     /// Makes shard `index` from whole shards. It is returned only if it has the id `expected`.
@@ -37,7 +38,16 @@ impl Stripe {
 
     /// The plaintext of the chunk from whole shards, with all checks of [`open_in_place`].
     pub fn open(&self, secret: &ContentSecret, sources: &[ShardRows]) -> Result<Bytes, FormatError> {
-        open_in_place(secret, self.plain_length(), &self.chunk(), self.join(sources)?)
+        let (length, tail) = (self.plain_length(), &self.shared_trailer(sources)?.tail);
+        let whole = |index: usize| {
+            let mut of_shard = sources.iter().filter(|source| source.index() == index);
+            of_shard.find_map(|source| source.bytes_of(&(0..self.row_count(index))))
+        };
+        let Some(data) = (0..self.code().data_shards()).map(whole).collect::<Option<Vec<&[u8]>>>() else {
+            return open_in_place(secret, length, &self.chunk(), self.join(sources)?);
+        };
+        let frames = data.into_iter().flat_map(|rows| rows.chunks(FRAME_BYTES));
+        open_joined(secret, length, &self.chunk(), BytesMut::with_capacity(length as usize), frames, tail)
     }
 
     /// The sealed bytes, unchecked.
