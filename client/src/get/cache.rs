@@ -3,11 +3,12 @@
 //! It gives nobody a right. Each read asks the metadata service first, and gets the ids and secrets of the chunks that the file
 //! has now. A chunk is found here only with both.
 //!
-//! Readers get copies. So a chunk can go at any time, however slowly its readers take what they have got. If many want a
+//! A reader of a whole chunk shares its bytes, and counts them in its own memory. A reader of a part would keep more than it counts.
+//! So parts are shared for only a quarter of the cache, which slow readers may pin, and are copied beyond that. If many want a
 //! chunk at once, one of them fetches it, and the others wait.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use chunk_format::seal::sealed_length;
@@ -26,12 +27,16 @@ use crate::put::Memory;
 const MOST_ASKED: usize = 4096;
 /// Together they may be so many times as long as the cache. One that is asked for less often would not stay in it.
 const ASKED_FOR_ONE_KEPT: u64 = 4;
+/// Readers of parts may pin one of so many parts of the cache.
+const PINNED_ONE_IN: u64 = 4;
 
 /// A bounded cache. Clones are the same one.
 #[derive(Clone)]
 pub struct ChunkCache {
     kept: Arc<Mutex<Kept>>,
     memory: Memory,
+    /// For [`PinnedChunk`]s, which also count in `memory`.
+    pinned: Memory,
     bytes: u64,
     looked_up: fn(bool),
 }
@@ -44,7 +49,22 @@ type Coming = watch::Receiver<Came>;
 
 struct Chunk {
     bytes: Bytes,
+    pinned: Mutex<Weak<PinnedChunk>>,
     _permit: OwnedSemaphorePermit,
+}
+
+/// A chunk of which readers hold parts. It counts in the cache until they have dropped them, also if it is evicted.
+struct PinnedChunk {
+    chunk: Arc<Chunk>,
+    _permit: OwnedSemaphorePermit,
+}
+
+struct SharedBytes(Arc<PinnedChunk>);
+
+impl AsRef<[u8]> for SharedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.chunk.bytes
+    }
 }
 
 struct Entry {
@@ -87,14 +107,20 @@ enum Found {
 impl ChunkCache {
     /// `looked_up` is called for each chunk that a read needs, and says whether it was here.
     pub fn new(bytes: u64, looked_up: fn(bool)) -> Self {
-        Self { kept: Arc::default(), memory: Memory::new(bytes), bytes, looked_up }
+        Self {
+            kept: Arc::default(),
+            memory: Memory::new(bytes),
+            pinned: Memory::new(bytes / PINNED_ONE_IN),
+            bytes,
+            looked_up,
+        }
     }
 
     /// The bytes of a part, from here or from a node.
     pub(super) async fn fetch(&self, reading: &Arc<Reading>, part: Part) -> Result<Bytes> {
         let key = key(reading, &part.chunk);
         let (mut coming, is_ours) = match self.look(key, reading, &part) {
-            Found::Here(chunk) => return Ok(copy(&chunk, &part)),
+            Found::Here(chunk) => return Ok(self.share(&chunk, part.offset, part.length)),
             Found::Nothing => return fetch(reading, part).await,
             Found::Coming(coming) => (coming, false),
             Found::Room(send, permit) => {
@@ -105,10 +131,30 @@ impl ChunkCache {
         };
         let came = coming.wait_for(Option::is_some).await.ok().and_then(|came| (*came).clone());
         match came {
-            Some(Ok(chunk)) => Ok(copy(&chunk, &part)),
+            Some(Ok(chunk)) => Ok(self.share(&chunk, part.offset, part.length)),
             Some(Err(error)) if is_ours => Err(error),
             // The other read may have failed for a reason that this one does not have.
             _ => fetch(reading, part).await,
+        }
+    }
+
+    /// These bytes of a chunk, without a copy if possible.
+    fn share(&self, chunk: &Arc<Chunk>, offset: u64, length: u64) -> Bytes {
+        let (range, size) = (offset as usize..(offset + length) as usize, chunk.bytes.len() as u64);
+        if length == size {
+            return chunk.bytes.clone();
+        }
+        let mut slot = chunk.pinned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pinned = slot.upgrade();
+        if pinned.is_none() && size <= self.bytes / PINNED_ONE_IN {
+            let permit = self.pinned.try_take(size);
+            pinned = permit.map(|permit| Arc::new(PinnedChunk { chunk: Arc::clone(chunk), _permit: permit }));
+            *slot = pinned.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        }
+        drop(slot);
+        match pinned {
+            Some(pinned) => Bytes::from_owner(SharedBytes(pinned)).slice(range),
+            None => Bytes::copy_from_slice(&chunk.bytes[range]),
         }
     }
 
@@ -152,7 +198,7 @@ impl ChunkCache {
             Part { offset: 0, length: chunk.size, chunk: chunk.clone(), is_first: true, is_whole: true };
         let fetching = async move {
             let came = fetch(&reading, whole).await;
-            let came = came.map(|bytes| Arc::new(Chunk { bytes, _permit: permit }));
+            let came = came.map(|bytes| Arc::new(Chunk { bytes, pinned: Mutex::default(), _permit: permit }));
             cache.settle(key, came.as_ref().ok());
             // Perhaps nobody waits any more.
             let _ = send.send(Some(came));
@@ -239,11 +285,6 @@ fn key(reading: &Reading, chunk: &v1::ReadChunk) -> Key {
     *hasher.update(&chunk.size.to_le_bytes()).finalize().as_bytes()
 }
 
-fn copy(chunk: &Chunk, part: &Part) -> Bytes {
-    let (start, end) = (part.offset as usize, (part.offset + part.length) as usize);
-    Bytes::copy_from_slice(&chunk.bytes[start..end])
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -259,7 +300,7 @@ mod tests {
     impl Small {
         fn add(&mut self, number: u8) {
             let permit = self.kept.room(&self.memory, CHUNK).unwrap();
-            let chunk = Arc::new(Chunk { bytes: Bytes::new(), _permit: permit });
+            let chunk = Arc::new(Chunk { bytes: Bytes::new(), pinned: Mutex::default(), _permit: permit });
             self.kept.chunks.insert([number; 32], Entry { state: State::Here(chunk), used: false });
             self.kept.turns.push_back([number; 32]);
         }
@@ -318,5 +359,26 @@ mod tests {
         assert!(cache.kept.room(&cache.memory, 2 * CHUNK).is_none());
         drop(coming);
         assert!(cache.kept.room(&cache.memory, 2 * CHUNK).is_some());
+    }
+
+    #[test]
+    fn parts_are_shared_until_a_quarter_is_pinned() {
+        const SIZE: u64 = 1 << 20;
+        let cache = ChunkCache::new(PINNED_ONE_IN * SIZE, |_| ());
+        let [one, other] = [1u8, 2].map(|byte| {
+            let (bytes, permit) = (vec![byte; SIZE as usize].into(), cache.memory.try_take(SIZE).unwrap());
+            Arc::new(Chunk { bytes, pinned: Mutex::default(), _permit: permit })
+        });
+        let is_shared =
+            |chunk: &Arc<Chunk>, part: &Bytes| chunk.bytes.as_ptr_range().contains(&part.as_ptr());
+        let parts = [cache.share(&one, 0, 10), cache.share(&one, 10, 10)];
+        assert!(parts.iter().all(|part| is_shared(&one, part) && part[..] == [1; 10]));
+        assert!(!is_shared(&other, &cache.share(&other, 0, 10)));
+        assert!(is_shared(&other, &cache.share(&other, 0, SIZE)));
+        drop(one);
+        assert!(cache.memory.try_take(3 * SIZE).is_none(), "a pinned chunk counts");
+        drop(parts);
+        assert!(cache.memory.try_take(3 * SIZE).is_some());
+        assert!(is_shared(&other, &cache.share(&other, 0, 10)));
     }
 }
