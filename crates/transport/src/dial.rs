@@ -3,14 +3,15 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dfs_types::cache::LruCache;
 use dfs_types::{NodeId, limits};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
@@ -21,6 +22,7 @@ use tower::service_fn;
 use crate::buffers::ReadAhead;
 use crate::error::TransportError;
 use crate::identity::{Identity, PeerAddress, Role};
+use crate::local::LocalSockets;
 use crate::tls::{Tls, identity_of};
 
 /// Far more than a cluster has members.
@@ -59,13 +61,36 @@ pub struct Dialer {
     pub(crate) deadline: Duration,
     /// By `host:port`: from where that server has called, and when.
     callers: Arc<LruCache<String, (SocketAddr, Instant)>>,
+    sockets: Arc<OnceLock<LocalSockets>>,
 }
+
+/// What carries a channel: TLS, or a Unix socket.
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 impl Dialer {
     /// Connects within five seconds or not at all: resolving, TCP and handshake together.
     pub fn new(tls: Tls) -> Self {
         let callers = Arc::new(LruCache::with_max_entries(MAX_CALLERS));
-        Self { tls, deadline: Duration::from_millis(limits::CONNECT_DEADLINE_MS), callers }
+        let deadline = Duration::from_millis(limits::CONNECT_DEADLINE_MS);
+        Self { tls, deadline, callers, sockets: Arc::default() }
+    }
+
+    /// From now on, each new connection of a channel to a chunk server takes its socket in `dir`, or TCP if there is none that
+    /// works. It holds for all clones. Only the first directory that is given counts.
+    pub fn use_sockets(&self, dir: PathBuf) {
+        self.sockets.get_or_init(|| LocalSockets::new(dir));
+    }
+
+    /// Whether the chunk server with this name and address is reached through a socket.
+    pub fn is_local(&self, node: &str, address: &str) -> bool {
+        self.sockets.get().is_some_and(|sockets| NodeId::new(node).is_ok_and(|id| sockets.has(&id, address)))
+    }
+
+    /// How many of the chunk servers that were needed so far are reached through a socket.
+    pub fn local_nodes(&self) -> usize {
+        self.sockets.get().map_or(0, LocalSockets::count)
     }
 
     /// The server known as `address` (`host:port`) has just called from `peer`. New connections to it also try there, because
@@ -99,13 +124,24 @@ impl Dialer {
         let target: Arc<str> = address.into();
         let connector = service_fn(move |_: Uri| {
             let (dialer, target, expect) = (dialer.clone(), Arc::clone(&target), expect.clone());
-            async move {
-                let mut stream = dialer.open(&target, &expect, &[b"h2"]).await?;
-                stream.get_mut().1.set_buffer_limit(Some(limits::TLS_BATCH_BYTES));
-                Ok::<_, TransportError>(TokioIo::new(stream))
-            }
+            async move { dialer.open_for_channel(&target, &expect).await.map(TokioIo::new) }
         });
         Ok(endpoint(address)?.connect_with_connector_lazy(connector))
+    }
+
+    async fn open_for_channel(
+        &self,
+        address: &str,
+        expect: &Expect,
+    ) -> Result<Box<dyn ByteStream>, TransportError> {
+        if let (Some(sockets), Role::ChunkServer, Some(node)) = (self.sockets.get(), expect.role, &expect.id)
+            && let Some(stream) = sockets.connect(node, address).await
+        {
+            return Ok(Box::new(stream));
+        }
+        let mut stream = self.open(address, expect, &[b"h2"]).await?;
+        stream.get_mut().1.set_buffer_limit(Some(limits::TLS_BATCH_BYTES));
+        Ok(Box::new(stream))
     }
 
     /// One TLS connection to the server meant, for callers with a protocol of their own

@@ -1,4 +1,4 @@
-//! How processes of a cluster reach each other: only by TLS 1.3, with one port for each server, and with an identity in
+//! How processes of a cluster reach each other: between machines only by TLS 1.3, with one port for each server, and with an identity in
 //! every server's certificate that the other side checks. Clients of gateways come through here too. `OVERVIEW.md` beside
 //! this crate explains it.
 //!
@@ -14,6 +14,8 @@
 //!   that nobody takes. [`body`]: a look at the frames of a body on its way.
 //! - [`buffers`]: a few large buffers for the connections that move much content.
 //! - [`dial`], [`pool`]: gRPC channels to a server of a known role and id.
+//! - [`local`]: Unix sockets without TLS, between a gateway and the chunk servers of its machine.
+//! - `multiplex`: small calls as items of one long-lived stream, at both ends.
 //! - [`probe`](mod@probe): is a server alive, is it ready? `proxy`: connections to gateways that may have a proxy before them.
 //! - [`silence`]: is a server that is slow still there?
 //!
@@ -46,6 +48,8 @@ pub mod identity;
 mod issuer;
 #[cfg(feature = "server")]
 pub mod listen;
+pub mod local;
+mod multiplex;
 pub mod pool;
 pub mod probe;
 mod proxy;
@@ -83,6 +87,7 @@ pub use identity::{Identity, PeerAddress, PeerIdentity, Role, require_peer};
 pub use issuer::{ChainSummary, IssuingCa};
 #[cfg(feature = "server")]
 pub use listen::{ListenLimits, TlsListener};
+pub use multiplex::MultiplexedChannel;
 pub use pool::ChannelPool;
 pub use probe::probe;
 #[cfg(feature = "server")]

@@ -5,6 +5,8 @@
 //! A port without TLS is for servers behind a proxy that has the certificate. It has the same places and limits, and
 //! nobody there is a server of the cluster.
 
+pub(crate) mod unix;
+
 use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -100,6 +102,7 @@ pub struct TlsListener {
     accepting: AbortHandle,
     pub(crate) revoked: Revoked,
     pub(crate) on_refusal: OnRefusal,
+    _file: Option<unix::SocketFile>,
 }
 
 /// Who hears of refused connections, if anybody does.
@@ -158,7 +161,7 @@ impl TlsListener {
         let on_refusal = OnRefusal::default();
         let accepting = accept_loop(listener, opening, limits, sender, on_refusal.clone());
         let accepting = tokio::spawn(accepting).abort_handle();
-        Ok(Self { address: bound, ready, accepting, revoked, on_refusal })
+        Ok(Self { address: bound, ready, accepting, revoked, on_refusal, _file: None })
     }
 
     /// From now on `callback` gets the address of each peer that is refused where no router sees it: its handshake fails,

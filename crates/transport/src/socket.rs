@@ -1,5 +1,5 @@
-//! What carries the bytes of a connection that a peer opened to us: TLS, or a bare socket where a proxy in front has the
-//! TLS.
+//! What carries the bytes of a connection that a peer opened to us: TLS, a bare socket where a proxy in front has the
+//! TLS, or a Unix socket.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -7,25 +7,28 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::server::TlsStream;
 
 use crate::buffers::{Batch, ReadAhead};
 use crate::certificate::Certificate;
 use crate::identity::PeerIdentity;
+use crate::listen::unix::OnBytes;
 use crate::tls::identity_of;
 
 pub(crate) enum Socket {
     Tls(Box<TlsStream<ReadAhead>>, Batch),
     Plain(TcpStream),
+    Unix(UnixStream, OnBytes),
 }
 
-/// Does the same with either of them.
+/// Does the same with any of them.
 macro_rules! either {
     ($socket:expr, $stream:ident => $work:expr) => {
         match $socket {
             Socket::Tls($stream, _) => $work,
             Socket::Plain($stream) => $work,
+            Socket::Unix($stream, _) => $work,
         }
     };
 }
@@ -55,7 +58,11 @@ impl Socket {
     }
 
     pub fn is_http2(&self) -> bool {
-        matches!(self, Self::Tls(stream, _) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
+        match self {
+            Self::Tls(stream, _) => stream.get_ref().1.alpn_protocol() == Some(b"h2"),
+            Self::Plain(_) => false,
+            Self::Unix(..) => true,
+        }
     }
 
     /// Ends the connection when the peer has taken nothing for so long of what we send. The system does that. We could
@@ -64,9 +71,16 @@ impl Socket {
         let socket = match self {
             Self::Tls(stream, _) => stream.get_ref().0.socket(),
             Self::Plain(socket) => socket,
+            Self::Unix(..) => return Err(io::ErrorKind::Unsupported.into()),
         };
         let milliseconds = u32::try_from(most.as_millis()).unwrap_or(u32::MAX);
         Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, milliseconds)?)
+    }
+
+    fn count(&self, received: usize, sent: usize) {
+        if let Self::Unix(_, on_bytes) = self {
+            on_bytes(received, sent);
+        }
     }
 
     /// Says how much TLS may encrypt of a write of so many bytes.
@@ -83,7 +97,10 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        either!(&mut *self, stream => Pin::new(stream).poll_read(cx, buffer))
+        let before = buffer.filled().len();
+        ready!(either!(&mut *self, stream => Pin::new(stream).poll_read(cx, buffer)))?;
+        self.count(buffer.filled().len() - before, 0);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -91,7 +108,9 @@ impl AsyncRead for Socket {
 impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.limit_batch(bytes.len());
-        either!(&mut *self, stream => Pin::new(stream).poll_write(cx, bytes))
+        let sent = ready!(either!(&mut *self, stream => Pin::new(stream).poll_write(cx, bytes)))?;
+        self.count(0, sent);
+        Poll::Ready(Ok(sent))
     }
 
     fn poll_write_vectored(
@@ -100,7 +119,9 @@ impl AsyncWrite for Socket {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.limit_batch(slices.iter().map(|slice| slice.len()).sum());
-        either!(&mut *self, stream => Pin::new(stream).poll_write_vectored(cx, slices))
+        let sent = ready!(either!(&mut *self, stream => Pin::new(stream).poll_write_vectored(cx, slices)))?;
+        self.count(0, sent);
+        Poll::Ready(Ok(sent))
     }
 
     fn is_write_vectored(&self) -> bool {
