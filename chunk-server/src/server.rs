@@ -46,6 +46,7 @@ mod first_message;
 mod http;
 mod keeper;
 mod reopening;
+mod socket;
 mod writable;
 
 use keeper::Keeper;
@@ -75,6 +76,8 @@ pub struct Setup {
     pub listen: String,
     /// If none is given, the address that the server listens on.
     pub advertise: Option<String>,
+    /// Where it opens a Unix socket for gateways of this machine.
+    pub socket_dir: Option<PathBuf>,
     pub domain: String,
     /// Empty: none.
     pub zone: String,
@@ -103,6 +106,7 @@ pub struct ChunkServer {
     workers: Workers,
     stop_workers: tokio_util::sync::DropGuard,
     serving: JoinHandle<()>,
+    socket: Option<JoinHandle<()>>,
     metrics: Option<JoinHandle<()>>,
     keeping: JoinHandle<Result<(), DfsError>>,
 }
@@ -153,6 +157,15 @@ impl ChunkServer {
         };
         let listener = TlsListener::bind(&setup.listen, tls.clone(), limits).await?;
         let address = listener.local_addr();
+        let advertise = setup.advertise.unwrap_or_else(|| address.to_string());
+        // Before the node registers, so that a gateway's first connection finds the socket.
+        let socket = match &setup.socket_dir {
+            Some(dir) => {
+                let path = transport::local::socket_path(dir, &setup.node, &advertise);
+                socket::serve(&path, data.clone(), shutdown.clone()).await?
+            }
+            None => None,
+        };
         let refusals = node.refusals.clone();
         listener.on_refusal(move |from| refusals.of_connection(from));
         let serving = tokio::spawn(transport::serve(
@@ -190,14 +203,14 @@ impl ChunkServer {
             fstab: setup.fstab,
             has_own_capacity: setup.has_own_capacity,
             metadata,
-            advertise: setup.advertise.unwrap_or_else(|| address.to_string()),
+            advertise,
             domain: setup.domain,
             zone: setup.zone,
         };
         let stop_workers = membership.workers.stop_on_drop();
         let workers = start_workers(membership, setup.pace);
         tracing::info!(%address, %incarnation, "serving");
-        Ok(Self { address, node, health, shutdown, workers, stop_workers, serving, metrics, keeping })
+        Ok(Self { address, node, health, shutdown, workers, stop_workers, serving, socket, metrics, keeping })
     }
 
     /// The address in use, with the port the system picked.
@@ -218,10 +231,14 @@ impl ChunkServer {
     /// # Errors
     /// If the server ends because the store could not be opened.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { node, shutdown, workers, stop_workers, serving, metrics, keeping, .. } = self;
+        let Self { node, shutdown, workers, stop_workers, serving, socket, metrics, keeping, .. } = self;
         if serving.await.is_err() {
             // Its panic is in the log already.
             shutdown.trigger();
+        }
+        if let Some(socket) = socket {
+            // A panic is in the log too.
+            drop(socket.await);
         }
         if let Some(metrics) = metrics {
             metrics.abort();

@@ -54,6 +54,9 @@ pub struct Settings {
     /// HOST:PORT under which others reach this node [default: the listen address]
     #[arg(long)]
     pub advertise: Option<String>,
+    /// Directory for a Unix socket, on which gateways of this machine put and get chunks without TLS [default: none]
+    #[arg(long)]
+    pub socket_dir: Option<PathBuf>,
     /// Failure domain; copies are spread over domains [default: the machine's host name]
     #[arg(long)]
     pub domain: Option<String>,
@@ -126,6 +129,7 @@ impl Default for Settings {
             format_empty: None,
             listen: Some("0.0.0.0:3001".to_owned()),
             advertise: None,
+            socket_dir: None,
             domain: None,
             zone: None,
             ca: None,
@@ -203,6 +207,8 @@ impl Settings {
                 "strangers_per_address: {strangers_per_address} is not 1 to {MAX_STRANGERS}"
             )));
         }
+        let socket_dir =
+            transport::local::checked_dir(self.socket_dir.as_deref(), Some(&node)).map_err(wrong)?;
         Ok(Setup {
             node,
             data_dir: required(self.data_dir.clone(), "data_dir")?,
@@ -212,6 +218,7 @@ impl Settings {
             has_own_capacity: self.capacity.is_some_and(|bytes| bytes > 0),
             listen,
             advertise: self.advertise.clone(),
+            socket_dir,
             domain,
             zone,
             metadata: self.metadata.clone(),
@@ -382,6 +389,7 @@ mod tests {
             ("--data-dir /d --id n1 --advertise :1 --metadata m1:1", "advertise"),
             ("--data-dir /d --id n1 --advertise 0.0.0.0:3001 --metadata m1:1", "advertise"),
             ("--data-dir /d --id n1 --advertise [::]:3001 --metadata m1:1", "advertise"),
+            ("--data-dir /d --id n1 --advertise n1:1 --metadata m1:1 --socket-dir here", "socket_dir"),
             ("--id n1 --listen 127.0.0.1:0 --metadata m1:1", "data_dir"),
             ("--data-dir /d --id n1 --advertise n1:1 --metadata m1:1 --zone a\u{7}", "zone"),
             (

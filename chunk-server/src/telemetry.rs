@@ -45,6 +45,12 @@ pub const METRICS: &[Metric] = &[
     ),
     Metric::new("fs_chunk_bytes_total", Counter, &["call"], "Sealed bytes of calls that succeeded"),
     Metric::new("fs_chunk_forward_failures_total", Counter, &["code"], "Puts whose next node failed"),
+    Metric::new(
+        "fs_chunk_socket_bytes_total",
+        Counter,
+        &["direction"],
+        "Bytes that came `in` and went `out` through the Unix socket for gateways of this machine",
+    ),
     Metric::new("fs_storage_used_bytes", Gauge, &[], "Bytes that segments take on the disk"),
     Metric::new(
         "fs_storage_reclaimable_bytes",
@@ -125,6 +131,7 @@ pub fn begin() {
     for kind in ["forward", "copy"] {
         let _ = histogram!("fs_replication_latency_seconds", "kind" => kind);
     }
+    socket_bytes()(0, 0);
     redundancy_unknown();
     block_cache(0, 0);
 }
@@ -173,6 +180,15 @@ pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<Err
 /// From the last byte handed to the store until it said durable.
 pub fn sync_finished(took: Duration) {
     histogram!("fs_storage_sync_duration_seconds").record(took);
+}
+
+/// Counts the bytes that the Unix socket has received and sent.
+pub fn socket_bytes() -> impl Fn(usize, usize) + Send + Sync + 'static {
+    let [came, went] = ["in", "out"].map(|way| counter!("fs_chunk_socket_bytes_total", "direction" => way));
+    move |received, sent| {
+        came.increment(received as u64);
+        went.increment(sent as u64);
+    }
 }
 
 pub fn forward_failed(error: &DfsError) {

@@ -54,7 +54,11 @@ impl DataPlane {
         let stripe = Stripe::of_sealed(key.chunk, sealed_length, code)?;
         let digest = ChunkId::from_slice(&put.digest)?;
         let realm = key.realm.of_shards();
-        let grant = self.grants.check_put(&put.targets[0].grant, realm, stripe.shard_length(0)?)?;
+        // Any node of the stripe can encode it. If this one is not among them, the first grant is refused.
+        let is_own =
+            |to: &ForwardTo| to.node.as_ref().is_some_and(|node| node.node_id == self.node.id.as_str());
+        let own = put.targets.iter().position(is_own).unwrap_or(0);
+        let grant = self.grants.check_put(&put.targets[own].grant, realm, stripe.shard_length(own)?)?;
         transport::admit_user(extensions, grant.principal);
         let _stream = self.node.serves_user();
         let early = || self.count_early(grant.principal, sealed_length);

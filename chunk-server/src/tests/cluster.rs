@@ -46,6 +46,7 @@ pub struct TestCluster {
     /// Settings of the nodes that start from now on.
     pub format_empty: Option<bool>,
     pub fstab: std::path::PathBuf,
+    pub socket_dir: Option<std::path::PathBuf>,
 }
 
 pub struct TestNode {
@@ -85,6 +86,7 @@ impl TestCluster {
             metadata_address,
             format_empty: None,
             fstab: "/dev/null".into(),
+            socket_dir: None,
         }
     }
 
@@ -160,6 +162,7 @@ impl TestCluster {
             has_own_capacity: false,
             listen: "127.0.0.1:0".to_owned(),
             advertise: None,
+            socket_dir: self.socket_dir.clone(),
             domain: format!("rack-{id}"),
             zone: "east".to_owned(),
             metadata: self.metadata_address.split(',').map(str::to_owned).collect(),

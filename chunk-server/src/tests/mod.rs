@@ -9,6 +9,7 @@ mod directories;
 mod disk;
 mod get;
 mod greedy;
+mod local;
 mod membership;
 mod metadata;
 mod probes;
