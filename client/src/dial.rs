@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use dfs_proto::transfers::TransferLog;
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId};
-use tonic::transport::Channel;
-use transport::{ChannelPool, Dialer, Expect, Role, Silence, Tls};
+use transport::{ChannelPool, Dialer, Expect, MultiplexedChannel, Role, Silence, Tls};
 
 use crate::Result;
+use crate::local::{Direction, LocalChoice, LocalLoad};
 
 /// For so long after a node failed or was late, it is asked only after the others.
 const SHUN: Duration = Duration::from_secs(10);
@@ -21,6 +21,7 @@ const OBSERVED_PER_HEARTBEAT: usize = 64;
 pub(crate) struct Dials {
     pool: ChannelPool,
     silence: Silence,
+    local_load: LocalLoad,
     /// Only gateways report it.
     pub transfers: TransferLog,
     /// By node id: when the node failed or was late last, and whether the leader knows it.
@@ -37,11 +38,34 @@ impl Dials {
         let dialer = Dialer::new(tls);
         let silence = Silence::new(dialer.clone());
         let transfers = TransferLog::new(OBSERVED_PER_HEARTBEAT);
-        Self { pool: ChannelPool::new(dialer), silence, transfers, failed: Mutex::default() }
+        Self {
+            pool: ChannelPool::new(dialer),
+            silence,
+            local_load: LocalLoad::default(),
+            transfers,
+            failed: Mutex::default(),
+        }
     }
 
-    pub fn metadata(&self, address: &str) -> Result<Channel> {
-        Ok(self.pool.get(address, &metadata_server())?)
+    pub fn dialer(&self) -> &Dialer {
+        self.pool.dialer()
+    }
+
+    /// The first of `nodes` that is on this machine, is not busy, and has neither failed nor been late lately.
+    pub fn local_node(
+        &self,
+        nodes: &[v1::PlannedNode],
+        direction: Direction,
+        bytes: u64,
+    ) -> Option<LocalChoice> {
+        let is_local = |node: &v1::NodeAddress| {
+            self.dialer().is_local(&node.node_id, &node.address) && !self.shunned().contains(&node.node_id)
+        };
+        self.local_load.choose(nodes, is_local, direction, bytes)
+    }
+
+    pub fn metadata(&self, address: &str) -> Result<MultiplexedChannel> {
+        Ok(self.pool.multiplexed(address, &metadata_server())?)
     }
 
     /// Makes the next call to `address` open a new connection, because the old one did not answer.
@@ -49,8 +73,8 @@ impl Dials {
         self.pool.discard(address, &metadata_server());
     }
 
-    pub fn node_channel(&self, node: &v1::NodeAddress) -> Result<Channel> {
-        Ok(self.pool.get(&node.address, &chunk_server(node)?)?)
+    pub fn node_channel(&self, node: &v1::NodeAddress) -> Result<MultiplexedChannel> {
+        Ok(self.pool.multiplexed(&node.address, &chunk_server(node)?)?)
     }
 
     /// Returns when a node says nothing any more. `idle` says for how long nothing has moved between it and us.

@@ -2,6 +2,7 @@
 //! what that user has shown.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -30,6 +31,17 @@ impl Client {
         if let Some(batcher) = &self.inner.rpc.batcher {
             batcher.use_followers();
         }
+    }
+
+    /// From now on, chunk servers that have a Unix socket in `dir` are reached through it, and are the first to be asked for a
+    /// chunk or sent one. It holds for all clients that share this one's connections. Call it before the first transfer.
+    pub fn use_local_sockets(&self, dir: PathBuf) {
+        self.inner.dials.dialer().use_sockets(dir);
+    }
+
+    /// How many of the chunk servers that were needed so far are reached through a Unix socket.
+    pub fn local_nodes(&self) -> usize {
+        self.inner.dials.dialer().local_nodes()
     }
 
     /// How the gets from chunk servers went since the last call, for all clients that share this one's connections. A gateway

@@ -44,6 +44,7 @@ mod credential;
 mod dial;
 mod gateway;
 mod get;
+mod local;
 mod longest;
 mod meter;
 mod options;
@@ -60,7 +61,7 @@ mod signed;
 mod watch;
 
 pub use allocator::keep_freed_memory;
-pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf};
+pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf, RenamedPrefix};
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;

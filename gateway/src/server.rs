@@ -93,6 +93,8 @@ pub struct Setup {
     pub metadata: Vec<String>,
     pub follower_reads: bool,
     pub domain: String,
+    /// Where the chunk servers of this machine have their Unix sockets.
+    pub socket_dir: Option<PathBuf>,
     /// Memory for chunks of files that were read lately; 0 for none.
     pub cache_bytes: u64,
     pub behaviour: Behaviour,
@@ -127,6 +129,9 @@ impl Server {
         let mut config = Config::new(tls.cluster(), setup.metadata, Vec::new(), String::new());
         config.domain = setup.domain;
         let client = Client::for_gateway(config, tls.clone())?;
+        if let Some(dir) = setup.socket_dir {
+            client.use_local_sockets(dir);
+        }
         if setup.follower_reads {
             client.use_follower_reads();
         }
@@ -331,6 +336,7 @@ impl ReadinessProbe {
 
 impl Work for ReadinessProbe {
     async fn step(&mut self) -> Result<Next, DfsError> {
+        telemetry::local_nodes(self.client.local_nodes());
         match self.heartbeat(false).await {
             Ok(()) => self.health.ready(CLUSTER),
             Err(error) => {

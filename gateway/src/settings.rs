@@ -70,6 +70,9 @@ pub struct Settings {
     /// Failure domain or zone of this machine, as chunk servers name theirs; copies there are preferred [default: none]
     #[arg(long)]
     pub domain: Option<String>,
+    /// The socket_dir of this machine's chunk servers; they are then preferred, and reached without TLS [default: none]
+    #[arg(long)]
+    pub socket_dir: Option<PathBuf>,
     /// Region to report to S3 clients [default: us-east-1]
     #[arg(long)]
     pub region: Option<String>,
@@ -123,6 +126,7 @@ impl Default for Settings {
             access_log: None,
             trusted_proxies: Vec::new(),
             domain: None,
+            socket_dir: None,
             region: Some("us-east-1".to_owned()),
             s3_hosts: Vec::new(),
             ipfs_hosts: Vec::new(),
@@ -196,6 +200,8 @@ impl Settings {
             metadata,
             follower_reads: self.follower_reads,
             domain: self.domain.clone().unwrap_or_default(),
+            socket_dir: transport::local::checked_dir(self.socket_dir.as_deref(), None)
+                .map_err(|why| DfsError::new(ErrorCode::InvalidArgument, why))?,
             cache_bytes: self.cache_bytes.unwrap_or_default(),
             behaviour: Behaviour {
                 region: required(self.region.clone(), "region")?,

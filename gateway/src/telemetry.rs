@@ -3,7 +3,7 @@
 
 use axum::response::Response;
 use metrics::{SharedString, counter, histogram};
-use server_kit::metrics::Kind::{Counter, Histogram};
+use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
 use server_kit::metrics::Metric;
 use tokio::time::Instant;
 
@@ -27,6 +27,12 @@ pub const METRICS: &[Metric] = &[
         Counter,
         &["kind"],
         "Downloads with share links: of one `file`, or of a folder as a `zip`",
+    ),
+    Metric::new(
+        "fs_gateway_local_nodes",
+        Gauge,
+        &[],
+        "Chunk servers that are reached through a Unix socket, of those that were needed so far",
     ),
     Metric::new(
         "fs_gateway_refused_total",
@@ -95,6 +101,10 @@ pub fn came_in(bytes: u64) {
 /// Content that was handed to a connection.
 pub fn went_out(bytes: u64) {
     counter!("fs_gateway_bytes_total", "direction" => "out").increment(bytes);
+}
+
+pub fn local_nodes(count: usize) {
+    metrics::gauge!("fs_gateway_local_nodes").set(count as f64);
 }
 
 /// Whether a chunk that a read needs was in memory.

@@ -35,7 +35,7 @@ pub enum Mode {
     Refuses,
     /// Takes calls and never answers.
     Hangs,
-    /// Begins to answer only after [`BUSY`].
+    /// Begins to answer only after [`BUSY`]. Plans for reads do not call it healthy.
     Busy,
     /// Sends bytes with one of them changed.
     Corrupts,
@@ -178,6 +178,20 @@ impl Cluster {
         let (address, handle) = serve(&world, &self.authority, Role::MetadataServer, "m2", routes).await;
         self.servers.push(handle);
         (address, world)
+    }
+
+    /// The node also listens on a Unix socket in `dir`.
+    pub async fn open_socket(&mut self, name: &str, dir: &std::path::Path) {
+        let address = self.world.lock().nodes[name].address.clone();
+        let path = transport::local::socket_path(dir, &NodeId::new(name).unwrap(), &address);
+        let listener = TlsListener::bind_unix(&path, |_, _| {}).await.unwrap();
+        let router = tonic::service::Routes::new(node::service(self.world.clone(), name)).into_axum_router();
+        let router = router.layer(axum::middleware::map_request(async |request: Request| {
+            transport::admit(request.extensions());
+            request
+        }));
+        let serving = transport::serve(listener, router, std::future::pending(), ServeOptions::default());
+        self.servers.push(tokio::spawn(serving).abort_handle());
     }
 
     /// Ends the first metadata server.

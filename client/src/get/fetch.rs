@@ -22,6 +22,7 @@ use super::receive::{Asked, Failed, name_of, receive, report};
 use super::shards::read_stripe;
 use super::window::{Part, PinnedVersion};
 use crate::awake::Deadline;
+use crate::local::Direction;
 use crate::meter::Meter;
 use crate::put::blocking;
 use crate::{Client, Result};
@@ -101,7 +102,13 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
     let patience = reading.client.inner.awake.deadline(reading.client.patience());
     let mut refreshes = 0;
     loop {
-        let nodes = preferred(std::mem::take(&mut chunk.nodes), &reading.client.inner.dials.shunned());
+        let dials = &reading.client.inner.dials;
+        let healthy = chunk.nodes.get(..chunk.healthy_nodes as usize).unwrap_or_default();
+        let local = dials.local_node(healthy, Direction::Get, wanted.sent_bytes());
+        if let Some(local) = &local {
+            local.move_to_front(&mut chunk.nodes);
+        }
+        let nodes = preferred(std::mem::take(&mut chunk.nodes), &dials.shunned());
         let read = match &chunk.stripe {
             None => race(reading, &wanted, nodes, &patience).await,
             Some(stripe) => {
@@ -112,6 +119,7 @@ pub(crate) async fn fetch(reading: &Reading, part: Part) -> Result<Bytes> {
                 }
             }
         };
+        drop(local);
         let Nobody { error, busy } = match read {
             Ok(bytes) => return Ok(bytes),
             Err(nobody) => nobody,

@@ -17,6 +17,7 @@ use super::planner::{Plaintext, Planner, Prepared};
 use super::send::{Parcel, SendError, send};
 use super::source::{Piece, compute};
 use super::stripe::{STRIPES_BELOW, write_stripe};
+use crate::local::Direction;
 use crate::options::Policy;
 use crate::progress::Progress;
 use crate::retry::Backoff;
@@ -199,9 +200,14 @@ pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                 continue;
             }
             Ok(plan) => {
-                let nodes = lacking(plan.nodes, &holders, target);
+                let mut nodes = lacking(plan.nodes, &holders, target);
                 if nodes.is_empty() && enough {
                     return Ok(Durability { receipts, stripe: None });
+                }
+                let local =
+                    upload.client.inner.dials.local_node(&nodes, Direction::Put, wish.bytes.len() as u64);
+                if let Some(local) = &local {
+                    local.move_to_front(&mut nodes);
                 }
                 let mut sent = 0;
                 let parcel = Parcel {

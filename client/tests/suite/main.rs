@@ -2,6 +2,7 @@
 
 mod gateway;
 mod hashed;
+mod local;
 mod members;
 mod multipart;
 mod prove;

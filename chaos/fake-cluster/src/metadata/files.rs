@@ -248,6 +248,10 @@ impl Shared {
                     size: chunk.size,
                     chunk_id: chunk.chunk_id.clone(),
                     secret: chunk.secret.clone(),
+                    healthy_nodes: nodes
+                        .clone()
+                        .take_while(|(_, node)| node.mode != crate::Mode::Busy)
+                        .count() as u32,
                     nodes: nodes.map(|(name, node)| planned(name, &node.address)).collect(),
                     ..Default::default()
                 });

@@ -212,7 +212,7 @@ impl Session {
         }
         let wanted = self.choose_copies(&table, &request, &window);
         let nodes = self.read_grants(&table, &grant_for, &wanted)?;
-        for (chunk, nodes) in window.chunks.iter().zip(nodes) {
+        for ((chunk, nodes), ordered) in window.chunks.iter().zip(nodes).zip(&wanted) {
             let secret: &Secret<32> = &secrets[chunk.page][chunk.place];
             response.chunks.push(v1::ReadChunk {
                 index: chunk.index,
@@ -221,6 +221,7 @@ impl Session {
                 chunk_id: chunk.chunk.key.chunk.to_vec().into(),
                 secret: bytes::Bytes::copy_from_slice(secret.expose()),
                 nodes,
+                healthy_nodes: ordered.copies.iter().take_while(|copy| copy.reluctance == 0).count() as u32,
                 stripe: self.read_stripe(&table, &grant_for, &chunk.chunk, request.reads_stripes)?,
             });
         }

@@ -1,0 +1,61 @@
+//! A gateway with a chunk server on its machine: `n3`, which the plans of the fake cluster name last.
+
+use std::os::unix::fs::PermissionsExt as _;
+use std::time::Duration;
+
+use dfs_client::{Client, Config, PutOptions};
+use fake_cluster::{CLUSTER, Cluster, Mode};
+use tempfile::TempDir;
+use transport::Role;
+
+use crate::transfer::data;
+
+const PATH: &str = "/bucket/file";
+
+async fn start(nodes: usize, local: &str) -> (Cluster, Client, TempDir) {
+    let (mut cluster, dir) = (Cluster::start(nodes).await, tempfile::tempdir().unwrap());
+    std::fs::set_permissions(dir.path(), std::fs::Permissions::from_mode(0o700)).unwrap();
+    cluster.open_socket(local, dir.path()).await;
+    let mut config = Config::new(CLUSTER, cluster.metadata.clone(), Vec::new(), String::new());
+    config.hedge_delay = Duration::from_secs(3600);
+    let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
+    gateway.use_local_sockets(dir.path().to_owned());
+    let client = gateway.acting_for("dfs_test_key").unwrap();
+    client.put(PATH, data(1 << 20, 1), PutOptions::default()).await.unwrap();
+    (cluster, client, dir)
+}
+
+/// For each node: whether the client sent it bytes, and how many chunks it holds.
+fn written(cluster: &Cluster) -> Vec<(bool, usize)> {
+    cluster.world.lock().nodes.values().map(|node| (node.received > 0, node.chunks.len())).collect()
+}
+
+/// Reads the file, and says of each node whether it was asked.
+async fn asked(cluster: &Cluster, client: &Client) -> Vec<bool> {
+    assert_eq!(client.read(PATH).await.unwrap(), data(1 << 20, 1));
+    cluster.world.lock().nodes.values_mut().map(|node| std::mem::take(&mut node.gets) > 0).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_node_comes_first_and_placement_stays_as_planned() {
+    let (cluster, client, _dir) = start(4, "n3").await;
+    assert_eq!(written(&cluster), [(false, 1), (false, 1), (true, 1), (false, 0)]);
+    assert_eq!(asked(&cluster, &client).await, [false, false, true, false]);
+    assert_eq!(client.local_nodes(), 1);
+
+    let (cluster, _client, _dir) = start(4, "n4").await;
+    assert_eq!(
+        written(&cluster),
+        [(true, 1), (false, 1), (false, 1), (false, 0)],
+        "the plan does not name n4"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_node_is_verified_and_is_not_preferred_while_it_is_unhealthy() {
+    let (cluster, client, _dir) = start(3, "n3").await;
+    cluster.set_mode("n3", Mode::Busy);
+    assert_eq!(asked(&cluster, &client).await, [true, false, false]);
+    cluster.set_mode("n3", Mode::Corrupts);
+    assert_eq!(asked(&cluster, &client).await, [true, false, true]);
+}
