@@ -15,9 +15,11 @@ runs() { [ -f "/run/$1.pid" ] && [ -d "/proc/$(cat "/run/$1.pid")" ]; }
 start() {
   if [[ $1 == *.timer ]] || runs "$1"; then return; fi
   if [ "$(value "$1" Type)" = oneshot ]; then $(value "$1" ExecStart); return; fi
-  local user state variable as_user
+  local user state runtime variable as_user
   user=$(value "$1" User) state=$(value "$1" StateDirectory) variable=$(value "$1" Environment)
   if [ -n "$state" ]; then install -d -o "$user" -g "$user" -m 700 "/var/lib/$state"; fi
+  runtime=$(value "$1" RuntimeDirectory)
+  if [ -n "$runtime" ]; then install -d -o "$user" -g "$user" -m 700 "/run/$runtime"; fi
   as_user=(setpriv --reuid "$user" --regid "$user" --clear-groups env -C / ${variable:+"$variable"})
   "${as_user[@]}" $(value "$1" ExecStartPre) >/dev/null
   setsid "${as_user[@]}" $(value "$1" ExecStart) </dev/null >>"/run/$1.log" 2>&1 &

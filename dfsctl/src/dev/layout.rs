@@ -9,6 +9,7 @@
 //!   master.key  admin.key   outside every data directory
 //!   s3.env                  what S3 tools need, if there is a gateway
 //!   m1/  n1/  g1/ ..        one folder a server: cert.pem, key.pem, server.log, data/
+//!   sockets/1/ ..           the Unix socket on which g1 reaches n1
 //!   state.lock  up.lock
 //! ```
 //!

@@ -7,11 +7,14 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use dfs_types::NodeId;
+
 use super::layout::{Layout, ServerFolder};
 use super::plan::{Plan, Role, Server};
 use super::process::Running;
 use crate::CliError;
 
+const SOCKET_DIR_VARIABLE: &str = "DFS_SOCKET_DIR";
 /// A log that is longer than this is renamed when its server starts. One older log is kept.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
@@ -37,6 +40,10 @@ pub(super) fn spawn(
     // With one value for all, the servers would use the same port or file.
     for name in ["DFS_METRICS_LISTEN", "DFS_LOG_FILE"] {
         command.env_remove(name);
+    }
+    // A variable, because the programs of older releases refuse the flag.
+    if std::env::var_os(SOCKET_DIR_VARIABLE).is_none() {
+        command.envs(socket_dir(layout, plan, server).map(|dir| (SOCKET_DIR_VARIABLE, dir)));
     }
     let log = open_log(&folder.log)?;
     let also = log.try_clone().map_err(|error| CliError::io("sharing the log", error))?;
@@ -139,6 +146,19 @@ fn arguments(
     arguments
 }
 
+/// A gateway and the chunk server with its number count as one machine. None for other servers, if the path is too long for a
+/// socket, and if a proxy stands before the servers, which must see all traffic.
+fn socket_dir(layout: &Layout, plan: &Plan, server: &Server) -> Option<PathBuf> {
+    let number = server.id.get(1..)?;
+    let numbered = |role| plan.of(role).find(|other| other.id.get(1..) == Some(number));
+    let (gateway, node) = (numbered(Role::Gateway)?, numbered(Role::ChunkServer)?);
+    if plan.listen_ip.is_some() || (server != gateway && server != node) {
+        return None;
+    }
+    let dir = layout.root().join("sockets").join(number);
+    transport::local::checked_dir(Some(&dir), Some(&NodeId::new(node.id.as_str()).ok()?)).ok()?
+}
+
 /// All metadata servers, also those that came later. A new cluster is formed only if all of these are empty.
 fn members(plan: &Plan) -> String {
     let servers = plan.of(Role::MetadataServer);
@@ -205,6 +225,28 @@ mod tests {
         std::fs::write(&log, "one\ntwo\nthree\n").unwrap();
         assert_eq!(last_lines(&log, 2), "\n    two\n    three");
         assert_eq!(last_lines(&log, 9), "\n    one\n    two\n    three");
+    }
+
+    #[test]
+    fn a_gateway_shares_a_socket_with_one_chunk_server() {
+        let mut plan = Plan::new(String::new());
+        plan.add(Role::MetadataServer, 1, None);
+        plan.add(Role::ChunkServer, 2, None);
+        plan.add(Role::ChunkServer, 3, None);
+        plan.add_gateway(4, 5);
+        let sharing = |root: &str, plan: &Plan| {
+            let layout = Layout::resolve(Some(root.into())).unwrap();
+            let line = |server: &Server| {
+                Some(format!("{} {}", server.id, socket_dir(&layout, plan, server)?.display()))
+            };
+            let mut lines: Vec<String> = plan.servers.iter().filter_map(line).collect();
+            lines.sort();
+            lines
+        };
+        assert_eq!(sharing("/nowhere/c", &plan), ["g1 /nowhere/c/sockets/1", "n1 /nowhere/c/sockets/1"]);
+        assert!(sharing(&format!("/nowhere/{}", "c".repeat(90)), &plan).is_empty());
+        plan.listen_ip = Some(std::net::Ipv4Addr::new(127, 0, 0, 2));
+        assert!(sharing("/nowhere/c", &plan).is_empty());
     }
 
     #[test]

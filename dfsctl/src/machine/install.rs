@@ -21,6 +21,8 @@ use crate::{CliError, Exit, Output, format, table};
 
 /// `dfsctl pki renew` rewrites a line that ends with this.
 pub(super) const MANAGED_MARK: &str = "# kept up to date by `dfsctl pki renew`";
+/// The `RuntimeDirectory` of the chunk servers' units.
+const SOCKET_DIR: &str = "/run/dfs-sockets";
 const READY_LIMIT: Duration = Duration::from_secs(120);
 const READY_POLL: Duration = Duration::from_millis(200);
 
@@ -135,6 +137,9 @@ impl Installation {
                 values.extend([("domain", self.offer.domain.clone()), ("zone", self.offer.zone.clone())])
             }
             ServerRole::Gateway | ServerRole::Unspecified => {}
+        }
+        if server.role != ServerRole::Metadata {
+            values.push(("socket_dir", SOCKET_DIR.to_owned()));
         }
         let mut text =
             format!("# You may edit this file; `{} --help` explains each setting.\n", server.role.word());
