@@ -36,8 +36,8 @@ pub(super) async fn write_stripe(
         if !*CODEC_WORKS {
             return Err(FormatError::CodecFault);
         }
-        let shards = ShardSet::split(&copy, code)?;
-        Ok((v1::StripeShape::new(code, shards.ids()), shards.stripe().digest(shards.ids())))
+        let (stripe, ids) = ShardSet::ids_of(&copy, code)?;
+        Ok((v1::StripeShape::new(code, ids.iter().copied()), stripe.digest(ids)))
     });
     let Ok((shape, digest)) = computed.await? else { return Ok(None) };
     let targets = plan

@@ -1,10 +1,10 @@
 //! Splits a sealed chunk into shards. This needs no key, and gives the same bytes and ids wherever it runs.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use dfs_types::ChunkId;
 use dfs_types::limits::FRAME_BYTES;
 
-use super::codec::{ZEROS, reconstruct};
+use super::codec::{ZEROS, prepare, reconstruct};
 use super::stripe::row_bytes;
 use super::{ErasureCode, Stripe, trailer};
 use crate::error::FormatError;
@@ -43,6 +43,56 @@ fn padding(rows: &[u8]) -> &'static [u8] {
     &ZEROS[..rows.len().next_multiple_of(FRAME_BYTES) - rows.len()]
 }
 
+/// Encodes and hashes row by row, so that each row comes from memory once. Without `keep_parity`, only the ids of the parity
+/// shards are right.
+fn encode(
+    chunk: &SealedChunk,
+    code: ErasureCode,
+    keep_parity: bool,
+) -> Result<(Stripe, Vec<Shard>), FormatError> {
+    let sealed_length = chunk.bytes.len() as u64;
+    let stripe = Stripe::new(chunk.id, plain_length(sealed_length)?, code)?;
+    if chunk.groups.len() != group_count(sealed_length) as usize
+        || root_of_groups(&chunk.groups) != Some(chunk.id)
+    {
+        return Err(FormatError::ChunkIdMismatch);
+    }
+    let k = code.data_shards();
+    let data: Vec<Bytes> =
+        (0..k).map(|index| chunk.bytes.slice(stripe.bytes_of_frames(&stripe.frames(index)))).collect();
+    let rows = stripe.row_count(k);
+    let capacity = row_bytes(if keep_parity { rows } else { 1 });
+    let mut parity: Vec<BytesMut> = (k..code.shards()).map(|_| BytesMut::with_capacity(capacity)).collect();
+    let mut hashers = vec![blake3::Hasher::new(); code.shards()];
+    let indices: Vec<usize> = (0..code.shards()).collect();
+    let compute = prepare(code, &indices[..k], &indices[k..]);
+    for row in 0..rows {
+        let within = |shard: &Bytes| row_bytes(row).min(shard.len())..row_bytes(row + 1).min(shard.len());
+        let sources: Vec<(usize, &[u8])> =
+            data.iter().map(|shard| &shard[within(shard)]).enumerate().collect();
+        for (index, frame) in &sources {
+            hashers[*index].update(frame).update(padding(frame));
+        }
+        let start = if keep_parity { row_bytes(row) } else { 0 };
+        let mut targets = Vec::with_capacity(parity.len());
+        for (index, shard) in (k..).zip(&mut parity) {
+            shard.resize(start + FRAME_BYTES, 0);
+            targets.push((index, &mut shard[start..]));
+        }
+        compute(&sources, &mut targets);
+        for (index, computed) in &targets {
+            hashers[*index].update(computed);
+        }
+    }
+    let tail = &chunk.bytes[stripe.plain_length() as usize..];
+    let all = data.into_iter().chain(parity.into_iter().map(BytesMut::freeze));
+    let shards = all.zip(&mut hashers).enumerate().map(|(index, (rows, hasher))| {
+        let trailer = trailer::encode(&stripe, index, &chunk.groups, tail);
+        Shard { id: ChunkId(*hasher.update(&trailer).finalize().as_bytes()), rows, trailer }
+    });
+    Ok((stripe, shards.collect()))
+}
+
 /// All shards of a stripe.
 pub struct ShardSet {
     stripe: Stripe,
@@ -53,27 +103,14 @@ impl ShardSet {
     /// Takes memory for the parity and the trailers. The chunk is not hashed again, so it must come from sealing or from
     /// [`SealedChunk::verify`]: bytes that have rotted would become shards with valid ids.
     pub fn split(chunk: &SealedChunk, code: ErasureCode) -> Result<Self, FormatError> {
-        let sealed_length = chunk.bytes.len() as u64;
-        let stripe = Stripe::new(chunk.id, plain_length(sealed_length)?, code)?;
-        if chunk.groups.len() != group_count(sealed_length) as usize
-            || root_of_groups(&chunk.groups) != Some(chunk.id)
-        {
-            return Err(FormatError::ChunkIdMismatch);
-        }
-        let k = code.data_shards();
-        let data: Vec<Bytes> =
-            (0..k).map(|index| chunk.bytes.slice(stripe.bytes_of_frames(&stripe.frames(index)))).collect();
-        let mut parity: Vec<Vec<u8>> =
-            (k..code.shards()).map(|index| vec![0; row_bytes(stripe.row_count(index))]).collect();
-        let sources: Vec<_> = data.iter().map(|rows| &rows[..]).enumerate().collect();
-        let mut targets: Vec<_> = (k..).zip(parity.iter_mut().map(Vec::as_mut_slice)).collect();
-        reconstruct(code, &sources, &mut targets);
+        let (stripe, shards) = encode(chunk, code, true)?;
+        Ok(Self { stripe, shards })
+    }
 
-        let tail = &chunk.bytes[stripe.plain_length() as usize..];
-        let rows = data.into_iter().chain(parity.into_iter().map(Bytes::from)).enumerate();
-        let shards =
-            rows.map(|(index, rows)| Shard::new(rows, trailer::encode(&stripe, index, &chunk.groups, tail)));
-        Ok(Self { stripe, shards: shards.collect() })
+    /// The ids that [`Self::split`] gives. Takes memory for one row of parity.
+    pub fn ids_of(chunk: &SealedChunk, code: ErasureCode) -> Result<(Stripe, Vec<ChunkId>), FormatError> {
+        let (stripe, shards) = encode(chunk, code, false)?;
+        Ok((stripe, shards.iter().map(Shard::id).collect()))
     }
 
     pub fn stripe(&self) -> Stripe {

@@ -47,6 +47,7 @@ impl StoredStripe {
         let secret = secret_of(&plain);
         let chunk = seal(&secret, &plain).unwrap();
         let set = ShardSet::split(&chunk, code).unwrap();
+        assert_eq!(ShardSet::ids_of(&chunk, code).unwrap(), (set.stripe(), set.ids().collect::<Vec<_>>()));
         // As a put does: the length is a sealed length, and the bytes hash to the id.
         let store = |shard: &Shard| SealedChunk::verify(&shard.id(), bytes_of(shard).into()).unwrap();
         Self { plain, secret, chunk, stripe: set.stripe(), shards: set.shards().iter().map(store).collect() }
