@@ -2,10 +2,12 @@
 
 use std::process::ExitCode;
 
+use server_kit::allocations::CountingAllocator;
+
 /// Also for RocksDB, whose cache has blocks of all sizes: with a million files glibc's allocator takes a sixth of the leader's
 /// time. This costs 20 MiB. Version 3 of mimalloc takes 60 MiB more, and jemalloc over a minute to compile.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: CountingAllocator<mimalloc::MiMalloc> = CountingAllocator(mimalloc::MiMalloc);
 
 fn main() -> ExitCode {
     server_kit::build::declare(option_env!("DFS_BUILD_COMMIT"));
