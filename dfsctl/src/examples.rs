@@ -106,6 +106,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
          dfsctl bench s3 --row put-64k-16,head-16 --env old.env --env new.env",
     ),
     (&["bench", "cid"], "dfsctl bench cid --size 1G"),
+    (&["bench", "bare"], "dfsctl bench bare"),
     (
         &["dev", "up"],
         "dfsctl dev up --detach\n  dfsctl dev up --data-dir ./c --metadata 3 --chunk-servers 5 --gateways 2",

@@ -151,10 +151,12 @@ const SHOWN: &[(&str, &str)] = &[
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
 /// one. `gateway-operation` runs `cluster check`, `import-from-minio` the imports, and `join` the commands that set machines up.
-/// The scenarios of the web console run `dev console`.
+/// The scenarios of the web console run `dev console`, and `mount-faults` runs `mount` and `spool`.
 const NOT_SHOWN: &[&str] = &[
     "bench s3",
     "bench cid",
+    // It never ends.
+    "bench bare",
     "sync --watch",
     "watch",
     "cluster check",
@@ -192,6 +194,9 @@ const NOT_SHOWN: &[&str] = &[
     "cluster backup-schedule run",
     "pki check-kit",
     "mirror",
+    "mount",
+    "spool ls",
+    "spool commit",
     "fail-back",
     "import",
     "import finish",

@@ -53,6 +53,8 @@ pub(super) struct Route {
     pub client_tls: bool,
     /// Bytes stored for a byte of content: 3 with three copies, 1.5 with 2+1.
     pub overhead: f64,
+    /// The part of the stored bytes that is on the gateway's machine. A hop to there has no TLS.
+    pub local_share: f64,
 }
 
 /// The best that a row could show.
@@ -94,6 +96,7 @@ impl Floor {
         let (blake3, aes) = (self.blake3_s_per_gib, self.aes_s_per_gib);
         let tls_hop = self.tcp_s_per_gib + 2.0 * aes;
         let client_hop = if route.client_tls { tls_hop } else { self.tcp_s_per_gib };
+        let saved_locally = (route.overhead * route.local_share).min(1.0) * 2.0 * aes;
         // Seconds for a GiB: of all cores together, and of a part that more cores do not make faster.
         let (cpu, serial) = match row.operation {
             _ if row.size < LARGE_BYTES => return None,
@@ -101,11 +104,13 @@ impl Floor {
                 let md5 = if row.size <= MD5_BYTES { self.md5_s_per_gib } else { 0.0 };
                 // The plaintext of each chunk, the sealed chunk, and the whole content unless it is one chunk.
                 let hashes = if row.size <= CHUNK_BYTES_FIRST { 2.0 } else { 3.0 };
-                let nodes = route.overhead * (tls_hop + blake3 + self.write_s_per_gib);
+                let nodes = route.overhead * (tls_hop + blake3 + self.write_s_per_gib) - saved_locally;
                 let disk = route.overhead * GIB / (self.disk_mb_per_s * 1e6);
                 (client_hop + md5 + hashes * blake3 + aes + nodes, disk.max(md5 / row.streams as f64))
             }
-            Operation::Get => (self.read_s_per_gib + tls_hop + blake3 + aes + client_hop, 0.0),
+            Operation::Get => {
+                (self.read_s_per_gib + tls_hop - saved_locally + blake3 + aes + client_hop, 0.0)
+            }
             Operation::Head | Operation::List { .. } => return None,
         };
         let gib = row.size as f64 / GIB;
@@ -167,7 +172,7 @@ mod tests {
         };
         let passes = |floor: &Floor, row: &str, client_tls| {
             let row: Row = row.parse().unwrap();
-            let bound = floor.of(&row, Route { client_tls, overhead: 3.0 })?;
+            let bound = floor.of(&row, Route { client_tls, overhead: 3.0, local_share: 0.0 })?;
             Some((bound.cpu_ms / 1e3 * GIB / row.size as f64).round())
         };
         assert_eq!(passes(&floor, "put-16m-4", false), Some(31_476.0));
@@ -175,9 +180,13 @@ mod tests {
         assert_eq!(passes(&floor, "put-256m-1", true), Some(30_496.0));
         assert_eq!(passes(&floor, "get-16m-4", false), Some(100_231.0));
         assert_eq!(passes(&floor, "put-64k-16", false), None);
+        let local = Route { client_tls: false, overhead: 3.0, local_share: 0.5 };
+        let local_get = floor.of(&"get-1g-1".parse().unwrap(), local).unwrap();
+        assert_eq!((local_get.cpu_ms / 1e3).round(), 100_211.0);
 
         let slow_disk = Floor { disk_mb_per_s: GIB / 1e12, ..floor };
-        let bound = slow_disk.of(&"put-1g-1".parse().unwrap(), Route { client_tls: false, overhead: 2.0 });
+        let bound = slow_disk
+            .of(&"put-1g-1".parse().unwrap(), Route { client_tls: false, overhead: 2.0, local_share: 0.0 });
         assert_eq!((1.0 / bound.unwrap().ops_per_s).round(), 2e6);
     }
 }

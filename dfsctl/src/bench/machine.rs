@@ -38,6 +38,8 @@ pub(super) struct CpuSeconds {
     pub client: f64,
     /// Together with the servers. `None` if these are not known or one has ended meanwhile.
     pub total: Option<f64>,
+    /// By process id. Empty if `total` is not known.
+    pub servers: Vec<(u32, f64)>,
 }
 
 impl CpuMeter {
@@ -49,9 +51,10 @@ impl CpuMeter {
 
     pub fn stop(self) -> CpuSeconds {
         let client = cpu_seconds(std::process::id()).unwrap_or(0.0) - self.client;
-        let spent = self.servers.iter().map(|(pid, before)| cpu_seconds(*pid).unwrap_or(f64::NAN) - before);
-        let total = client + spent.sum::<f64>();
-        CpuSeconds { client, total: (!self.servers.is_empty() && total.is_finite()).then_some(total) }
+        let spent = self.servers.iter().map(|(pid, before)| Some((*pid, cpu_seconds(*pid)? - before)));
+        let servers = spent.collect::<Option<Vec<(u32, f64)>>>().unwrap_or_default();
+        let total = client + servers.iter().map(|(_, seconds)| seconds).sum::<f64>();
+        CpuSeconds { client, total: (!servers.is_empty()).then_some(total), servers }
     }
 }
 

@@ -4,6 +4,7 @@
 //! tell whether the machine or the cluster is slow. For a dev cluster on this machine it also adds up the CPU time of
 //! all processes, because that hardly changes when the machine is busy.
 
+mod bare;
 mod cid;
 mod contender;
 mod floor;
@@ -60,6 +61,8 @@ enum BenchCommand {
     S3(s3::S3),
     /// Get a file through a gateway by its name, and by its CID
     Cid(cid::ByCid),
+    /// Serve HTTP and gRPC on 127.0.0.1 and do nothing else, as the floor of small requests
+    Bare(bare::Bare),
 }
 
 #[derive(clap::Args, Debug)]
@@ -123,13 +126,18 @@ struct Figures {
 }
 
 pub(crate) async fn run(args: BenchArgs, context: &Context) -> Result<(), CliError> {
-    let uses_cluster = !matches!(&args.command, BenchCommand::S3(s3) if s3.names_servers());
+    let uses_cluster = match &args.command {
+        BenchCommand::S3(s3) => !s3.names_servers(),
+        BenchCommand::Bare(_) => false,
+        _ => true,
+    };
     crate::quick_builds::warn_before_benchmark(context, uses_cluster).await;
     match &args.command {
         BenchCommand::RestList(list) => return rest::run(list, context).await,
         BenchCommand::Growth(growth) => return growth::run(growth, context).await,
         BenchCommand::S3(s3) => return s3::run(s3, context).await,
         BenchCommand::Cid(by_cid) => return cid::run(by_cid, context).await,
+        BenchCommand::Bare(server) => return bare::run(server, context).await,
         _ => {}
     }
     let client = context.client().await?;
@@ -148,7 +156,11 @@ pub(crate) async fn run(args: BenchArgs, context: &Context) -> Result<(), CliErr
         BenchCommand::SmallRead(small) => {
             ("small-read", &small.common, small.paths(), small.size, small.parallel, false)
         }
-        BenchCommand::RestList(_) | BenchCommand::Growth(_) | BenchCommand::S3(_) | BenchCommand::Cid(_) => {
+        BenchCommand::RestList(_)
+        | BenchCommand::Growth(_)
+        | BenchCommand::S3(_)
+        | BenchCommand::Cid(_)
+        | BenchCommand::Bare(_) => {
             return Ok(());
         }
     };

@@ -4,6 +4,7 @@
 //! order, because the speed of a machine drifts. Rates and CPU times are medians of the turns. Percentiles are of all their
 //! requests together, since one turn at a large row has only a few.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -81,8 +82,16 @@ struct Measured {
     /// For one object, of the server and this process together. None if the server's processes are not known.
     cpu_ms: Option<f64>,
     client_cpu_ms: f64,
+    /// For one object, by process id. A mean of all turns, because the kernel counts in steps of 10 ms.
+    process_cpu_ms: Vec<ProcessCpu>,
     floor_cpu_ms: Option<f64>,
     floor_ops_per_s: Option<f64>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct ProcessCpu {
+    pid: u32,
+    cpu_ms: f64,
 }
 
 pub(super) async fn compare(
@@ -129,7 +138,8 @@ pub(super) async fn compare(
 
 fn route(contender: &Contender) -> Option<Route> {
     let Interface::S3(server) = &contender.interface else { return None };
-    Some(Route { client_tls: server.has_tls(), overhead: server.overhead.unwrap_or(DEFAULT_OVERHEAD) })
+    let overhead = server.overhead.unwrap_or(DEFAULT_OVERHEAD);
+    Some(Route { client_tls: server.has_tls(), overhead, local_share: server.local_share })
 }
 
 /// Puts what earlier rows have not left of the working set, and warms up.
@@ -174,6 +184,10 @@ impl Measured {
             turns.iter().map(|turn| Some(turn.cpu.total? * 1e3 / objects(turn))).collect();
         let mut latencies: Vec<Duration> = turns.iter().flat_map(|turn| &turn.latencies).copied().collect();
         latencies.sort_unstable();
+        let mut by_process = BTreeMap::<u32, f64>::new();
+        for (pid, seconds) in turns.iter().flat_map(|turn| &turn.cpu.servers) {
+            *by_process.entry(*pid).or_default() += seconds * 1e3 / latencies.len() as f64;
+        }
         Self {
             row: row.name.clone(),
             server: server.to_owned(),
@@ -187,6 +201,7 @@ impl Measured {
             p99_ms: percentile(&latencies, 99),
             cpu_ms: cpu_ms.map(median),
             client_cpu_ms: median(turns.iter().map(|turn| turn.cpu.client * 1e3 / objects(turn)).collect()),
+            process_cpu_ms: by_process.into_iter().map(|(pid, cpu_ms)| ProcessCpu { pid, cpu_ms }).collect(),
             floor_cpu_ms: None,
             floor_ops_per_s: None,
         }
@@ -227,7 +242,11 @@ mod tests {
         Turn {
             latencies: vec![Duration::from_millis(latency_ms); objects],
             elapsed: Duration::from_secs(2),
-            cpu: CpuSeconds { client: 0.5, total },
+            cpu: CpuSeconds {
+                client: 0.5,
+                total,
+                servers: total.map(|total| (7, total - 0.5)).into_iter().collect(),
+            },
             stored: Vec::new(),
         }
     }
@@ -240,5 +259,12 @@ mod tests {
         assert_eq!((measured.ops_per_s, measured.cpu_ms, measured.p99_ms), (100.0, Some(5.0), 200.0));
         let measured = Measured::of(&row, "a", &[turn(100, 1, Some(1.0)), turn(200, 1, None)]);
         assert_eq!((measured.ops_per_s, measured.cpu_ms), (75.0, None));
+    }
+
+    #[test]
+    fn the_time_of_a_process_is_spread_over_all_turns() {
+        let turns = [turn(100, 1, Some(1.0)), turn(150, 1, Some(2.0))];
+        let measured = Measured::of(&"head-1".parse().unwrap(), "a", &turns);
+        assert_eq!(measured.process_cpu_ms, [ProcessCpu { pid: 7, cpu_ms: 8.0 }]);
     }
 }

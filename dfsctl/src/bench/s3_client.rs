@@ -49,6 +49,8 @@ pub(super) struct Server {
     pub bucket: Option<String>,
     /// The line `BENCH_OVERHEAD`: how many bytes the server stores for a byte of content.
     pub overhead: Option<f64>,
+    /// The line `BENCH_LOCAL_SHARE`: which part of the stored bytes is on chunk servers that the gateway reaches without TLS.
+    pub local_share: f64,
     signer: Signer,
 }
 
@@ -81,12 +83,18 @@ impl Server {
                 ))
             })
         });
+        let local_share = value(&text, "BENCH_LOCAL_SHARE").map(|text| {
+            text.parse::<f64>().ok().filter(|share| (0.0..=1.0).contains(share)).ok_or_else(|| {
+                CliError::usage(format!("{}: BENCH_LOCAL_SHARE must be a number from 0 to 1", file.display()))
+            })
+        });
         Ok(Self {
             address: address.trim_end_matches('/').to_owned(),
             tls,
             dialer,
             bucket: value(&text, "BENCH_BUCKET"),
             overhead: overhead.transpose()?,
+            local_share: local_share.transpose()?.unwrap_or(0.0),
             signer: Signer {
                 region: needed(REGION)?,
                 access_key: needed(ACCESS_KEY)?,
