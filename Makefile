@@ -92,7 +92,7 @@ site: ## only the manual as a searchable site in ./target/site/; compiles nothin
 bench: build ## figures of this machine, also with 12 chunk servers and 10^7 files (SCALE=0: without these)
 	@scripts/bench.sh
 
-bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=)
+bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=, BEFORE=, PEERS=none)
 	@scripts/bench-peers.sh
 
 .PHONY: docker-up docker-down docker-test k8s-check k8s-test

@@ -12,7 +12,8 @@ done
 isolate=(setpriv --pdeathsig KILL unshare --net --pid --fork --kill-child --mount-proc)
 [ "$(id -u)" = 0 ] || isolate+=(--map-root-user)
 "${isolate[@]}" true || lack "this user may not make namespaces here: run it as root"
-peers=$("$here/scripts/programs.sh" "$here/scripts/peers/programs.txt")
+peers=$bin
+if [ "${PEERS:-all}" != none ]; then peers=$("$here/scripts/programs.sh" "$here/scripts/peers/programs.txt"); fi
 python=$(python3 -c 'import sys; print(sys.executable)')
 
 work=$(mktemp -d "${TMPDIR:-/tmp}/dfs-peers.XXXXXX")

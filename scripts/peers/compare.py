@@ -15,8 +15,20 @@ from typing import Any
 import document
 import growth
 import tables
-from results import BEFORE, MINIO, MODES, OURS, ROWS, SEAWEEDFS, Results, describe_machine
-from servers import ADDRESS, BenchError, Certificate, Distribute, MinIO, SeaweedFS, System, Target, output, settings
+from results import BEFORE, MINIO, MINIO_MD5, MODES, OURS, ROWS, SEAWEEDFS, Results, describe_machine
+from servers import (
+    ADDRESS,
+    BenchError,
+    Certificate,
+    Distribute,
+    MinIO,
+    MinIOWithMD5,
+    SeaweedFS,
+    System,
+    Target,
+    output,
+    settings,
+)
 
 # Rounds by the size in a row's name. Each round gets new, empty servers, which bounds the disk space: no system gives
 # the space of deleted objects back at once. All other rows are in the first round.
@@ -30,6 +42,7 @@ class Options:
     work: Path
     results: Path
     before: Path | None
+    with_peers: bool
     modes: list[str]
     rows: list[str]
     turns: str
@@ -53,9 +66,11 @@ class Options:
         for folder in filter(None, (programs, before)):
             if not (folder / "dfsctl").exists():
                 raise BenchError(f"{folder} has no dfsctl: make build puts the programs into ./bin")
-        return Options(
-            programs, peers, work, results, before, modes, rows, given("TURNS", "3"), given("TURN_SECONDS", "1")
-        )
+        if given("PEERS", "all") not in ("all", "none"):
+            raise BenchError("PEERS: write all or none")
+        with_peers = given("PEERS", "all") == "all"
+        turns, turn_seconds = given("TURNS", "3"), given("TURN_SECONDS", "1")
+        return Options(programs, peers, work, results, before, with_peers, modes, rows, turns, turn_seconds)
 
 
 def size_of(row: str) -> str:
@@ -71,7 +86,7 @@ def bench(options: Options, targets: list[Target], rows: list[str]) -> Any:
     large = is_large(rows[0])
     command = [str(options.programs / "dfsctl"), "bench", "s3", "--output", "json", "--row", ",".join(rows)]
     command += ["--turns", options.turns, "--turn-seconds", options.turn_seconds]
-    if large:
+    if large and options.with_peers:
         command += ["--floor", str(options.work)]
     for target in targets:
         if large or not target.large_only:
@@ -86,11 +101,10 @@ def run_round(options: Options, rows: list[str], results: Results) -> None:
     folder = options.work / "round"
     folder.mkdir()
     certificate = Certificate.issue(folder) if results.mode == "tls" else None
-    systems: list[System] = [
-        Distribute(OURS, options.programs, folder, certificate, current=True),
-        MinIO(MINIO, options.peers, folder, certificate),
-        SeaweedFS(SEAWEEDFS, options.peers, folder, certificate),
-    ]
+    systems: list[System] = [Distribute(OURS, options.programs, folder, certificate, current=True)]
+    if options.with_peers:
+        peers = {MINIO: MinIO, MINIO_MD5: MinIOWithMD5, SEAWEEDFS: SeaweedFS}
+        systems += [kind(name, options.peers, folder, certificate) for name, kind in peers.items()]
     if options.before:
         systems.append(Distribute(BEFORE, options.before, folder, certificate, current=False))
     try:
@@ -99,7 +113,8 @@ def run_round(options: Options, rows: list[str], results: Results) -> None:
         results.versions = {system.name: system.version() for system in systems}
         for large in (False, True):
             if some := [row for row in rows if is_large(row) == large]:
-                results.add(bench(options, targets, some))
+                figures = bench(options, targets, some)
+                results.add(figures, {pid: name for system in systems for pid, name in system.process_names().items()})
     except BenchError:
         # The logs are deleted with the data.
         print("\n".join(system.log_tails() for system in systems), file=sys.stderr)
@@ -124,8 +139,8 @@ def run_mode(options: Options, mode: str) -> None:
         results.save(saved)
     print(f"\n{tables.report(results)}\n", flush=True)
     print(f"That took {time.monotonic() - start:.0f} s. All figures are in {saved}", file=sys.stderr)
-    if options.rows != list(ROWS) or settings():
-        print("The document stays as it is: it shows only runs of all rows with default settings.", file=sys.stderr)
+    if options.rows != list(ROWS) or settings() or not options.with_peers:
+        print("The document stays as it is: it shows only runs of all rows and peers with defaults.", file=sys.stderr)
     else:
         document.update(results)
 
@@ -157,6 +172,8 @@ def main() -> None:
         raise BenchError("run scripts/bench-peers.sh, which makes the namespaces for this")
     options = Options.read()
     counts = growth.read_counts(os.environ.get("COUNTS", ""))
+    if counts and not options.with_peers:
+        raise BenchError("COUNTS compares with SeaweedFS: leave out PEERS=none")
     output(["ip", "link", "set", "lo", "up"])
     output(["ip", "address", "add", f"{ADDRESS}/32", "dev", "lo"])
     for mode in options.modes:

@@ -19,7 +19,6 @@ def update(results: Results) -> None:
         raise BenchError(f"{DOCUMENT} lacks the lines {begin} and {end}")
     picture = DOCUMENT.with_name(f"peers-{results.mode}.svg")
     picture.write_text(plot.svg(results))
-    # The document describes one version, so it has no column for older programs.
-    section = f"{tables.report(results, with_before=False)}\n\n![{MODES[results.mode]}: rates as bars]({picture.name})"
+    section = f"{tables.report(results, for_document=True)}\n\n![{MODES[results.mode]}: rates as bars]({picture.name})"
     DOCUMENT.write_text(f"{head}{begin}\n\n{section}\n\n{end}{tail}")
     print(f"Wrote {DOCUMENT} and {picture.name}", file=sys.stderr)

@@ -1,10 +1,10 @@
 """Draws the rates of a run as an SVG: for each row a bar for each server, relative to the row's fastest."""
 
-from results import CODED, MINIO, MODES, OURS, ROWS, SEAWEEDFS, Results
+from results import CODED, MINIO, MINIO_MD5, MODES, OURS, ROWS, SEAWEEDFS, Results
 from tables import number
 
 # Of the palette of Okabe and Ito, which colour-blind readers can tell apart.
-COLOURS = {OURS: "#0072b2", CODED: "#56b4e9", MINIO: "#d55e00", SEAWEEDFS: "#009e73"}
+COLOURS = {OURS: "#0072b2", CODED: "#56b4e9", MINIO: "#d55e00", MINIO_MD5: "#e69f00", SEAWEEDFS: "#009e73"}
 WIDTH, LEFT, LONGEST, TOP, BAR, GAP = 760, 190, 510, 64, 11, 10
 
 

@@ -10,7 +10,11 @@ from pathlib import Path
 from typing import Any
 
 OURS, CODED, BEFORE, MINIO, SEAWEEDFS = "Distribute", "Distribute 2+1", "before", "MinIO", "SeaweedFS"
+BEFORE_CODED, MINIO_MD5 = "before 2+1", "MinIO, MD5"
+# The best peer is one of these.
 PEERS = (MINIO, SEAWEEDFS)
+# In rows without a 2+1 bucket, three copies stand in for it.
+STAND_INS = {CODED: OURS, BEFORE_CODED: BEFORE}
 MODES = {"plain": "S3 over plain HTTP", "tls": "TLS on every connection"}
 # The rows of `dfsctl bench s3 --row all`, and what the tables call them.
 ROWS = {
@@ -52,9 +56,13 @@ class Results:
     # One FLOOR for each round with large rows.
     floors: list[dict[str, float]] = field(default_factory=list)
 
-    def add(self, figures: Any) -> None:
-        """Takes the JSON of `dfsctl bench s3 --row`."""
+    def add(self, figures: Any, process_names: dict[int, str]) -> None:
+        """Takes the JSON of `dfsctl bench s3 --row`. Processes of one name are summed."""
         for measured in figures["rows"]:
+            by_name: dict[str, float] = measured.setdefault("cpu_ms_by_name", {})
+            for process in measured.get("process_cpu_ms", []):
+                if name := process_names.get(process["pid"]):
+                    by_name[name] = by_name.get(name, 0) + process["cpu_ms"]
             self.measured.setdefault(measured["row"], {})[measured["server"]] = measured
         if figures["floor"]:
             self.floors.append(figures["floor"])
@@ -67,7 +75,8 @@ class Results:
 
     def servers(self) -> list[str]:
         """Those that have a figure in any row."""
-        return [name for name in (BEFORE, OURS, CODED, *PEERS) if any(name in row for row in self.measured.values())]
+        names = (BEFORE, BEFORE_CODED, OURS, CODED, MINIO, MINIO_MD5, SEAWEEDFS)
+        return [name for name in names if any(name in row for row in self.measured.values())]
 
     def figure(self, row: str, server: str, name: str) -> float | None:
         value: float | None = self.measured[row].get(server, {}).get(name)
@@ -76,11 +85,13 @@ class Results:
     def streams(self, row: str) -> int:
         return int(self.measured[row][OURS]["streams"])
 
-    def ratio(self, row: str, server: str) -> float:
-        """To the rate of the faster peer. In rows without a 2+1 bucket, three copies stand in for it."""
+    def rate(self, row: str, server: str) -> float:
         measured = self.measured[row]
-        rate = measured.get(server, measured[OURS])["ops_per_s"]
-        return float(rate / max(measured[peer]["ops_per_s"] for peer in PEERS))
+        return float(measured[server if server in measured else STAND_INS[server]]["ops_per_s"])
 
-    def mean_ratio(self, server: str) -> float:
-        return statistics.geometric_mean(self.ratio(row, server) for row in self.rows())
+    def ratio(self, row: str, server: str, others: tuple[str, ...]) -> float:
+        """To the rate of the fastest of the others."""
+        return self.rate(row, server) / max(self.rate(row, other) for other in others)
+
+    def mean_ratio(self, server: str, others: tuple[str, ...]) -> float:
+        return statistics.geometric_mean(self.ratio(row, server, others) for row in self.rows())

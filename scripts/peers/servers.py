@@ -5,6 +5,7 @@ Everything runs in the network namespace of scripts/bench-peers.sh, so ports are
 
 import base64
 import contextlib
+import hashlib
 import json
 import os
 import re
@@ -17,6 +18,8 @@ import urllib.request
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+
+from s3 import S3, read_env
 
 # An address of the namespace's loopback interface. In a container MinIO refuses 127.0.0.1 for its peers.
 ADDRESS = "192.0.2.1"
@@ -69,12 +72,19 @@ def output(
     return done.stdout
 
 
+def leader_of(programs: Path, cluster: Path) -> str:
+    """The name of the member that leads a dev cluster."""
+    status = output([programs / "dfsctl", "--config", cluster / "dfsctl.toml", "cluster", "status", "--output", "json"])
+    return str(json.loads(status)["leader"])
+
+
 class System:
     """The processes of one storage system, with their data and logs in one folder."""
 
     def __init__(self, name: str, programs: Path, folder: Path, certificate: Certificate | None) -> None:
         self.name, self.programs, self.certificate = name, programs, certificate
-        self.folder = folder / name
+        # MinIO has the path in a URL.
+        self.folder = folder / re.sub(r"\W+", "-", name)
         self.folder.mkdir()
         self.env = {"PATH": os.environ["PATH"], "HOME": str(self.folder), "TMPDIR": str(self.folder)}
         self.children: dict[Path, subprocess.Popen[bytes]] = {}
@@ -90,6 +100,10 @@ class System:
 
     def pids(self) -> list[int]:
         return [child.pid for child in self.children.values()]
+
+    def process_names(self) -> dict[int, str]:
+        """By process id, for the table of CPU times. Empty for a peer."""
+        return {}
 
     def stop(self) -> None:
         """The data is thrown away, so nothing has to end in good order."""
@@ -149,6 +163,8 @@ class MinIO(System):
     """Three servers with one drive each, which makes 2+1."""
 
     PORTS = (9001, 9002, 9003)
+    # With it MinIO encrypts every object, and computes no MD5.
+    AUTO_ENCRYPTION = "on"
 
     def start(self) -> list[Target]:
         self.env |= {
@@ -160,7 +176,7 @@ class MinIO(System):
             "MINIO_ROOT_USER": self.access_key,
             "MINIO_ROOT_PASSWORD": self.secret_key,
             "MINIO_KMS_SECRET_KEY": "bench:" + base64.b64encode(secrets.token_bytes(32)).decode(),
-            "MINIO_KMS_AUTO_ENCRYPTION": "on",
+            "MINIO_KMS_AUTO_ENCRYPTION": self.AUTO_ENCRYPTION,
         }
         certs = self.folder / "certs"
         (certs / "CAs").mkdir(parents=True)
@@ -184,6 +200,32 @@ class MinIO(System):
     def version(self) -> str:
         found = re.search(r"\d{4}-\d\d-\d\d", output([self.programs / "minio", "--version"], self.env))
         return found.group() if found else "of unknown version"
+
+
+class MinIOWithMD5(MinIO):
+    """It encrypts by a default of the bucket, and so its ETags are MD5 sums, as ours are."""
+
+    PORTS = (9011, 9012, 9013)
+    AUTO_ENCRYPTION = "off"
+    ENCRYPTION = (
+        b'<ServerSideEncryptionConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Rule>'
+        b"<ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault>"
+        b"</Rule></ServerSideEncryptionConfiguration>"
+    )
+
+    def start(self) -> list[Target]:
+        targets = super().start()
+        content = secrets.token_bytes(1 << 20)
+        with contextlib.closing(S3(read_env(targets[0].env_file))) as client:
+            self.wait_for("the bucket", lambda: client.send("PUT", "/bench").status in (200, 409))
+            configured = client.send("PUT", "/bench", self.ENCRYPTION, "encryption")
+            if configured.status != 200:
+                raise BenchError(f"{self.name} did not take the default encryption: {configured.body!r}")
+            headers = client.send("PUT", "/bench/probe", content).headers
+        etag = f'"{hashlib.md5(content, usedforsecurity=False).hexdigest()}"'
+        if (headers["etag"], headers["x-amz-server-side-encryption"]) != (etag, "AES256"):
+            raise BenchError(f"{self.name} does not both encrypt and return the MD5 {etag}:\n{headers}")
+        return targets
 
 
 class SeaweedFS(System):
@@ -248,12 +290,14 @@ def settings() -> dict[str, str]:
 
 
 class Distribute(System):
-    """Three metadata servers, three chunk servers and a gateway. Among themselves they always speak TLS."""
+    """Three metadata servers, three chunk servers and a gateway, as on three machines.
+
+    The gateway shares a Unix socket with one chunk server. All other connections between them have TLS.
+    """
 
     def __init__(self, name: str, programs: Path, folder: Path, certificate: Certificate | None, current: bool) -> None:
-        """Only the `current` programs get the settings of the environment, and a bucket with 2+1."""
+        """Only the `current` programs get the settings of the environment."""
         super().__init__(name, programs, folder, certificate)
-        self.current = current
         self.cluster = self.folder / "cluster"
         self.env["DFSCTL_CONFIG"] = str(self.cluster / "dfsctl.toml")
         if current:
@@ -265,17 +309,30 @@ class Distribute(System):
     def start(self) -> list[Target]:
         self.dfsctl("dev", "up", "--detach", "--gateways", "1", "--data-dir", self.cluster)
         lines = (self.cluster / "s3.env").read_text()
+        sockets = self.socket_dir()
+        lines += f"export BENCH_LOCAL_SHARE={len(list(sockets.glob('*.sock'))) / 3 if sockets else 0}\n"
         if not self.certificate:
+            if sockets:
+                self.env["DFS_SOCKET_DIR"] = str(sockets)
             lines = re.sub(r"https://[0-9.:]+", f"http://{self.start_plain_gateway()}", lines)
         self.dfsctl("bucket", "create", "bench", "--copies", "3")
         copies = self.folder / f"{self.name}.env"
         copies.write_text(lines)
-        if not self.current:
-            return [Target(copies, self.pids())]
         self.dfsctl("bucket", "create", "coded", "--erasure", "2+1")
         coded = self.folder / f"{self.name} 2+1.env"
         coded.write_text(f"{lines}export BENCH_BUCKET=coded\nexport BENCH_OVERHEAD=1.5\n")
         return [Target(copies, self.pids()), Target(coded, self.pids(), large_only=True)]
+
+    def socket_dir(self) -> Path | None:
+        """The folder that `dev up` gave to its gateway and the first chunk server. Programs of 0.9 have none."""
+        if "DFS_SOCKET_DIR" in self.env:
+            return Path(self.env["DFS_SOCKET_DIR"]) if self.env["DFS_SOCKET_DIR"] else None
+        if "--socket-dir" not in output([self.programs / "gateway", "--help"], self.env):
+            return None
+        folder = self.cluster / "sockets/1"
+        if len(list(folder.glob("*.sock"))) != 1:
+            raise BenchError(f"{folder} should have one socket: set TMPDIR to a shorter path")
+        return folder
 
     def start_plain_gateway(self) -> str:
         """Returns its address. The gateway of `dev up` has TLS, and stays idle."""
@@ -289,16 +346,25 @@ class Distribute(System):
         self.wait_for("the gateway", lambda: serving.search(log.read_text()))
         return str(serving.findall(log.read_text())[0])
 
-    def detached_pids(self) -> list[int]:
+    def detached(self) -> dict[int, str]:
+        """The servers of `dev up`: their names by process id."""
         file = self.cluster / "cluster.json"
-        return [process["pid"] for process in json.loads(file.read_text())["processes"]] if file.exists() else []
+        processes = json.loads(file.read_text())["processes"] if file.exists() else []
+        return {process["pid"]: process["id"] for process in processes}
 
     def pids(self) -> list[int]:
-        return super().pids() + self.detached_pids()
+        return super().pids() + list(self.detached())
+
+    def process_names(self) -> dict[int, str]:
+        leader = leader_of(self.programs, self.cluster)
+        followers = sorted({"m1", "m2", "m3"} - {leader})
+        roles = {"g1": "gateway", leader: "leader"} | {name: f"follower {n}" for n, name in enumerate(followers, 1)}
+        names = {pid: roles.get(name, name) for pid, name in self.detached().items()}
+        return names | dict.fromkeys(super().pids(), "gateway")
 
     def stop(self) -> None:
         super().stop()
-        for pid in self.detached_pids():
+        for pid in self.detached():
             # They are orphans of `dev up`, and so children of this process, which is the first of its PID namespace.
             with contextlib.suppress(ProcessLookupError, ChildProcessError):
                 os.kill(pid, signal.SIGKILL)

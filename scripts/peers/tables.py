@@ -2,9 +2,19 @@
 
 import statistics
 
-from results import BEFORE, CODED, MODES, OURS, PEERS, ROWS, Results
+from results import BEFORE, BEFORE_CODED, CODED, MINIO_MD5, MODES, OURS, PEERS, ROWS, STAND_INS, Results
 
-RATIOS = {BEFORE: "before / best", OURS: "ours / best", CODED: "with 2+1"}
+# The heading of each ratio, whose rate it divides, and by the fastest of which.
+RATIOS: list[tuple[str, str, tuple[str, ...]]] = [
+    ("ours / before", OURS, (BEFORE,)),
+    ("with 2+1", CODED, (BEFORE_CODED,)),
+    ("before / best", BEFORE, PEERS),
+    ("ours / best", OURS, PEERS),
+    ("with 2+1", CODED, PEERS),
+    ("ours / MinIO, MD5", OURS, (MINIO_MD5,)),
+    ("with 2+1", CODED, (MINIO_MD5,)),
+]
+PROCESSES = ("gateway", "leader", "follower 1", "follower 2", "n1", "n2", "n3")
 
 
 def number(value: float | None) -> str:
@@ -22,13 +32,17 @@ def table(lines: list[list[str]]) -> str:
 
 
 def rates(results: Results, servers: list[str]) -> str:
-    ours = [server for server in servers if server not in PEERS]
-    lines = [["objects a second", "streams", *servers, *(RATIOS[server] for server in ours)]]
+    shown = [
+        (heading, server, others)
+        for heading, server, others in RATIOS
+        if server in servers and all(STAND_INS.get(other, other) in servers for other in others)
+    ]
+    lines = [["objects a second", "streams", *servers, *(heading for heading, _, _ in shown)]]
     for row in results.rows():
         figures = [number(results.figure(row, server, "ops_per_s")) for server in servers]
-        ratios = [f"{results.ratio(row, server):.2f}" for server in ours]
+        ratios = [f"{results.ratio(row, server, others):.2f}" for _, server, others in shown]
         lines.append([ROWS[row], str(results.streams(row)), *figures, *ratios])
-    means = [f"{results.mean_ratio(server):.2f}" for server in ours]
+    means = [f"{results.mean_ratio(server, others):.2f}" for _, server, others in shown]
     return table([*lines, ["geometric mean", "", *("" for _ in servers), *means]])
 
 
@@ -39,6 +53,16 @@ def costs(results: Results, servers: list[str]) -> str:
 
     lines = [[ROWS[row], str(results.streams(row)), *(cell(row, name) for name in servers)] for row in results.rows()]
     return table([["CPU ms an object / p99 ms", "streams", *servers], *lines])
+
+
+def processes(results: Results, servers: list[str]) -> str:
+    lines = [["CPU ms an object", "client", *PROCESSES]]
+    for row in results.rows():
+        for server in servers:
+            if by_name := results.measured[row].get(server, {}).get("cpu_ms_by_name"):
+                figures = (results.figure(row, server, "client_cpu_ms"), *map(by_name.get, PROCESSES))
+                lines.append([f"{row}, {server}", *map(number, figures)])
+    return table(lines)
 
 
 def floors(results: Results) -> str:
@@ -58,12 +82,16 @@ def floors(results: Results) -> str:
     return f"{table(lines)}\n\nCPU seconds for one pass over a GiB: {each}. {disk}"
 
 
-def report(results: Results, with_before: bool = True) -> str:
-    servers = [server for server in results.servers() if with_before or server != BEFORE]
-    versions = ", ".join(f"{name} {results.versions[name]}" for name in (OURS, *PEERS))
+def report(results: Results, for_document: bool = False) -> str:
+    """The document describes one version, so it has no column for older programs. Nor has it the single processes."""
+    servers = [name for name in results.servers() if not (for_document and name in (BEFORE, BEFORE_CODED))]
+    versions = ", ".join(f"{name} {results.versions[name]}" for name in (BEFORE, OURS, *PEERS) if name in servers)
     command = f"make bench-peers MODES={results.mode} TURNS={results.turns} TURN_SECONDS={results.turn_seconds}"
+    command += "" if PEERS[0] in servers else " PEERS=none"
     parts = [f"{MODES[results.mode]}, on {results.machine}.\n{versions}.\n`{command}`"]
     parts += [rates(results, servers), costs(results, servers)]
+    if not for_document:
+        parts.append(processes(results, servers))
     if results.floors:
         parts.append(floors(results))
     return "\n\n".join(parts)
