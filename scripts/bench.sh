@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Measures this machine: runs `dfsctl bench` on a new cluster in a temporary folder. For comparison dfsctl also measures the
 # disk and loopback TCP alone. It adds up the CPU time of all processes. SIZE and COUNT change the amounts.
-# Then it measures larger clusters, which takes about an hour. SCALE=0 leaves that out.
+# Then it counts what small S3 requests cost in each process, and measures larger clusters, which takes about an hour.
+# SCALE=0 leaves the larger clusters out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -24,6 +25,9 @@ echo "machine: $(nproc) cores, $(awk '/MemTotal/ {printf "%.1f GiB", $2 / 104857
 "$bin/dfsctl" bench small-read --count "$count"
 "$bin/dfsctl" bench rest-list --count "$count"
 finish
+
+stage "Counts for each request"
+"$here/scripts/counts.sh"
 
 if [ "${SCALE:-1}" != 0 ]; then
   unset SIZE COUNT
