@@ -65,6 +65,9 @@ cases! {
     rename: RenameRequest, Write, |t| {
         mutation: mutation(), from: format!("/{}/x", t.bucket), to: format!("/{}/z", t.bucket)
     };
+    rename_prefix: RenamePrefixRequest, Write, |t| {
+        mutation: mutation(), from: format!("/{}/folder", t.bucket), to: format!("/{}/moved", t.bucket)
+    };
     // Reading an old version and writing it somewhere: only who manages the bucket may do both.
     copy: CopyRequest, Manage, |t| { mutation: mutation(), from: t.old(), to: format!("/{}/z", t.bucket) };
     copy_batch: CopyBatchRequest, Manage, |t| {

@@ -55,6 +55,7 @@ impl Things {
         };
         let old = ann.put_inline(put("one")).await?.into_inner();
         ann.put_inline(put("two")).await?;
+        ann.put_inline(v1::PutInlineRequest { path: format!("/{name}/folder/x"), ..put("three") }).await?;
         let path = format!("/{name}/upload");
         let begin = v1::InitUploadRequest { mutation: mutation(), path, ..Default::default() };
         let upload = ann.init_upload(begin).await?.into_inner().upload_id;

@@ -9,6 +9,7 @@ mod cors;
 mod enrollment;
 mod files;
 mod folder_links;
+mod folders;
 mod import;
 mod lifecycle;
 mod links;
@@ -25,6 +26,7 @@ mod tags;
 mod users;
 
 pub use folder_links::{EndedLinks, FolderLinks};
+pub use folders::RenamedPrefix;
 pub use links::NewLink;
 pub use quotas::QuotaOf;
 

@@ -198,6 +198,10 @@ pub const LOG_RETENTION_BYTES: u64 = 4 * GIB;
 // Lists.
 pub const MAX_LIST_ENTRIES: u32 = 1000;
 pub const MAX_LIST_ROWS_EXAMINED: u32 = 10_000;
+/// Files of a folder that one command renames.
+pub const MAX_RENAMED_FILES: usize = 1024;
+/// Their old and new keys together, which all stand in one entry of the change feed.
+pub const MAX_RENAMED_KEY_BYTES: usize = 256 * KIB as usize;
 pub const MAX_CURSOR_BYTES: usize = 2 * MAX_KEY_BYTES + 64;
 
 // Background work proposed in one command.

@@ -3,7 +3,7 @@
 //! The claims come from a read token, whose MAC the caller has verified. They stand in for the name that the version had, and
 //! for the fact that it was current. Everything else is decided again, so a revocation ends the read.
 
-use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
+use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 
 use super::{AccessRequest, Authorized, S3Action, ScopeRequest, Target, Viewer, authorize, denied};
@@ -13,10 +13,12 @@ use crate::rows;
 use crate::rows::feed::FeedEntries;
 use crate::rows::files::Files;
 use crate::rows::manifests::Manifests;
+use crate::rules::feed::renames;
 
-const ENTRIES_PER_SCAN: usize = 256;
+/// Few, because the entry of a folder's rename can have 2,048 changes.
+const ENTRIES_PER_SCAN: usize = 64;
 /// Bounds the search for a rename to a million changes of the bucket between two calls of one read.
-const MAX_SCANS: usize = 4096;
+const MAX_SCANS: usize = 16_384;
 
 /// Whether the version still has the file id and the number that the claims name.
 pub fn is_in_place(kv: &dyn KvRead, claims: &v1::ReadClaims) -> Result<bool, DfsError> {
@@ -39,11 +41,7 @@ pub fn follow_renames(kv: &dyn KvRead, mut claims: v1::ReadClaims) -> Result<v1:
         }
         for ((_, position), entry) in entries {
             claims.position = position;
-            if let [from, to] = &entry.changes[..]
-                && entry.cause() == FileChangeCause::Rename
-                && from.kind() == FileChangeKind::Delete
-                && from.file_id == claims.file_id
-            {
+            if let Some((_, to)) = renames(&entry).find(|(from, _)| from.file_id == claims.file_id) {
                 (claims.file_id, claims.version) = (to.file_id.clone(), to.version);
                 if is_in_place(kv, &claims)? {
                     return Ok(claims);

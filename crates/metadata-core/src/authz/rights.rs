@@ -69,6 +69,7 @@ operations! {
     VerifyCopies: Administer,
     Delete: Write,
     Rename: Write,
+    RenamePrefix: Write,
     Copy: Write,
     CopyBatch: Write,
     SetLock: Write,

@@ -87,6 +87,10 @@ pub(super) fn if_versioned(proposal: &Proposal<'_>, c: &v1::RenameFile) -> AddsD
     Ok(bucket_by_id(proposal.kv, BucketId::from_slice(&c.bucket_id)?)?.as_ref().is_some_and(has_versions))
 }
 
+pub(super) fn if_folder_versioned(proposal: &Proposal<'_>, c: &v1::RenamePrefix) -> AddsData {
+    if_versioned(proposal, &v1::RenameFile { bucket_id: c.bucket_id.clone(), ..Default::default() })
+}
+
 /// With versioning, S3 gives a delete marker also to a name that has no file.
 pub(super) fn if_only_a_marker(proposal: &Proposal<'_>, c: &v1::DeleteFile) -> AddsData {
     let bucket = BucketId::from_slice(&c.bucket_id)?;

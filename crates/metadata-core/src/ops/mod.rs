@@ -78,6 +78,7 @@ mod release_references;
 mod remove_link;
 mod remove_principal;
 mod rename_file;
+mod rename_prefix;
 mod renew_session;
 mod replace_node;
 mod revoke_certificate;
@@ -149,6 +150,8 @@ mod published_tests;
 mod quota_model;
 #[cfg(test)]
 mod quota_tests;
+#[cfg(test)]
+mod rename_prefix_tests;
 #[cfg(test)]
 mod session_tests;
 #[cfg(test)]
@@ -321,6 +324,7 @@ operations! {
     EndFolderLink => end_folder_link: never,
     RecordBackup => record_backup: never,
     RecordKit => record_kit: never,
+    RenamePrefix => rename_prefix: if_folder_versioned,
     SetMaintenance => set_maintenance: never,
   }
 }

@@ -12,6 +12,9 @@
 //!
 //! Lifecycle rules and `Last-Modified` are about names, so they count from the rename (`rules/version_times.rs`). Publications
 //! are about content, so they go along.
+//!
+//! The versions that one `RenamePrefix` makes all have its position as their number. `if_version` could not tell them apart if one
+//! took the name of another, so such a version gets a new number when it moves again.
 
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
@@ -27,8 +30,8 @@ use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7};
 use crate::rules::forms::{self, Check};
 use crate::rules::versions::{
-    self, Target, check_version, detach, drop_version, file_of, head_for, install, mark, policy_for,
-    unused_id,
+    self, Target, check_version, detach, drop_version, file_of, head_for, install, mark, nth_unused_id,
+    policy_for,
 };
 use crate::rules::{access_lists, buckets, manifests, published, tags, version_times, versioning};
 
@@ -40,6 +43,11 @@ pub(super) fn check(c: &v1::RenameFile) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     ctx.require(Operation::Rename)?;
+    rename(ctx, c, None)
+}
+
+/// `index`: of the file among those that the command renames, if that is a folder.
+pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) -> OpResult {
     let (bucket_id, bucket) = buckets::for_key(ctx, &c.bucket_id, &c.to, S3Action::PutObject)?;
     // The old name goes.
     let may_go = buckets::may(ctx, Wanted::file(&bucket, &c.from), S3Action::DeleteObject)?;
@@ -68,10 +76,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     let stays = leaves_history || is_guarded || published::has_many(ctx, file_of(&head)?)?;
     let writes_over = versioning::has_versions(&bucket) || target.is_some() || stays;
     if c.from != c.to && writes_over && ctx.feature_level()? >= RELEASE_0_3 {
-        return write_over(ctx, c, bucket_id, &bucket, &head, is_guarded);
+        return write_over(ctx, c, bucket_id, &bucket, &head, is_guarded, index);
     }
     let file_id = file_of(&head)?;
-    let (version, id) = (head.version, head.file_id.clone());
+    let (mut version, id) = (head.version, head.file_id.clone());
     if c.from != c.to {
         ctx.delete::<Heads>(&(bucket_id, Tail(c.from.clone())));
         let mut file = ctx.must_get::<Files>(&file_id)?;
@@ -79,14 +87,21 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
         ctx.put::<Files>(&file_id, &file);
         published::rename(ctx, file_id, &c.to)?;
         if ctx.feature_level()? >= RELEASE_0_5 {
-            let current = (file_id, Newest(version));
-            let mut row = ctx.must_get::<Versions>(&current)?;
+            let old = version;
+            let mut row = ctx.must_get::<Versions>(&(file_id, Newest(old)))?;
+            if row.shares_number {
+                version = versions::renumber(ctx, bucket_id, file_id, old, row.size)?;
+                row.shares_number = index.is_some();
+            }
             row.written_ms = ctx.clock.cluster_ms;
             if version_times::are_recorded(ctx)? {
                 version_times::arrive(ctx, &mut row)?;
                 head = head_for(file_id, &file, version, &row);
             }
-            ctx.put::<Versions>(&current, &row);
+            ctx.put::<Versions>(&(file_id, Newest(version)), &row);
+            if version != old {
+                published::move_version(ctx, (file_id, old), (file_id, version), &c.to)?;
+            }
         }
         if let Some(target) = target {
             detach(ctx, &target, bucket.keep_ms)?;
@@ -103,13 +118,17 @@ fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, 
     if ctx.feature_level()? < RELEASE_0_7 {
         return Ok(false);
     }
-    let mut conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
-    if conditions.any(|condition| condition.fact.starts_with(TAG_FACT)) {
+    if compares_tags(&policy) {
         return Ok(true);
     }
     let for_good = S3Action::DeleteObjectVersion;
     let is_named = policy.statements.iter().any(|statement| names(&statement.actions, for_good));
     Ok(is_named && !ctx.authorize(AccessRequest::Target(Wanted::file(bucket, key), for_good))?.is_allowed())
+}
+
+pub(super) fn compares_tags(policy: &v1::BucketPolicy) -> bool {
+    let mut conditions = policy.statements.iter().flat_map(|statement| &statement.conditions);
+    conditions.any(|condition| condition.fact.starts_with(TAG_FACT))
 }
 
 /// The current version of a file becomes that of the file with the new name. `is_kept`: it is also kept under the old name, as
@@ -121,6 +140,7 @@ fn write_over(
     bucket: &v1::BucketRow,
     head: &v1::HeadRow,
     is_kept: bool,
+    index: Option<u16>,
 ) -> OpResult {
     let from = file_of(head)?;
     let mut row = ctx.must_get::<Versions>(&(from, Newest(head.version)))?;
@@ -130,11 +150,16 @@ fn write_over(
     version_times::arrive(ctx, &mut row)?;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
     manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;
-    let new = unused_id(ctx.position);
+    let new = nth_unused_id(ctx.position, index.unwrap_or(0));
     let target =
         Target { bucket_id, bucket, key: &c.to, file_id: new, spare_id: new, if_version: c.if_to_version };
     let file_id = install(ctx, &target, &row)?;
     let position = ctx.position;
+    if index.is_some() {
+        let key = (file_id, Newest(position));
+        let installed = v1::VersionRow { shares_number: true, ..ctx.must_get::<Versions>(&key)? };
+        ctx.put::<Versions>(&key, &installed);
+    }
     published::move_version(ctx, (from, head.version), (file_id, position), &c.to)?;
     if is_kept || versioning::has_versions(bucket) {
         versioning::delete(ctx, bucket_id, bucket, &c.from, Some(head))?;

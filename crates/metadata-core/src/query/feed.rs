@@ -9,10 +9,11 @@ use crate::authz::Authorized;
 use crate::kv::KvRead;
 use crate::rows;
 use crate::rows::feed::{FeedEntries, Feeds, Notifications};
+use crate::rules::feed::renames;
 
 /// Changes that one page looks at, whether they have its prefix or not.
 const MAX_SCANNED_CHANGES: usize = 4096;
-/// Few, because an entry can have hundreds of changes.
+/// Few, because an entry can have 2,048 changes.
 const ENTRIES_PER_SCAN: usize = 64;
 /// The budget of all feeds cuts the largest ones, so a feed below this size was trimmed only by age.
 const SMALL_FEED_BYTES: u64 = 64 << 10;
@@ -121,6 +122,21 @@ pub fn oldest_cursor(kv: &dyn KvRead, row: &v1::FeedRow) -> Result<u64, DfsError
 
 pub fn feed(kv: &dyn KvRead, bucket: BucketId) -> Result<v1::FeedRow, DfsError> {
     Ok(rows::get::<Feeds>(kv, &bucket)?.unwrap_or_default())
+}
+
+/// What the command at this position has renamed, if the feed still has it.
+pub fn renamed_files(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    position: u64,
+) -> Result<Vec<v1::RenamedFile>, DfsError> {
+    let entry = rows::get::<FeedEntries>(kv, &(bucket, position))?.unwrap_or_default();
+    let files = renames(&entry).map(|(_, new)| v1::RenamedFile {
+        key: new.key.clone(),
+        file_id: new.file_id.clone(),
+        version: new.version,
+    });
+    Ok(files.collect())
 }
 
 /// The rules of a bucket, and how far each of their targets is behind.

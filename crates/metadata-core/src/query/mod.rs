@@ -143,7 +143,7 @@ pub use work::{
 pub mod system {
     pub use super::bucket_versions::bucket_versions;
     pub use super::buckets::{bucket_by_id, bucket_by_name};
-    pub use super::feed::{feed, notifications_row};
+    pub use super::feed::{feed, notifications_row, renamed_files};
     pub use super::files::{head, version, versions_page};
     pub use super::list::list;
     pub use super::uploads::{multiparts_page, part, upload};

@@ -28,7 +28,7 @@ row!(
     /// (bucket, [`listed_as`]).
     PublicationsByKey: PublicationByKey, (BucketId, Tail) => ());
 row!(
-    /// (version): it is to be published. A version's number is a position, so no two files have the same.
+    /// (version): it is to be published. A version's number is a position, which no two files share in a bucket that publishes.
     ToPublish: ToPublish, u64 => v1::ToPublishRow);
 
 /// The last bits of the index's first number say who has published the block.

@@ -107,6 +107,15 @@ pub(crate) fn entry_bytes(entry: &v1::FeedEntryRow) -> u64 {
     ENTRY_OVERHEAD_BYTES + entry.encoded_len() as u64
 }
 
+/// The old and the new name of each file that an entry has renamed. It has the deletes first, and both halves in the order of
+/// their keys, which another prefix does not change.
+pub(crate) fn renames(entry: &v1::FeedEntryRow) -> impl Iterator<Item = (&v1::HeadChange, &v1::HeadChange)> {
+    let changes = if entry.cause() == FileChangeCause::Rename { &entry.changes[..] } else { &[] };
+    let (old, new) =
+        changes.split_at(changes.partition_point(|change| change.kind() == FileChangeKind::Delete));
+    old.iter().zip(new)
+}
+
 fn written_heads(writes: &WriteSet) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
     let (from, to) = rows::prefix_range::<Heads>(&());
     writes
@@ -168,7 +177,7 @@ fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {
         }
         Kind::PutInline(_) | Kind::BeginDeferred(_) => FileChangeCause::Write,
         Kind::CopyFile(_) => FileChangeCause::Copy,
-        Kind::RenameFile(_) => FileChangeCause::Rename,
+        Kind::RenameFile(_) | Kind::RenamePrefix(_) => FileChangeCause::Rename,
         Kind::DeleteFile(_) => FileChangeCause::Delete,
         Kind::ExpireObjects(_) => FileChangeCause::Lifecycle,
         Kind::SetTags(tags) if tags.sealed_tags.is_empty() => FileChangeCause::Untag,

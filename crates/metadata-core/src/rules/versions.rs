@@ -91,7 +91,13 @@ pub(crate) fn protects(ctx: &Ctx<'_>, bucket: BucketId) -> Result<bool, RowError
 /// A file id that no file has. It consists of the position of a command, after a prefix that UUIDv7 will not reach for
 /// thousands of years.
 pub(crate) fn unused_id(position: u64) -> FileId {
+    nth_unused_id(position, 0)
+}
+
+/// The same for one of the files that a command makes.
+pub(crate) fn nth_unused_id(position: u64, index: u16) -> FileId {
     let mut id = [0xff; 16];
+    id[6..8].copy_from_slice(&(!index).to_be_bytes());
     id[8..].copy_from_slice(&position.to_be_bytes());
     FileId(id)
 }
@@ -211,6 +217,7 @@ pub(crate) fn install_with_origin(
         first_unix_ms: 0,
         replaced_unix_ms: 0,
         displaced: None,
+        shares_number: false,
         published: is_published,
         origin,
         ..row.clone()
@@ -234,6 +241,23 @@ pub(crate) fn install_with_origin(
         versioning::replace(ctx, target.bucket_id, target.bucket, file_id, &old)?;
     }
     Ok(file_id)
+}
+
+/// The current version of a file in a bucket without versioning gets the command's position as its number. The caller writes the
+/// row and the head.
+pub(crate) fn renumber(
+    ctx: &mut Ctx<'_>,
+    bucket: BucketId,
+    file: FileId,
+    version: u64,
+    bytes: u64,
+) -> Result<u64, RowError> {
+    let content = Content { bucket, file, version, bytes };
+    let renumbered = Content { bucket, file, version: ctx.position, bytes };
+    ctx.delete::<Versions>(&(file, Newest(version)));
+    usage::remove(ctx, Part::Stored, &content)?;
+    usage::add(ctx, Part::Stored, &renumbered)?;
+    Ok(ctx.position)
 }
 
 /// A version is no longer current. It is kept for `keep_ms` of cluster time, or dropped now if that is 0. If a quota

@@ -156,8 +156,8 @@ pub(super) fn shows_a_file_at(next: &FileChange, unix_ms: u64) -> bool {
         return true;
     }
     let Ok(id) = <[u8; 16]>::try_from(&next.file_id[..]).map(u128::from_be_bytes) else { return false };
-    // A file id is a UUIDv7, or the position of the command that made the file behind bytes of 0xff.
-    let is_older = if id >> 64 == u128::from(u64::MAX) {
+    // A file id is a UUIDv7, or the position of the command that made the file behind six bytes of 0xff and an index.
+    let is_older = if id >> 80 == u128::MAX >> 80 {
         (id as u64) < next.position
     } else {
         id >> 80 <= u128::from(unix_ms)
@@ -243,5 +243,7 @@ mod tests {
         {
             assert_eq!(shows_a_file_at(&put(file_id), 1000), want);
         }
+        let in_folder = [&[0xff; 6][..], &[0xfc, 0x01], &40_u64.to_be_bytes()].concat();
+        assert!(shows_a_file_at(&put(in_folder), 1000));
     }
 }

@@ -18,6 +18,9 @@ use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
 
+/// Further events of one command have no headers. Those of a renamed folder could exceed the size of a message.
+const MAX_ENTRY_HEADER_BYTES: usize = 1 << 20;
+
 impl Session {
     /// For the event of the version that this call is about to write. The write goes on if that fails.
     pub(crate) fn keep_headers(&self, kek: &Kek, bucket: BucketId, root: &Root) {
@@ -89,6 +92,7 @@ impl<'a> EventReader<'a> {
             }
             events.push(event);
         }
+        let mut header_bytes = 0;
         for event in &mut events {
             event.bucket_owner.clone_from(&self.owner);
             if self.manages {
@@ -98,6 +102,7 @@ impl<'a> EventReader<'a> {
             }
             if !is_removal(event.kind())
                 && !is_removal(event.former_kind())
+                && header_bytes < MAX_ENTRY_HEADER_BYTES
                 && let (Some(viewer), Some(version)) = (&self.viewer, &event.version)
             {
                 event.headers = match self.headers(viewer, version, &source.sealed_headers) {
@@ -106,6 +111,8 @@ impl<'a> EventReader<'a> {
                     // The version is gone, hidden or damaged. That must not hold up the events behind it.
                     Err(_) => Default::default(),
                 };
+                header_bytes +=
+                    event.headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
             }
         }
         Ok(events)

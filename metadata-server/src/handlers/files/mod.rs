@@ -9,4 +9,5 @@ mod earlier_versions;
 mod listed_metadata;
 mod locks;
 mod read_token;
+mod rename_prefix;
 mod versions;

@@ -1,0 +1,48 @@
+//! Renames a folder in one step.
+
+use dfs_proto::v1;
+use dfs_types::ErrorCode;
+
+use crate::{Client, Result};
+
+/// The result of [`Client::rename_prefix`].
+#[derive(Clone, Debug)]
+#[must_use = "the folder may not have moved"]
+pub enum RenamedPrefix {
+    Moved(v1::RenamePrefixResponse),
+    /// Nothing has moved, for this reason. Rename the files one by one.
+    NotAtomic(String),
+}
+
+impl Client {
+    /// Renames all files of a folder atomically, each as [`rename`](Self::rename) does. `from` and `to` are paths in one bucket,
+    /// with or without a closing slash. `to` may hold nothing but its own empty marker. Then call
+    /// [`end_folder_links`](Self::end_folder_links) with the old name.
+    ///
+    /// One step takes up to 1,024 files. It needs feature level 10, and is not possible with publications or a bucket policy on
+    /// tags.
+    ///
+    /// # Errors
+    /// `not_found` if `from` has no file, `already_exists` if `to` has one, `invalid_argument` if one holds the other, and
+    /// those of renaming any of the files.
+    pub async fn rename_prefix(&self, from: &str, to: &str) -> Result<RenamedPrefix> {
+        let build = |mutation| v1::RenamePrefixRequest {
+            mutation: Some(mutation),
+            from: from.to_owned(),
+            to: to.to_owned(),
+            replace_empty: true,
+        };
+        match self.change(build).await {
+            Ok(moved) => Ok(RenamedPrefix::Moved(moved)),
+            Err(error) => match error.code {
+                ErrorCode::LimitExceeded | ErrorCode::FailedPrecondition => {
+                    Ok(RenamedPrefix::NotAtomic(error.message))
+                }
+                ErrorCode::Unimplemented => {
+                    Ok(RenamedPrefix::NotAtomic("a metadata server is older than release 0.10".to_owned()))
+                }
+                _ => Err(error),
+            },
+        }
+    }
+}

@@ -1,0 +1,143 @@
+//! RenamePrefix: renames all files of a folder in one command, each as `rename_file.rs` does. If one cannot move, none does.
+//!
+//! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
+//! Files in the trash stay under their old names.
+
+use dfs_proto::v1;
+use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_RENAMED_FILES, MAX_RENAMED_KEY_BYTES};
+use dfs_types::{BucketId, DfsError, ErrorCode};
+
+use super::ctx::{Ctx, Fault, OpResult, refuse};
+use super::rename_file::{self, compares_tags};
+use crate::authz::S3Action;
+use crate::rights::Operation;
+use crate::rows::heads::Heads;
+use crate::rows::published::PublicationsByKey;
+use crate::rows::{self, Tail};
+use crate::rules::forms::{self, Check, invalid};
+use crate::rules::{access_lists, buckets};
+
+const HEADS_PER_SCAN: usize = 256;
+
+pub(super) fn check(c: &v1::RenamePrefix) -> Check {
+    forms::id(&c.bucket_id, "bucket id")?;
+    for prefix in [&c.from, &c.to] {
+        forms::key(prefix)?;
+        forms::folder(prefix)?;
+    }
+    if c.from.starts_with(&c.to) || c.to.starts_with(&c.from) {
+        return Err(invalid(
+            "a folder cannot be renamed to itself, into itself, or to a folder that holds it",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
+    ctx.require(Operation::RenamePrefix)?;
+    // The result tells what both folders hold. The rights to change them are checked for each file.
+    buckets::for_key(ctx, &c.bucket_id, &c.from, S3Action::ListBucket)?;
+    let (bucket_id, bucket) = buckets::for_key(ctx, &c.bucket_id, &c.to, S3Action::ListBucket)?;
+
+    let mut examined = 0;
+    let sources = live_heads(ctx, bucket_id, &c.from, MAX_RENAMED_FILES + 1, &mut examined)?;
+    if sources.is_empty() {
+        return refuse(ErrorCode::NotFound, format!("there is no file in {:?}", c.from));
+    }
+    let targets = live_heads(ctx, bucket_id, &c.to, 2, &mut examined)?;
+    if targets.iter().any(|(key, head)| !(c.replace_empty && *key == c.to && head.size == 0)) {
+        return refuse(ErrorCode::AlreadyExists, format!("the folder {:?} exists already", c.to));
+    }
+    if sources.len() > MAX_RENAMED_FILES {
+        return too_large(format!("the folder has more than {MAX_RENAMED_FILES} files"));
+    }
+    let rename = |(from, _): (String, v1::HeadRow)| v1::RenameFile {
+        bucket_id: c.bucket_id.clone(),
+        to: format!("{}{}", c.to, &from[c.from.len()..]),
+        from,
+        ..Default::default()
+    };
+    let renames: Vec<_> = sources.into_iter().map(rename).collect();
+    if renames.iter().map(|one| one.from.len() + one.to.len()).sum::<usize>() > MAX_RENAMED_KEY_BYTES {
+        return too_large(format!("the old and new keys have more than {MAX_RENAMED_KEY_BYTES} bytes"));
+    }
+    if let Some(why) = obstacle(ctx, c, bucket_id, &bucket)? {
+        return refuse(
+            ErrorCode::FailedPrecondition,
+            format!("{why}, so the folder cannot move in one step"),
+        );
+    }
+
+    for (one, index) in renames.iter().zip(0_u16..) {
+        let renamed = forms::key(&one.to).map_err(Fault::from);
+        renamed.and_then(|()| rename_file::rename(ctx, one, Some(index))).map_err(|fault| match fault {
+            // The file is there, so it is hidden from the caller.
+            Fault::Refused(error) if error.code.is_not_found() => Fault::Refused(DfsError::new(
+                ErrorCode::PermissionDenied,
+                format!("you may not rename {:?}", one.from),
+            )),
+            Fault::Refused(error) => Fault::Refused(error.context(format_args!("{:?}", one.from))),
+            fatal => fatal,
+        })?;
+    }
+    Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
+}
+
+/// The first `most` files below a prefix that are not deleted. `examined` counts the heads of the whole command.
+fn live_heads(
+    ctx: &Ctx<'_>,
+    bucket: BucketId,
+    prefix: &str,
+    most: usize,
+    examined: &mut usize,
+) -> Result<Vec<(String, v1::HeadRow)>, Fault> {
+    let folder = (bucket, Tail(prefix.to_owned()));
+    let (mut live, mut after) = (Vec::new(), None);
+    loop {
+        let page = rows::scan::<Heads>(ctx.kv(), &folder, after.as_ref(), HEADS_PER_SCAN)?;
+        after = page.get(HEADS_PER_SCAN - 1).map(|(name, _)| name.clone());
+        for ((_, Tail(key)), head) in page {
+            *examined += 1;
+            if *examined > MAX_LIST_ROWS_EXAMINED as usize {
+                return too_large(format!(
+                    "the two folders have more than {MAX_LIST_ROWS_EXAMINED} keys, with those of deleted files"
+                ));
+            }
+            if !head.deleted {
+                live.push((key, head));
+            }
+            if live.len() == most {
+                return Ok(live);
+            }
+        }
+        if after.is_none() {
+            return Ok(live);
+        }
+    }
+}
+
+/// Why these files cannot share a command.
+fn obstacle(
+    ctx: &Ctx<'_>,
+    c: &v1::RenamePrefix,
+    bucket_id: BucketId,
+    bucket: &v1::BucketRow,
+) -> Result<Option<&'static str>, Fault> {
+    // The queue of versions to publish has one row for each position.
+    if bucket.publish != 0 {
+        return Ok(Some("the bucket publishes its files"));
+    }
+    // Each file can have dozens of them to rewrite.
+    for prefix in [&c.from, &c.to] {
+        if rows::first::<PublicationsByKey>(ctx.kv(), &(bucket_id, Tail(prefix.clone())))?.is_some() {
+            return Ok(Some("something in one of the folders is published"));
+        }
+    }
+    // Only the leader can open tags, and a command carries its verdict on one file.
+    let policy = access_lists::rules(ctx, bucket)?.policy;
+    Ok(policy.as_ref().is_some_and(compares_tags).then_some("the bucket's policy has a condition on tags"))
+}
+
+fn too_large<T>(why: String) -> Result<T, Fault> {
+    refuse(ErrorCode::LimitExceeded, format!("{why}, which is too much for one step"))
+}

@@ -1,0 +1,53 @@
+//! RenamePrefix: renames a folder in one command. Apply finds its files, and authorizes each.
+
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::path::split_path;
+use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode};
+use metadata_core::apply::{RELEASE_0_10, require_level};
+use metadata_core::authz::{Action, S3Action};
+use metadata_core::query;
+
+use crate::pipeline::session::Session;
+
+impl Session {
+    pub(crate) async fn rename_prefix(
+        &self,
+        request: v1::RenamePrefixRequest,
+    ) -> Result<v1::RenamePrefixResponse, DfsError> {
+        let (from, to) = (folder(&request.from)?, folder(&request.to)?);
+        if from.bucket != to.bucket {
+            let message = "a rename stays in its bucket; copy and delete to move to another";
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
+        self.file_to_write(&from, S3Action::ListBucket).await?;
+        let (bucket, view) = self.file_to_write(&to, Action::Write).await?;
+        require_level(&view, RELEASE_0_10).map_err(|error| error.context("renaming a folder in one step"))?;
+        let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
+        let kind = Kind::RenamePrefix(v1::RenamePrefix {
+            bucket_id: bucket.bucket_id,
+            from: from.key.to_string(),
+            to: to.key.to_string(),
+            replace_empty: request.replace_empty,
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        // The folder has moved, so the call must not fail any more.
+        let renamed =
+            self.local().and_then(|view| query::system::renamed_files(&view, bucket_id, result.position));
+        Ok(v1::RenamePrefixResponse {
+            files: result.count as u32,
+            renamed: renamed.unwrap_or_default(),
+            position: result.position,
+        })
+    }
+}
+
+/// The path with its closing slash.
+fn folder(path: &str) -> Result<DfsPath, DfsError> {
+    let (bucket, key) = split_path(path)?;
+    if key.is_empty() {
+        let message = format!("{path:?} is a whole bucket: name a folder in it");
+        return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+    }
+    format!("/{bucket}/{}/", key.strip_suffix('/').unwrap_or(key)).parse()
+}
