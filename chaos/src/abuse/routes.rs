@@ -71,6 +71,7 @@ const ROUTES: &[Route] = &[
     ("POST /files/{id}/rename", "/files/<file>/rename", r#"{"path":"/photos/<new>"}"#, OWNERS),
     // Older versions are for those who may manage the bucket.
     ("GET /files/{id}/versions", "/files/<file>/versions", "", &[Who::Reader, Who::Ann, Who::Admin]),
+    ("POST /folders/rename", "/folders/rename", r#"{"from":"<folder>","to":"/photos/<new>"}"#, OWNERS),
     ("POST /groups", "/groups", r#"{"name":"<new>"}"#, ADMIN),
     ("PUT /groups/{name}/members", "/groups/<group>/members", r#"{"user":"eve","member":true}"#, ADMIN),
     ("POST /init_upload", "/init_upload", r#"{"path":"/photos/<new>","size":0}"#, OWNERS),

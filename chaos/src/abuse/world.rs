@@ -236,6 +236,7 @@ impl<'a> World<'a> {
             "large" => return Ok(self.large.clone()),
             "chunk" => return Ok(self.chunk.clone()),
             "file" => (Who::Ann, "POST /files", json!({"path": format!("/photos/{name}")}), "file_id"),
+            "folder" => (Who::Ann, "POST /files", json!({"path": format!("/photos/{name}/")}), "path"),
             "upload" => {
                 let body = json!({"path": format!("/photos/{name}"), "size": 0});
                 (Who::Ann, "POST /init_upload", body, "upload_id")

@@ -171,11 +171,17 @@ fn values(cluster: &Cluster, kept: &[u8]) -> Result<Value> {
     let paths = |folder: &str, count: usize| -> Vec<String> {
         (0..count).map(|n| format!("/walk/{folder}/{n}")).collect()
     };
+    let folders = paths("folders", 10);
+    for folder in &folders {
+        make(format!("{folder}/file"))?;
+    }
     Ok(json!({
         "formats": {
             "walk-file": there,
             "walk-file-to-delete": files("to-delete", 30)?,
             "walk-file-to-rename": files("to-rename", 20)?,
+            "walk-folder-to-rename": folders,
+            "walk-folder-to-make": paths("moved", 20),
             "walk-bucket": ["walk", "other"],
             "walk-bucket-to-delete": victims,
             "walk-bucket-to-make": (0..30).map(|n| format!("made-{n}")).collect::<Vec<_>>(),
@@ -211,6 +217,8 @@ fn values(cluster: &Cluster, kept: &[u8]) -> Result<Value> {
             "CreateFile.path": "walk-path-to-make",
             "Source.file_id": "walk-file",
             "RenameFile.path": "walk-path-to-make",
+            "RenameFolder.from": "walk-folder-to-rename",
+            "RenameFolder.to": "walk-folder-to-make",
             "CreateLink.path": "walk-path",
             "InitUpload.path": "walk-path-to-make",
             "InitUpload.upload_id": "walk-upload",

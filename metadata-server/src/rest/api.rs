@@ -14,7 +14,8 @@ use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
 use super::{
-    Rest, buckets, changes, cluster, docs, files, guard, links, login, quotas, uploads, users, workers,
+    Rest, buckets, changes, cluster, docs, files, folders, guard, links, login, quotas, uploads, users,
+    workers,
 };
 
 const INTRODUCTION: &str = "\
@@ -74,6 +75,7 @@ pub(super) fn parts() -> Parts {
         .routes(routes!(files::get_file, files::delete_file))
         .routes(routes!(files::list_versions))
         .routes(routes!(files::rename_file))
+        .routes(routes!(folders::rename_folder))
         .routes(routes!(files::stat))
         .routes(routes!(changes::list_changes))
         .routes(routes!(buckets::list_buckets, buckets::create_bucket))

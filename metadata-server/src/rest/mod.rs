@@ -16,6 +16,7 @@ mod cluster;
 mod conditional;
 mod docs;
 mod files;
+mod folders;
 mod guard;
 mod html;
 mod input;

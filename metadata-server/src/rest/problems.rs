@@ -141,6 +141,8 @@ sets! {
     OfFileDelete: false, CHANGES, [NotFound, BucketNotFound, VersionMismatch, FailedPrecondition, QuotaExceeded];
     OfFileRename: true, CHANGES, [InvalidName, NotFound, BucketNotFound, VersionMismatch, AlreadyExists, FailedPrecondition,
         QuotaExceeded];
+    OfFolderRename: true, CHANGES, [InvalidName, NotFound, BucketNotFound, AlreadyExists, FailedPrecondition, QuotaExceeded,
+        Unimplemented];
     OfUploadBegin: true, CHANGES, [InvalidName, BucketNotFound, UploadNotFound, NotEnoughNodes, FailedPrecondition, QuotaExceeded];
     OfUploadCommit: true, CHANGES, [InvalidName, BucketNotFound, NotFound, UploadNotFound, VersionMismatch, ChunksMissing, ReceiptRefused,
         ManifestMismatch, NodeConflict, FailedPrecondition, QuotaExceeded];

@@ -38,6 +38,7 @@ mod program;
 mod published;
 mod quota;
 mod read_tokens;
+mod rename_prefix;
 mod recovery;
 mod request_ids;
 mod request_memory;

@@ -4,7 +4,7 @@
 use crate::support::{Answer, TestCluster, TestServer};
 use serde_json::{Value, json};
 
-async fn with(
+pub(crate) async fn with(
     server: &TestServer,
     method: &str,
     path: &str,

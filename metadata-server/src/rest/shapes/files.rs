@@ -150,6 +150,30 @@ pub struct RenameFile {
     pub if_target_version: Option<u64>,
 }
 
+/// A folder and its new name.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(example = json!({"from": "/photos/drafts/", "to": "/photos/2027/"}))]
+pub struct RenameFolder {
+    /// `/BUCKET/FOLDER/`; the last slash is optional.
+    #[schema(max_length = 1100)]
+    pub from: String,
+    /// The same, in the same bucket.
+    #[schema(max_length = 1100)]
+    pub to: String,
+}
+
+/// A folder was renamed.
+#[derive(Serialize, ToSchema)]
+pub struct RenamedFolder {
+    /// How many have moved.
+    pub files: u32,
+    /// Share links to the old name and to folders below it.
+    pub ended_links: u32,
+    /// Such a link may still work, and would give a later folder of that name: end it with `dfsctl share rm -r`.
+    pub links_incomplete: bool,
+}
+
 impl From<v1::FileInfo> for File {
     fn from(info: v1::FileInfo) -> Self {
         Self {

@@ -1,0 +1,70 @@
+//! Renaming a folder through the service: retries, the feed, and REST with the folder's links.
+
+use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
+use dfs_types::ErrorCode;
+use serde_json::json;
+
+use crate::rest_calls::with;
+use crate::support::{Client, TestServer, code, mutation};
+
+async fn with_folder(server: &TestServer) -> Client {
+    let mut admin = server.admin();
+    let bucket = v1::CreateBucketRequest { mutation: mutation(), name: "data".into(), ..Default::default() };
+    admin.create_bucket(bucket).await.unwrap();
+    for key in ["d/1", "d/sub/2"] {
+        let put = v1::PutInlineRequest {
+            mutation: mutation(),
+            path: format!("/data/{key}"),
+            content: key.into(),
+            ..Default::default()
+        };
+        admin.put_inline(put).await.unwrap();
+    }
+    admin
+}
+
+fn request(from: &str, to: &str) -> v1::RenamePrefixRequest {
+    v1::RenamePrefixRequest { mutation: mutation(), from: from.into(), to: to.into(), ..Default::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_folder_is_renamed_once_and_at_one_position_of_the_feed() {
+    let server = TestServer::start().await;
+    let mut admin = with_folder(&server).await;
+    for (from, to) in [("/data/", "/data/e"), ("/data/d", "/other/d"), ("/data/d", "/data/d/e")] {
+        assert_eq!(code(admin.rename_prefix(request(from, to)).await), ErrorCode::InvalidArgument, "{to}");
+    }
+    let rename = request("/data/d", "/data/e/");
+    let moved = admin.rename_prefix(rename.clone()).await.unwrap().into_inner();
+    assert_eq!(Vec::from_iter(moved.renamed.iter().map(|file| file.key.as_str())), ["e/1", "e/sub/2"]);
+    assert_eq!(admin.rename_prefix(rename).await.unwrap().into_inner(), moved, "a retry");
+    assert_eq!(code(admin.rename_prefix(request("/data/d", "/data/f")).await), ErrorCode::NotFound);
+
+    let after = Some(moved.position - 1);
+    let feed = v1::ListChangesRequest { bucket: "data".into(), after, limit: 1, ..Default::default() };
+    let changes = admin.list_changes(feed).await.unwrap().into_inner().changes;
+    assert!(
+        changes.iter().all(|one| (one.position, one.cause()) == (moved.position, FileChangeCause::Rename))
+    );
+    let (gone, put) = (FileChangeKind::Delete, FileChangeKind::Put);
+    assert_eq!(
+        Vec::from_iter(changes.iter().map(|one| (one.kind(), one.key.as_str()))),
+        [(gone, "d/1"), (gone, "d/sub/2"), (put, "e/1"), (put, "e/sub/2")]
+    );
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rest_renames_a_folder_and_ends_its_links() {
+    let server = TestServer::start().await;
+    with_folder(&server).await;
+    let link = with(&server, "POST", "/links", &[], json!({"path": "/data/d/sub/"})).await;
+    assert_eq!(link.status, 201, "{}", link.text);
+    let rename = async |from: &str, to: &str| {
+        with(&server, "POST", "/folders/rename", &[], json!({"from": from, "to": to})).await
+    };
+    let moved = rename("/data/d", "/data/e").await;
+    assert_eq!(moved.json, json!({"files": 2, "ended_links": 1, "links_incomplete": false}));
+    assert_eq!(rename("/data/d", "/data/f").await.status, 404);
+    server.stop().await;
+}
