@@ -93,6 +93,7 @@ const METHODS = {
   RemoveLink: { linkId },
   RemovePrincipal: { name: "staff" },
   Rename: { from: path, to: "/vault/moved" },
+  RenamePrefix: { from: "/vault/folder/", to: "/vault/moved/" },
   ResumeNode: { nodeId: "n1" },
   RevokeApiKey: { credentialId },
   SetBalance: { paused: true },

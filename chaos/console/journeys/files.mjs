@@ -208,7 +208,9 @@ await journey({
     await button(ann, "Rename deep").click();
     await submit(ann, "Rename", { "New name": "deep/er" });
     await sees(ann, "into itself");
+    const inOneStep = ann.waitForResponse("**/api/RenamePrefix");
     await submit(ann, "Rename", { "New name": "notes/" });
+    assert.equal((await (await inOneStep).json()).files, 2);
     await button(ann, "Delete notes").click();
     await submit(ann, "Delete");
     await sees(ann, "2 files deleted");

@@ -246,7 +246,8 @@ fn undo(shell: &Shell, folder: &str) -> Result<()> {
     shell.fails(&format!("restore -r {folder}/none/"), 3, "trash")?;
 
     shell.fails(&format!("mv -r {folder} {folder}/inner"), 2, "into itself")?;
-    shell.text(&format!("mv -r {folder} {folder}2"))?;
+    let moved = shell.json(&format!("mv -r {folder} {folder}2"))?;
+    ensure!(moved["files"].as_array().map(Vec::len) == Some(3), "{moved}");
     let sums = shell.json(&format!("du {folder}2"))?;
     ensure!(
         sums["directories"] == json!([{"path": format!("{folder}2/"), "bytes": 12, "files": 3}]),

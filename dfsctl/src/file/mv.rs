@@ -1,14 +1,15 @@
 //! `dfsctl mv`.
 
 use std::collections::BTreeSet;
+use std::time::Instant;
 
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, v1};
+use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, RenamedPrefix, v1};
 use futures::TryStreamExt;
 use serde_json::json;
 use tokio::sync::OnceCell;
 
 use super::address::Address;
-use super::batch::{Failure, PrintReport as _, run_calls};
+use super::batch::{Failure, PrintReport as _, Report, run_calls};
 use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
@@ -21,14 +22,14 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory, file by file\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
     from: String,
     /// dfs://BUCKET/KEY
     to: String,
-    /// Move everything below a directory. Each file moves at once, but not all of them together
+    /// Move everything below a directory, in one step where that is possible
     #[arg(long, short, conflicts_with = "if_version")]
     recursive: bool,
     /// TO is the new name, even if a directory with this name exists
@@ -107,8 +108,6 @@ async fn move_tree(
         let error = CliError::usage(format!("{taken} would be both moved and written over"));
         return Err(error.with_hint("move the directory to a new name first"));
     }
-    let progress = Progress::new();
-    let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     // From now on the target is a directory, so the same command would move the rest into it.
     let again = interrupted::words(into || args.no_target_directory, "mv");
     let interrupted =
@@ -127,6 +126,11 @@ async fn move_tree(
         }
         links
     };
+    if let Some(report) = move_atomically(client, from, &base, args, context).await? {
+        return finish(report, end_links().await, context);
+    }
+    let progress = Progress::new();
+    let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
     let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
@@ -138,7 +142,51 @@ async fn move_tree(
     })
     .await;
     drop(bar);
-    let links = links.into_inner().unwrap_or_default();
+    finish(report, links.into_inner().unwrap_or_default(), context)
+}
+
+/// None: nothing has moved, and the files are tried one by one.
+async fn move_atomically(
+    client: &Client,
+    from: &Address,
+    to: &Address,
+    args: &MvArgs,
+    context: &Context,
+) -> Result<Option<Report>, CliError> {
+    // The marker of an empty directory would be replaced.
+    if from.bucket != to.bucket || (args.no_clobber && is_directory(client, to).await?) {
+        return Ok(None);
+    }
+    let start = Instant::now();
+    let moved = match client.rename_prefix(&from.folder(), &to.folder()).await {
+        Ok(RenamedPrefix::Moved(moved)) => moved,
+        Ok(RenamedPrefix::NotAtomic(why)) => {
+            context.output.note(format::printable(&format!("moving file by file: {why}")));
+            return Ok(None);
+        }
+        Err(error) if error.is_retryable() => {
+            return Err(CliError::from(error).with_hint(format::printable(&format!(
+                "all files have moved or none has, which `dfsctl ls` shows. If they have, `{}` ends the share links to the old \
+                 name",
+                ending_command(from)
+            ))));
+        }
+        // The directories are merged, or the files that cannot move are named.
+        Err(_) => return Ok(None),
+    };
+    let file = |file: &v1::RenamedFile| {
+        let path = Address { bucket: to.bucket.clone(), key: file.key.clone() };
+        json!({ "path": path.to_string(), "version": file.version })
+    };
+    Ok(Some(Report {
+        files: moved.renamed.iter().map(file).collect(),
+        more_files: moved.renamed.is_empty().then_some(moved.files as usize),
+        seconds: start.elapsed().as_secs_f64(),
+        ..Report::default()
+    }))
+}
+
+fn finish(report: Report, links: LinkReport, context: &Context) -> Result<(), CliError> {
     let moved = report.finish_with(context.output, "moved", links.ended_and_kept_json());
     links.ended_lines().iter().for_each(|line| context.output.note(line));
     // Files that stay were printed, so of two errors that about the links is the one to return.

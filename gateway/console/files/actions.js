@@ -1,6 +1,6 @@
 // Creating, moving and deleting. Each change names the version that was seen, and none takes a name that is in use.
 import { call, hasCode } from "../lib/api.js";
-import { duration, plural } from "../lib/format.js";
+import { duration, errorText, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
 import { field } from "../ui/forms.js";
@@ -42,6 +42,13 @@ export function createEntry(folder, isFolder) {
   });
 }
 
+/** Null: nothing has moved, and its files are tried one by one. @param {string} from @param {string} to */
+const moveFolder = (from, to) =>
+  call("RenamePrefix", { from, to }).catch((error) => {
+    if (!hasCode(error, "unavailable", "timeout", "unknown_outcome")) return null;
+    throw new Error(`${from} has moved as a whole or not at all, and its share links stay: ${errorText(error)}`);
+  });
+
 /** Replaces `from` at the beginning of each path. @param {Entry[]} entries @param {string} from @param {string} to */
 function move(entries, from, to) {
   if (from === to) return;
@@ -51,7 +58,15 @@ function move(entries, from, to) {
   runBatch(`Moving ${describe(entries)}`, {
     verb: "moved",
     links: new FolderLinks(entries),
-    files: (signal) => filesOf(entries, signal),
+    async *files(signal, changed) {
+      for (const entry of entries) {
+        signal.throwIfAborted();
+        const target = to + entry.path.slice(from.length);
+        const moved = entry.file || isInside(target) ? null : await moveFolder(entry.path, target);
+        if (moved) await changed(entry.path, moved.files);
+        else yield* filesOf([entry], signal);
+      }
+    },
     async change({ path, version }) {
       const target = to + path.slice(from.length);
       // Moving a/a up puts a/a/a/f at a/a/f, where a later page of the listing would find and move it again.

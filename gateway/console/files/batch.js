@@ -10,10 +10,12 @@ import { button, notice, userText } from "../ui/widgets.js";
 const AT_ONCE = 4;
 const MAX_FAILURES = 50;
 
+/** Counts files below a path as done. @typedef {(path: string, files: number) => Promise<void>} Changed */
+
 /**
  * @typedef {object} Batch
  * @property {string} verb As in "3 files moved".
- * @property {(signal: AbortSignal) => AsyncGenerator<dfs.FileInfo>} files
+ * @property {(signal: AbortSignal, changed: Changed) => AsyncGenerator<dfs.FileInfo>} files
  * @property {(file: dfs.FileInfo) => Promise<unknown>} change
  * @property {import("./folder-links.js").FolderLinks} [links] If the change takes files away from their names.
  */
@@ -27,18 +29,20 @@ function BatchProgress({ verb, files, change, links }) {
   const [state, setState] = useState({ done: 0, failures: /** @type {string[]} */ ([]), ended: false });
   useLayoutEffect(() => {
     const abort = new AbortController();
-    const queue = files(abort.signal);
     /** @type {string[]} */
     const failures = [];
     let done = 0;
+    /** @type {Changed} */
+    const changed = async (path, count) => {
+      done += count;
+      await links?.fileGone(path);
+    };
+    const queue = files(abort.signal, changed);
     const work = async () => {
       for await (const file of queue) {
         if (abort.signal.aborted || failures.length >= MAX_FAILURES) return;
         await change(file).then(
-          () => {
-            done++;
-            return links?.fileGone(file.path);
-          },
+          () => changed(file.path, 1),
           (error) => failures.push(`${file.path}: ${errorText(error)}`),
         );
         setState({ done, failures, ended: false });
