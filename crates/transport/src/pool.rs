@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 
 use crate::dial::{Dialer, Expect};
 use crate::error::TransportError;
+use crate::multiplex::MultiplexedChannel;
 
 /// A cheap handle; clones share the channels.
 #[derive(Clone)]
@@ -20,7 +21,7 @@ pub struct ChannelPool {
 struct Kept {
     /// Certificates have changed so often when the channels were made.
     changes: u64,
-    channels: LruCache<(String, Expect), Channel>,
+    channels: LruCache<(String, Expect), MultiplexedChannel>,
 }
 
 impl Kept {
@@ -41,6 +42,11 @@ impl ChannelPool {
     /// The channel to `address`, made without connecting if there is none yet. After certificates were replaced or
     /// revoked, all are made again; calls on the old ones may still finish.
     pub fn get(&self, address: &str, expect: &Expect) -> Result<Channel, TransportError> {
+        Ok(self.multiplexed(address, expect)?.channel())
+    }
+
+    /// The same connection, with its stream for small calls.
+    pub fn multiplexed(&self, address: &str, expect: &Expect) -> Result<MultiplexedChannel, TransportError> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let changes = self.dialer.tls().changes();
         if kept.changes != changes {
@@ -50,7 +56,7 @@ impl ChannelPool {
         if let Some(channel) = kept.channels.get(&key) {
             return Ok(channel);
         }
-        let channel = self.dialer.channel(address, expect.clone())?;
+        let channel = MultiplexedChannel::new(self.dialer.channel(address, expect.clone())?);
         kept.channels.insert(key, channel.clone());
         Ok(channel)
     }

@@ -24,7 +24,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use tower::ServiceExt;
 
 use crate::answers;
 use crate::body::{NextFrame, Observed};
@@ -32,6 +31,7 @@ use crate::certificate::Revoked;
 use crate::connections::{Connection, OpenRequest};
 use crate::expectation::Expectation;
 use crate::listen::{OnRefusal, TlsListener};
+use crate::multiplex::server::{StreamSlot, route};
 use crate::stream::PeerStream;
 use crate::unread::Shared;
 use crate::upgrade::UpgradeSlot;
@@ -190,6 +190,9 @@ async fn connection(
         stream.listen_after_the_end(most);
     }
     let upgrade = UpgradeSlot::default();
+    // The memory of a stream is bounded for each connection, and a user of the network can have thousands.
+    let may_multiplex = info.certificate.is_some() || stream.is_unix();
+    let slot = may_multiplex.then(|| StreamSlot::new(Arc::clone(&connection), stopped.clone()));
     let service = {
         let upgrade = upgrade.clone();
         let (connection, on_refusal) = (Arc::clone(&connection), on_refusal.clone());
@@ -203,6 +206,9 @@ async fn connection(
             request.extensions_mut().insert(Arc::clone(&connection));
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(upgrade.clone());
+            }
+            if let Some(slot) = &slot {
+                slot.attach(&mut request);
             }
             let is_refused = !has_one_host(&request);
             if is_refused {
@@ -308,7 +314,7 @@ async fn answer(
             (Body::new(body), None)
         };
         let request = Request::from_parts(head, body);
-        let response = match AssertUnwindSafe(router.oneshot(request)).catch_unwind().await {
+        let response = match AssertUnwindSafe(route(router, request)).catch_unwind().await {
             Ok(Ok(response)) => response,
             Ok(Err(never)) => match never {},
             Err(_) => {

@@ -55,6 +55,10 @@ impl PeerStream {
         Self { socket, info, http2, heads, spoiled: None, connection, farewell: Farewell::None }
     }
 
+    pub(crate) fn is_unix(&self) -> bool {
+        matches!(self.socket, Socket::Unix(..))
+    }
+
     /// After an upgrade. What follows has no lines, and a bare LF is an ordinary byte.
     pub(crate) fn leave_http1(&mut self) {
         self.heads = Heads::new(true);

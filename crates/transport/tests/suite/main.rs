@@ -4,4 +4,5 @@ mod bench;
 mod handshake;
 mod http1;
 mod issuing;
+mod multiplex;
 mod serving;
