@@ -15,7 +15,7 @@ use dfs_types::{DfsError, ErrorCode, NodeId};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use transport::{ChannelPool, Dialer, Expect, Role, Silence};
+use transport::{ChannelPool, Dialer, Expect, MultiplexedChannel, Role, Silence};
 
 /// A message of data with room for its envelope.
 const MAX_DATA_MESSAGE: usize = DATA_MESSAGE_BYTES + 64 * 1024;
@@ -84,8 +84,12 @@ impl Peers {
     }
 
     pub fn channel(&self, node: &PeerNode) -> Result<Channel, DfsError> {
+        Ok(self.multiplexed(node)?.channel())
+    }
+
+    pub fn multiplexed(&self, node: &PeerNode) -> Result<MultiplexedChannel, DfsError> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS_PER_NODE;
-        Ok(self.to_nodes[turn].get(&node.address, &expect_node(node))?)
+        Ok(self.to_nodes[turn].multiplexed(&node.address, &expect_node(node))?)
     }
 
     pub fn chunk_data(&self, node: &PeerNode) -> Result<ChunkDataClient<Channel>, DfsError> {

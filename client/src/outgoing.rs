@@ -8,15 +8,28 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use dfs_proto::codec::{self, EncodedCodec};
-use dfs_proto::{Answer, Question};
+use dfs_proto::{Answer, Question, v1};
+use dfs_types::limits::DATA_MESSAGE_BYTES;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
+use transport::MultiplexedChannel;
 
 /// Lists and read plans with long keys can be larger than the default of 4 MiB.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
+
+/// The calls of a head, get, put or delete of one object. They are idempotent, and their responses are short.
+const SMALL_CALLS: [&str; 8] = [
+    v1::StatRequest::PATH,
+    v1::OpenReadRequest::PATH,
+    v1::PutInlineRequest::PATH,
+    v1::InitUploadRequest::PATH,
+    v1::CommitUploadRequest::PATH,
+    v1::PutPartRequest::PATH,
+    v1::DeleteRequest::PATH,
+    v1::AdmitRequest::PATH,
+];
 
 /// The request of any method.
 pub(crate) struct Encoded {
@@ -35,8 +48,13 @@ impl Encoded {
     }
 
     /// Sends the message of this request, with headers around it.
-    pub async fn send(&self, channel: Channel, message: Request<Bytes>) -> Result<Response<Bytes>, Status> {
-        let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
+    pub async fn send(
+        &self,
+        channel: MultiplexedChannel,
+        message: Request<Bytes>,
+    ) -> Result<Response<Bytes>, Status> {
+        let is_small = self.message.len() <= DATA_MESSAGE_BYTES && SMALL_CALLS.contains(&self.path);
+        let mut grpc = Grpc::new(channel.for_call(is_small)).max_decoding_message_size(MAX_ANSWER_BYTES);
         let ready = grpc.ready().await;
         ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
         grpc.unary(message, PathAndQuery::from_static(self.path), EncodedCodec).await
@@ -77,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_call_is_named_by_its_method_and_carries_its_id() {
-        assert_eq!(Encoded::of(&dfs_proto::v1::ListRequest::default()).name(), "List");
+        assert_eq!(Encoded::of(&v1::ListRequest::default()).name(), "List");
         let request = outgoing((), "00ff");
         assert_eq!(request.metadata().get("x-request-id").unwrap(), "00ff");
         assert!(!request.metadata().contains_key("traceparent"), "no trace was started");

@@ -1,4 +1,5 @@
-//! Batches a gateway's calls of Stat and OpenRead (`Gateway.ReadBatch`), because sending a call costs more than serving it.
+//! Follower reads: batches a gateway's calls of Stat and OpenRead (`Gateway.ReadBatch`), because a follower needs a call to the
+//! leader for each barrier, and the reads of a batch share one. Without follower reads nothing is batched.
 //!
 //! A read that finds no other under way is sent at once, as an ordinary call. Those that come meanwhile queue, and leave
 //! together when that call has ended. So batches grow with the load, and a lone caller waits for nothing. No read joins a call
@@ -6,9 +7,10 @@
 //!
 //! A batch has one try. If it fails, its reads are sent alone, with all the retries of `rpc.rs`.
 //!
-//! With follower reads, batches go to all configured members in turn. Lone reads stay with the leader, where they take one hop less.
+//! Batches go to all configured members in turn. Lone reads stay with the leader, where they take one hop less.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +40,7 @@ const OLDER_SERVER_BACKOFF: Duration = Duration::from_secs(60);
 pub(crate) struct ReadBatcher {
     servers: Arc<Servers>,
     dials: Arc<Dials>,
+    follower_reads: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -49,10 +52,9 @@ struct State {
     /// The newest call has not ended. Older ones hold up nobody.
     is_busy: bool,
     backoff_until: Option<Instant>,
-    follower_reads: bool,
     /// How many batches were spread over the members.
     turn: usize,
-    /// By address: until when a member gets only the batches that it would get without follower reads.
+    /// By address: until when a member gets only the batches that it would get as the leader.
     follower_backoff: BTreeMap<String, Instant>,
 }
 
@@ -83,11 +85,15 @@ impl Drop for InFlight {
 
 impl ReadBatcher {
     pub fn new(servers: Arc<Servers>, dials: Arc<Dials>) -> Arc<Self> {
-        Arc::new(Self { servers, dials, state: Mutex::default() })
+        Arc::new(Self { servers, dials, follower_reads: AtomicBool::new(false), state: Mutex::default() })
     }
 
     pub fn use_followers(&self) {
-        self.state().follower_reads = true;
+        self.follower_reads.store(true, Ordering::Relaxed);
+    }
+
+    pub fn uses_followers(&self) -> bool {
+        self.follower_reads.load(Ordering::Relaxed)
     }
 
     /// Whether this call may be part of a batch. While traces are sent none is, because each has a parent span of its own.
@@ -191,9 +197,6 @@ impl ReadBatcher {
     /// Whose turn it is. None: that of the server which gets all other calls.
     fn next_follower(&self) -> Option<String> {
         let mut state = self.state();
-        if !state.follower_reads {
-            return None;
-        }
         state.turn = state.turn.wrapping_add(1);
         let step = state.turn % self.servers.count();
         let address = self.servers.address(self.servers.next_place(&[]).wrapping_add(step));

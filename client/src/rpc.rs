@@ -137,10 +137,11 @@ impl Rpc {
         })
     }
 
-    /// Offers a read to the batcher, if there is one.
+    /// Offers a read to the batcher, if followers serve reads.
     async fn route(&self, request_id: &str, request: &Encoded) -> Route {
+        let batcher = self.batcher.as_ref().filter(|batcher| batcher.uses_followers());
         // A batch has one address for all its reads.
-        let (Some(batcher), None) = (&self.batcher, self.caller_address) else { return Route::Alone(None) };
+        let (Some(batcher), None) = (batcher, self.caller_address) else { return Route::Alone(None) };
         let shown = self.authorization_as_it_is();
         let shown = shown.as_ref().ok().and_then(|shown| shown.to_str().ok());
         let Some(shown) = shown.filter(|shown| ReadBatcher::takes(request, shown)) else {

@@ -7,14 +7,14 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use http_body::Frame;
 use prost::{Message, encode_length_delimiter, length_delimiter_len};
 use tonic::body::Body;
-use tonic::codegen::Service as _;
+use tonic::codegen::Service;
 use tonic::codegen::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TE};
 use tonic::codegen::http::{self, Method, Uri, Version};
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 /// gRPC puts this before each message: whether it is compressed, and its length.
@@ -70,12 +70,33 @@ pub(crate) fn response(messages: BoxStream<'static, Result<Encoded, Status>>) ->
     response
 }
 
+/// The connection to a node: tonic's `Channel`, or a service around it.
+pub trait NodeChannel: Send + 'static {
+    /// Waits for the head of the response.
+    fn exchange(&mut self, call: http::Request<Body>) -> BoxFuture<'_, Result<http::Response<Body>, Status>>;
+}
+
+impl<S> NodeChannel for S
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>> + Send + 'static,
+    S::Error: std::error::Error + Send + Sync + 'static,
+    S::Future: Send,
+{
+    fn exchange(&mut self, call: http::Request<Body>) -> BoxFuture<'_, Result<http::Response<Body>, Status>> {
+        Box::pin(async move {
+            let ready = poll_fn(|cx| self.poll_ready(cx)).await;
+            ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
+            self.call(call).await.map_err(|error| Status::from_error(Box::new(error)))
+        })
+    }
+}
+
 /// Sends a request, and waits for the head of the response. Gives its body.
 ///
 /// # Errors
 /// The status with which the node refuses the call.
 pub(crate) async fn call(
-    node: &mut Channel,
+    node: &mut impl NodeChannel,
     path: &'static str,
     request: Request<Body>,
 ) -> Result<Body, Status> {
@@ -89,9 +110,7 @@ pub(crate) async fn call(
     call.headers_mut().insert(CONTENT_TYPE, GRPC);
     *call.extensions_mut() = extensions;
 
-    let ready = poll_fn(|cx| node.poll_ready(cx)).await;
-    ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
-    let answer = node.call(call).await.map_err(|error| Status::from_error(error.into()))?;
+    let answer = node.exchange(call).await?;
     match Status::from_header_map(answer.headers()) {
         Some(refused) if refused.code() != Code::Ok => Err(refused),
         // The node did not get as far as a status of gRPC, for example because its handler panicked.

@@ -8,10 +8,9 @@ use futures::StreamExt as _;
 use http_body::Body as _;
 use prost::Message as _;
 use tonic::body::Body;
-use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::frames::{self, Encoded};
+use crate::frames::{self, Encoded, NodeChannel};
 use crate::pieces::{self, Malformed, Pieces};
 use crate::v1::{GetHeader, GetRequest, GetResponse, get_response::Part};
 
@@ -31,18 +30,18 @@ pub struct Coming {
     came: Bytes,
     pieces: Pieces,
     /// The connection stays open for as long as somebody has this.
-    _node: Channel,
+    _node: Box<dyn Send>,
 }
 
 /// Makes the call.
 ///
 /// # Errors
 /// The status with which the node refuses the call.
-pub async fn get(mut node: Channel, request: Request<GetRequest>) -> Result<Coming, Status> {
+pub async fn get(mut node: impl NodeChannel, request: Request<GetRequest>) -> Result<Coming, Status> {
     let request =
         request.map(|message| frames::request(futures::stream::iter([Encoded::whole(&message)]).boxed()));
     let body = frames::call(&mut node, PATH, request).await?;
-    Ok(Coming { body, came: Bytes::new(), pieces: Pieces::default(), _node: node })
+    Ok(Coming { body, came: Bytes::new(), pieces: Pieces::default(), _node: Box::new(node) })
 }
 
 impl Coming {

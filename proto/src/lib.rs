@@ -70,6 +70,8 @@ pub trait Answer: Message + Default + 'static {
 
 pub use arguments::Arguments;
 pub use describe::About;
+#[cfg(feature = "grpc")]
+pub use frames::NodeChannel;
 
 /// A request, as the audit log describes it. `build.rs` says which of its fields are shown.
 pub trait Describe {

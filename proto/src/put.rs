@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use tonic::{IntoStreamingRequest, Request, Status, Streaming};
 
 use crate::codec::SizedCodec;
-use crate::frames::{self, Encoded};
+use crate::frames::{self, Encoded, NodeChannel};
 use crate::v1::chunk_data_client::ChunkDataClient;
 use crate::v1::{PutRequest, PutResponse, put_request::Part};
 
@@ -36,10 +36,22 @@ pub trait PutChannel {
 
 impl PutChannel for Channel {
     async fn open(
+        self,
+        request: Request<impl Stream<Item = PutRequest> + Send + 'static>,
+    ) -> Result<Streaming<PutResponse>, Status> {
+        Over(self).open(request).await
+    }
+}
+
+/// Any other connection to a node.
+pub struct Over<C>(pub C);
+
+impl<C: NodeChannel> PutChannel for Over<C> {
+    async fn open(
         mut self,
         request: Request<impl Stream<Item = PutRequest> + Send + 'static>,
     ) -> Result<Streaming<PutResponse>, Status> {
-        let answers = frames::call(&mut self, PATH, request.map(body)).await?;
+        let answers = frames::call(&mut self.0, PATH, request.map(body)).await?;
         let decoder = SizedCodec::<PutRequest, PutResponse>::default().decoder();
         Ok(Streaming::new_response(decoder, answers, StatusCode::OK, None, Some(MAX_ANSWER_BYTES)))
     }

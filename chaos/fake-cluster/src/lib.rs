@@ -222,8 +222,12 @@ impl Drop for Cluster {
     }
 }
 
-/// Notes how long the caller waits.
-async fn note_timeout(State(world): State<Shared>, request: Request, next: Next) -> Response {
+/// Notes how the call came, and how long its caller waits.
+async fn note_call(State(world): State<Shared>, request: Request, next: Next) -> Response {
+    // An item has only a path.
+    if request.uri().authority().is_some() {
+        world.lock().metadata.ordinary_calls += 1;
+    }
     if let Some(timeout) = request.headers().get("grpc-timeout").and_then(|timeout| timeout.to_str().ok()) {
         world.lock().metadata.last_timeout = timeout.to_owned();
     }
@@ -269,7 +273,7 @@ async fn serve(
     let listener = TlsListener::bind("127.0.0.1:0", tls, ListenLimits::default()).await.unwrap();
     let address = listener.local_addr().to_string();
     let router = routes.into_axum_router().layer(from_fn_with_state(world.clone(), admit_along));
-    let router = router.layer(from_fn_with_state(world.clone(), note_timeout));
+    let router = router.layer(from_fn_with_state(world.clone(), note_call));
     let server = tokio::spawn(async move {
         let _ = transport::serve(listener, router, std::future::pending(), ServeOptions::default()).await;
     });

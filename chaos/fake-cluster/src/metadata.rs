@@ -63,6 +63,8 @@ pub struct State {
     pub takes_no_batches: bool,
     /// How many reads each batch had, also if it was refused.
     pub read_batches: Vec<usize>,
+    /// Calls to any server that were not items of a stream.
+    pub ordinary_calls: usize,
     /// Nobody may list buckets, as in a real cluster nobody may without a credential.
     pub refuses_lists: bool,
     /// How often a gateway has made a call only for a ticket.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::put::FIRST_ANSWER;
+use dfs_proto::put::{FIRST_ANSWER, Over};
 use dfs_proto::status::from_status;
 use dfs_proto::v1::{PutFailure, PutRequest, PutResponse, TransferKind, put_request::Part};
 use dfs_types::{DfsError, ErrorCode, NodeId};
@@ -175,7 +175,8 @@ async fn put(
     mut slices: mpsc::Receiver<Bytes>,
     sealed_length: u64,
 ) -> Result<PutResponse, DfsError> {
-    let channel = peers.channel(&next.node)?;
+    // Only a chunk that is not small asks first.
+    let channel = Over(peers.multiplexed(&next.node)?.for_call(!next.header.ask_first));
     let header = next.header;
     let go = CancellationToken::new();
     if !header.ask_first {

@@ -27,7 +27,7 @@ pub(crate) fn deadline_for(bytes: u64) -> Duration {
 
 impl Client {
     pub(crate) fn recovery_client(&self, address: &str) -> Result<RecoveryClient<Channel>> {
-        Ok(RecoveryClient::new(self.inner.dials.metadata(address)?))
+        Ok(RecoveryClient::new(self.inner.dials.metadata(address)?.channel()))
     }
 
     pub(crate) fn for_one_server<M>(&self, message: M) -> Result<tonic::Request<M>> {

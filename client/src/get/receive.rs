@@ -9,6 +9,7 @@ use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
 use dfs_proto::v1::report_replica_request::Problem;
 use dfs_types::ids::hex;
+use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{ChunkKey, DfsError, Entropy, ErrorCode, OsEntropy};
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -100,6 +101,7 @@ async fn get_groups(
 ) -> Result<(BytesMut, Bytes), Refusal> {
     let node = client.inner.dials.node_channel(address).map_err(Refusal::Answered)?;
     let expected = asked.sent_bytes;
+    let node = node.for_call(expected <= DATA_MESSAGE_BYTES as u64);
     let request_id = hex(&OsEntropy.array::<16>());
     let request = v1::GetRequest {
         grant,

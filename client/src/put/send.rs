@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::put::{FIRST_ANSWER, put};
+use dfs_proto::put::{FIRST_ANSWER, Over, put};
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
 use dfs_types::ids::hex;
@@ -78,6 +78,7 @@ pub(crate) async fn send(
         ask_first: parcel.known || parcel.bytes.len() > DATA_MESSAGE_BYTES,
         stripe: parcel.stripe.clone(),
     };
+    let node = Over(node.for_call(!header.ask_first));
     let meter = Arc::new(Meter::new());
     let stop = CancellationToken::new();
     // When this call ends, the stream ends too, so an early answer saves the rest of the bytes.

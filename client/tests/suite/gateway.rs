@@ -38,6 +38,30 @@ async fn the_first_caller_of_a_gateway_may_have_no_credential() {
     assert_eq!(stranger.read("/bucket/note").await.unwrap(), data(100, 7));
 }
 
+#[tokio::test]
+async fn inline_puts_heads_and_gets_are_items_of_streams() {
+    let cluster = Cluster::start(3).await;
+    let config = Config::new(CLUSTER, cluster.metadata[1..].to_vec(), Vec::new(), String::new());
+    let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
+    let user = gateway.acting_for("dfs_test_key").unwrap();
+    // The first calls to each server are ordinary ones.
+    for round in 0..100 {
+        let contents = [data(4096, round), data(65_536, round)];
+        let paths = [format!("/bucket/inline-{round}"), format!("/bucket/chunk-{round}")];
+        cluster.client.put(&paths[1], contents[1].clone(), PutOptions::default()).await.unwrap();
+        cluster.world.lock().metadata.ordinary_calls = 0;
+        user.put(&paths[0], contents[0].clone(), PutOptions::default()).await.unwrap();
+        for (path, content) in paths.iter().zip(&contents) {
+            assert_eq!(user.stat(path.as_str()).await.unwrap().size, content.len() as u64);
+            assert!(user.read(path.as_str()).await.unwrap() == *content);
+        }
+        if cluster.world.lock().metadata.ordinary_calls == 0 {
+            return;
+        }
+    }
+    panic!("each round made ordinary calls");
+}
+
 async fn no_upload_is_open(cluster: &Cluster) {
     cluster.world.until(|world| world.metadata.open_uploads() == 0).await;
 }

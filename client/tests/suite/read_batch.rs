@@ -1,4 +1,4 @@
-//! A gateway's reads that come at once share calls.
+//! With follower reads, a gateway's reads that come at once share calls.
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ async fn with_gateway() -> (Cluster, Client) {
     let config = Config::new(CLUSTER, cluster.metadata[1..].to_vec(), Vec::new(), String::new());
     let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
     let gateway = gateway.acting_for("dfs_test_key").unwrap();
+    gateway.use_follower_reads();
     gateway.stat("/bucket/1").await.unwrap();
     (cluster, gateway)
 }
@@ -109,7 +110,7 @@ async fn a_follower_gets_batches_only_if_wanted_and_until_it_fails() {
     let config = Config::new(CLUSTER, vec![cluster.metadata[1].clone(), address], Vec::new(), String::new());
     let gateway = Client::for_gateway(config, cluster.tls(Role::Gateway, "g1")).unwrap();
     let gateway = gateway.acting_for("dfs_test_key").unwrap();
-    for (to_leader, to_follower) in [(4, 0), (3, 1), (4, 0)] {
+    for (to_leader, to_follower) in [(0, 0), (3, 1), (4, 0)] {
         for _ in 0..4 {
             read_at_once(&gateway, 20).await;
         }
