@@ -13,8 +13,12 @@ use crate::store::flat::{FlatSettings, FlatStore};
 use crate::store::segment::{SegmentStore, Settings as StoreSettings};
 use crate::store::{StoreError, StoreKind};
 
+/// The buffer pool, for chunks that are encoded and their parity. These count in the memory for erasure coding.
+const POOLED_BYTES: usize = 48 << 20;
+
 /// Does what the command line says.
 pub fn run() -> ExitCode {
+    chunk_format::buffers::keep_buffers(POOLED_BYTES);
     server_kit::program::run(serve)
 }
 

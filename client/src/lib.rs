@@ -62,6 +62,7 @@ mod watch;
 
 pub use allocator::keep_freed_memory;
 pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf, RenamedPrefix};
+pub use chunk_format::buffers::keep_buffers;
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;

@@ -8,13 +8,16 @@ use server_kit::{ProgramSignals, systemd};
 use crate::server::Server;
 use crate::settings::Settings;
 
-/// Freed memory that is kept for the next chunks: so many MiB in each of so many pools. All of it fits into what a gateway has
-/// beside the content of its requests. A pool keeps about as much as the eight chunks that a put has under way.
-const KEPT_MIB: u8 = 32;
+/// The buffer pool: about the eight chunks that a put has under way.
+const POOLED_BYTES: usize = 33 << 20;
+/// Other freed memory that glibc keeps: so many MiB in each of so many arenas. All of it fits into what a gateway has beside the
+/// content of its requests.
+const KEPT_MIB: u8 = 15;
 const KEPT_POOLS: u8 = 2;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
+    dfs_client::keep_buffers(POOLED_BYTES);
     dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
 }

@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chunk_format::erasure::{Shard, ShardSet, Stripe, self_test};
 use chunk_format::seal::SealedChunk;
 use dfs_proto::v1::{ForwardTo, PutResponse, StripePut};
@@ -185,7 +185,7 @@ async fn receive(mut stream: Messages, sealed_length: u64) -> Result<Bytes, DfsE
             format!("{word} bytes came than the {sealed_length} announced"),
         )
     };
-    let mut sealed = BytesMut::with_capacity(sealed_length as usize);
+    let mut sealed = chunk_format::buffers::take(sealed_length as usize);
     while let Some(slice) = stream.slice().await? {
         if (sealed.len() + slice.len()) as u64 > sealed_length {
             return Err(wrong("more"));

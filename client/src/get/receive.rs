@@ -122,7 +122,7 @@ async fn get_groups(
     let answer = timeout(STALL, get(node, outgoing(request, &request_id))).await.map_err(|_| late())?;
     let mut coming = answer.map_err(judge)?;
     let mut proof = Bytes::new();
-    let mut sealed = BytesMut::with_capacity(expected as usize);
+    let mut sealed = chunk_format::buffers::take(expected as usize);
     loop {
         match timeout(STALL, coming.next()).await.map_err(|_| late())?.map_err(judge)? {
             None => break,

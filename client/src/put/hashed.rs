@@ -28,7 +28,7 @@ pub struct HashedChunk {
 impl ChunkHasher {
     /// Moves the content to a buffer in which a chunk of `bytes` can be sealed in place.
     pub fn grow_to(&mut self, bytes: u64) {
-        let mut larger = BytesMut::with_capacity(sealed_length(bytes) as usize);
+        let mut larger = chunk_format::buffers::take(sealed_length(bytes) as usize);
         larger.extend_from_slice(&self.plain);
         self.plain = larger;
     }

@@ -5,6 +5,7 @@
 //! are big-endian, and every format begins with a version. docs/reference/formats.md describes the formats, with test vectors.
 
 mod aead;
+pub mod buffers;
 pub mod customer_key;
 pub mod erasure;
 pub mod error;

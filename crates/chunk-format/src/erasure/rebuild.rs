@@ -12,6 +12,7 @@ use dfs_types::limits::FRAME_BYTES;
 use super::codec::reconstruct;
 use super::stripe::row_bytes;
 use super::{Shard, ShardRows, ShardTrailer, Stripe, trailer};
+use crate::buffers;
 use crate::error::FormatError;
 use crate::seal::{ContentSecret, SealedChunk, frame_count, open_in_place, open_joined};
 
@@ -47,13 +48,13 @@ impl Stripe {
             return open_in_place(secret, length, &self.chunk(), self.join(sources)?);
         };
         let frames = data.into_iter().flat_map(|rows| rows.chunks(FRAME_BYTES));
-        open_joined(secret, length, &self.chunk(), BytesMut::with_capacity(length as usize), frames, tail)
+        open_joined(secret, length, &self.chunk(), buffers::take(length as usize), frames, tail)
     }
 
     /// The sealed bytes, unchecked.
     fn join(&self, sources: &[ShardRows]) -> Result<BytesMut, FormatError> {
         let tail = &self.shared_trailer(sources)?.tail;
-        let mut sealed = BytesMut::with_capacity(row_bytes(frame_count(self.plain_length())) + tail.len());
+        let mut sealed = buffers::take(row_bytes(frame_count(self.plain_length())) + tail.len());
         for index in 0..self.code().data_shards() {
             self.append_rows(index, &(0..self.row_count(index)), sources, &mut sealed)?;
         }

@@ -7,6 +7,7 @@ use dfs_types::limits::FRAME_BYTES;
 use super::codec::{ZEROS, prepare, reconstruct};
 use super::stripe::row_bytes;
 use super::{ErasureCode, Stripe, trailer};
+use crate::buffers;
 use crate::error::FormatError;
 use crate::seal::{SealedChunk, plain_length};
 use crate::tree::{group_count, root_of_groups};
@@ -62,7 +63,7 @@ fn encode(
         (0..k).map(|index| chunk.bytes.slice(stripe.bytes_of_frames(&stripe.frames(index)))).collect();
     let rows = stripe.row_count(k);
     let capacity = row_bytes(if keep_parity { rows } else { 1 });
-    let mut parity: Vec<BytesMut> = (k..code.shards()).map(|_| BytesMut::with_capacity(capacity)).collect();
+    let mut parity: Vec<BytesMut> = (k..code.shards()).map(|_| buffers::take(capacity)).collect();
     let mut hashers = vec![blake3::Hasher::new(); code.shards()];
     let indices: Vec<usize> = (0..code.shards()).collect();
     let compute = prepare(code, &indices[..k], &indices[k..]);
