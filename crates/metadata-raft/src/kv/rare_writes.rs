@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use metadata_core::kv::{KvError, Space, WriteSet};
+use metadata_core::kv::{KvError, KvPair, Space, WriteSet};
 use metadata_core::rows::Kind;
 
 /// The first bytes of the keys of principals and buckets.
@@ -40,6 +40,14 @@ struct Kept {
     writing: u32,
     /// None: there is no such row.
     rows: BTreeMap<Vec<u8>, Option<Bytes>>,
+    signing_keys: Option<KeptScan>,
+}
+
+struct KeptScan {
+    from: Vec<u8>,
+    to: Vec<u8>,
+    limit: usize,
+    rows: Vec<KvPair>,
 }
 
 /// A write to such rows is under way until this is dropped.
@@ -71,6 +79,7 @@ impl RareWrites {
         kept.writing += 1;
         kept.generation += 1;
         kept.rows.clear();
+        kept.signing_keys = None;
         Some(Writing(self))
     }
 
@@ -99,6 +108,33 @@ impl RareWrites {
             kept.rows.insert(key.to_vec(), row.clone());
         }
         Ok(row)
+    }
+
+    /// The same for a scan of the state. The last one of the signing keys is kept, because each ticket needs it.
+    pub fn scan(
+        &self,
+        generation: Option<u64>,
+        (from, to, limit): (&[u8], &[u8], usize),
+        read: impl FnOnce() -> Result<Vec<KvPair>, KvError>,
+    ) -> Result<Vec<KvPair>, KvError> {
+        const FIRST: &[u8] = &[Kind::SigningKey as u8];
+        const END: &[u8] = &[Kind::SigningKey as u8 + 1];
+        let Some(generation) = generation.filter(|_| FIRST <= from && to <= END) else { return read() };
+        let kept = self.lock();
+        if kept.generation == generation
+            && let Some(scan) = &kept.signing_keys
+            && (&scan.from[..], &scan.to[..], scan.limit) == (from, to, limit)
+        {
+            return Ok(scan.rows.clone());
+        }
+        drop(kept);
+        let rows = read()?;
+        let mut kept = self.lock();
+        if kept.generation == generation {
+            kept.signing_keys =
+                Some(KeptScan { from: from.to_vec(), to: to.to_vec(), limit, rows: rows.clone() });
+        }
+        Ok(rows)
     }
 }
 
@@ -190,6 +226,24 @@ mod tests {
         assert_eq!(CLUSTER, key_bytes::<ClusterMeta>(&Field));
         assert!(is_kept(Space::State, CLUSTER));
         assert!(!is_kept(Space::State, &key_bytes::<Clock>(&Field)));
+    }
+
+    #[test]
+    fn the_signing_keys_are_scanned_once_and_again_after_a_write() {
+        const FIRST: u8 = Kind::SigningKey as u8;
+        let rows = RareWrites::default();
+        let scan = |generation, end: u8, stored: usize| {
+            let read = || Ok(vec![(Bytes::new(), Bytes::new()); stored]);
+            rows.scan(generation, (&[FIRST][..], &[end][..], 10), read).unwrap().len()
+        };
+        let before = rows.generation();
+        assert_eq!([scan(before, FIRST + 1, 1), scan(before, FIRST + 1, 2)], [1, 1]);
+        assert_eq!([scan(before, FIRST + 2, 3), scan(before, FIRST + 2, 4)], [3, 4]);
+        let mut writes = WriteSet::default();
+        writes.put(Space::State, vec![FIRST, 1], Bytes::new());
+        drop(rows.writing(&writes));
+        assert_eq!([scan(before, FIRST + 1, 5), scan(rows.generation(), FIRST + 1, 6)], [5, 6]);
+        assert_eq!(scan(before, FIRST + 1, 7), 7);
     }
 
     #[test]

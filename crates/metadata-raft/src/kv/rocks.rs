@@ -468,7 +468,10 @@ impl KvRead for StateView {
             collect(rows, from, limit).map_err(|error| inner.db.failed(error))
         };
         match space {
-            Space::State => inner.db.scan_at(&inner.moment, from, to, rows),
+            Space::State => {
+                let read = || inner.db.scan_at(&inner.moment, from, to, rows);
+                inner.db.rare_writes.scan(inner.generation, (from, to, limit), read)
+            }
             Space::Inline => rows(from),
         }
     }
