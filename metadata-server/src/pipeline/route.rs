@@ -144,7 +144,8 @@ impl Operations {
                 } else {
                     &self.parts.pipeline.members
                 };
-                match self.hop(call, request.method().as_str(), payload, &leader, members).await {
+                // Boxed, so that calls which run here do not carry the future of a gRPC call.
+                match Box::pin(self.hop(call, request.method().as_str(), payload, &leader, members)).await {
                     Hop::Answer(answer) => answer,
                     Hop::Lost(error) => {
                         *lost = true;

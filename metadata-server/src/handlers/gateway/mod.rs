@@ -254,7 +254,8 @@ impl Operations {
                     "this server is checking too many unknown keys: retry later",
                 )
             })?;
-            self.ask_leader(&question, Method::FindS3Key, id.to_vec().into()).await?
+            // Boxed, because it is rare and would be most of the future of every signed request.
+            Box::pin(self.ask_leader(&question, Method::FindS3Key, id.to_vec().into())).await?
         };
         if row.is_empty() {
             return Ok(None);
