@@ -7,6 +7,7 @@ use openraft::ServerState;
 use tokio::sync::watch;
 
 use super::api::{Leadership, SNAPSHOT_LOG_BYTES};
+use super::handle::millis_since_quorum;
 use super::members::membership::Membership;
 use super::network::peers::Peers;
 use super::storage::log_store::LogStore;
@@ -26,10 +27,8 @@ pub(super) async fn watch_lead(
             let metrics = metrics.borrow_and_update();
             let progress: Progress = *progress.borrow_and_update();
             let applied_own = progress.applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id);
-            // openraft resumes the lead at once after a restart, on its old vote alone; here it counts
-            // when a majority has answered this process.
             let leading = metrics.state == ServerState::Leader
-                && metrics.millis_since_quorum_ack.is_some()
+                && millis_since_quorum(&metrics).is_some()
                 && metrics.running_state.is_ok()
                 && progress.goes_on()
                 && applied_own;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::api::{ForwardHandler, Leadership, Member, RaftMetricsSnapshot};
+use super::handle::millis_since_quorum;
 use super::members::agreement;
 use super::members::disk_rooms::DiskRooms;
 use super::members::elections;
@@ -54,6 +55,7 @@ impl Drop for Inner {
         for task in &self.tasks {
             task.abort();
         }
+        self.peers.close_lanes();
     }
 }
 
@@ -82,7 +84,7 @@ impl Consensus {
     }
 
     #[cfg(test)]
-    pub(crate) fn raft_metrics(&self) -> watch::Receiver<RaftMetrics> {
+    pub(crate) fn raft_metrics(&self) -> super::handle::MetricsWatch {
         self.inner.local.raft.metrics()
     }
 
@@ -301,7 +303,7 @@ impl Consensus {
             snapshot_pending_bytes: arriving.total_bytes.saturating_sub(arriving.received_bytes),
             purged_index: index(metrics.purged),
             voters: metrics.membership_config.membership().voter_ids().count() as u64,
-            millis_since_quorum: metrics.millis_since_quorum_ack,
+            millis_since_quorum: millis_since_quorum(&metrics),
             waiting_commands: self.inner.proposer.waiting(),
             running: metrics.running_state.is_ok(),
         }

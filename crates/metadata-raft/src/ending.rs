@@ -65,6 +65,7 @@ impl Consensus {
         if let Err(error) = self.inner.local.raft.shutdown().await {
             tracing::warn!(%error, "Raft did not stop in order");
         }
+        self.inner.peers.close_lanes();
     }
 
     /// Gives this handle up and returns when the directory is free for another process. Other clones, and the

@@ -87,8 +87,6 @@ impl LeasePromises {
 
 #[cfg(test)]
 mod tests {
-    use openraft::LeaderId;
-
     use super::*;
 
     #[test]
@@ -96,7 +94,7 @@ mod tests {
         let ms = Duration::from_millis;
         let scope = |term, index| LeaseScope {
             vote: Vote::new_committed(term, 1),
-            membership: Some(LogId::new(LeaderId::new(1, 1), index)),
+            membership: Some(crate::types::log_id(1, 1, index)),
         };
         let leaving = Leaving::default();
         let mut lease = LeaderLease::new(leaving.clone());

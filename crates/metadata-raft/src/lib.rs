@@ -25,6 +25,7 @@ mod consensus;
 mod ending;
 mod for_operators;
 mod format;
+mod handle;
 pub mod kv;
 mod lease;
 mod lone_state;

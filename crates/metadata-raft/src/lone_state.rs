@@ -8,13 +8,13 @@ use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use dfs_proto::v1;
-use openraft::{EntryPayload, LeaderId};
+use openraft::EntryPayload;
 
 use super::storage::files;
 use super::storage::identity::DirectoryLock;
 use super::storage::machine::Machine;
 use super::storage::state_store::{StateError, StateStore};
-use super::types::{Entry, EntryData, LogId};
+use super::types::{Entry, EntryData, log_id};
 use crate::kv::StoreOptions;
 
 /// The only member there is.
@@ -51,7 +51,7 @@ impl LoneState {
     /// Applies an encoded `v1::Entry`, as a member does when the entry is committed.
     pub fn apply(&self, index: u64, entry: Bytes) -> Result<Vec<v1::CommandResult>, StateError> {
         let payload = EntryPayload::Normal(EntryData { bytes: entry, reached_log: None });
-        let log_id = LogId::new(LeaderId::new(1, RAFT_ID), index);
+        let log_id = log_id(1, RAFT_ID, index);
         let results = self.store.apply(&[Entry { log_id, payload }])?;
         Ok(results.into_iter().flat_map(|results| results.0).collect())
     }

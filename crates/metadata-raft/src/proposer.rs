@@ -1,4 +1,4 @@
-//! Packs all commands that wait into one log entry, because openraft 0.9 appends and syncs one entry at a time. Only
+//! Packs all commands that wait into one log entry, because each entry costs a message and a batch of the state. Only
 //! few entries are under way at once, so that commands gather meanwhile. Each caller gets the result of its own
 //! command. Near the index at which a recovery would begin, entries are paced (`recovery/index_line.rs`).
 
@@ -12,7 +12,8 @@ use dfs_types::limits::{
 };
 use dfs_types::{DfsError, ErrorCode};
 use openraft::ServerState;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::impls::ProgressResponder;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
@@ -20,9 +21,9 @@ use tokio::time::{Instant, timeout_at};
 use super::members::hand_off::Leaving;
 use super::members::wall_clocks::WallClocks;
 use super::recovery::index_line::EntryPacer;
-use super::types::{EntryData, Raft, Results};
+use super::types::{EntryData, Raft, Results, TypeConfig};
 
-/// Entries that are proposed and not applied yet. While one is on its way to the others, the next one is synced here.
+/// Entries that are proposed and not applied yet. While one is being synced, the next one is on its way.
 /// More than two would only make entries smaller.
 const ENTRIES_UNDER_WAY: usize = 2;
 const _: () = assert!(ENTRIES_UNDER_WAY <= MAX_ENTRIES_IN_FLIGHT);
@@ -226,11 +227,12 @@ async fn propose_entry(raft: &Raft, batch: Vec<Waiting>, permit: OwnedSemaphoreP
     let reached_log = Arc::new(AtomicBool::new(false));
     let data = EntryData::new(&entry, Arc::clone(&reached_log));
     // Awaited here, so that entries are proposed in the order in which they were packed.
-    let proposed = raft.client_write_ff(data).await;
+    let (responder, response) = ProgressResponder::complete_only();
+    let proposed = raft.client_write_ff(data, Some(responder)).await;
     tokio::spawn(async move {
         let failure = match proposed {
             Err(_) => not_leader(),
-            Ok(response) => match response.await {
+            Ok(()) => match response.await {
                 Ok(Ok(done)) => {
                     answer_all(answers, done.data);
                     drop(permit);
@@ -249,11 +251,12 @@ async fn propose_entry(raft: &Raft, batch: Vec<Waiting>, permit: OwnedSemaphoreP
 }
 
 /// If the entry was in the log when this server stopped leading, the next leader may still commit it.
-fn refused(error: &ClientWriteError<u64, super::types::Node>, reached_log: bool) -> DfsError {
+fn refused(error: &ClientWriteError<TypeConfig>, reached_log: bool) -> DfsError {
     match error {
         _ if reached_log => unknown(),
+        ClientWriteError::LogEntryDiscarded(_) => unknown(),
         ClientWriteError::ForwardToLeader(_) => not_leader(),
-        ClientWriteError::ChangeMembershipError(error) => {
+        ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
             DfsError::new(ErrorCode::Internal, error.to_string())
         }
     }
@@ -271,8 +274,8 @@ fn answer_all(answers: Vec<oneshot::Sender<Answer>>, results: Results) {
 }
 
 /// The error of a change of the membership.
-pub fn membership_error(error: RaftError<u64, ClientWriteError<u64, super::types::Node>>) -> DfsError {
-    use openraft::error::ChangeMembershipError as C;
+pub fn membership_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> DfsError {
+    use openraft::errors::ChangeMembershipError as C;
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => not_leader(),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => match error {
@@ -282,8 +285,16 @@ pub fn membership_error(error: RaftError<u64, ClientWriteError<u64, super::types
             C::EmptyMembership(_) => {
                 DfsError::new(ErrorCode::FailedPrecondition, "the last member cannot be removed")
             }
-            C::LearnerNotFound(error) => DfsError::new(ErrorCode::Internal, error.to_string()),
+            C::UncommittedLeaderLog(_) => not_leader(),
+            other => DfsError::new(ErrorCode::Internal, other.to_string()),
         },
+        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => DfsError::new(
+            ErrorCode::UnknownOutcome,
+            "the leader changed during the membership change: ask for it again",
+        ),
+        RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => {
+            DfsError::new(ErrorCode::Internal, error.to_string())
+        }
         RaftError::Fatal(error) => DfsError::new(ErrorCode::Unavailable, error.to_string()),
     }
 }

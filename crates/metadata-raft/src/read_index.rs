@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use openraft::ServerState;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::lease::{LeaderLease, LeaseScope, uptime};
 use crate::members::elections::is_quorum;
@@ -54,10 +54,12 @@ impl ReadIndex {
             let leads = state.server_state == ServerState::Leader
                 && vote == Vote::new_committed(vote.leader_id.term, me);
             // Only an entry of its own term shows that this leader knows all that earlier ones have committed.
-            let committed = state.committed.filter(|id| leads && id.leader_id == vote.leader_id)?;
+            let committed =
+                state.local_committed().copied().filter(|id| leads && id.leader_id == vote.leader_id)?;
             Some((vote, committed, Arc::clone(state.membership_state.effective())))
         });
         let (vote, committed, members) = state.await.ok()??;
+        self.peers.announce_commit();
         let (scope, asked) = (LeaseScope { vote, membership: *members.log_id() }, uptime());
         if self.lease.as_ref().is_some_and(|lease| lease.holds(scope, asked)) {
             return Some(committed);
@@ -100,13 +102,9 @@ async fn heartbeat(
     limit: Duration,
     wants_lease: bool,
 ) -> Option<(bool, Duration)> {
-    if follower.peer.is_quarantined() {
-        return None;
-    }
     let prev_log_id = follower.peer.acknowledged(vote);
     let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: Some(committed) };
-    let asking = follower.heartbeat_for_reads(request, limit, wants_lease);
-    let (response, promised) = timeout(limit, asking).await.ok()?.ok()?;
+    let (response, promised) = follower.heartbeat_for_reads(request, limit, wants_lease).await.ok()?;
     Some((!matches!(response, AppendResponse::HigherVote(_)), promised))
 }
 
@@ -157,7 +155,7 @@ impl Ranking {
             }
         };
         if !calls.is_empty() {
-            // They end by themselves. h2 closes a connection on which many calls are cancelled.
+            // A late response may still show that a follower has lost entries.
             tokio::spawn(calls.count());
         }
         self.fastest = granted.split_off(1);

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use dfs_types::limits::MAX_WAITING_COMMANDS;
 use dfs_types::{DfsError, ErrorCode};
-use openraft::LogIdOptionExt;
-use openraft::error::{CheckIsLeaderError, RaftError};
+use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{LogIdOptionExt, ReadPolicy};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -83,7 +83,7 @@ async fn rounds(
         }
         let index = match read_index.confirm().await {
             Some(index) => Ok(Some(index)),
-            None => raft.get_read_log_id().await.map(|(index, _)| index),
+            None => raft.get_read_log_id(ReadPolicy::ReadIndex).await.map(|(read, _)| Some(*read.log_id())),
         };
         match index {
             Ok(index) => {
@@ -93,12 +93,12 @@ async fn rounds(
                     let _ = reader.answer.send(answer.clone());
                 }
             }
-            Err(RaftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
                 let now = Instant::now();
                 waiting.retain(|reader| reader.deadline > now && !reader.answer.is_closed());
                 sleep(RETRY).await;
             }
-            Err(RaftError::APIError(CheckIsLeaderError::ForwardToLeader(_)) | RaftError::Fatal(_)) => {
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)) | RaftError::Fatal(_)) => {
                 for reader in waiting.drain(..) {
                     let _ = reader.answer.send(Err(not_leader()));
                 }

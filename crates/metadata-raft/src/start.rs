@@ -56,6 +56,7 @@ pub enum StartError {
 }
 
 fn config(settings: &RaftSettings) -> Result<Arc<Config>, StartError> {
+    let quiet = settings.heartbeat.min(settings.election_min.saturating_sub(settings.heartbeat) / 4);
     let config = Config {
         cluster_name: settings.cluster.to_string(),
         heartbeat_interval: settings.heartbeat.as_millis() as u64,
@@ -66,6 +67,12 @@ fn config(settings: &RaftSettings) -> Result<Arc<Config>, StartError> {
         max_in_snapshot_log_to_keep: u64::MAX,
         // The gate in `elections` switches it on when it is time.
         enable_elect: false,
+        // A leader that restarts would campaign at once, before the others can tell it that its disk went back in time.
+        enable_leader_restore: Some(false),
+        // Members of release 0.9 do not know it. The gate asks them with Hello.
+        enable_pre_vote: Some(false),
+        // A follower that has just acknowledged entries needs no heartbeat.
+        heartbeat_min_interval: Some(quiet.as_millis() as u64),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|error| StartError::Settings(error.to_string()))
@@ -90,10 +97,11 @@ async fn open_and_replay(
         let state_machine = StateMachine::new(Arc::clone(&opened.state), Arc::clone(&settings.space));
         let raft_id = opened.identity.raft_id;
         let (config, network) = (Arc::clone(&config), network(&opened));
-        let error = match Raft::new(raft_id, config, network, opened.log.clone(), state_machine).await {
-            Ok(raft) => return Ok((opened, raft)),
-            Err(error) => StartError::Raft(error.to_string()),
-        };
+        let error =
+            match openraft::Raft::new(raft_id, config, network, opened.log.clone(), state_machine).await {
+                Ok(raft) => return Ok((opened, Raft(raft))),
+                Err(error) => StartError::Raft(error.to_string()),
+            };
         // If damage has made the state stand still, this error has another reason.
         let may_be_damage = !opened.state.stands_still();
         let damage = opened.options.damage.watch().borrow().clone();
@@ -174,7 +182,6 @@ impl Consensus {
             peers: peers.clone(),
             hash_status: hash_status.clone(),
             order: order.clone(),
-            leaving: leaving.clone(),
             others: Arc::clone(&others),
             stores: Stores { log: opened.log.clone(), state: Arc::clone(&opened.state) },
         };

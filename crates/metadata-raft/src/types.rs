@@ -1,16 +1,19 @@
 //! The types that openraft works with. Log entries contain a `v1::Entry` in its protobuf encoding, which openraft does
 //! not look into. How all of them are stored and sent is in `format/`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use dfs_proto::v1;
+use openraft::EntryPayload;
 use prost::Message;
-use serde::de::{Error as _, Visitor};
+use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use super::format::{CodecError, Frozen, decode, encode};
+pub use super::handle::Raft;
 use super::storage::snapshot::SnapshotHandle;
 
 openraft::declare_raft_types!(
@@ -19,23 +22,55 @@ openraft::declare_raft_types!(
         R = Results,
         NodeId = u64,
         Node = Node,
-        SnapshotData = SnapshotHandle,
+        LeaderId = LeaderId,
 );
 
-pub type LogId = openraft::LogId<u64>;
-pub type Vote = openraft::Vote<u64>;
-pub type Entry = openraft::Entry<TypeConfig>;
-pub type Raft = openraft::Raft<TypeConfig>;
-pub type StoredMembership = openraft::StoredMembership<u64, Node>;
-pub type SnapshotMeta = openraft::SnapshotMeta<u64, Node>;
-pub type StorageError = openraft::StorageError<u64>;
-pub type StorageIOError = openraft::StorageIOError<u64>;
+/// Ordered by term and then by raft id, so a term may have several leaders in turn. All releases order votes this way.
+pub type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
+pub type LogId = openraft::LogId<LeaderId>;
+pub type Vote = openraft::Vote<LeaderId>;
+pub type Membership = openraft::Membership<u64, Node>;
+pub type Payload = EntryPayload<EntryData, Membership>;
+pub type Entry = openraft::Entry<LeaderId, Payload>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotHandle>;
+pub type Fatal = openraft::errors::Fatal<TypeConfig>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub type AppendResponse = openraft::raft::AppendEntriesResponse<u64>;
-pub type VoteRequest = openraft::raft::VoteRequest<u64>;
-pub type VoteResponse = openraft::raft::VoteResponse<u64>;
-pub type SnapshotResponse = openraft::raft::SnapshotResponse<u64>;
-pub type RaftMetrics = openraft::RaftMetrics<u64, Node>;
+pub type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
+pub type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;
+pub type SnapshotResponse = openraft::raft::SnapshotResponse<TypeConfig>;
+pub type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
+
+pub fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id }, index)
+}
+
+/// A voter that `nodes` lacks gets an empty name and address.
+pub fn membership_of(configs: Vec<BTreeSet<u64>>, mut nodes: BTreeMap<u64, Node>) -> Membership {
+    for voter in configs.iter().flatten() {
+        nodes.entry(*voter).or_default();
+    }
+    Membership::new(configs, nodes).expect("each voter has a node")
+}
+
+pub fn payload_bytes(entry: &Entry) -> usize {
+    match &entry.payload {
+        EntryPayload::Normal(data) => data.bytes.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    }
+}
+
+/// A follower's response to AppendEntries, as it is sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum AppendResponse {
+    Success,
+    /// It has the entries up to this one.
+    PartialSuccess(Option<LogId>),
+    /// It lacks the entry before the first one.
+    Conflict,
+    HigherVote(Vote),
+}
 
 /// What the membership says of a member.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -48,7 +83,7 @@ pub struct Node {
 #[derive(Clone)]
 pub struct EntryData {
     pub bytes: Bytes,
-    /// Set by the log store when it is about to write the entry, so that the proposer can tell
+    /// Set by the log store when it accepts the entry, so that the proposer can tell
     /// "never proposed" from "proposed, then lost the lead". Stays in the process that proposed.
     pub reached_log: Option<Arc<AtomicBool>>,
 }
@@ -62,6 +97,12 @@ impl EntryData {
 impl std::fmt::Debug for EntryData {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "EntryData({} bytes)", self.bytes.len())
+    }
+}
+
+impl std::fmt::Display for EntryData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Debug::fmt(self, f)
     }
 }
 
@@ -97,21 +138,6 @@ impl Visitor<'_> for BytesVisitor {
     }
 }
 
-/// One result per command of an entry, in order; none for blank and membership entries. Never
-/// stored and never sent by openraft; it asks for serde all the same.
+/// One result per command of an entry, in order; none for blank and membership entries.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Results(pub Vec<v1::CommandResult>);
-
-impl Serialize for Results {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_seq(self.0.iter().map(|result| result.encode_to_vec()))
-    }
-}
-
-impl<'de> Deserialize<'de> for Results {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let encoded = Vec::<Vec<u8>>::deserialize(deserializer)?;
-        let decode = |bytes: &Vec<u8>| v1::CommandResult::decode(bytes.as_slice()).map_err(D::Error::custom);
-        encoded.iter().map(decode).collect::<Result<_, _>>().map(Self)
-    }
-}

@@ -237,11 +237,10 @@ async fn a_server_that_gives_its_data_up_starts_again_by_itself() {
     let channel = Dialer::new(tls).channel(address, Expect::any(Role::MetadataServer)).unwrap();
     let mut client = RaftClient::new(channel);
     let m1 = client.hello(v1::HelloRequest::default()).await.unwrap().into_inner();
-    // `AskVote` in metadata-raft/src/network/client.rs: what m1 had, on whose order the caller asks, and openraft's own request.
-    let vote = openraft::Vote::<u64>::new(99, 9);
-    let had = Some((Some(vote), None::<openraft::LogId<u64>>));
-    let request = openraft::raft::VoteRequest::<u64>::new(vote, None);
-    let payload = postcard::to_extend(&(had, None::<openraft::Vote<u64>>, request), vec![1]).unwrap();
+    // `AskVote` in metadata-raft/src/network/client.rs: what m1 had, on whose order the caller asks, and the request.
+    // A vote is term, raft id and whether it is committed. There are no log ids.
+    let (vote, none) = ((99u64, 9u64, false), None::<()>);
+    let payload = postcard::to_extend(&(Some((Some(vote), none)), none, (vote, none)), vec![1]).unwrap();
     let target_raft_id = m1.raft_id.to_be_bytes().to_vec().into();
     let ask = v1::RaftMessage { target_raft_id, payload: payload.into(), ..Default::default() };
     assert_eq!(client.vote(ask).await.unwrap_err().code(), tonic::Code::DataLoss);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use openraft::{EntryPayload, LeaderId, Membership};
+use openraft::EntryPayload;
 
 use super::{CodecError, Frozen, decode, encode};
 use crate::members::rollback_guard::Acknowledged;
@@ -13,8 +13,8 @@ use crate::storage::identity::Identity;
 use crate::storage::state_rows::Fence;
 use crate::storage::witness::Witness;
 use crate::types::{
-    AppendRequest, AppendResponse, Entry, EntryData, LogId, Node, SnapshotMeta, SnapshotResponse,
-    StoredMembership, Vote, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, Entry, EntryData, LogId, Membership, Node, SnapshotMeta, SnapshotResponse,
+    StoredMembership, Vote, VoteRequest, VoteResponse, membership_of,
 };
 
 /// Term 3, raft id 9, index 300, as varints.
@@ -29,16 +29,16 @@ const NONE: &[u8] = &[0];
 const SOME: &[u8] = &[1];
 
 fn log_id(index: u64) -> LogId {
-    LogId::new(LeaderId::new(3, 9), index)
+    crate::types::log_id(3, 9, index)
 }
 
 fn vote() -> Vote {
     Vote::new_committed(4, u64::MAX)
 }
 
-fn membership() -> Membership<u64, Node> {
+fn membership() -> Membership {
     let node = |id: u64| (id, Node { name: format!("m{id}"), address: format!("h:{id}") });
-    Membership::new(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], BTreeMap::from([1, 2, 5].map(node)))
+    membership_of(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], BTreeMap::from([1, 2, 5].map(node)))
 }
 
 fn normal_entry() -> Entry {
@@ -102,7 +102,7 @@ fn votes_and_snapshots_keep_their_bytes() {
     let ask = AskVote {
         remembered: Some(Acknowledged { vote: None, committed: Some(log_id(7)) }),
         handed_by: Some(vote()),
-        request: VoteRequest { vote: Vote::new(5, 2), last_log_id: Some(log_id(300)) },
+        request: VoteRequest::new(Vote::new(5, 2), Some(log_id(300))),
     };
     check(ask, &[SOME, NONE, SOME, EARLIER, SOME, VOTE, &[5, 2, 0], SOME, LOG_ID]);
     let refused = VoteResponse { vote: vote(), vote_granted: false, last_log_id: Some(log_id(7)) };
@@ -110,9 +110,10 @@ fn votes_and_snapshots_keep_their_bytes() {
     let meta = SnapshotMeta {
         last_log_id: Some(log_id(300)),
         last_membership: StoredMembership::new(Some(log_id(7)), membership()),
-        snapshot_id: "id".into(),
     };
-    check(meta, &[SOME, LOG_ID, SOME, EARLIER, MEMBERSHIP, b"\x02id"]);
+    let with_id: &[&[u8]] = &[&[1], SOME, LOG_ID, SOME, EARLIER, MEMBERSHIP, b"\x02id"];
+    assert_eq!(decode::<SnapshotMeta>(&with_id.concat()).unwrap(), meta);
+    check(meta, &[SOME, LOG_ID, SOME, EARLIER, MEMBERSHIP, &[0]]);
     check(SnapshotResponse { vote: vote() }, &[VOTE]);
 }
 

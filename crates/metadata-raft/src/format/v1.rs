@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
 use super::Frozen;
@@ -14,13 +13,9 @@ use crate::storage::identity::Identity;
 use crate::storage::state_rows::Fence;
 use crate::storage::witness::Witness;
 use crate::types::{
-    AppendRequest, AppendResponse, Entry, EntryData, LogId, Node, SnapshotMeta, SnapshotResponse,
-    StoredMembership, TypeConfig, Vote, VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, Entry, EntryData, LeaderId, LogId, Membership, Node, Payload,
+    SnapshotMeta, SnapshotResponse, StoredMembership, Vote, VoteRequest, VoteResponse, membership_of,
 };
-
-type LeaderId = openraft::LeaderId<u64>;
-type Membership = openraft::Membership<u64, Node>;
-type Payload = EntryPayload<TypeConfig>;
 
 /// Declares the record of each struct whose fields are public. A struct that gains a field does not compile until its
 /// conversion is written by hand.
@@ -64,12 +59,54 @@ records! {
         vote: Vote, prev_log_id: Option<LogId>, entries: Vec<Entry>, leader_commit: Option<LogId>
     }
     AskVote as AskVoteV1 { remembered: Option<Acknowledged>, handed_by: Option<Vote>, request: VoteRequest }
-    VoteRequest as VoteRequestV1 { vote: Vote, last_log_id: Option<LogId> }
     VoteResponse as VoteResponseV1 { vote: Vote, vote_granted: bool, last_log_id: Option<LogId> }
-    SnapshotMeta as SnapshotMetaV1 {
-        last_log_id: Option<LogId>, last_membership: StoredMembership, snapshot_id: String
-    }
     SnapshotResponse as SnapshotResponseV1 { vote: Vote }
+}
+
+/// The order of a hand-off travels beside it, in `AskVote::handed_by`.
+#[derive(Serialize, Deserialize)]
+pub struct VoteRequestV1 {
+    vote: VoteV1,
+    last_log_id: Option<LogIdV1>,
+}
+
+impl Frozen for VoteRequest {
+    type Record = VoteRequestV1;
+
+    fn to_record(&self) -> VoteRequestV1 {
+        VoteRequestV1 { vote: self.vote.to_record(), last_log_id: self.last_log_id.to_record() }
+    }
+
+    fn from_record(record: VoteRequestV1) -> Self {
+        Self::new(Vote::from_record(record.vote), record.last_log_id.map(LogId::from_record))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SnapshotMetaV1 {
+    last_log_id: Option<LogIdV1>,
+    last_membership: StoredMembershipV1,
+    /// No release decides anything by it. Written empty.
+    snapshot_id: String,
+}
+
+impl Frozen for SnapshotMeta {
+    type Record = SnapshotMetaV1;
+
+    fn to_record(&self) -> SnapshotMetaV1 {
+        SnapshotMetaV1 {
+            last_log_id: self.last_log_id.to_record(),
+            last_membership: self.last_membership.to_record(),
+            snapshot_id: String::new(),
+        }
+    }
+
+    fn from_record(record: SnapshotMetaV1) -> Self {
+        Self {
+            last_log_id: record.last_log_id.map(LogId::from_record),
+            last_membership: StoredMembership::from_record(record.last_membership),
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -116,7 +153,7 @@ impl Frozen for Membership {
     }
 
     fn from_record(record: MembershipV1) -> Self {
-        Self::new(record.configs, record.nodes)
+        membership_of(record.configs, record.nodes)
     }
 }
 

@@ -61,12 +61,10 @@ impl CatchUp {
 
 #[cfg(test)]
 mod tests {
-    use openraft::LeaderId;
-
     use super::*;
 
     fn id(term: u64, index: u64) -> Option<LogId> {
-        Some(LogId::new(LeaderId::new(term, 1), index))
+        Some(crate::types::log_id(term, 1, index))
     }
 
     /// Whether a member is caught up in each second in which it hears a commit index and has applied another one.

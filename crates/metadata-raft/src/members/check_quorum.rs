@@ -1,7 +1,8 @@
 //! Check-quorum: a leader that has lost its quorum stops renewing the leases of the followers that it still reaches.
 //!
 //! With four or more voters, such a follower may be the one that the others need for a majority, and it refuses its vote
-//! as long as it hears a leader. Nothing could be committed then, and no leader elected. openraft 0.9 has no check-quorum.
+//! as long as it hears a leader. Nothing could be committed then, and no leader elected.
+//! openraft's own check-quorum would also silence a leader that reaches nobody, and so delay it when the others come back.
 //!
 //! The leader does not step down, because it cannot know whether the others can do better. It falls silent long enough for an
 //! election, and goes on if there was none. Safety does not depend on it.
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::elections::{answering, is_majority};
 use super::hand_off::{self, Leaving};
+use crate::handle::millis_since_quorum;
 use crate::network::hello::Greeter;
 use crate::types::Raft;
 
@@ -28,7 +30,7 @@ pub async fn watch(raft: Raft, greeter: Greeter, leaving: Leaving) {
     loop {
         sleep(POLL).await;
         let now = raft.metrics().borrow().clone();
-        let has_quorum = now.millis_since_quorum_ack.is_some_and(|millis| millis < lease_ms);
+        let has_quorum = millis_since_quorum(&now).is_some_and(|millis| millis < lease_ms);
         if now.state != ServerState::Leader || has_quorum || leaving.is_set() {
             since = Instant::now();
         }

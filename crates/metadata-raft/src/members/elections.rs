@@ -1,5 +1,5 @@
-//! Decides whether this member may stand for election. openraft 0.9 has no pre-vote, so a member that hears no leader
-//! would raise its term again and again, and would unseat a working leader when it comes back.
+//! Decides whether this member may stand for election. Otherwise a member that hears no leader would raise its term
+//! again and again, and would unseat a working leader when it comes back. Members of release 0.9 lack openraft's pre-vote.
 //!
 //! So the member first asks the voters (Hello). It may stand only while a majority, itself included, answers and
 //! hears no leader either. An isolated member keeps its term, and a member that only cannot reach the leader leaves
@@ -16,6 +16,7 @@ use openraft::ServerState;
 use tokio::time::{Instant, sleep};
 
 use super::hand_off::Leaving;
+use crate::handle::millis_since_quorum;
 use crate::network::hello::Greeter;
 use crate::types::{Raft, RaftMetrics};
 
@@ -28,6 +29,12 @@ impl Heard {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
+    /// How long it will still be [`Self::within`] this time.
+    fn left_of(&self, time: Duration) -> Duration {
+        let heard = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        heard.map_or(Duration::ZERO, |heard| time.saturating_sub(heard.elapsed()))
+    }
+
     pub fn within(&self, time: Duration) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|heard| heard.elapsed() < time)
     }
@@ -37,7 +44,7 @@ impl Heard {
 pub fn leader_is_well(metrics: &RaftMetrics, heard: &Heard, election_min: Duration) -> bool {
     match metrics.state {
         ServerState::Leader => {
-            metrics.millis_since_quorum_ack.is_some_and(|ms| Duration::from_millis(ms) < election_min)
+            millis_since_quorum(metrics).is_some_and(|ms| Duration::from_millis(ms) < election_min)
         }
         _ => metrics.current_leader.is_some() && heard.within(election_min),
     }
@@ -52,17 +59,23 @@ pub async fn gate(
     election_min: Duration,
 ) {
     let metrics = raft.metrics();
+    let mut is_open = false;
     loop {
         let now = metrics.borrow().clone();
-        if !leader_is_well(&now, &heard, election_min) && now.state != ServerState::Leader {
-            let may = majority_agrees(&now, &greeter).await
-                && !leaving.is_set()
-                && greeter.rollback_guard.is_clear();
-            raft.runtime_config().elect(may);
+        let (may, pause) = if now.state == ServerState::Leader {
+            (false, election_min / 2)
+        } else if leader_is_well(&now, &heard, election_min) {
+            (false, heard.left_of(election_min))
         } else {
-            raft.runtime_config().elect(false);
+            let agrees = majority_agrees(&now, &greeter).await;
+            (agrees && !leaving.is_set() && greeter.rollback_guard.is_clear(), heartbeat)
+        };
+        // Each call wakes openraft's core.
+        if may || is_open {
+            raft.runtime_config().elect(may);
         }
-        sleep(heartbeat).await;
+        is_open = may;
+        sleep(pause).await;
     }
 }
 

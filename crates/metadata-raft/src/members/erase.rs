@@ -195,8 +195,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 async fn erase(raft: &Raft, log: &LogStore, state: &Arc<StateStore>, upto: Position) -> Result<(), DfsError> {
-    let stopped =
-        |error: openraft::error::Fatal<u64>| DfsError::new(ErrorCode::Unavailable, error.to_string());
+    let stopped = |error: crate::types::Fatal| DfsError::new(ErrorCode::Unavailable, error.to_string());
     let limit = Instant::now() + STEP_LIMIT;
     let old = state.old_rows();
     while !old.are_unseen().map_err(io)? {

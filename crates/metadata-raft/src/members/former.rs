@@ -37,7 +37,7 @@ pub async fn call(raft: Raft, greeter: Greeter, state: Arc<StateStore>) {
         };
         let membership = raft.metrics().borrow().membership_config.membership().clone();
         let mut called = former.clone();
-        for learner in membership.learner_ids().filter(|id| *id != greeter.raft_id) {
+        for learner in membership.non_write_voter_ids().filter(|id| *id != greeter.raft_id) {
             let node = membership.get_node(&learner);
             called.extend(node.map(|node| (node.name.clone(), node.address.clone())));
         }

@@ -1,12 +1,12 @@
 //! Handing the lead over: before a leader leaves, so that a restart costs no election timeout, and when it cannot do
 //! its work (`stuck.rs`).
 //!
-//! openraft 0.9 cannot transfer the lead. So the leader stops proposing, waits until a voter has its whole log, and
+//! Members of release 0.9 do not know openraft's own transfer. So the leader stops proposing, waits until a voter has its whole log, and
 //! asks that voter (`TakeOver`) to stand for election at once.
 //!
 //! The other members would refuse their vote until the lease of the old leader has run out. So the candidate's
 //! requests carry the vote of the leader that asked it. A member that follows this leader, and has no entry that the
-//! candidate lacks, first tells openraft about the higher term. In Raft that ends the lease. Then openraft decides
+//! candidate lacks, tells openraft that the lease does not count. Then openraft decides
 //! about the vote by its own rules. Nothing here grants a vote, so the log does not depend on it: an order that is
 //! late, forged by a member, or meant for another term costs an election at most. `lease.rs` says what it means for reads.
 //!
@@ -20,13 +20,12 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_types::limits::HAND_OFF_MS;
 use dfs_types::{DfsError, ErrorCode};
-use openraft::{LogIdOptionExt, ServerState, Snapshot};
+use openraft::{LogIdOptionExt, ServerState};
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Request;
 
 use crate::network::peers::Peers;
-use crate::storage::state_store::StateStore;
-use crate::types::{LogId, Node, Raft, RaftMetrics, SnapshotMeta, Vote, VoteRequest, encode};
+use crate::types::{LogId, Node, Raft, RaftMetrics, Vote, VoteRequest, encode};
 
 /// How long the one that was asked may take to lead.
 const TAKE_OVER_LIMIT: Duration = Duration::from_millis(HAND_OFF_MS / 3);
@@ -153,7 +152,7 @@ async fn hand_over(raft: &Raft, peers: &Peers, leaving: &Leaving, heirs: Heirs) 
         let ready = metrics
             .wait_for(|now| now.state != ServerState::Leader || successor(now, &asked, heirs).is_some());
         let now = match timeout_at(deadline, ready).await {
-            Ok(Ok(now)) => now.clone(),
+            Ok(Ok(now)) => now,
             Ok(Err(_)) | Err(_) => return false,
         };
         let Some((target, node)) = successor(&now, &asked, heirs) else { continue };
@@ -216,7 +215,7 @@ pub async fn take(raft: &Raft, order: &Order, followed: Option<Vote>, of: Vote) 
     }
     order.replace(Some(of));
     let elected = async {
-        raft.trigger().elect().await.map_err(|error| error.to_string())?;
+        raft.trigger().elect(false).await.map_err(|error| error.to_string())?;
         let mut metrics = raft.metrics();
         metrics.wait_for(|now| now.state == ServerState::Leader).await.map_err(|error| error.to_string())?;
         Ok::<(), String>(())
@@ -247,26 +246,15 @@ pub fn ends_lease(
         && request.last_log_id >= last
 }
 
-/// Tells openraft about the candidate's term. An empty snapshot is the one message that does nothing else: it is older
-/// than any state, so it is not installed.
-pub async fn end_lease(raft: &Raft, state: &StateStore, candidate: Vote) -> Result<(), String> {
-    let nothing = state.incoming().map_err(|error| error.to_string())?;
-    let snapshot = Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(nothing) };
-    raft.install_full_snapshot(candidate, snapshot).await.map_err(|error| error.to_string())?;
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
-    use openraft::LeaderId;
-
     use super::*;
 
     #[test]
     fn only_the_order_of_the_followed_leader_ends_its_lease() {
-        let log = |term, index| Some(LogId::new(LeaderId::new(term, 1), index));
+        let log = |term, index| Some(crate::types::log_id(term, 1, index));
         let (leader, followed) = (Vote::new_committed(4, 1), Some(Vote::new_committed(4, 1)));
-        let request = VoteRequest { vote: Vote::new(5, 2), last_log_id: log(4, 9) };
+        let request = VoteRequest::new(Vote::new(5, 2), log(4, 9));
         let ends =
             |of: &Vote, followed, last, request: &VoteRequest| ends_lease(Some(*of), followed, last, request);
         assert!(ends(&leader, followed, log(4, 9), &request));
@@ -289,7 +277,7 @@ mod tests {
     #[test]
     fn an_order_is_passed_on_only_in_its_own_term() {
         let order = Order::default();
-        let request = |term| VoteRequest { vote: Vote::new(term, 2), last_log_id: None };
+        let request = |term| VoteRequest::new(Vote::new(term, 2), None);
         assert_eq!(order.for_request(&request(5)), None);
         order.replace(Some(Vote::new_committed(4, 1)));
         assert_eq!(order.for_request(&request(5)), Some(Vote::new_committed(4, 1)));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::future::join_all;
-use openraft::error::{InitializeError, RaftError};
+use openraft::errors::{InitializeError, RaftError};
 use openraft::{ChangeMembers, LogIdOptionExt};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -15,7 +15,7 @@ use crate::api::{Formation, Member, MemberStatus};
 use crate::network::hello::Greeter;
 use crate::proposer::{membership_error, not_leader};
 use crate::storage::open::has_lost_data;
-use crate::types::{Node, Raft, RaftMetrics};
+use crate::types::{Fatal, Node, Raft, RaftMetrics};
 
 /// Time between two rounds of questions to the initial members.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
@@ -83,8 +83,7 @@ impl Membership {
         let founder = initial.keys().next() == Some(me);
         let mut said: Option<(Instant, bool)> = None;
         loop {
-            let fatal =
-                |error: openraft::error::Fatal<u64>| DfsError::new(ErrorCode::Unavailable, error.to_string());
+            let fatal = |error: Fatal| DfsError::new(ErrorCode::Unavailable, error.to_string());
             if self.raft.is_initialized().await.map_err(fatal)? {
                 return Ok(Formation::Member);
             }
@@ -489,7 +488,7 @@ mod tests {
     fn a_member_that_starts_was_not_taken_out() {
         assert!(!is_outside(&openraft::Membership::default(), 7));
         let node = Node { name: "m1".into(), address: "127.0.0.1:1".into() };
-        let members = openraft::Membership::new(vec![BTreeSet::from([7])], BTreeMap::from([(7, node)]));
+        let members = crate::types::membership_of(vec![BTreeSet::from([7])], BTreeMap::from([(7, node)]));
         assert!(!is_outside(&members, 7));
         assert!(is_outside(&members, 8));
     }

@@ -39,7 +39,7 @@ impl Consensus {
         let local = &self.inner.local;
         let config = local.raft.metrics().borrow().membership_config.clone();
         let members = config.membership();
-        for raft_id in members.learner_ids().collect::<Vec<_>>() {
+        for raft_id in members.non_write_voter_ids().collect::<Vec<_>>() {
             let Some(node) = members.get_node(&raft_id) else { continue };
             let hello = local.greeter.ask(&node.name, &node.address).await;
             if hello.is_ok_and(|hello| hello.awaits_rebuild && !hello.damaged) {

@@ -38,8 +38,7 @@ pub struct Acknowledged {
 impl Acknowledged {
     /// What is less than in `before`, in words. None if nothing is.
     fn behind(&self, before: &Acknowledged) -> Option<String> {
-        // Only the term and the candidate are compared. Whether the candidate won may be forgotten after a restart
-        // (`LogStore::read_vote`).
+        // Only the term and the candidate are compared. Whether the candidate won may be forgotten after a restart.
         if self.vote.map(|vote| vote.leader_id) < before.vote.map(|vote| vote.leader_id) {
             return Some(format!("its vote is {:?}, but it had voted {:?}", self.vote, before.vote));
         }
@@ -168,10 +167,8 @@ impl RollbackGuard {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::LeaderId;
-
     fn had(term: u64, index: u64) -> Acknowledged {
-        let committed = Some(LogId::new(LeaderId::new(term, 1), index));
+        let committed = Some(crate::types::log_id(term, 1, index));
         Acknowledged { vote: Some(Vote::new_committed(term, 1)), committed }
     }
 

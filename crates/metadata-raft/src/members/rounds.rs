@@ -18,6 +18,7 @@ use super::agreement::{Verdict, judge};
 use super::disk_rooms::DiskRooms;
 use super::elections::answering;
 use super::rebuild::note_divergence;
+use crate::handle::millis_since_quorum;
 use crate::kv::Damage;
 use crate::network::hello::Greeter;
 use crate::storage::state_store::StateStore;
@@ -28,7 +29,7 @@ pub async fn ask(raft: Raft, greeter: Greeter, rooms: DiskRooms, state: Arc<Stat
     loop {
         let metrics = raft.metrics().borrow().clone();
         let well = |millis: u64| millis < 2 * DISK_LOOK_MS;
-        let leads = metrics.state == ServerState::Leader && metrics.millis_since_quorum_ack.is_some_and(well);
+        let leads = metrics.state == ServerState::Leader && millis_since_quorum(&metrics).is_some_and(well);
         greeter.leads.store(leads, Ordering::Relaxed);
         let inconsistencies = round(&metrics, &greeter, &rooms).await;
         let voters = metrics.membership_config.membership().voter_ids().count();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dfs_proto::v1;
-use openraft::ServerState;
+use openraft::{ReadPolicy, ServerState};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::elections::{answering, is_majority};
@@ -112,7 +112,7 @@ pub(super) fn takes_entries(answer: &v1::HelloResponse, purged: Option<LogId>) -
 /// Whether a majority answers heartbeats at once.
 async fn is_heard_promptly(raft: &Raft) -> bool {
     for _ in 0..ANSWERS {
-        if !matches!(timeout(PROMPTLY, raft.get_read_log_id()).await, Ok(Ok(_))) {
+        if !matches!(timeout(PROMPTLY, raft.get_read_log_id(ReadPolicy::ReadIndex)).await, Ok(Ok(_))) {
             return false;
         }
         sleep(PROMPTLY).await;

@@ -1,41 +1,41 @@
 //! AppendEntries to one follower, also over a slow or long link.
 //!
-//! openraft gives each call one heartbeat interval, then drops it and calls again. A batch that needs longer would never
-//! arrive. So entries travel in a task of their own, a [`Transfer`], and each call for the same entries waits for that
-//! task. Meanwhile a heartbeat answers the call with "no progress", so that both sides know that the other is there.
-//! Entries have their own connection, because heartbeats must not queue behind them, and because h2 closes a connection on
-//! which many calls are cancelled. A batch is as large as the link carries in [`BATCH_TIME`].
+//! Entries are pipelined on a [`Lane`] with a connection of its own, because heartbeats must not queue behind them. What is in
+//! flight is about as much as the link carries in [`BATCH_TIME`].
 //!
-//! A response that contradicts what the follower acknowledged before is not given to openraft, because openraft 0.9 has
-//! only a debug assertion against it, and would compute nonsense in a release build. Instead the follower is quarantined.
-//! Each request also tells the follower what it acknowledged, so that it can stop itself before it votes (`service.rs`).
+//! openraft sends each new commit index at once, which would double the messages. Such a request is held back here: the next
+//! entry carries the index, unless a read or [`COMMIT_LINGER`] comes first.
+//!
+//! A response that contradicts what the follower acknowledged before is not given to openraft, which would go on counting the
+//! lost entries. Instead the follower is quarantined. Each request also tells the follower what it acknowledged, so that it
+//! can stop itself before it votes (`service.rs`).
 
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dfs_proto::v1::raft_client::RaftClient;
+use dfs_proto::v1;
 use dfs_types::limits::{BODY_DEADLINE_MS, MAX_GRPC_MESSAGE_BYTES};
-use openraft::EntryPayload;
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::Channel;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, FuturesOrdered};
+use openraft::raft::{AppendError, AppendResult};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::client::{Failed, message};
+use super::client::Failed;
+use super::lane::{Lane, MAX_IN_FLIGHT};
 use super::peers::{Peer, Peers};
-use crate::members::hand_off::Leaving;
-use crate::types::{AppendRequest, AppendResponse, Entry, LogId, Node, Vote, decode, encode};
+use crate::types::{
+    AppendRequest, AppendResponse, Entry, LogId, Node, TypeConfig, decode, encode, payload_bytes,
+};
 
 /// How long a batch should take. Well below the time after which a leader without progress gives way (`stuck.rs`).
 const BATCH_TIME: Duration = Duration::from_secs(1);
 /// The batch limit before the link is measured, and after a failure. A larger entry travels alone.
 const MIN_BATCH_BYTES: usize = 64 * 1024;
-/// The follower reads a body no longer than this.
-const TRANSFER_DEADLINE: Duration = Duration::from_millis(BODY_DEADLINE_MS);
-/// openraft takes a response as proof that the follower accepted this leader when the present call began. So a response to
-/// a request that is older by more heartbeat intervals than this is confirmed first. With the default times this is the
-/// margin between the leader's trust in its quorum and the followers' lease.
-const FRESH_INTERVALS: u32 = 5;
+/// The longest time for one batch.
+pub const TRANSFER_DEADLINE: Duration = Duration::from_millis(BODY_DEADLINE_MS);
+/// How long a commit index waits for an entry to carry it.
+const COMMIT_LINGER: Duration = Duration::from_millis(20);
 
 /// AppendEntries, and what the follower acknowledged before.
 pub struct Append {
@@ -53,110 +53,155 @@ pub struct Follower {
     pub node: Node,
 }
 
-/// Sends one request with entries at a time. Dropping it ends the transfer.
+/// Sends entries. Dropping it ends what is in flight.
 pub struct Appender {
     follower: Follower,
-    leaving: Leaving,
+    /// Started by the first request.
+    lane: Option<Lane>,
     batch_bytes: usize,
-    transfer: Option<Transfer>,
 }
 
-/// A request that outlives the call of openraft that began it.
+/// A request that has its response, or has failed.
 struct Transfer {
-    /// The vote and `prev_log_id` of the calls that it serves.
-    serves: (Vote, Option<LogId>),
-    /// What the follower has if it succeeds.
+    prev: Option<LogId>,
     upto: Option<LogId>,
     bytes: usize,
-    began: Instant,
-    /// Gives the outcome, and how long it took.
-    task: AbortOnDropHandle<(Result<AppendResponse, Failed>, Duration)>,
+    took: Duration,
+    outcome: Result<AppendResponse, Failed>,
 }
 
 impl Appender {
-    pub fn new(follower: Follower, leaving: Leaving) -> Self {
-        Self { follower, leaving, batch_bytes: MIN_BATCH_BYTES, transfer: None }
+    pub fn new(follower: Follower) -> Self {
+        Self { follower, lane: None, batch_bytes: MIN_BATCH_BYTES }
     }
 
-    /// openraft drops this future after `interval`. The transfer goes on.
-    pub async fn append(
+    /// Sends the first batch of these entries.
+    pub async fn append(&mut self, mut request: AppendRequest) -> Result<AppendResult<TypeConfig>, Failed> {
+        self.cut(&mut request);
+        let transfer = self.start(request).await;
+        self.finish(transfer)
+    }
+
+    /// The results in the order of the requests. They end with the first one that is not a success for a whole request.
+    pub fn pipeline(
         &mut self,
-        mut request: AppendRequest,
-        interval: Duration,
-    ) -> Result<AppendResponse, Failed> {
-        let Some(last) = request.entries.last().map(|entry| entry.log_id) else {
-            return self.follower.heartbeat(request, interval).await;
+        requests: BoxStream<'static, AppendRequest>,
+    ) -> BoxStream<'_, Result<AppendResult<TypeConfig>, Failed>> {
+        let in_flight = FuturesOrdered::new();
+        let pipeline =
+            Pipeline { appender: self, requests, has_ended: false, held: None, in_flight, bytes: 0 };
+        let results = stream::unfold(Some(pipeline), |pipeline| async move {
+            let mut pipeline = pipeline?;
+            let transfer = pipeline.next().await?;
+            let upto = transfer.upto;
+            let result = pipeline.appender.finish(transfer);
+            let goes_on = matches!(&result, Ok(Ok(matching)) if *matching == upto);
+            Some((result, goes_on.then_some(pipeline)))
+        });
+        Box::pin(results)
+    }
+
+    /// Leaves one batch of the entries. Returns whether there were more.
+    fn cut(&self, request: &mut AppendRequest) -> bool {
+        let (all, batch) = (request.entries.len(), batch_length(&request.entries, self.batch_bytes));
+        request.entries.truncate(batch);
+        batch < all
+    }
+
+    fn start(&mut self, request: AppendRequest) -> BoxFuture<'static, Transfer> {
+        let (prev, upto, bytes) = (request.prev_log_id, request.last_log_id(), request_bytes(&request));
+        let follower = &self.follower;
+        let lane = self.lane.get_or_insert_with(|| follower.peers.entries_lane(&follower.node));
+        let (began, response) = (Instant::now(), follower.call(lane, request, false));
+        Box::pin(async move {
+            let outcome = response.await.map(|(response, _)| response);
+            Transfer { prev, upto, bytes, took: began.elapsed(), outcome }
+        })
+    }
+
+    fn finish(&mut self, transfer: Transfer) -> Result<AppendResult<TypeConfig>, Failed> {
+        self.batch_bytes = match transfer.outcome {
+            Ok(_) => next_batch_bytes(self.batch_bytes, transfer.bytes, transfer.took),
+            Err(_) => MIN_BATCH_BYTES,
         };
-        let called = Instant::now();
-        let (vote, prev, leader_commit) = (request.vote, request.prev_log_id, request.leader_commit);
-        let empty = |prev_log_id| AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit };
-        request.entries.truncate(batch_length(&request.entries, self.batch_bytes));
-        self.transfer.take_if(|transfer| transfer.serves != (vote, prev));
+        result_of(transfer.outcome?, transfer.prev, transfer.upto)
+    }
+}
+
+/// One replication session of openraft.
+struct Pipeline<'a> {
+    appender: &'a mut Appender,
+    requests: BoxStream<'static, AppendRequest>,
+    /// No more requests are taken. After one that was cut, openraft begins again with what is missing.
+    has_ended: bool,
+    /// A request without entries, and when it must leave.
+    held: Option<(AppendRequest, Instant)>,
+    in_flight: FuturesOrdered<BoxFuture<'static, Transfer>>,
+    /// Of the entries in flight.
+    bytes: usize,
+}
+
+impl Pipeline<'_> {
+    /// Sends requests until the oldest one has its outcome. None: there are no more.
+    async fn next(&mut self) -> Option<Transfer> {
+        let peer = Arc::clone(&self.appender.follower.peer);
         loop {
-            let follower = &self.follower;
-            let transfer =
-                self.transfer.get_or_insert_with(|| Transfer::start(follower, (vote, prev), request));
-            let ended = tokio::select! {
-                biased;
-                ended = &mut transfer.task => ended,
-                response = keep_alive(follower, &self.leaving, empty(prev), interval) => return Ok(response),
-            };
-            let (upto, bytes, began) = (transfer.upto, transfer.bytes, transfer.began);
-            self.transfer = None;
-            let (outcome, took) = ended.map_err(Failed::new)?;
-            self.batch_bytes = match outcome {
-                Ok(_) => next_batch_bytes(self.batch_bytes, bytes, took),
-                Err(_) => MIN_BATCH_BYTES,
-            };
-            let is_fresh = called.saturating_duration_since(began) <= interval * FRESH_INTERVALS;
-            request = match outcome? {
-                AppendResponse::Success if !is_fresh => empty(upto),
-                AppendResponse::Conflict if !is_fresh => empty(prev),
-                AppendResponse::Success if upto < Some(last) => {
-                    return Ok(AppendResponse::PartialSuccess(upto));
+            let has_room = self.in_flight.len() < MAX_IN_FLIGHT && self.bytes < self.appender.batch_bytes;
+            let due = self.held.as_ref().map(|(_, due)| *due);
+            let (may_release, has_ended) = (has_room && due.is_some(), self.has_ended);
+            let released = async {
+                if let Some(due) = due.filter(|_| !has_ended) {
+                    tokio::select! {
+                        () = sleep_until(due) => {}
+                        () = peer.commit_wanted.notified() => {}
+                    }
                 }
-                response => return Ok(response),
             };
+            tokio::select! {
+                biased;
+                Some(transfer) = self.in_flight.next() => {
+                    self.bytes -= transfer.bytes;
+                    return Some(transfer);
+                }
+                request = self.requests.next(), if has_room && !has_ended => self.take(request),
+                () = released, if may_release => {
+                    if let Some((request, _)) = self.held.take() {
+                        self.send(request);
+                    }
+                }
+                else => return None,
+            }
         }
     }
-}
 
-/// The response for a call whose entries are still on their way after half its time. Never returns if there is none.
-async fn keep_alive(
-    follower: &Follower,
-    leaving: &Leaving,
-    heartbeat: AppendRequest,
-    interval: Duration,
-) -> AppendResponse {
-    sleep(interval / 2).await;
-    let prev = heartbeat.prev_log_id;
-    // openraft takes no partial success that matches nothing.
-    if prev.is_none() || leaving.is_silent() {
-        return pending().await;
+    /// A later request says all that a held one does, so it takes its place.
+    fn take(&mut self, request: Option<AppendRequest>) {
+        match request {
+            None => self.has_ended = true,
+            Some(request) if request.entries.is_empty() => {
+                let due = self.held.take().map_or_else(|| Instant::now() + COMMIT_LINGER, |(_, due)| due);
+                self.held = Some((request, due));
+            }
+            Some(mut request) => {
+                self.held = None;
+                self.has_ended = self.appender.cut(&mut request);
+                self.send(request);
+            }
+        }
     }
-    match follower.heartbeat(heartbeat, interval).await {
-        Ok(AppendResponse::Success) => AppendResponse::PartialSuccess(prev),
-        Ok(response) => response,
-        Err(_) => pending().await,
-    }
-}
 
-impl Transfer {
-    fn start(follower: &Follower, serves: (Vote, Option<LogId>), request: AppendRequest) -> Self {
-        let (upto, bytes) = (end_of(&request), request.entries.iter().map(payload_bytes).sum());
-        let (follower, began) = (follower.clone(), Instant::now());
-        let task = tokio::spawn(async move { (follower.transfer(request).await, began.elapsed()) });
-        Self { serves, upto, bytes, began, task: AbortOnDropHandle::new(task) }
+    fn send(&mut self, request: AppendRequest) {
+        self.bytes += request_bytes(&request);
+        self.in_flight.push_back(self.appender.start(request));
     }
 }
 
 impl Follower {
-    pub async fn heartbeat(
-        &self,
-        request: AppendRequest,
-        deadline: Duration,
-    ) -> Result<AppendResponse, Failed> {
-        Ok(self.heartbeat_for_reads(request, deadline, false).await?.0)
+    /// For openraft, which waits for the result however long it takes.
+    pub async fn heartbeat(&self, request: AppendRequest) -> Result<AppendResult<TypeConfig>, Failed> {
+        let (prev, upto) = (request.prev_log_id, request.last_log_id());
+        let lane = self.peers.heartbeat_lane(&self.peer, &self.node);
+        result_of(self.call(&lane, request, false).await?.0, prev, upto)
     }
 
     /// Also gives the time for which the follower promises a lease, if one is wanted.
@@ -166,60 +211,72 @@ impl Follower {
         deadline: Duration,
         wants_lease: bool,
     ) -> Result<(AppendResponse, Duration), Failed> {
-        let client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-        self.call(client, request, deadline, wants_lease).await
+        let lane = self.peers.heartbeat_lane(&self.peer, &self.node);
+        timeout(deadline, self.call(&lane, request, wants_lease)).await.map_err(Failed::new)?
     }
 
-    async fn transfer(&self, request: AppendRequest) -> Result<AppendResponse, Failed> {
-        let client = self.peers.entries_client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-        // The deadline of gRPC does not cover connecting, nor the body of the response.
-        let outcome = timeout(TRANSFER_DEADLINE, self.call(client, request, TRANSFER_DEADLINE, false)).await;
-        Ok(outcome.map_err(|_| Failed::new(format!("no response within {TRANSFER_DEADLINE:?}")))??.0)
-    }
-
-    async fn call(
+    fn call(
         &self,
-        mut client: RaftClient<Channel>,
+        lane: &Lane,
         request: AppendRequest,
-        deadline: Duration,
         wants_lease: bool,
-    ) -> Result<(AppendResponse, Duration), Failed> {
-        let (vote, prev, upto) = (request.vote, request.prev_log_id, end_of(&request));
+    ) -> BoxFuture<'static, Result<(AppendResponse, Duration), Failed>> {
+        if let Err(failed) = self.peer.usable() {
+            return Box::pin(std::future::ready(Err(failed)));
+        }
+        let (vote, prev, upto) = (request.vote, request.prev_log_id, request.last_log_id());
         // Read before the request leaves. What is acknowledged later does not contradict its response.
         let acknowledged = self.peer.acknowledged(vote);
-        let mut message = message(self.target, encode(&Append { acknowledged, request }), deadline);
-        message.get_mut().wants_lease = wants_lease;
-        let answer = client.append_entries(message).await.map_err(Failed::new)?.into_inner();
-        let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
-        match &response {
-            AppendResponse::Success => self.peer.acknowledge(vote, upto),
-            AppendResponse::PartialSuccess(upto) => self.peer.acknowledge(vote, *upto),
-            AppendResponse::Conflict if prev.is_some() && acknowledged >= prev => {
-                if self.peer.quarantine() {
-                    tracing::error!(
-                        member = self.node.name,
-                        raft_id = self.target,
-                        ?acknowledged,
-                        "a member lost entries it had acknowledged: quarantined; wipe it and add it again"
-                    );
+        let answer = lane.send(v1::RaftMessage {
+            target_raft_id: self.target.to_be_bytes().to_vec().into(),
+            payload: encode(&Append { acknowledged, request }).into(),
+            wants_lease,
+            ..Default::default()
+        });
+        let (peer, raft_id, member) = (Arc::clone(&self.peer), self.target, self.node.name.clone());
+        Box::pin(async move {
+            let answer = answer.await?;
+            let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
+            match response {
+                AppendResponse::Success => peer.acknowledge(vote, upto),
+                AppendResponse::PartialSuccess(upto) => peer.acknowledge(vote, upto),
+                AppendResponse::Conflict if prev.is_some() && acknowledged >= prev => {
+                    if peer.quarantine() {
+                        tracing::error!(
+                            member,
+                            raft_id,
+                            ?acknowledged,
+                            "a member lost entries it had acknowledged: quarantined; wipe it and add it again"
+                        );
+                    }
+                    return Err(Failed::new("lost entries it had acknowledged"));
                 }
-                return Err(Failed::new("lost entries it had acknowledged"));
+                AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
             }
-            AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
+            Ok((response, Duration::from_millis(answer.lease_ms)))
+        })
+    }
+}
+
+/// What a response means for a request with the entries behind `prev` up to `upto`.
+fn result_of(
+    response: AppendResponse,
+    prev: Option<LogId>,
+    upto: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, Failed> {
+    Ok(match response {
+        AppendResponse::Success => Ok(upto),
+        AppendResponse::PartialSuccess(matching) => Ok(matching),
+        AppendResponse::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        AppendResponse::Conflict => {
+            let log_id = prev.ok_or_else(|| Failed::new("a conflict before the first entry"))?;
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-        Ok((response, Duration::from_millis(answer.lease_ms)))
-    }
+    })
 }
 
-fn end_of(request: &AppendRequest) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
-}
-
-fn payload_bytes(entry: &Entry) -> usize {
-    match &entry.payload {
-        EntryPayload::Normal(data) => data.bytes.len(),
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    }
+fn request_bytes(request: &AppendRequest) -> usize {
+    request.entries.iter().map(payload_bytes).sum()
 }
 
 /// How many of the first entries fit into `limit` bytes; at least one.
@@ -241,8 +298,10 @@ fn next_batch_bytes(limit: usize, bytes: usize, took: Duration) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use openraft::EntryPayload;
+
     use super::*;
-    use crate::types::EntryData;
+    use crate::types::{EntryData, log_id};
 
     #[test]
     fn the_batch_limit_follows_the_link() {
@@ -257,7 +316,7 @@ mod tests {
     #[test]
     fn a_batch_has_what_fits_and_at_least_one_entry() {
         let entries = [40, 50, 20].map(|bytes| Entry {
-            log_id: LogId::default(),
+            log_id: log_id(1, 1, 1),
             payload: EntryPayload::Normal(EntryData { bytes: vec![0; bytes].into(), reached_log: None }),
         });
         assert_eq!([10, 89, 90, 110].map(|limit| batch_length(&entries, limit)), [1, 1, 2, 3]);

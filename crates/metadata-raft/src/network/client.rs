@@ -5,22 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
-use openraft::error::{
-    Fatal, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
-};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{InstallSnapshotRequest, InstallSnapshotResponse};
-use openraft::{OptionalSend, Snapshot};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use openraft::OptionalSend;
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::raft::AppendResult;
 use tonic::Request;
 
 use super::append::{Appender, Follower};
-use super::peers::{Peer, Peers};
+use super::peers::Peers;
 use crate::members::divergence::HashStatus;
-use crate::members::hand_off::{Leaving, Order};
+use crate::members::hand_off::Order;
 use crate::members::rollback_guard::{Acknowledged, AcknowledgedByOthers};
+use crate::storage::snapshot::SnapshotHandle;
 use crate::transfer::sender::{SnapshotSender, Stores};
 use crate::types::{
-    AppendRequest, AppendResponse, Node, SnapshotResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
+    AppendRequest, LogId, Node, Snapshot, SnapshotResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
     decode, encode,
 };
 
@@ -36,7 +38,7 @@ pub struct AskVote {
 }
 
 /// A peer that cannot be used now.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Failed(pub String);
 
@@ -47,7 +49,7 @@ impl Failed {
 }
 
 /// A call to the raft id `target`.
-pub fn message(target: u64, payload: Vec<u8>, deadline: Duration) -> Request<v1::RaftMessage> {
+fn message(target: u64, payload: Vec<u8>, deadline: Duration) -> Request<v1::RaftMessage> {
     let target_raft_id = target.to_be_bytes().to_vec().into();
     let mut request =
         Request::new(v1::RaftMessage { target_raft_id, payload: payload.into(), ..Default::default() });
@@ -55,7 +57,8 @@ pub fn message(target: u64, payload: Vec<u8>, deadline: Duration) -> Request<v1:
     request
 }
 
-type CallError = RPCError<u64, Node, RaftError<u64>>;
+type CallError = RPCError<TypeConfig>;
+type AppendResults<'a> = BoxStream<'a, Result<AppendResult<TypeConfig>, CallError>>;
 
 fn unreachable(error: Failed) -> CallError {
     RPCError::Unreachable(Unreachable::new(&error))
@@ -66,7 +69,6 @@ pub struct Network {
     pub peers: Peers,
     pub hash_status: HashStatus,
     pub order: Order,
-    pub leaving: Leaving,
     pub others: Arc<AcknowledgedByOthers>,
     pub stores: Stores,
 }
@@ -75,69 +77,82 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &Node) -> Client {
-        let (peers, others) = (self.peers.clone(), Arc::clone(&self.others));
+        let (peers, peer) = (self.peers.clone(), self.peers.peer(target));
         let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
-        let (peer, order) = (self.peers.peer(target), self.order.clone());
-        let follower = Follower { peers: peers.clone(), peer: Arc::clone(&peer), target, node: node.clone() };
-        let appender = Appender::new(follower, self.leaving.clone());
-        let hash_status = self.hash_status.clone();
-        Client { appender, peers, hash_status, order, others, snapshots, peer, target, node: node.clone() }
+        let follower = Follower { peers, peer, target, node: node.clone() };
+        Client {
+            appender: Appender::new(follower.clone()),
+            follower,
+            is_for_heartbeats: false,
+            hash_status: self.hash_status.clone(),
+            order: self.order.clone(),
+            others: Arc::clone(&self.others),
+            snapshots,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Node) -> Client {
+        Client { is_for_heartbeats: true, ..self.new_client(target, node).await }
     }
 }
 
 /// Calls to one raft id.
 pub struct Client {
     appender: Appender,
-    peers: Peers,
+    follower: Follower,
+    is_for_heartbeats: bool,
     hash_status: HashStatus,
     order: Order,
     others: Arc<AcknowledgedByOthers>,
     snapshots: SnapshotSender,
-    peer: Arc<Peer>,
-    target: u64,
-    node: Node,
 }
 
 impl Client {
-    fn usable(&self) -> Result<(), Failed> {
-        match self.peer.is_quarantined() {
-            true => Err(Failed::new("quarantined: it lost entries it had acknowledged")),
-            false => Ok(()),
-        }
-    }
-
-    async fn append(&mut self, request: AppendRequest, deadline: Duration) -> Result<AppendResponse, Failed> {
-        self.usable()?;
-        self.appender.append(request, deadline).await
-    }
-
     async fn ask_vote(&self, request: VoteRequest, deadline: Duration) -> Result<VoteResponse, Failed> {
-        self.usable()?;
+        let Follower { peers, peer, target, node } = &self.follower;
+        peer.usable()?;
         let handed_by = self.order.for_request(&request);
-        let ask = AskVote { remembered: self.others.of(self.target), handed_by, request };
-        let message = message(self.target, encode(&ask), deadline);
-        let mut client = self.peers.client(&self.node.name, &self.node.address).map_err(Failed::new)?;
-        let answer = client.vote(message).await.map_err(Failed::new)?.into_inner();
-        decode(&answer.payload).map_err(Failed::new)
+        let ask = AskVote { remembered: self.others.of(*target), handed_by, request };
+        let message = message(*target, encode(&ask), deadline);
+        let mut client = peers.client(&node.name, &node.address).map_err(Failed::new)?;
+        // The deadline of gRPC does not cover connecting, and openraft does not end the call.
+        let answer = tokio::time::timeout(deadline, client.vote(message)).await.map_err(Failed::new)?;
+        decode(&answer.map_err(Failed::new)?.into_inner().payload).map_err(Failed::new)
+    }
+
+    async fn send_snapshot(&mut self, vote: Vote, upto: Option<LogId>) -> Result<Vote, Failed> {
+        self.follower.peer.usable()?;
+        self.hash_status.ensure_undisputed().map_err(Failed::new)?;
+        let upto = upto.ok_or_else(|| Failed::new("the snapshot is empty"))?;
+        self.snapshots.attempt(&mut self.appender, vote, upto).await
     }
 }
 
-impl RaftNetwork<TypeConfig> for Client {
+impl RaftNetworkV2<TypeConfig> for Client {
+    type SnapshotData = SnapshotHandle;
+
+    /// Only heartbeats come this way.
     async fn append_entries(
         &mut self,
         request: AppendRequest,
-        option: RPCOption,
-    ) -> Result<AppendResponse, CallError> {
-        self.append(request, option.hard_ttl()).await.map_err(unreachable)
+        _: RPCOption,
+    ) -> Result<AppendResult<TypeConfig>, CallError> {
+        self.follower.heartbeat(request).await.map_err(unreachable)
     }
 
-    /// openraft's own transfer in pieces. It is not used here, see `full_snapshot`.
-    async fn install_snapshot(
-        &mut self,
-        _: InstallSnapshotRequest<TypeConfig>,
-        _: RPCOption,
-    ) -> Result<InstallSnapshotResponse<u64>, RPCError<u64, Node, RaftError<u64, InstallSnapshotError>>> {
-        Err(RPCError::Unreachable(Unreachable::new(&Failed::new("snapshots go as files"))))
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, CallError>>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        if self.is_for_heartbeats {
+            return stream_append_sequential::<TypeConfig, Self, S>(self, requests, option);
+        }
+        let results = self.appender.pipeline(requests.boxed()).map_err(unreachable).boxed();
+        Box::pin(std::future::ready(Ok(results)))
     }
 
     async fn vote(&mut self, request: VoteRequest, option: RPCOption) -> Result<VoteResponse, CallError> {
@@ -147,26 +162,18 @@ impl RaftNetwork<TypeConfig> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<TypeConfig>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse, StreamingError<TypeConfig, Fatal<u64>>> {
-        let upto = snapshot.meta.last_log_id;
-        let mut sender = self.snapshots.clone();
-        let attempt = async {
-            self.usable()?;
-            self.hash_status.ensure_undisputed().map_err(Failed::new)?;
-            sender.attempt(&mut *self, vote, upto.ok_or_else(|| Failed::new("the snapshot is empty"))?).await
-        };
+    ) -> Result<SnapshotResponse, StreamingError<TypeConfig>> {
         let sent = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            sent = attempt => sent,
+            sent = self.send_snapshot(vote, snapshot.meta.last_log_id) => sent,
         };
-        self.snapshots = sender;
         sent.map(SnapshotResponse::new).map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(BACKOFF))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(BACKOFF)))
     }
 }

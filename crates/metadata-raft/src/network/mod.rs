@@ -3,6 +3,7 @@
 pub mod append;
 pub mod client;
 pub mod hello;
+pub mod lane;
 pub mod peers;
 pub mod service;
 pub mod state_files;

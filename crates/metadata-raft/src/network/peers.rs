@@ -4,14 +4,23 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use dfs_proto::v1::raft_client::RaftClient;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
 use dfs_types::{DfsError, NodeId};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use transport::{ChannelPool, Expect, PeerAddress, Role};
 
-use crate::types::{LogId, Vote};
+use super::append::TRANSFER_DEADLINE;
+use super::client::Failed;
+use super::lane::Lane;
+use crate::types::{LogId, Node, Vote};
+
+/// A heartbeat without a response for so long has failed, and the next one goes on a new stream.
+const HEARTBEAT_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Peers {
@@ -19,6 +28,7 @@ pub struct Peers {
     /// Only for AppendEntries with entries (`append.rs`).
     entries: ChannelPool,
     peers: Arc<Mutex<BTreeMap<u64, Arc<Peer>>>>,
+    closed: CancellationToken,
 }
 
 /// One raft id.
@@ -27,6 +37,10 @@ pub struct Peer {
     /// The highest log id it acknowledged to the leader with this vote.
     acknowledged: Mutex<Option<(Vote, LogId)>>,
     quarantined: AtomicBool,
+    /// Shared by openraft's heartbeats and those of reads; and where it leads.
+    heartbeats: Mutex<Option<(Node, Arc<Lane>)>>,
+    /// A commit index that waits for the next entry shall leave now.
+    pub commit_wanted: Notify,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -35,7 +49,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Peers {
     pub fn new(pool: ChannelPool) -> Self {
-        Self { entries: ChannelPool::new(pool.dialer().clone()), pool, peers: Arc::default() }
+        let entries = ChannelPool::new(pool.dialer().clone());
+        Self { entries, pool, peers: Arc::default(), closed: CancellationToken::new() }
+    }
+
+    /// Ends all AppendEntries for good. openraft waits for their responses even after its shutdown, and holds the log meanwhile.
+    pub fn close_lanes(&self) {
+        self.closed.cancel();
     }
 
     pub fn peer(&self, raft_id: u64) -> Arc<Peer> {
@@ -61,17 +81,28 @@ impl Peers {
 
     /// A client over the channel that short calls to the member share. Does not connect yet.
     pub fn client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
-        Self::client_from(&self.pool, name, address)
+        client_from(&self.pool, name, address)
     }
 
-    /// A client over the channel that carries log entries to the member.
-    pub fn entries_client(&self, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
-        Self::client_from(&self.entries, name, address)
+    /// A new lane on the channel that carries log entries to the member.
+    pub fn entries_lane(&self, node: &Node) -> Lane {
+        Lane::start(self.entries.clone(), node.clone(), TRANSFER_DEADLINE, self.closed.clone())
     }
 
-    fn client_from(pool: &ChannelPool, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
-        let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
-        Ok(client_over(pool.get(address, &expect)?))
+    pub fn heartbeat_lane(&self, peer: &Peer, node: &Node) -> Arc<Lane> {
+        let mut lane = lock(&peer.heartbeats);
+        lane.take_if(|(known, _)| *known != *node);
+        let start = || {
+            Arc::new(Lane::start(self.pool.clone(), node.clone(), HEARTBEAT_DEADLINE, self.closed.clone()))
+        };
+        Arc::clone(&lane.get_or_insert_with(|| (node.clone(), start())).1)
+    }
+
+    /// Tells all followers the commit index now, because one of them may wait for it to serve a read.
+    pub fn announce_commit(&self) {
+        for peer in lock(&self.peers).values() {
+            peer.commit_wanted.notify_waiters();
+        }
     }
 
     /// A client with a connection of its own, for a snapshot. On the shared one many calls are cancelled, and h2 closes a
@@ -80,6 +111,11 @@ impl Peers {
         let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
         Ok(client_over(self.pool.dialer().channel(address, expect)?))
     }
+}
+
+pub fn client_from(pool: &ChannelPool, name: &str, address: &str) -> Result<RaftClient<Channel>, DfsError> {
+    let expect = Expect::server(Role::MetadataServer, NodeId::new(name)?);
+    Ok(client_over(pool.get(address, &expect)?))
 }
 
 fn client_over(channel: Channel) -> RaftClient<Channel> {
@@ -109,6 +145,13 @@ impl Peer {
         !self.quarantined.swap(true, Ordering::AcqRel)
     }
 
+    pub fn usable(&self) -> Result<(), Failed> {
+        match self.is_quarantined() {
+            true => Err(Failed::new("quarantined: it lost entries it had acknowledged")),
+            false => Ok(()),
+        }
+    }
+
     pub fn is_quarantined(&self) -> bool {
         self.quarantined.load(Ordering::Acquire)
     }
@@ -117,11 +160,9 @@ impl Peer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::LeaderId;
-
     #[test]
     fn acknowledgements_are_per_leader_and_never_fall() {
-        let id = |index| LogId::new(LeaderId::new(1, 1), index);
+        let id = |index| crate::types::log_id(1, 1, index);
         let (first, second) = (Vote::new_committed(1, 1), Vote::new_committed(2, 1));
         let peer = Peer::default();
         assert_eq!(peer.acknowledged(first), None);

@@ -11,16 +11,18 @@ use dfs_proto::v1;
 use dfs_proto::v1::raft_server::{Raft as RaftRpc, RaftServer};
 use dfs_types::ClusterId;
 use dfs_types::limits::MAX_GRPC_MESSAGE_BYTES;
-use openraft::Snapshot;
-use openraft::error::RaftError;
+use futures::StreamExt as _;
+use openraft::errors::RaftError;
+use openraft::raft::AppendError;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 use transport::{Identity, Role, require_peer};
 
-use super::append::Append;
+use super::append::{Append, TRANSFER_DEADLINE};
 use super::client::AskVote;
 use super::hello::Greeter;
+use super::lane::{MAX_IN_FLIGHT, STREAM_AGE};
 use super::state_files::{self, Received};
 use crate::api::ForwardHandler;
 use crate::kv::Compression;
@@ -37,7 +39,9 @@ use crate::storage::log_store::LogStore;
 use crate::storage::open::mark_lost;
 use crate::storage::state_store::StateStore;
 use crate::transfer::{fetch, source};
-use crate::types::{AppendResponse, Frozen, Raft, SnapshotResponse, Vote, decode, encode};
+use crate::types::{
+    AppendResponse, Frozen, Raft, Snapshot, SnapshotResponse, TypeConfig, Vote, decode, encode,
+};
 
 /// What the service needs of this member.
 pub struct Local {
@@ -96,14 +100,17 @@ fn answer(raft_id: u64, payload: &impl Frozen) -> Response<v1::RaftMessage> {
     Response::new(v1::RaftMessage { target_raft_id, payload: encode(payload).into(), ..Default::default() })
 }
 
-fn stopped<E: std::error::Error>(error: RaftError<u64, E>) -> Status {
+fn stopped(error: RaftError<TypeConfig>) -> Status {
     Status::unavailable(error.to_string())
 }
 
 impl Local {
     fn take<T: Frozen>(&self, request: Request<v1::RaftMessage>) -> Result<T, Status> {
         member(&request)?;
-        let message = request.into_inner();
+        self.payload(request.get_ref())
+    }
+
+    fn payload<T: Frozen>(&self, message: &v1::RaftMessage) -> Result<T, Status> {
         self.is_meant(&message.target_raft_id)?;
         decode(&message.payload).map_err(|error| Status::invalid_argument(format!("payload: {error}")))
     }
@@ -142,6 +149,35 @@ impl Local {
         Err(Status::data_loss(why))
     }
 
+    /// One AppendEntries of a member. Returns when its entries are synced.
+    async fn append(
+        self: Arc<Self>,
+        message: Result<v1::RaftMessage, Status>,
+    ) -> Result<v1::RaftMessage, Status> {
+        let message = message?;
+        let append: Append = self.payload(&message)?;
+        self.check_acknowledged(&append)?;
+        if self.space.is_full() && !append.request.entries.is_empty() {
+            // The leader goes on with the others, and its heartbeats are still answered.
+            return Err(Status::resource_exhausted("the disk of this member is full"));
+        }
+        let (leader, committed) = (append.request.vote, append.request.leader_commit);
+        let response = match self.raft.append_entries(append.request).await.map_err(stopped)? {
+            Ok(_) => AppendResponse::Success,
+            Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        };
+        let mut reply = answer(self.raft_id, &response).into_inner();
+        if !matches!(response, AppendResponse::HigherVote(_)) {
+            self.catch_up.heard(leader, committed, tokio::time::Instant::now());
+            self.heard.now();
+            if message.wants_lease {
+                reply.lease_ms = self.promises.promise(&self.raft, leader).await;
+            }
+        }
+        Ok(reply)
+    }
+
     fn admit_snapshot(&self, target: u64) -> Result<SemaphorePermit<'_>, Status> {
         self.is_meant(&target.to_be_bytes())?;
         if self.space.is_full() {
@@ -160,10 +196,14 @@ impl Local {
             && let (Some(new), Some(old)) = (received.meta.last_log_id, applied)
             && new.index <= old.index
         {
-            // openraft 0.9 would install it and then stop, so this is refused before openraft hears of it.
+            // openraft would panic, so this is refused before it hears of it.
             return Err(Status::data_loss(format!("snapshot {new} contradicts applied entry {old}")));
         }
-        let snapshot = Snapshot { meta: received.meta, snapshot: Box::new(received.handle) };
+        if received.meta.last_log_id.is_some_and(|last| last.leader_id > received.vote.leader_id) {
+            // A replaced leader had this member resume a transfer that a later one began. openraft would panic here too.
+            return Err(Status::failed_precondition("the snapshot is of a later leader"));
+        }
+        let snapshot = Snapshot { meta: received.meta, snapshot: received.handle };
         let installed = self.raft.install_full_snapshot(received.vote, snapshot).await;
         let response = installed.map_err(|error| Status::unavailable(error.to_string()))?;
         self.heard.now();
@@ -190,7 +230,7 @@ impl Local {
 
     fn is_blank(&self) -> bool {
         let bounds = self.log.bounds();
-        bounds.last.is_none() && bounds.vote.is_none_or(|vote| vote == Default::default())
+        bounds.last.is_none() && bounds.vote.is_none_or(|vote| vote.leader_id.term == 0)
     }
 }
 
@@ -200,36 +240,32 @@ impl RaftRpc for RaftService {
         &self,
         request: Request<v1::RaftMessage>,
     ) -> Result<Response<v1::RaftMessage>, Status> {
-        let wants_lease = request.get_ref().wants_lease;
-        let append: Append = self.local.take(request)?;
-        self.local.check_acknowledged(&append)?;
-        if self.local.space.is_full() && !append.request.entries.is_empty() {
-            // The leader goes on with the others, and its heartbeats are still answered.
-            return Err(Status::resource_exhausted("the disk of this member is full"));
-        }
-        let (leader, committed) = (append.request.vote, append.request.leader_commit);
-        let response = self.local.raft.append_entries(append.request).await.map_err(stopped)?;
-        let mut reply = answer(self.local.raft_id, &response);
-        if !matches!(response, AppendResponse::HigherVote(_)) {
-            self.local.catch_up.heard(leader, committed, tokio::time::Instant::now());
-            self.local.heard.now();
-            if wants_lease {
-                reply.get_mut().lease_ms = self.local.promises.promise(&self.local.raft, leader).await;
-            }
-        }
-        Ok(reply)
+        member(&request)?;
+        Arc::clone(&self.local).append(Ok(request.into_inner())).await.map(Response::new)
+    }
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<v1::RaftMessage>>,
+    ) -> Result<Response<BoxStream<v1::RaftMessage>>, Status> {
+        member(&request)?;
+        let local = Arc::clone(&self.local);
+        // The caller ends it sooner. This bounds how long a certificate counts after it was checked.
+        let requests = request.into_inner().take_until(tokio::time::sleep(STREAM_AGE + TRANSFER_DEADLINE));
+        let responses =
+            requests.map(move |message| Arc::clone(&local).append(message)).buffered(MAX_IN_FLIGHT);
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
-        let ask: AskVote = self.local.take(request)?;
+        let mut ask: AskVote = self.local.take(request)?;
         if let Some(remembered) = ask.remembered {
             self.local.greeter.rollback_guard.compare_with(&remembered).map_err(Status::data_loss)?;
         }
         let _no_promises = self.local.promises.suspend().await;
         let bounds = self.local.log.bounds();
         if hand_off::ends_lease(ask.handed_by, bounds.vote, bounds.last, &ask.request) {
-            let told = hand_off::end_lease(&self.local.raft, &self.local.state, ask.request.vote).await;
-            told.map_err(Status::unavailable)?;
+            ask.request.leadership_transfer_from = ask.handed_by;
         }
         let response = self.local.raft.vote(ask.request).await.map_err(stopped)?;
         Ok(answer(self.local.raft_id, &response))

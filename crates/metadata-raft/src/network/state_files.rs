@@ -56,13 +56,12 @@ pub async fn send(
     let (state, path) = (Arc::clone(state), export.path().to_owned());
     let applied = tokio::task::spawn_blocking(move || state.inspect(&path)).await.map_err(Failed::new)?;
     let (last_log_id, last_membership) = applied.map_err(Failed::new)?;
-    let snapshot_id = format!("{:016x}-{}", export.reader, export.index);
     let total_bytes = export.total_bytes;
     let head = SnapshotHead {
         rejoin: Vec::new(),
         target_raft_id: export.reader.to_be_bytes().to_vec().into(),
         vote: encode(&vote).into(),
-        meta: encode(&SnapshotMeta { last_log_id, last_membership, snapshot_id }).into(),
+        meta: encode(&SnapshotMeta { last_log_id, last_membership }).into(),
         total_bytes,
     };
     let (parts, stream) = mpsc::channel(PARTS_IN_FLIGHT);

@@ -26,7 +26,7 @@ use std::sync::atomic::AtomicBool;
 use dfs_proto::v1;
 use dfs_types::ClusterId;
 use dfs_types::limits::RECOVERY_LEAST_GAP_ENTRIES;
-use openraft::{EntryPayload, LeaderId, LogIdOptionExt, Membership};
+use openraft::{EntryPayload, LogIdOptionExt};
 
 use super::index_line::line_at;
 use crate::kv::{Compression, StateDb, StoreOptions};
@@ -40,7 +40,7 @@ use crate::storage::raw_log::{LogError, RawLog};
 use crate::storage::state_rows::{self, apply_entry};
 use crate::storage::state_store::{FIRST, StateError, point_at_first};
 use crate::storage::witness::{Witness, WitnessFile};
-use crate::types::{Entry, EntryData, LogId, Node, StoredMembership, Vote};
+use crate::types::{Entry, EntryData, LogId, Node, StoredMembership, Vote, log_id, membership_of};
 
 /// The new group is complete, and waits for the next start.
 const PREPARED: &str = "new-group";
@@ -191,8 +191,8 @@ impl NewGroup {
         let mut fence = state_rows::fence(&db).map_err(StateError::from)?;
         let index = first_index(from.map_or(0, |id| id.index).max(founder.reached), founder.unix_ms)?;
         // Terms follow the index too, so that chunk servers refuse orders of leaders from before.
-        let leader = LeaderId::new(index.max(from.map_or(0, |id| id.leader_id.term + 1)), raft_id);
-        let start = LogId::new(leader, index);
+        let term = index.max(from.map_or(0, |id| id.leader_id.term + 1));
+        let start = log_id(term, raft_id, index);
         let data = EntryData::new(first, Arc::new(AtomicBool::new(false)));
         let entry = Entry { log_id: start, payload: EntryPayload::Normal(data) };
         let results = apply_entry(&db, machine, &entry)?;
@@ -205,14 +205,14 @@ impl NewGroup {
         fence.raft_ids.extend(old.nodes().map(|(id, _)| *id));
         fence.since = Some(start);
         let node = Node { name: founder.name.to_owned(), address: founder.address.to_owned() };
-        let members = Membership::new(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));
+        let members = membership_of(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));
         state_rows::found(&db, raft_id, &StoredMembership::new(Some(start), members), &fence)?;
         drop(db);
         let state = folder.join("state");
         sync_files(&state.join(FIRST))?;
         point_at_first(&state)?;
         let options = StoreOptions::new(founder.compression, CACHE_BYTES);
-        let vote = Vote::new(leader.term, raft_id);
+        let vote = Vote::new(term, raft_id);
         RawLog::create_behind(&folder.join("log"), &options, raft_id, vote, start)?;
         drop(WitnessFile::create(
             &folder.join("slots"),

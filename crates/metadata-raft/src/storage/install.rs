@@ -71,9 +71,7 @@ impl StateStore {
         let handle = SnapshotHandle::new(self.snapshots.join(number.to_string()));
         self.db().checkpoint(handle.path())?;
         let (last_log_id, last_membership) = self.inspect(handle.path())?;
-        let index = last_log_id.map_or(0, |id| id.index);
-        let snapshot_id = format!("{:016x}-{index}-{number}", self.raft_id);
-        Ok((SnapshotMeta { last_log_id, last_membership, snapshot_id }, handle))
+        Ok((SnapshotMeta { last_log_id, last_membership }, handle))
     }
 
     /// The first half of a snapshot for Raft. It only reads two rows, and must be called between two entries.
@@ -99,8 +97,7 @@ impl StateStore {
         };
         db.free_deleted_content();
         self.look_for_lost_files(&db);
-        let snapshot_id = format!("{:016x}-{}", self.raft_id, last_log_id.map_or(0, |id| id.index));
-        Ok(SnapshotMeta { last_log_id, last_membership, snapshot_id })
+        Ok(SnapshotMeta { last_log_id, last_membership })
     }
 
     /// A file that is gone must be noticed before the next start, which would give the data up whatever the others have.

@@ -5,7 +5,8 @@
 //! disk would be such a failure, so [`Space`] looks at the disk before each write, and deletes the ballast if a write
 //! fails all the same.
 //!
-//! openraft waits for each write before it begins the next one, so their order cannot change.
+//! An append returns before its fsync (`append_queue.rs`), so a leader replicates an entry while it syncs it. Nothing else sees
+//! such an entry: it is not applied and not in the [`Bounds`] until it is synced, and votes and removals wait for it.
 
 use std::fmt::Debug;
 use std::io;
@@ -13,17 +14,18 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{EntryPayload, ErrorSubject, ErrorVerb, LogState, OptionalSend, RaftLogReader};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use rocksdb::{DB, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
+use super::append_queue::AppendQueue;
 use super::log_cache::Cache;
 use super::raw_log::{Bounds, COMMITTED, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
 use super::witness::WitnessFile;
 use crate::kv::{Damage, rewrite_tables};
 use crate::space::Space;
-use crate::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote, decode, encode};
+use crate::types::{Entry, LogId, TypeConfig, Vote, decode, encode, payload_bytes};
 
 /// Bytes of entries in one AppendEntries, unless a single entry is larger.
 const REPLICATION_BYTES: usize = 1 << 20;
@@ -44,8 +46,7 @@ pub struct LogStore {
 struct Log {
     db: DB,
     damage: Damage,
-    /// The raft id of this member, as the database has it.
-    raft_id: Option<u64>,
+    queue: AppendQueue,
     witness: WitnessFile,
     gate: Arc<dyn PurgeGate>,
     space: Arc<Space>,
@@ -67,9 +68,8 @@ impl LogStore {
         space: Arc<Space>,
     ) -> Result<Self, LogError> {
         let bounds = raw.bounds()?;
-        let raft_id = raw.raft_id()?;
         let log = Log {
-            raft_id,
+            queue: AppendQueue::default(),
             db: raw.db,
             damage: raw.damage,
             witness,
@@ -115,22 +115,30 @@ impl LogStore {
     /// Runs `work` on the log where it may block.
     async fn blocking<T: Send + 'static>(
         &self,
-        wrap: fn(io::Error) -> StorageIOError,
         work: impl FnOnce(&Log) -> io::Result<T> + Send + 'static,
-    ) -> Result<T, StorageError> {
+    ) -> io::Result<T> {
         let log = Arc::clone(&self.log);
-        let done = tokio::task::spawn_blocking(move || work(&log)).await;
-        done.unwrap_or_else(|panic| Err(io::Error::other(panic))).map_err(|error| wrap(error).into())
+        tokio::task::spawn_blocking(move || work(&log)).await.map_err(io::Error::other)?
     }
 
-    async fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
+    /// Returns when the entries before the index `end` are synced, as far as they were appended.
+    async fn synced_before(&self, end: u64) -> io::Result<()> {
+        self.log.queue.written(|| self.bounds().last.next_index() >= end).await
+    }
+
+    async fn all_synced(&self) -> io::Result<()> {
+        self.log.queue.written(|| false).await
+    }
+
+    async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         if from >= to {
             return Ok(Vec::new());
         }
         if let Some(found) = self.log.cached(from, to, max_bytes) {
             return Ok(found);
         }
-        self.blocking(|e| StorageIOError::read_logs(&e), move |log| log.read(from, to, max_bytes)).await
+        self.synced_before(to).await?;
+        self.blocking(move |log| log.read(from, to, max_bytes)).await
     }
 }
 
@@ -177,12 +185,32 @@ impl Log {
         })
     }
 
-    fn append(&self, new: Vec<Entry>) -> io::Result<()> {
-        let Some(last) = new.last().map(|entry| entry.log_id) else { return Ok(()) };
+    /// Makes entries readable for replication.
+    fn accept(&self, new: &[Entry]) {
+        let mut cache = lock(&self.cache);
+        for entry in new {
+            if let EntryPayload::Normal(data) = &entry.payload
+                && let Some(reached) = &data.reached_log
+            {
+                reached.store(true, Ordering::Release);
+            }
+            cache.put(entry.clone(), size_of::<Entry>() + payload_bytes(entry));
+        }
+    }
+
+    /// Not synced, because a member hears this from the leader again. The sync of the next append makes it durable.
+    fn save_committed(&self, committed: LogId) -> io::Result<()> {
+        self.db.put(COMMITTED, encode(&committed)).map_err(io::Error::other)
+    }
+
+    fn append(&self, new: &[Entry], committed: Option<LogId>) -> io::Result<()> {
+        let Some(last) = new.last().map(|entry| entry.log_id) else {
+            return committed.map_or(Ok(()), |committed| self.save_committed(committed));
+        };
         let mut next = lock(&self.bounds).last.map_or(new[0].log_id.index, |last| last.index + 1);
         let mut batch = WriteBatch::default();
         let mut sizes = Vec::with_capacity(new.len());
-        for entry in &new {
+        for entry in new {
             let index = entry.log_id.index;
             if index > next {
                 return Err(io::Error::other(format!("entry {index} would leave a hole before it: {next}")));
@@ -192,12 +220,8 @@ impl Log {
             batch.put_cf(entries(&self.db), index.to_be_bytes(), &bytes);
             sizes.push(bytes.len());
         }
-        for entry in &new {
-            if let EntryPayload::Normal(data) = &entry.payload
-                && let Some(reached) = &data.reached_log
-            {
-                reached.store(true, Ordering::Release);
-            }
+        if let Some(committed) = committed {
+            batch.put(COMMITTED, encode(&committed));
         }
         let began = Instant::now();
         self.write(batch)?;
@@ -206,11 +230,6 @@ impl Log {
             metrics::histogram!("fs_raft_entry_bytes").record(*size as f64);
         }
         self.appended.fetch_add(sizes.iter().sum::<usize>() as u64, Ordering::Relaxed);
-        let mut cache = lock(&self.cache);
-        for (entry, size) in new.into_iter().zip(sizes) {
-            cache.put(entry, size);
-        }
-        drop(cache);
         lock(&self.bounds).last = Some(last);
         self.witness.note(Some(last))
     }
@@ -276,23 +295,31 @@ fn edges(range: impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 impl RaftLogReader<TypeConfig> for LogStore {
+    /// Apply reads this way. It waits for the fsync, so the state never has an entry that the log could still lose.
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         let (from, to) = edges(range);
+        self.synced_before(to).await?;
         self.read(from, to, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    /// Replication reads this way.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end, REPLICATION_BYTES).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.bounds().vote)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        self.all_synced().await?;
         let bounds = self.bounds();
         Ok(LogState { last_purged_log_id: bounds.purged, last_log_id: bounds.last })
     }
@@ -301,68 +328,54 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.blocking(|e| StorageIOError::write_vote(&e), move |log| log.save_vote(vote)).await
+        self.all_synced().await?;
+        self.blocking(move |log| log.save_vote(vote)).await
     }
 
-    /// openraft asks once, when it starts. If this member led by this vote, openraft would lead again without asking
-    /// anybody. If the disk had gone back in time, it would then write other entries under ids that the others
-    /// already have. So this answers that the vote was not won. A leader that restarts has to win an election in a
-    /// later term, and members that have more than it refuse.
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        let mut vote = self.bounds().vote;
-        if let Some(vote) = &mut vote
-            && vote.leader_id.voted_for() == self.log.raft_id
-        {
-            vote.committed = false;
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        match committed {
+            // During an fsync, a write of its own would block this thread.
+            Some(committed) if !self.log.queue.push_committed(committed) => {
+                self.log.save_committed(committed)
+            }
+            _ => Ok(()),
         }
-        Ok(vote)
     }
 
-    /// Not synced, because a member hears this from the leader again. The sync of the next append makes it durable.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        let Some(committed) = committed else { return Ok(()) };
-        self.log.db.put(COMMITTED, encode(&committed)).map_err(|e| StorageIOError::write(&e).into())
-    }
-
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
-        let Some(bytes) = self.log.db.get(COMMITTED).map_err(|e| StorageIOError::read(&e))? else {
-            return Ok(None);
-        };
-        let committed: LogId = decode(&bytes).map_err(|e| StorageIOError::read(&e))?;
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        self.all_synced().await?;
+        let Some(bytes) = self.log.db.get(COMMITTED).map_err(io::Error::other)? else { return Ok(None) };
+        let committed: LogId = decode(&bytes).map_err(io::Error::other)?;
         // It may be ahead of the log if entries were lost that had not been synced, and so not acknowledged.
         Ok(Some(committed).min(self.bounds().last))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let new: Vec<Entry> = entries.into_iter().collect();
-        match self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.append(new)).await {
-            Ok(()) => {
-                callback.log_io_completed(Ok(()));
-                Ok(())
-            }
-            Err(error) => {
-                callback.log_io_completed(Err(io::Error::other(error.to_string())));
-                Err(error)
-            }
+        self.log.accept(&new);
+        if self.log.queue.push(new, callback) {
+            let log = Arc::clone(&self.log);
+            tokio::task::spawn_blocking(move || {
+                log.queue.write_all(|new, committed| log.append(new, committed))
+            });
         }
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.truncate(log_id.index)).await
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        self.all_synced().await?;
+        self.blocking(move |log| log.truncate(last.next_index())).await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.log
-            .gate
-            .durable(log_id)
-            .await
-            .map_err(|e| StorageIOError::new(ErrorSubject::StateMachine, ErrorVerb::Write, &e))?;
-        self.blocking(|e| StorageIOError::write_logs(&e), move |log| log.purge(log_id)).await
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.all_synced().await?;
+        self.log.gate.durable(log_id).await?;
+        self.blocking(move |log| log.purge(log_id)).await
     }
 }

@@ -1,5 +1,6 @@
 //! What a member keeps on its disk: the log with its witness, the state, and snapshots of it.
 
+mod append_queue;
 pub mod erasure;
 pub mod exports;
 pub mod files;

@@ -24,7 +24,6 @@ use super::witness::{Witness, WitnessFile};
 use crate::api::RaftSettings;
 use crate::kv::{StoreOptions, is_damage};
 use crate::recovery::new_group;
-use crate::types::Vote;
 
 /// A file that a running member writes when it finds out that it has lost something.
 const LOST_MARK: &str = "lost";
@@ -331,7 +330,7 @@ pub fn has_lost_data(dir: &Path) -> bool {
 fn took_part(folder: &Path) -> bool {
     match WitnessFile::open(&folder.join("slots")) {
         Ok(Some((_, witness))) => {
-            witness.last.is_some() || witness.vote.is_some_and(|vote| vote != Vote::default())
+            witness.last.is_some() || witness.vote.is_some_and(|vote| vote.leader_id.term > 0)
         }
         // The witness is made before the state.
         _ => folder.join("state").exists(),
@@ -346,13 +345,13 @@ fn make_private(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use metadata_core::kv::WriteSet;
-    use openraft::{EntryPayload, LeaderId};
+    use openraft::EntryPayload;
 
     use super::*;
     use crate::kv::{Compression, StateDb};
     use crate::storage::machine::MetadataMachine;
     use crate::storage::state_rows::{APPLIED, applied_state};
-    use crate::types::{Entry, LogId};
+    use crate::types::{Entry, log_id};
 
     /// A disk gave one error while Raft's own rows were read, and the member gave up all of its data.
     #[test]
@@ -383,7 +382,7 @@ mod tests {
         // Nothing can be written to this one.
         state.replace(StateDb::open_read_only(copy.path(), &options).unwrap(), None);
         options.damage.found("a test");
-        let entry = Entry { log_id: LogId::new(LeaderId::new(1, 7), 0), payload: EntryPayload::Blank };
+        let entry = Entry { log_id: log_id(1, 7, 0), payload: EntryPayload::Blank };
         assert!(state.apply(&[entry]).is_err() && !state.stands_still());
     }
 

@@ -2,18 +2,18 @@
 //!
 //! A snapshot that Raft holds has no files. It says up to which entry the state is flushed, so that the log may be purged.
 
+use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use openraft::storage::RaftStateMachine;
-use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
+use futures::{Stream, TryStreamExt as _};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{OptionalSend, RaftSnapshotBuilder};
 
 use super::install::PendingSnapshot;
 use super::snapshot::SnapshotHandle;
 use super::state_store::{StateError, StateStore};
 use crate::space::Space;
-use crate::types::{
-    Entry, LogId, Results, SnapshotMeta, StorageError, StorageIOError, StoredMembership, TypeConfig,
-};
+use crate::types::{Entry, LogId, Results, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 #[derive(Clone)]
 pub struct StateMachine {
@@ -31,16 +31,24 @@ impl StateMachine {
     /// Runs `work` where it may block. Any error ends this member, and those who wait for the state get to know it.
     async fn blocking<T: Send + 'static>(
         &self,
-        wrap: fn(&StateError) -> StorageIOError,
         work: impl FnOnce(&StateStore) -> Result<T, StateError> + Send + 'static,
-    ) -> Result<T, StorageError> {
+    ) -> io::Result<T> {
         let store = Arc::clone(&self.store);
         let done = tokio::task::spawn_blocking(move || work(&store)).await;
         done.unwrap_or_else(|panic| Err(StateError::Apply(panic.to_string()))).map_err(|error| {
             self.store.fail();
             self.space.failed(&error);
-            wrap(&error).into()
+            io::Error::other(error.to_string())
         })
+    }
+
+    pub async fn apply_entries(&self, entries: Vec<Entry>) -> io::Result<Vec<Results>> {
+        let space = Arc::clone(&self.space);
+        let apply = move |store: &StateStore| {
+            space.before_write();
+            store.apply(&entries)
+        };
+        self.blocking(apply).await
     }
 
     fn latest(&self) -> Option<SnapshotMeta> {
@@ -54,30 +62,34 @@ impl StateMachine {
         latest.insert(newer.unwrap_or(meta)).clone()
     }
 
-    fn without_files(&self, meta: SnapshotMeta) -> Snapshot<TypeConfig> {
-        Snapshot { meta, snapshot: Box::new(self.store.no_files()) }
+    fn without_files(&self, meta: SnapshotMeta) -> Snapshot {
+        Snapshot { meta, snapshot: self.store.no_files() }
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotHandle;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        self.blocking(|e| StorageIOError::read_state_machine(e), |store| store.applied_state()).await
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
+        self.blocking(|store| store.applied_state()).await
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Results>, StorageError>
+    async fn apply<S>(&mut self, mut committed: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let entries: Vec<Entry> = entries.into_iter().collect();
-        let space = Arc::clone(&self.space);
-        let apply = move |store: &StateStore| {
-            space.before_write();
-            store.apply(&entries)
-        };
-        self.blocking(|e| StorageIOError::write_state_machine(e), apply).await
+        let (mut entries, mut responders) = (Vec::new(), Vec::new());
+        while let Some((entry, responder)) = committed.try_next().await? {
+            entries.push(entry);
+            responders.push(responder);
+        }
+        for (responder, results) in responders.into_iter().zip(self.apply_entries(entries).await?) {
+            if let Some(responder) = responder {
+                responder.send(results);
+            }
+        }
+        Ok(())
     }
 
     /// Nothing is applied during this call, but openraft runs the builder in a task of its own.
@@ -86,33 +98,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if self.store.stands_still() && self.latest().is_some() {
             return Builder { machine: self.clone(), pending: None };
         }
-        let pending =
-            self.blocking(|e| StorageIOError::write_snapshot(None, e), |store| store.begin_snapshot()).await;
+        let pending = self.blocking(|store| store.begin_snapshot()).await;
         Builder { machine: self.clone(), pending: Some(pending) }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotHandle>, StorageError> {
-        self.blocking(|e| StorageIOError::write_snapshot(None, e), |store| Ok(Box::new(store.incoming()?)))
-            .await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<SnapshotHandle>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotHandle) -> io::Result<()> {
         let head = meta.clone();
         // The received files go with their handle. The new state has links of its own.
-        self.blocking(
-            |e| StorageIOError::write_snapshot(None, e),
-            move |store| store.install(&head, snapshot.path()),
-        )
-        .await?;
+        self.blocking(move |store| store.install(&head, snapshot.path())).await?;
         self.keep(meta.clone());
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.latest().map(|meta| self.without_files(meta)))
     }
 }
@@ -120,17 +118,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 pub struct Builder {
     machine: StateMachine,
     /// None: the last snapshot still holds.
-    pending: Option<Result<PendingSnapshot, StorageError>>,
+    pending: Option<io::Result<PendingSnapshot>>,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
+    type SnapshotData = SnapshotHandle;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let machine = &self.machine;
         let meta = match self.pending.take() {
             Some(pending) => {
                 let pending = pending?;
                 let finish = move |store: &StateStore| store.finish_snapshot(pending);
-                machine.blocking(|e| StorageIOError::write_snapshot(None, e), finish).await?
+                machine.blocking(finish).await?
             }
             None => machine.latest().unwrap_or_default(),
         };

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FORMER_MEMBERS;
 use metadata_core::kv::{KvError, KvRead, WriteSet};
-use openraft::{EntryPayload, Membership};
+use openraft::EntryPayload;
 use prost::Message;
 
 use super::machine::Machine;
 use super::spans;
 use super::state_store::StateError;
 use crate::kv::StateDb;
-use crate::types::{Entry, Frozen, LogId, Node, Results, StoredMembership, decode, encode};
+use crate::types::{Entry, Frozen, LogId, Membership, Results, StoredMembership, decode, encode};
 
 pub(super) const APPLIED: &[u8] = b"applied";
 const MEMBERSHIP: &[u8] = b"membership";
@@ -48,7 +48,7 @@ pub(super) fn former_members(db: &StateDb) -> Result<BTreeMap<String, String>, K
 }
 
 /// Who will have been a member and is none, once `members` are the members.
-fn left_behind(db: &StateDb, members: &Membership<u64, Node>) -> Result<BTreeMap<String, String>, KvError> {
+fn left_behind(db: &StateDb, members: &Membership) -> Result<BTreeMap<String, String>, KvError> {
     let (_, before) = applied_state(db)?;
     let mut former = former_members(db)?;
     former.extend(before.nodes().map(|(_, node)| (node.name.clone(), node.address.clone())));

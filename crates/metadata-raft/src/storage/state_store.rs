@@ -375,7 +375,7 @@ impl StateStore {
 
 #[async_trait::async_trait]
 impl PurgeGate for StateStore {
-    /// openraft 0.9 may ask for this while a snapshot is still being installed, and its core waits for the answer. That
+    /// openraft may ask for this while a snapshot is still being installed, and its core waits for the answer. That
     /// does not take long, because installing is a rename and opening a database.
     async fn durable(&self, upto: LogId) -> io::Result<()> {
         let mut progress = self.progress();

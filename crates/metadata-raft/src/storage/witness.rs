@@ -221,10 +221,8 @@ const _: () = assert!(HEAD_BYTES + CHECK_BYTES + 7 * 10 + 8 <= SLOT_BYTES);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use openraft::LeaderId;
-
     fn at(index: u64) -> Option<LogId> {
-        Some(LogId::new(LeaderId::new(1, u64::MAX), index))
+        Some(crate::types::log_id(1, u64::MAX, index))
     }
 
     fn reopen(path: &Path) -> Option<Witness> {

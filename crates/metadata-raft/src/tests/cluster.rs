@@ -164,12 +164,12 @@ async fn one_alone_hands_nothing_over_and_others_take_no_order_but_their_leaders
     let member = group.at(&follower).me();
     let mut client = group.at(&leader).client(&member).unwrap();
     let own = group.at(&leader).me().raft_id;
-    let order = |target: u64, vote: openraft::Vote<u64>| v1::RaftMessage {
+    let order = |target: u64, vote: Vote| v1::RaftMessage {
         target_raft_id: target.to_be_bytes().to_vec().into(),
         payload: crate::types::encode(&vote).into(),
         ..Default::default()
     };
-    use openraft::Vote;
+    use crate::types::Vote;
     let stale = order(member.raft_id, Vote::new_committed(term - 1, own));
     let candidate = order(member.raft_id, Vote::new(term, own));
     let stranger = order(own, Vote::new_committed(term, own));
@@ -194,12 +194,21 @@ async fn without_a_majority_nothing_is_promised() {
     let mut group = Group::formed(&["m1", "m2", "m3"]).await;
     group.propose(tick(5)).await;
     let leader = group.leader().await;
-    for name in group.running.keys().filter(|name| **name != leader).cloned().collect::<Vec<_>>() {
-        group.kill(&name).await;
+    let others: Vec<_> = group.running.keys().filter(|name| **name != leader).cloned().collect();
+    // At once, because a leader that has heard no quorum for an election timeout proposes nothing.
+    for name in &others {
+        group.losses.lose(&leader, name, 0);
     }
     let short = || Instant::now() + Duration::from_millis(700);
+    assert_eq!(
+        group.at(&leader).propose(tick(1), short()).await.unwrap_err().code,
+        ErrorCode::UnknownOutcome
+    );
+    for name in &others {
+        group.kill(name).await;
+    }
+    group.losses.heal();
     let lone = group.at(&leader);
-    assert_eq!(lone.propose(tick(1), short()).await.unwrap_err().code, ErrorCode::UnknownOutcome);
     assert_eq!(lone.read(short()).await.map(|_| ()).unwrap_err().code, ErrorCode::Unavailable);
     let term = lone.metrics_snapshot().term;
     // All members come back. The entry with an unknown outcome is on all of them or on none.
@@ -434,6 +443,7 @@ async fn strangers_are_refused() {
         let raft_id = group.at("m1").me().raft_id;
         let codes = [
             client.append_entries(message(raft_id)).await.unwrap_err().code(),
+            client.append_stream(tokio_stream::iter([message(raft_id)])).await.unwrap_err().code(),
             client.vote(message(raft_id)).await.unwrap_err().code(),
             client.hello(v1::HelloRequest::default()).await.unwrap_err().code(),
             client.forward(v1::ForwardRequest::default()).await.unwrap_err().code(),

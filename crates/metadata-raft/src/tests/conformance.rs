@@ -3,9 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::testing::{StoreBuilder, Suite};
-use openraft::{OptionalSend, Snapshot};
+use futures::Stream;
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{OptionalSend, StorageError};
 use tempfile::TempDir;
 
 use super::toy::Toy;
@@ -18,7 +19,7 @@ use crate::storage::snapshot::SnapshotHandle;
 use crate::storage::state_machine::{self, StateMachine};
 use crate::storage::state_store::StateStore;
 use crate::storage::witness::{Witness, WitnessFile};
-use crate::types::{Entry, LogId, Results, SnapshotMeta, StorageError, StoredMembership, TypeConfig};
+use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The suite purges logs that no state ever applied.
 struct Open;
@@ -34,16 +35,16 @@ impl PurgeGate for Open {
 struct Exporting(StateMachine, Arc<StateStore>);
 
 impl RaftStateMachine<TypeConfig> for Exporting {
+    type SnapshotData = SnapshotHandle;
     type SnapshotBuilder = state_machine::Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.0.applied_state().await
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Results>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
         self.0.apply(entries).await
     }
@@ -52,31 +53,20 @@ impl RaftStateMachine<TypeConfig> for Exporting {
         self.0.get_snapshot_builder().await
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotHandle>, StorageError> {
-        self.0.begin_receiving_snapshot().await
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<SnapshotHandle>,
-    ) -> Result<(), StorageError> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotHandle) -> io::Result<()> {
         self.0.install_snapshot(meta, snapshot).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let current = self.0.get_current_snapshot().await?;
-        Ok(current.map(|current| Snapshot {
-            meta: current.meta,
-            snapshot: Box::new(self.1.checkpoint().unwrap().1),
-        }))
+        Ok(current.map(|current| Snapshot { meta: current.meta, snapshot: self.1.checkpoint().unwrap().1 }))
     }
 }
 
 struct Builder;
 
 impl StoreBuilder<TypeConfig, LogStore, Exporting, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, Exporting), StorageError> {
+    async fn build(&self) -> Result<(TempDir, LogStore, Exporting), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let options = StoreOptions::new(Compression::None, 4 << 20);
         let (lock, _) = DirectoryLock::take(dir.path()).unwrap().unwrap();
@@ -89,7 +79,7 @@ impl StoreBuilder<TypeConfig, LogStore, Exporting, TempDir> for Builder {
     }
 }
 
-#[test]
-fn openrafts_storage_suite_passes() {
-    Suite::test_all(Builder).unwrap();
+#[tokio::test]
+async fn openrafts_storage_suite_passes() {
+    Suite::test_all(Builder).await.unwrap();
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use dfs_types::Position;
 use openraft::storage::RaftStateMachine;
-use openraft::{EntryPayload, LeaderId, RaftSnapshotBuilder};
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 
 use super::toy::{Toy, bucket_life, has_bucket_key, stored, tick, total};
 use crate::kv::{Compression, StoreOptions};
@@ -16,7 +16,7 @@ use crate::storage::identity::DirectoryLock;
 use crate::storage::install::InstallStep;
 use crate::storage::state_machine::StateMachine;
 use crate::storage::state_store::{StateError, StateStore};
-use crate::types::{Entry, EntryData, LogId};
+use crate::types::{Entry, EntryData, log_id};
 
 fn entry(term: u64, index: u64) -> Entry {
     entry_with(tick(10), term, index)
@@ -25,7 +25,7 @@ fn entry(term: u64, index: u64) -> Entry {
 fn entry_with(command: dfs_proto::v1::Command, term: u64, index: u64) -> Entry {
     let entry = dfs_proto::v1::Entry { format: 1, commands: vec![command] };
     let data = EntryData::new(&entry, Arc::default());
-    Entry { log_id: LogId::new(LeaderId::new(term, 1), index), payload: EntryPayload::Normal(data) }
+    Entry { log_id: log_id(term, 1, index), payload: EntryPayload::Normal(data) }
 }
 
 fn store(dir: &Path, raft_id: u64, create: bool) -> Arc<StateStore> {
@@ -127,7 +127,7 @@ async fn a_snapshot_has_no_files_and_is_flushed_beside_apply() {
     let before = flushed();
     let mut builder = machine.get_snapshot_builder().await;
     assert_eq!(flushed(), before, "apply waited for a flush");
-    machine.apply([entry(1, 3)]).await.unwrap();
+    machine.apply_entries(vec![entry(1, 3)]).await.unwrap();
     let built = builder.build_snapshot().await.unwrap();
     assert_eq!(built.meta.last_log_id, Some(entry(1, 2).log_id));
     assert!(flushed() > before);
@@ -177,9 +177,9 @@ async fn a_snapshot_that_is_built_late_does_not_replace_an_installed_one() {
     let received = snapshot.path().to_owned();
     let dir = tempfile::tempdir().unwrap();
     let mut machine = StateMachine::new(store(dir.path(), 2, true), Arc::new(Space::unwatched()));
-    machine.apply([entry(1, 1)]).await.unwrap();
+    machine.apply_entries(vec![entry(1, 1)]).await.unwrap();
     let mut builder = machine.get_snapshot_builder().await;
-    machine.install_snapshot(&meta, Box::new(snapshot)).await.unwrap();
+    machine.install_snapshot(&meta, snapshot).await.unwrap();
     assert!(!received.exists(), "the received files would keep replaced tables on the disk");
     builder.build_snapshot().await.unwrap();
     assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta, meta);

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use dfs_types::ErrorCode;
 use futures::future::select_all;
-use openraft::Vote;
 use tokio::time::{Instant, timeout};
 
 use super::group::{Group, LONGEST_ELECTION, PATIENCE, soon};
 use super::toy::{tick, total};
 use crate::network::append::Follower;
-use crate::types::{AppendRequest, Node};
+use crate::types::{AppendRequest, Node, Vote};
 
 /// Three members with the total 5, the leader, and the others.
 async fn group(read_lease: bool) -> (Group, String, Vec<String>) {

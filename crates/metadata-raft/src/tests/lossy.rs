@@ -10,11 +10,16 @@ use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use bytes::BytesMut;
 use dfs_types::limits::GIB;
+use futures::StreamExt as _;
+use prost::Message as _;
 use transport::PeerIdentity;
 
 use super::transfer::Tap;
+use crate::network::append::Append;
 use crate::space::{Disk, Space, SpaceSettings, Volume};
+use crate::types::{AppendRequest, decode};
 
 /// How many bytes a request may have to get from one member to another. Clones share it.
 #[derive(Clone, Default)]
@@ -27,6 +32,8 @@ pub(super) struct Losses {
     /// For so many milliseconds a snapshot is on its way.
     pub(super) snapshot_ms: Arc<AtomicU64>,
     pub(super) tap: Tap,
+    /// Each request of an `AppendStream`.
+    pub(super) appends: Arc<Mutex<Vec<AppendRequest>>>,
 }
 
 /// An AppendEntries arrives only if its sender waits until it has crossed this.
@@ -34,16 +41,6 @@ pub(super) struct Losses {
 pub(super) struct SlowLink {
     pub(super) bytes_per_second: u64,
     pub(super) delay: Duration,
-}
-
-impl SlowLink {
-    async fn carry(self, request: Request) -> Request {
-        let (head, body) = request.into_parts();
-        let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
-        let sending = Duration::from_micros(body.len() as u64 * 1_000_000 / self.bytes_per_second);
-        tokio::time::sleep(self.delay + sending).await;
-        Request::from_parts(head, Body::from(body))
-    }
 }
 
 impl Losses {
@@ -60,6 +57,38 @@ impl Losses {
 
     pub(super) fn heal(&self) {
         self.links.lock().unwrap().clear();
+    }
+
+    /// The body of a stream, message by message. One that is too large holds up the rest until the link is healed.
+    fn carry(self, body: Body, from: String, to: String) -> Body {
+        let state = (body.into_data_stream(), BytesMut::new());
+        Body::from_stream(futures::stream::unfold(state, move |(mut frames, mut buffer)| {
+            let (losses, from, to) = (self.clone(), from.clone(), to.clone());
+            async move {
+                // Five bytes are gRPC's frame.
+                let length = loop {
+                    let head = buffer.get(1..5).map(|head| u32::from_be_bytes(head.try_into().unwrap()));
+                    match head.map(|length| 5 + length as usize) {
+                        Some(length) if length <= buffer.len() => break length,
+                        _ => buffer.extend_from_slice(&frames.next().await?.ok()?),
+                    }
+                };
+                let message = buffer.split_to(length).freeze();
+                let payload = dfs_proto::v1::RaftMessage::decode(&message[5..]).unwrap().payload;
+                if let Ok(append) = decode::<Append>(&payload) {
+                    losses.appends.lock().unwrap().push(append.request);
+                }
+                let slow = losses.slow.lock().unwrap().get(&to).copied();
+                if let Some(link) = slow {
+                    let sending = Duration::from_micros(length as u64 * 1_000_000 / link.bytes_per_second);
+                    tokio::time::sleep(link.delay + sending).await;
+                }
+                while losses.on(&from, &to).is_some_and(|largest| length > largest) {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+                Some((Ok::<_, io::Error>(message), (frames, buffer)))
+            }
+        }))
     }
 
     fn on(&self, from: &str, to: &str) -> Option<usize> {
@@ -81,13 +110,12 @@ pub(super) async fn pass(
         // If the sender gives up meanwhile, this ends.
         tokio::time::sleep(Duration::from_millis(losses.snapshot_ms.load(Ordering::Relaxed))).await;
     }
-    let slow = losses.slow.lock().unwrap().get(&to).copied();
-    let request = match slow.filter(|_| request.uri().path().ends_with("/AppendEntries")) {
-        Some(link) => link.carry(request).await,
-        None => request,
-    };
     let from = request.extensions().get::<PeerIdentity>().and_then(|peer| peer.0.as_ref());
-    let Some(largest) = from.and_then(|from| losses.on(from.id.as_str(), &to)) else {
+    let from = from.map_or_else(String::new, |from| from.id.to_string());
+    if request.uri().path().ends_with("/AppendStream") {
+        return next.run(request.map(|body| losses.carry(body, from, to))).await;
+    }
+    let Some(largest) = losses.on(&from, &to) else {
         return next.run(request).await;
     };
     let (head, body) = request.into_parts();

@@ -12,6 +12,7 @@ mod install;
 mod lease;
 mod lossy;
 mod membership;
+mod pipeline;
 mod recovery;
 mod slow_link;
 mod stuck;

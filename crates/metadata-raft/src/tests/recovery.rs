@@ -84,11 +84,15 @@ async fn what_only_the_log_has_is_kept() {
     let leader = group.leader().await;
     let others: Vec<String> = group.running.keys().filter(|name| **name != leader).cloned().collect();
     for name in &others {
-        group.kill(name).await;
+        group.losses.lose(&leader, name, 0);
     }
     // Only the leader has it in its log.
-    let proposing = group.at(&leader).propose(tick(10), tokio::time::Instant::now() + PATIENCE / 30);
+    let proposing = group.at(&leader).propose(tick(10), tokio::time::Instant::now() + PATIENCE / 100);
     assert_eq!(proposing.await.unwrap_err().code, ErrorCode::UnknownOutcome);
+    for name in &others {
+        group.kill(name).await;
+    }
+    group.losses.heal();
     let lost = others.iter().cloned().collect();
     group.at(&leader).recover(&lost, first(100), now()).await.unwrap();
     group.kill(&leader).await;

@@ -32,8 +32,8 @@ pub(super) struct Tap {
     served: Arc<Mutex<Vec<(String, String)>>>,
     /// No more than so many are served.
     limit: watch::Sender<Option<usize>>,
-    /// Members do not know `FetchSnapshot`, like those of release 0.8.
-    old_release: Arc<AtomicBool>,
+    /// Members know neither `FetchSnapshot` nor `AppendStream`, like those of release 0.8.
+    pub(super) old_release: Arc<AtomicBool>,
 }
 
 impl Tap {
@@ -45,7 +45,8 @@ impl Tap {
         {
             self.greeted_by.lock().unwrap().push(caller.id.to_string());
         }
-        if method == "FetchSnapshot" && self.old_release.load(Ordering::Relaxed) {
+        let is_new = ["FetchSnapshot", "AppendStream"].contains(&method.as_str());
+        if is_new && self.old_release.load(Ordering::Relaxed) {
             return Err(tonic::Status::unimplemented("").into_http());
         }
         if method != "ReadSnapshot" {
@@ -65,7 +66,7 @@ impl Tap {
         self.served.lock().unwrap().clone()
     }
 
-    fn calls(&self, method: &str) -> Vec<SocketAddr> {
+    pub(super) fn calls(&self, method: &str) -> Vec<SocketAddr> {
         let calls = self.calls.lock().unwrap();
         calls.iter().filter(|(called, _)| called == method).map(|(_, from)| *from).collect()
     }
@@ -183,7 +184,7 @@ async fn the_log_is_retained_while_a_snapshot_is_fetched() {
     stop(adding).await;
     assert_one_snapshot_from(&group.finish_transfer().await, &leader);
     // Calls that get cancelled must not share the snapshot's connection.
-    let shared = [tap.calls("Hello"), tap.calls("AppendEntries")].concat();
+    let shared = [tap.calls("Hello"), tap.calls("AppendStream")].concat();
     let own = [tap.calls("FetchSnapshot"), tap.calls("ReadSnapshot")].concat();
     assert!(own.iter().all(|connection| !shared.contains(connection)));
 }

@@ -164,8 +164,7 @@ impl Fetcher {
         staging.assemble(&manifest, handle.path())?;
         match self.state.inspect(handle.path()) {
             Ok((last_log_id, last_membership)) if last_log_id.is_some_and(|id| id.index == offer.index) => {
-                let snapshot_id = format!("{:016x}-{}", offer.source_raft_id, offer.index);
-                Ok((SnapshotMeta { last_log_id, last_membership, snapshot_id }, handle))
+                Ok((SnapshotMeta { last_log_id, last_membership }, handle))
             }
             other => {
                 // A staged file may be the cause, and would be again.

@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::Backoff;
-use openraft::network::{RPCOption, RaftNetwork};
+use openraft::raft::AppendError;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::must_fit;
+use crate::network::append::Appender;
 use crate::network::client::Failed;
 use crate::network::peers::Peers;
 use crate::network::state_files::{self, STALL};
 use crate::storage::exports::Export;
 use crate::storage::log_store::LogStore;
 use crate::storage::state_store::StateStore;
-use crate::types::{AppendRequest, AppendResponse, Entry, LogId, Node, TypeConfig, Vote, encode};
+use crate::types::{AppendRequest, Entry, LogId, Node, Vote, encode};
 
 /// After a failed transfer.
 const BACKOFF: Backoff = Backoff::from_millis(250, 8_000);
@@ -35,7 +36,6 @@ pub struct Stores {
 }
 
 /// Brings one member up to date.
-#[derive(Clone)]
 pub struct SnapshotSender {
     stores: Stores,
     peers: Peers,
@@ -53,12 +53,12 @@ impl SnapshotSender {
     /// One attempt. Returns the member's vote; if that is `vote`, the member has everything up to `upto`.
     pub async fn attempt(
         &mut self,
-        network: &mut impl RaftNetwork<TypeConfig>,
+        appender: &mut Appender,
         vote: Vote,
         upto: LogId,
     ) -> Result<Vote, Failed> {
         let member = self.probe().await?;
-        if let Some(vote) = self.append(network, vote, member.last_log_index, upto).await? {
+        if let Some(vote) = self.append(appender, vote, member.last_log_index, upto).await? {
             return Ok(vote);
         }
         let began = Instant::now();
@@ -93,7 +93,7 @@ impl SnapshotSender {
     /// Appends the entries behind `from` up to `upto`. None: the member's log does not join this one at `from`.
     async fn append(
         &self,
-        network: &mut impl RaftNetwork<TypeConfig>,
+        appender: &mut Appender,
         vote: Vote,
         from: u64,
         upto: LogId,
@@ -104,14 +104,12 @@ impl SnapshotSender {
             if prev != upto && entries.is_empty() {
                 return Ok(None);
             }
-            let last = entries.last().map_or(prev, |entry| entry.log_id);
             // Heartbeats go on meanwhile, and say what is committed.
             let request = AppendRequest { vote, prev_log_id: Some(prev), entries, leader_commit: None };
-            prev = match network.append_entries(request, RPCOption::new(STALL)).await.map_err(Failed::new)? {
-                AppendResponse::Success => last,
-                AppendResponse::PartialSuccess(matching) => matching.unwrap_or(prev),
-                AppendResponse::Conflict => return Ok(None),
-                AppendResponse::HigherVote(higher) => return Ok(Some(higher)),
+            prev = match appender.append(request).await? {
+                Ok(matching) => matching.unwrap_or(prev),
+                Err(AppendError::Conflict { .. }) => return Ok(None),
+                Err(AppendError::HigherVote(higher)) => return Ok(Some(higher)),
             };
             if prev == upto {
                 return Ok(Some(vote));
