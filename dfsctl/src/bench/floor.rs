@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use dfs_types::limits::CHUNK_BYTES_FIRST;
-use md5::{Digest as _, Md5};
 use rustix::fs::{OFlags, fcntl_setfl};
 use serde::Serialize;
 
@@ -77,7 +76,7 @@ impl Floor {
         Ok(Self {
             cores: std::thread::available_parallelism()?.get(),
             blake3_s_per_gib: cost(bytes, || Ok(blake3::hash(black_box(&buffer))))?,
-            md5_s_per_gib: cost(bytes, || Ok(Md5::digest(black_box(&buffer))))?,
+            md5_s_per_gib: cost(bytes, || Ok(md5_simd::digest(black_box(&buffer))))?,
             aes_s_per_gib: cost(bytes, || {
                 // The ciphertext is thrown away, so the nonce may repeat.
                 let nonce = Nonce::assume_unique_for_key([0; 12]);

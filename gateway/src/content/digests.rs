@@ -4,7 +4,7 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use crc_fast::CrcAlgorithm;
 use dfs_client::v1::Checksum;
 use dfs_client::v1::checksum::Kind;
-use md5::{Digest as _, Md5};
+use md5_simd::Md5;
 
 /// So much goes into all hashes while it is in the processor's cache.
 pub const PIECE_BYTES: usize = 64 * 1024;
@@ -90,7 +90,7 @@ impl Digests {
             Checksum { kind: kind.into(), value: value.into() }
         });
         let content = self.content.map(|content| content.finalize().into());
-        Found { content, md5: self.md5.map(|md5| md5.finalize().into()), checksum }
+        Found { content, md5: self.md5.map(Md5::finalize), checksum }
     }
 }
 
@@ -98,6 +98,21 @@ impl Digests {
 mod tests {
     use super::*;
     use dfs_types::ids::hex;
+
+    /// Every length of the padding, cut at every offset within a block, and content of several pieces.
+    #[test]
+    fn md5_agrees_with_a_second_implementation() {
+        let mut content = vec![0; 3 * PIECE_BYTES + 7];
+        blake3::Hasher::new().finalize_xof().fill(&mut content);
+        let short = (0..200usize).flat_map(|length| (0..=length.min(65)).map(move |cut| (length, cut)));
+        for (length, cut) in short.chain([(content.len(), 1), (content.len(), PIECE_BYTES)]) {
+            let mut digests = Digests::new(Wanted { md5: true, checksum: None });
+            digests.update(&content[..cut]);
+            digests.update(&content[cut..length]);
+            let expected: [u8; 16] = <md5::Md5 as md5::Digest>::digest(&content[..length]).into();
+            assert_eq!(digests.finish().md5, Some(expected), "{length} bytes, cut at {cut}");
+        }
+    }
 
     /// The well-known values for "123456789".
     #[test]
