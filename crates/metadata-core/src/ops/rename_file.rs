@@ -19,6 +19,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
+use super::convert_versions::differs;
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::policies::{TAG_FACT, names};
 use crate::authz::{AccessRequest, S3Action, Target as Wanted};
@@ -101,6 +102,11 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
             ctx.put::<Versions>(&(file_id, Newest(version)), &row);
             if version != old {
                 published::move_version(ctx, (file_id, old), (file_id, version), &c.to)?;
+                // A conversion that is under way knows only the old number.
+                if let Some(policy) = bucket.policy.filter(|policy| differs(&row, *policy)) {
+                    let row = ctx.must_get::<Versions>(&(file_id, Newest(version)))?;
+                    versions::set_policy(ctx, file_id, version, row, policy)?;
+                }
             }
         }
         if let Some(target) = target {

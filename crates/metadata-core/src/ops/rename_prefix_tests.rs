@@ -182,6 +182,27 @@ fn a_version_number_that_files_share_does_not_reach_another_name() {
     assert_eq!(world.ok(ann, rename(&photos, "e/1", "free")).version, moved.version);
 }
 
+/// The leader walks over a view from before the rename, so it names the version by its old number.
+#[test]
+fn a_renumbered_version_gets_the_copies_that_its_bucket_wants() {
+    let (mut world, ann, _) = World::at_level(RELEASE_0_10).and_nodes(&["a", "b", "c"], 2);
+    let id = world.ok(ann, bucket("kept", 2, 1000)).created_id;
+    let upload = world.upload_at(ann, &id, "d/1", &[1], &["n1", "n2"], 2, false);
+    world.ok(ann, commit(&upload, 1));
+    world.ok(ann, put_inline(&id, "e/1", b"trash"));
+    world.ok(ann, delete(&id, "e/1"));
+    world.ok(ann, rename_prefix(&id, "d/", "e/"));
+    let position = world.ok(ann, set_bucket("kept", 3)).position;
+    let head = world.head(&id, "e/1").unwrap();
+    world.ok(ann, rename_prefix(&id, "e/", "f/"));
+    let versions = vec![v1::VersionRef { file_id: head.file_id, version: head.version }];
+    let step = v1::ConvertVersions { bucket_id: id, position, versions, done: true, ..Default::default() };
+    world.ok(CLUSTER, Kind::ConvertVersions(step));
+    assert_eq!(query::next_conversion(&world.kv).unwrap(), None);
+    world.convert_all();
+    assert_eq!(world.chunk(ann, 1).unwrap().wanted, 3);
+}
+
 #[test]
 fn a_read_follows_its_file_through_renames_of_the_folder() {
     let Case { mut world, ann, photos, .. } = with_files(&["d/1", "d/2", "d/3", "e/2"]);
