@@ -4,11 +4,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, Request, Response, Version};
 use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -16,6 +17,10 @@ use tonic::transport::Channel;
 use super::client::{ItemStream, call};
 use super::wire::Message;
 use super::{HEADER, VERSION, has_header};
+
+/// A request in more pieces is an ordinary call. A chunk server forwards the messages of a put as its user has cut them, and each
+/// piece that waits takes memory, however short it is.
+const MOST_PIECES: usize = 16;
 
 /// A cheap handle. Clones share the connection and its stream, which end with the last of them.
 #[derive(Clone)]
@@ -50,9 +55,13 @@ impl MultiplexedChannel {
         let stream = self.stream().clone().filter(|stream| stream.is_open());
         let Some(stream) = stream else { return self.call_and_ask(request).await };
         let (mut head, mut rest) = request.into_parts();
-        let mut body = Vec::new();
+        let mut body: Vec<Bytes> = Vec::new();
         while let Some(frame) = rest.frame().await {
             body.extend(frame?.into_data().ok());
+            if body.len() > MOST_PIECES {
+                let request = Request::from_parts(head, rejoined(body, rest));
+                return self.call_and_ask(request).await;
+            }
         }
         let path = head.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
         let item = Message::Request { path, headers: std::mem::take(&mut head.headers), body };
@@ -106,6 +115,12 @@ impl tower::Service<Request<Body>> for MultiplexedChannel {
             Box::pin(call(self.channel(), request))
         }
     }
+}
+
+/// The body from which these pieces were read.
+fn rejoined(read: Vec<Bytes>, rest: Body) -> Body {
+    let read = futures::stream::iter(read.into_iter().map(|piece| Ok::<_, Status>(Frame::data(piece))));
+    Body::new(StreamBody::new(read.chain(BodyStream::new(rest))))
 }
 
 fn body_of(pieces: impl IntoIterator<Item = Bytes>, trailers: HeaderMap) -> Body {

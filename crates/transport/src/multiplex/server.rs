@@ -174,7 +174,7 @@ impl ServedStream {
                     *request.headers_mut() = headers;
                     *request.extensions_mut() = self.extensions.clone();
                     let serving = AssertUnwindSafe(serve_item(self.router.clone(), request)).catch_unwind();
-                    let task = serving.map(move |outcome| (id, outcome.unwrap_or(Message::Failed)));
+                    let task = serving.map(move |outcome| (id, outcome.unwrap_or_else(|_| panicked())));
                     self.running.insert(id, self.tasks.spawn(task));
                 }
                 Message::Cancel => {
@@ -201,6 +201,11 @@ impl ServedStream {
     }
 }
 
+fn panicked() -> Outgoing {
+    tracing::error!("a handler panicked");
+    Message::Failed
+}
+
 async fn serve_item(router: Router, request: Request<Body>) -> Outgoing {
     let Ok(response) = router.oneshot(request).await;
     let (head, mut rest) = response.into_parts();
@@ -219,4 +224,72 @@ async fn serve_item(router: Router, request: Request<Body>) -> Outgoing {
         }
     }
     Message::Response { status: head.status, headers: head.headers, trailers, body }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use axum::routing::post;
+    use futures::StreamExt as _;
+    use http::uri::PathAndQuery;
+
+    use super::super::wire::Incoming;
+    use super::*;
+    use crate::ListenLimits;
+    use crate::connections::Connections;
+
+    fn slot(is_server: bool) -> (StreamSlot, watch::Sender<bool>) {
+        let connections = Connections::new(ListenLimits::default());
+        let connection = connections.enter(Ipv4Addr::LOCALHOST.into(), is_server).unwrap();
+        let (stop, stopped) = watch::channel(false);
+        (StreamSlot::new(connection, stopped), stop)
+    }
+
+    /// A stream whose caller sends these items, which never end, and then stays silent.
+    fn stream(slot: &StreamSlot, ids: impl IntoIterator<Item = u64>) -> Response {
+        let (path, mut outbox) = (PathAndQuery::from_static("/wait"), Outbox::default());
+        let item = Message::Request { path, headers: HeaderMap::new(), body: Vec::new() };
+        for id in ids {
+            assert!(outbox.push(id, &item));
+        }
+        let frames = futures::stream::iter(outbox.pop().map(Ok::<Bytes, Infallible>));
+        let body = Body::from_stream(frames.chain(futures::stream::pending()));
+        let router = Router::new().route("/wait", post(std::future::pending::<()>));
+        open(slot, router, Request::new(body))
+    }
+
+    async fn next_message(body: &mut Body) -> Option<(u64, Incoming)> {
+        let mut frame = body.frame().await?.unwrap().into_data().unwrap();
+        Inbox::default().take(&mut frame).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_stream_ends_and_the_connection_may_open_another() {
+        let ((slot, _stop), begun) = (slot(true), Instant::now());
+        let mut body = stream(&slot, []).into_body();
+        assert_eq!(stream(&slot, []).status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert!(matches!(next_message(&mut body).await, Some((_, Message::End))));
+        assert!(begun.elapsed() >= ITEM_STREAM_IDLE);
+        assert!(next_message(&mut body).await.is_none());
+        assert_eq!(stream(&slot, []).status(), StatusCode::OK);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stranger_gets_a_stream_only_after_a_credential() {
+        let (slot, _stop) = slot(false);
+        assert_eq!(stream(&slot, []).status(), StatusCode::SERVICE_UNAVAILABLE);
+        let mut extensions = Extensions::new();
+        extensions.insert(Arc::clone(&slot.connection));
+        crate::admit(&extensions);
+        assert_eq!(stream(&slot, []).status(), StatusCode::OK);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_cannot_exceed_the_limit_or_use_an_id_twice() {
+        let ((slot, _stop), most) = (slot(true), MAX_STREAM_ITEMS as u64);
+        assert!(next_message(&mut stream(&slot, [1, 1]).into_body()).await.is_none());
+        let first = next_message(&mut stream(&slot, 0..=most).into_body()).await;
+        assert!(matches!(first, Some((id, Message::HandedBack)) if id == most));
+    }
 }

@@ -10,7 +10,8 @@ use axum::middleware::{Next, from_fn};
 use axum::routing::post;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
-use http_body_util::{BodyExt as _, Full};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tower::Service as _;
@@ -151,6 +152,19 @@ async fn what_is_too_long_for_an_item_becomes_an_ordinary_call() {
         assert!(!reply.is_item && reply.body == long, "{path}");
     }
     assert!(who(&channel).await.is_item);
+    server.serving.stop().await;
+}
+
+#[tokio::test]
+async fn a_request_in_many_pieces_arrives_whole_as_an_ordinary_call() {
+    let (server, mut channel) = with_stream(&Cluster::new(1)).await;
+    let bytes: Vec<u8> = (0..100).collect();
+    let frames: Vec<Result<Frame<Bytes>, tonic::Status>> =
+        bytes.chunks(1).map(|piece| Ok(Frame::data(Bytes::copy_from_slice(piece)))).collect();
+    let body = tonic::body::Body::new(StreamBody::new(futures::stream::iter(frames)));
+    let response = wait(channel.call(http::Request::post("/echo").body(body).unwrap())).await.unwrap();
+    assert_eq!(response.headers()["is-item"], "0");
+    assert_eq!(wait(response.into_body().collect()).await.unwrap().to_bytes(), bytes);
     server.serving.stop().await;
 }
 
