@@ -23,7 +23,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Channel;
 use transport::local::socket_path;
-use transport::{Dialer, Expect, Role, Tls, TlsListener};
+use transport::{Dialer, Expect, MultiplexedChannel, Role, Tls, TlsListener};
 
 use super::cluster::{REALM, TestCluster, TestNode, chunk, key, messages, sign};
 
@@ -103,6 +103,44 @@ async fn the_socket_takes_nothing_without_a_grant() {
     }
     let granted = get_of(&chunk, cluster.get_grant(&node, &chunk));
     assert_eq!(get(&socket, granted).await.unwrap(), chunk.bytes);
+}
+
+/// Whether a small call travels on the stream. HTTP/2 puts a date on the response of any other.
+async fn is_item(node: &MultiplexedChannel) -> bool {
+    let call = tonic::codegen::http::Request::post("/other").body(tonic::body::Body::empty()).unwrap();
+    let mut node = node.clone();
+    let response = dfs_proto::NodeChannel::exchange(&mut node, call).await.unwrap();
+    !response.headers().contains_key("date")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_stream_of_the_socket_and_each_of_its_items_need_a_grant() {
+    let (mut cluster, dir) = (TestCluster::start().await, private_dir());
+    let node = local_node(&mut cluster, "n1", dir.path()).await;
+    let socket = MultiplexedChannel::new(socket_only(dir.path(), &node)).for_call(true);
+    let (first, second) = (chunk(5_000, 5), chunk(65_536, 6));
+    for _ in 0..10 {
+        assert!(!is_item(&socket).await);
+    }
+    put(&socket.channel(), cluster.put_header(&[&node], &first, 7), &first).await.unwrap();
+    while !is_item(&socket).await {}
+
+    let header = cluster.put_header(&[&node], &second, 7);
+    for is_granted in [false, true] {
+        let grant = if is_granted { header.grant.clone() } else { Bytes::new() };
+        let sent = futures::stream::iter(messages(PutHeader { grant, ..header.clone() }, &second.bytes));
+        let over = dfs_proto::put::Over(socket.clone());
+        let stored = dfs_proto::put::put(over, sent, std::future::pending(), || {}).await;
+        let grant = if is_granted { cluster.get_grant(&node, &first) } else { Bytes::new() };
+        let read = dfs_proto::get::get(socket.clone(), tonic::Request::new(get_of(&first, grant))).await;
+        for refusal in [stored.err(), read.err()] {
+            let code = refusal.map(|status| from_status(&status).code);
+            assert_eq!(code, (!is_granted).then_some(ErrorCode::GrantRefused));
+        }
+        assert_eq!(node.held(&second).is_some(), is_granted);
+    }
+    assert!(is_item(&socket).await);
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
