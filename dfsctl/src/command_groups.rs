@@ -9,6 +9,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "File commands",
         &["put", "get", "cat", "ls", "stat", "du", "cp", "mv", "rm", "restore", "sync", "share"],
     ),
+    ("Mount commands", &["mount", "spool"]),
     ("Bucket and object commands", &["bucket", "quota", "tag", "lock", "upload", "watch", "prove"]),
     ("Migration and mirror commands", &["import", "mirror", "fail-back"]),
     ("Access commands", &["login", "logout", "user", "group", "apikey", "s3key", "audit"]),

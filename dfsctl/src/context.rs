@@ -43,6 +43,16 @@ impl Context {
         Self::new(config, name, self.timeout, self.output)
     }
 
+    /// How long a call may take, if the command line or the environment says so.
+    pub fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// Whether the command line names a cluster.
+    pub fn names_cluster(&self) -> bool {
+        self.config.is_some() || self.name.is_some()
+    }
+
     /// The configuration file in use.
     pub fn config_file(&self) -> Result<PathBuf, CliError> {
         match (&self.config, &self.name) {

@@ -34,6 +34,7 @@ mod login;
 mod machine;
 mod mirror;
 mod moment;
+mod mount;
 mod node;
 mod notifications;
 mod output;
@@ -132,6 +133,8 @@ enum Command {
     Put(put::PutArgs),
     Get(get::GetArgs),
     Sync(sync::SyncArgs),
+    Mount(mount::MountArgs),
+    Spool(mount::spool::SpoolArgs),
     Cat(cat::CatArgs),
     Ls(ls::LsArgs),
     Du(du::DuArgs),
@@ -197,9 +200,16 @@ fn command() -> clap::Command {
 
 fn main() -> ExitCode {
     dfs_client::keep_freed_memory(32, None);
+    let line = match mount::fstab::command_line() {
+        Ok(line) => line,
+        Err(error) => {
+            Output::default().error(&error);
+            return error.exit.code().into();
+        }
+    };
     let mut command = command();
     let parsed = command
-        .try_get_matches_from_mut(std::env::args_os())
+        .try_get_matches_from_mut(line)
         .and_then(|matches| Cli::from_arg_matches(&matches).map(|cli| (cli, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
@@ -214,7 +224,8 @@ fn main() -> ExitCode {
             return exit.code().into();
         }
     };
-    init_logging(&cli.log_level);
+    let logs_by_default = matches!(cli.command, Command::Mount(_)) && cli.log_level == "off";
+    init_logging(if logs_by_default { mount::LOG_FILTER } else { &cli.log_level });
     let named = format!("dfsctl {}", matches.subcommand_name().unwrap_or_default());
     table::use_colour(cli.color.wanted());
     let timeout = cli.timeout.map(std::time::Duration::from_secs);
@@ -229,8 +240,8 @@ fn main() -> ExitCode {
             return Exit::Failed.code().into();
         }
     };
-    // `dev` watches for signals itself, because it stops its servers in good order first.
-    let watches_signals = matches!(cli.command, Command::Dev(_));
+    // These watch for signals themselves: `dev` stops its servers in good order first, and a mount commits what it has.
+    let watches_signals = matches!(cli.command, Command::Dev(_) | Command::Mount(_));
     let span = tracing::info_span!("command", otel.name = named, otel.kind = "client");
     let work = async {
         tokio::select! {
@@ -276,6 +287,8 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Put(args) => put::run(args, &context).await,
         Command::Get(args) => get::run(args, &context).await,
         Command::Sync(args) => sync::run(args, &context).await,
+        Command::Mount(args) => mount::run(args, &context).await,
+        Command::Spool(args) => mount::spool::run(args, &context).await,
         Command::Cat(args) => cat::run(args, &context).await,
         Command::Ls(args) => ls::run(args, &context).await,
         Command::Du(args) => du::run(args, &context).await,
@@ -349,7 +362,7 @@ fn init_logging(level: &str) {
         Err(reason) => eprintln!("warning: {reason}"),
     }
     if level != "off" {
-        let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+        let lines = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(std::io::stderr);
         layers.push(lines.with_filter(EnvFilter::new(level)).boxed());
     }
     if !layers.is_empty() {

@@ -197,6 +197,7 @@ const NOT_SHOWN: &[&str] = &[
     "mount",
     "spool ls",
     "spool commit",
+    "spool export",
     "fail-back",
     "import",
     "import finish",
