@@ -30,6 +30,7 @@ life_cycle() {
   [ -f /run/distribute.deb ] || fail "not in the overlay"
   dpkg --no-triggers -i /run/distribute.deb
   runuser -u dfs -- dfsctl --version
+  [[ $(mount.fuse.dfs 2>&1) == *"usage: mount.fuse.dfs"* ]] || fail "the helper for fstab is missing"
   mkdir -p /var/lib/dfs "$wants"
   echo precious | tee /etc/dfs/test.key >/var/lib/dfs/test.data
   ln -sf /usr/lib/systemd/system/dfs-chunk-server@.service "$wants/dfs-chunk-server@n1.service"

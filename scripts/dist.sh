@@ -48,6 +48,9 @@ make_deb() { # TREE
   install -d "$root/DEBIAN"
   mv "$1" "$root/usr"
   sed -i 's#/usr/local/bin#/usr/bin#' "$root/usr/lib/systemd/system"/*
+  # mount(8) looks for the helper of fuse.dfs in /sbin, which leads to /usr/sbin, and not below /usr/local.
+  install -d "$root/usr/sbin"
+  ln -s ../bin/dfsctl "$root/usr/sbin/mount.fuse.dfs"
   mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
   mv "$root/usr/share/doc/distribute/LICENSE" "$root/usr/share/doc/distribute/copyright"
   glibc=$(objdump -T "$root/usr/bin"/* | grep -o 'GLIBC_[0-9.]*[0-9]' | cut -d_ -f2 | sort -V | tail -n 1)
