@@ -63,6 +63,7 @@ mod metadata_disk;
 mod metadata_rot;
 mod metrics;
 mod mirror;
+mod mount;
 mod nodes;
 mod object_store;
 mod older_disks;
@@ -277,6 +278,10 @@ pub const SCENARIOS: &[Scenario] = &[
     backup_faults::CEPH,
     mirror::MIRROR,
     mirror::FAIL_BACK,
+    mount::POSIX,
+    mount::PROGRAMS,
+    mount::SHARING,
+    mount::FAULTS,
     released::DATA,
     released::INTERFACE,
     released::MULTIPART,
@@ -389,6 +394,9 @@ pub const BUSY: &[&str] = &[
     "kill-everything-mid-put",
     "kill-leader-mid-put",
     "large-file",
+    "mount-faults",
+    "mount-posix",
+    "mount-programs",
     "nothing-in-the-clear",
     "power-loss",
     "prove-evm",

@@ -1,0 +1,74 @@
+//! `dfsctl mount` under real programs and faults. The scripts are in `chaos/mount/`; `CHAOS_CASES` names single cases of one.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use super::{Context, Scenario, amount};
+use crate::cluster::{Cluster, ClusterOptions};
+use crate::faults::needs;
+
+pub const POSIX: Scenario = Scenario {
+    name: "mount-posix",
+    about: "fsx finds no wrong byte in a mount, and each failure of pjdfstest follows from a documented rule.",
+    run: |context| {
+        needs::file(&["/usr/include/sys/acl.h"], "libacl1-dev")?;
+        let tools = needs::installed("crates.sh", "chaos/mount/crates.txt")?;
+        run_script(context, "conformance.py", 1, Some(&tools))
+    },
+};
+
+pub const PROGRAMS: Scenario = Scenario {
+    name: "mount-programs",
+    about: "git, rsync, tar, a Python virtual environment, SQLite and ffmpeg work in a mount, also for a user who may only \
+            write.",
+    run: |context| {
+        needs::file(&["/usr/bin/git", "/usr/local/bin/git"], "git")?;
+        needs::file(&["/usr/bin/rsync"], "rsync")?;
+        needs::file(&["/usr/bin/ffmpeg"], "ffmpeg")?;
+        run_script(context, "programs.py", 1, None)
+    },
+};
+
+pub const SHARING: Scenario = Scenario {
+    name: "mount-sharing",
+    about: "Two mounts see each other's changes, and keep both contents in a race. sync sees the same modes and times. The \
+            guide's line of fstab and an inherited descriptor work.",
+    run: |context| run_script(context, "sharing.py", 1, None),
+};
+
+pub const FAULTS: Scenario = Scenario {
+    name: "mount-faults",
+    about: "Closed files survive kills of the mount, the leader and a node. An outage, a full quota and a revoked key give \
+            their errno, and what was written is committed later.",
+    run: |context| run_script(context, "faults.py", 3, None),
+};
+
+/// The script has a mount namespace of its own, so no mount outlives it.
+fn run_script(context: &Context, script: &str, members: usize, tools: Option<&Path>) -> Result<()> {
+    needs::root()?;
+    if !Path::new("/dev/fuse").exists() {
+        return needs::missing("it needs FUSE");
+    }
+    let python = needs::program(&["python3"], "python3 python3-venv")?;
+    let cluster = Cluster::start(&ClusterOptions::default().metadata(members))?;
+    let dfsctl = cluster.command::<&str>([]);
+    let status = Command::new("setpriv")
+        .args(["--pdeathsig", "TERM", "unshare", "--mount", "--propagation", "private"])
+        .arg(python)
+        .args(["-B", "-u"])
+        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("mount").join(script))
+        .args(std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace())
+        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        .envs(tools.map(|tools| ("TOOLS", tools)))
+        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
+        .env("FSX_OPERATIONS", amount("CHAOS_FSX_OPERATIONS", 2000, 100_000).to_string())
+        .env("FILES", amount("CHAOS_MOUNT_FILES", 30, 1500).to_string())
+        .env("ROUNDS", amount("CHAOS_MOUNT_ROUNDS", 1, 10).to_string())
+        .env("SEED", context.seed.to_string())
+        .current_dir(cluster.scratch())
+        .status()?;
+    ensure!(status.success(), "{script}: {status}");
+    Ok(())
+}
