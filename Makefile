@@ -95,6 +95,10 @@ bench: build ## figures of this machine, also with 12 chunk servers and 10^7 fil
 bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=, BEFORE=, PEERS=none)
 	@scripts/bench-peers.sh
 
+.PHONY: bench-mount
+bench-mount: $(if $(DFS_BIN_DIR),,build) ## the mount beside s3fs, rclone and weed mount; writes its tables of performance.md (SCALE=)
+	@scripts/bench-mount.sh
+
 .PHONY: docker-up docker-down docker-test k8s-check k8s-test
 docker-up: ## images and a cluster of containers, a file in and out; needs only Docker (IPFS=1: with a bridge to IPFS)
 	@scripts/docker.sh up

@@ -29,7 +29,7 @@ finish() {
 trap finish EXIT
 trap 'exit 130' INT TERM HUP
 
-"${isolate[@]}" "$python" -B "$here/scripts/peers/compare.py" "$bin" "$peers" "$work" "$cache/bench-peers" &
+"${isolate[@]}" "$python" -B "$here/scripts/peers/${PEERS_SCRIPT:-compare.py}" "$bin" "$peers" "$work" "$cache/bench-peers" &
 run=$! status=0
 wait "$run" || status=$?
 run=''
