@@ -84,16 +84,16 @@ impl Caller {
         Self(extensions.get::<Arc<Connection>>().map_or_else(Weak::new, Arc::downgrade))
     }
 
-    /// Whose credential the connection has shown first. `None` for strangers and for servers of the cluster.
+    /// Whose credential the connection has shown first. `None` for strangers, for servers of the cluster, and on a Unix socket.
     pub fn user(&self) -> Option<PrincipalId> {
-        self.0.upgrade()?.user.get().copied()
+        self.0.upgrade().filter(|connection| !connection.is_shared())?.user.get().copied()
     }
 
     /// Ends the connection, with all requests on it. This is for callers that do not take their answers, because these stay in
     /// memory until then. Servers of the cluster keep their connections: those have the calls of many users, and a server
-    /// gives up a call that does not go on.
+    /// gives up a call that does not go on. So do gateways on a Unix socket.
     pub fn disconnect(&self) {
-        if let Some(connection) = self.0.upgrade().filter(|connection| !connection.is_server) {
+        if let Some(connection) = self.0.upgrade().filter(|connection| !connection.is_shared()) {
             connection.handle.leave();
         }
     }
@@ -102,6 +102,8 @@ impl Caller {
 /// All connections of one port whose handshake is done.
 pub(crate) struct Connections {
     limits: ListenLimits,
+    /// Only gateways can connect, although they show no certificate.
+    of_gateways: bool,
     table: Mutex<Table>,
     /// Bytes of answers that wait for callers.
     waiting: AtomicUsize,
@@ -198,7 +200,12 @@ impl Table {
 
 impl Connections {
     pub fn new(limits: ListenLimits) -> Arc<Self> {
-        Arc::new(Self { limits, table: Mutex::default(), waiting: AtomicUsize::new(0) })
+        Arc::new(Self { limits, of_gateways: false, table: Mutex::default(), waiting: AtomicUsize::new(0) })
+    }
+
+    /// Those of a Unix socket. Each is a stranger until it shows a grant, and then carries the calls of many users.
+    pub fn of_gateways(limits: ListenLimits) -> Arc<Self> {
+        Arc::new(Self { limits, of_gateways: true, table: Mutex::default(), waiting: AtomicUsize::new(0) })
     }
 
     /// A place for a connection after its handshake. `None` if all places are taken and nobody has to make room.
@@ -293,6 +300,11 @@ impl Connection {
         }
         drop(table);
         self.reader.wake();
+    }
+
+    /// Whether it carries the calls of many users, so that none of them may end it or be charged for it.
+    fn is_shared(&self) -> bool {
+        self.is_server || self.all.of_gateways
     }
 
     fn is_known(&self) -> bool {
@@ -523,6 +535,19 @@ mod tests {
             assert_eq!(all.lock().all(), 0, "the place of the connection is free");
             caller.disconnect();
         }
+    }
+
+    #[test]
+    fn no_user_owns_or_ends_the_connection_of_a_gateway_on_a_socket() {
+        let connection = enter(&Connections::of_gateways(ListenLimits::default()), "127.0.0.1");
+        let mut extensions = http::Extensions::new();
+        extensions.insert(Arc::clone(&connection));
+        assert!(connection.is_stranger());
+        admit_user(&extensions, user(1));
+        let caller = Caller::of(&extensions);
+        caller.disconnect();
+        assert!(!connection.is_stranger() && !leaves(&connection));
+        assert_eq!(caller.user(), None);
     }
 
     /// One user could ask for long lists over many connections, and take none of them.

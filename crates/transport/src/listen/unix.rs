@@ -70,7 +70,7 @@ async fn bind(path: &Path) -> io::Result<(UnixListener, SocketFile)> {
 }
 
 async fn accept_loop(listener: UnixListener, ready: mpsc::Sender<PeerStream>, on_bytes: OnBytes) {
-    let connections = Connections::new(ListenLimits {
+    let connections = Connections::of_gateways(ListenLimits {
         connections: MAX_CONNECTIONS,
         for_servers: 0,
         ..ListenLimits::default()
