@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use dfs_proto::transfers::TransferLog;
+use dfs_proto::transfers::{TimedTransfer, TransferLog};
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use transport::{ChannelPool, Dialer, Expect, MultiplexedChannel, Role, Silence, Tls};
@@ -62,6 +62,12 @@ impl Dials {
             self.dialer().is_local(&node.node_id, &node.address) && !self.shunned().contains(&node.node_id)
         };
         self.local_load.choose(nodes, is_local, direction, bytes)
+    }
+
+    /// Times a get for the health scores. None for a local node: scores compare nodes, and it has no network to cross.
+    pub fn time_get(&self, node: &v1::NodeAddress) -> Option<TimedTransfer> {
+        let is_remote = !self.dialer().is_local(&node.node_id, &node.address);
+        is_remote.then(|| self.transfers.begin(v1::TransferKind::Get, node.clone()))
     }
 
     pub fn metadata(&self, address: &str) -> Result<MultiplexedChannel> {

@@ -49,6 +49,8 @@ pub struct NodeState {
     pub received: u64,
     /// How often a chunk was asked for.
     pub gets: usize,
+    /// The targets of each stripe that it was asked to encode.
+    pub stripes: Vec<Vec<String>>,
 }
 
 /// Everything the cluster knows, in one place.
@@ -146,8 +148,8 @@ impl Cluster {
             let routes = tonic::service::Routes::new(node::service(world.clone(), &name));
             let (address, handle) = serve(&world, &authority, Role::ChunkServer, &name, routes).await;
             servers.push(handle);
-            let state =
-                NodeState { address, mode: Mode::Good, chunks: BTreeMap::new(), received: 0, gets: 0 };
+            let (chunks, stripes) = (BTreeMap::new(), Vec::new());
+            let state = NodeState { address, mode: Mode::Good, chunks, received: 0, gets: 0, stripes };
             world.lock().nodes.insert(name, state);
         }
         let ca = authority.cert_pem().as_bytes().to_vec();

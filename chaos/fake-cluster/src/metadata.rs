@@ -61,6 +61,8 @@ pub struct State {
     pub takes_nothing_along: bool,
     /// The same: it does not know ReadBatch.
     pub takes_no_batches: bool,
+    /// Plans ask for 2+1 where the client allows it. Nodes are too busy for that, so the client ends up writing replicas.
+    pub plans_stripes: bool,
     /// How many reads each batch had, also if it was refused.
     pub read_batches: Vec<usize>,
     /// Calls to any server that were not items of a stream.

@@ -77,6 +77,11 @@ impl Node {
                 all.freeze()
             }
         };
+        if let Some(stripe) = &header.stripe {
+            let targets = stripe.targets.iter().map(|to| to.node.as_ref().unwrap().node_id.clone());
+            self.world.lock().nodes.get_mut(&self.name).unwrap().stripes.push(targets.collect());
+            return Err(error(ErrorCode::Overloaded));
+        }
         let mut answer =
             v1::PutResponse { receipts: vec![receipt(&self.name, &id)], already_had, ..Default::default() };
         let mut world = self.world.lock();

@@ -135,7 +135,8 @@ fn check_installation(machines: &[Machine; 3]) -> Result<()> {
     ensure!(column("nodes", "domain")? == ["a", "b", "c"], "{status}");
     for machine in machines {
         verify_units(machine)?;
-        machine.run("grep -q /run/dfs-sockets /etc/dfs/gateway.toml && test -S /run/dfs-sockets/*.sock")?;
+        machine.run("grep -q /run/dfs-sockets /etc/dfs/gateway.toml")?;
+        machine.run("test -n \"$(find /run/dfs-sockets -type s)\"")?;
         machine.run("! grep -E 'initial_members|format_empty|admin_key' /etc/dfs/*.toml")?;
         machine
             .run("test -z \"$(find /etc/dfs/setup /etc/dfs/*-meta -name admin.key -o -path '*/setup/*')\"")?;

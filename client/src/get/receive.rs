@@ -118,7 +118,7 @@ async fn get_groups(
         let error = from_status(&status);
         if ours { Refusal::Answered(error) } else { Refusal::Broken(error) }
     };
-    let mut transfer = client.inner.dials.transfers.begin(v1::TransferKind::Get, address.clone());
+    let mut transfer = client.inner.dials.time_get(address);
     let answer = timeout(STALL, get(node, outgoing(request, &request_id))).await.map_err(|_| late())?;
     let mut coming = answer.map_err(judge)?;
     let mut proof = Bytes::new();
@@ -138,7 +138,9 @@ async fn get_groups(
                     return Err(wrong("the node sends more than the chunk has"));
                 }
                 received.take(data.len() as u64);
-                transfer.moved(data.len());
+                if let Some(transfer) = &mut transfer {
+                    transfer.moved(data.len());
+                }
                 sealed.extend_from_slice(&data);
             }
         }

@@ -59,3 +59,26 @@ async fn a_local_node_is_verified_and_is_not_preferred_while_it_is_unhealthy() {
     cluster.set_mode("n3", Mode::Corrupts);
     assert_eq!(asked(&cluster, &client).await, [true, false, true]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_node_of_the_stripe_encodes_and_the_shards_keep_their_nodes() {
+    for (local, encoder) in [("n3", "n3"), ("n4", "n1")] {
+        let (cluster, client, _dir) = start(4, local).await;
+        cluster.world.lock().metadata.plans_stripes = true;
+        client.put("/bucket/coded", data(5 << 20, 2), PutOptions::default()).await.unwrap();
+        for (name, node) in &cluster.world.lock().nodes {
+            assert_eq!(!node.stripes.is_empty(), name == encoder, "{name}, with a socket for {local}");
+            assert!(node.stripes.iter().all(|targets| *targets == ["n1", "n2", "n3"]));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_gets_over_the_network_count_for_health_scores() {
+    let (cluster, client, _dir) = start(3, "n3").await;
+    assert_eq!(asked(&cluster, &client).await, [false, false, true]);
+    assert!(client.take_observed_transfers().is_empty());
+    cluster.set_mode("n3", Mode::Busy);
+    assert_eq!(asked(&cluster, &client).await, [true, false, false]);
+    assert_eq!(client.take_observed_transfers().len(), 1);
+}

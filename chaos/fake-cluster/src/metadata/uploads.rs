@@ -86,7 +86,11 @@ impl Shared {
             if !stored && nodes.len() < least {
                 return Err(error(ErrorCode::NotEnoughNodes));
             }
-            plans.push(ChunkPlan { index: chunk.index, stored, nodes, ..Default::default() });
+            let mut plan = ChunkPlan { index: chunk.index, stored, nodes, ..Default::default() };
+            if world.metadata.plans_stripes && chunk.may_stripe && !stored {
+                (plan.data_shards, plan.parity_shards) = (2, 1);
+            }
+            plans.push(plan);
         }
         Ok(Response::new(PlanChunksResponse {
             secrets: secrets.collect(),
