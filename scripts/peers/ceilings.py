@@ -1,7 +1,6 @@
 """The most that one request for an object of 64 KiB may cost. The scenario `request-costs` holds the programs to it.
 
-Followers and chunk servers are summed, because it varies which of them serves a request. A ceiling leaves a margin for
-the background work that the subtraction misses on a busy machine, so none is zero.
+Followers and chunk servers are summed, because it varies which of them serves a request.
 """
 
 from meters import ALLOCATIONS, FSYNCS, MESSAGES
@@ -22,7 +21,12 @@ CEILINGS: dict[tuple[str, str], tuple[float, float, float]] = {
     ("put", "chunk servers"): (40, 5000, 4.5),
 }
 
-# A count below these means that the counting is broken.
+# A ceiling rises by so much for each second that a request takes. That covers timers: the subtraction misses their
+# jitter, and those that run only after requests, such as the sync of the audit log. So a busy machine makes the check
+# looser, and does not fail it.
+PER_SECOND = {MESSAGES: 50, ALLOCATIONS: 10_000, FSYNCS: 10}
+
+# A count below these, before anything is subtracted, means that the counting is broken.
 MINIMUMS = {
     ("head", "gateway", MESSAGES): 1,
     ("put", "gateway", ALLOCATIONS): 10,

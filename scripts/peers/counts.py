@@ -6,6 +6,7 @@ time, and what they do meanwhile is subtracted: heartbeats, ticks, and the scrap
 
 import argparse
 import contextlib
+import http.client
 import json
 import os
 import secrets
@@ -19,7 +20,7 @@ from pathlib import Path
 
 import meters
 import s3
-from ceilings import CEILINGS, LIMITED, MINIMUMS
+from ceilings import CEILINGS, LIMITED, MINIMUMS, PER_SECOND
 from meters import Counts, Process
 from servers import BenchError, leader_of, output
 from tables import number, table
@@ -33,6 +34,8 @@ WARM_UP_REQUESTS = 5
 SETTLE_SECONDS = 0.2
 CHECK_REQUESTS, CHECK_TURNS = 40, 5
 COLUMNS = (*LIMITED, meters.KIB, meters.SYSTEM_CALLS, meters.WAKE_UPS, meters.INSTRUCTIONS, meters.CPU)
+# Beside the counts, for one request: its time, and with this prefix each count before the subtraction.
+SECONDS, RAW = "seconds", "raw "
 
 # By operation and process.
 Figures = dict[tuple[str, str], Counts]
@@ -64,6 +67,8 @@ def cluster_subject(programs: Path, cluster: Path, counter_dir: Path, sum_roles:
             tls.load_cert_chain(cluster / server["id"] / "cert.pem", cluster / server["id"] / "key.pem")
         address = server["addresses"].get("web") or server["addresses"]["api"]
         processes.append((rank, name, Process(server["pid"], counter_dir, f"https://{address}", tls, headers)))
+    if not any(name == "leader" for _, name, _ in processes):
+        raise BenchError("the cluster has no leader")
     processes.sort(key=lambda entry: entry[:2])
     return Subject(s3.read_env(cluster / "s3.env"), [(name, process) for _, name, process in processes])
 
@@ -111,13 +116,16 @@ def measure(subject: Subject, operation: str, paths: list[str], events: list[str
 
         send(client, operation, warm_up)
         time.sleep(SETTLE_SECONDS)
+        began = time.monotonic()
         busy = meters.count(processes, events, work)
+        with_scrapes = time.monotonic() - began
         idle = meters.count(processes, events, lambda: time.sleep(seconds))
     figures: Figures = {}
     for (name, _), with_requests, without in zip(subject.processes, busy, idle, strict=True):
-        sums = figures.setdefault((operation, name), {})
+        sums = figures.setdefault((operation, name), {SECONDS: with_scrapes / len(counted)})
         for what in with_requests.keys() & without.keys():
             sums[what] = sums.get(what, 0) + (with_requests[what] - without[what]) / len(counted)
+            sums[RAW + what] = sums.get(RAW + what, 0) + with_requests[what] / len(counted)
     return figures
 
 
@@ -143,23 +151,34 @@ def report(turns: list[Figures]) -> str:
 
 
 def violations(turns: list[Figures]) -> list[str]:
-    """Background work comes in bursts, so a count has to be within its bounds in only one turn."""
+    """Background work comes in bursts, so a count has to be below its ceiling in only one turn."""
     found = []
     for row, ceilings in CEILINGS.items():
         for what, ceiling in zip(LIMITED, ceilings, strict=True):
-            least = MINIMUMS.get((*row, what), float("-inf"))
-            values = [turn[row][what] for turn in turns if what in turn[row]]
-            if not any(least <= value <= ceiling for value in values):
-                seen = ", ".join(f"{value:.2f}" for value in values) or "not counted"
-                found.append(f"{row[0]}, {row[1]}, {what}: {seen}; allowed are {max(least, 0)} to {ceiling}")
+            name, least = ", ".join((*row, what)), MINIMUMS.get((*row, what), 0)
+            counted = [turn[row] for turn in turns if what in turn[row]]
+            pairs = [(counts[what], ceiling + PER_SECOND[what] * counts[SECONDS]) for counts in counted]
+            if not any(counts[RAW + what] >= least for counts in counted):
+                found.append(f"{name}: not counted, or fewer than {least}")
+            elif all(value > most for value, most in pairs):
+                found.append(f"{name}: " + ", ".join(f"{value:.2f} of at most {most:.2f}" for value, most in pairs))
     return found
 
 
 def check(programs: Path, cluster: Path, library: Path) -> None:
+    """A turn in which a request fails, as during an election, is taken again."""
     turns: list[Figures] = []
+    failures = 0
     while len(turns) < CHECK_TURNS and violations(turns):
-        subject = cluster_subject(programs, cluster, library.parent, sum_roles=True)
-        turns.append(take_turn(subject, CHECK_REQUESTS, []))
+        try:
+            subject = cluster_subject(programs, cluster, library.parent, sum_roles=True)
+            turns.append(take_turn(subject, CHECK_REQUESTS, []))
+        except (BenchError, OSError, http.client.HTTPException, subprocess.TimeoutExpired) as error:
+            failures += 1
+            if failures == CHECK_TURNS:
+                raise
+            print(f"a turn failed: {error}")
+            time.sleep(2**failures)
     print(report(turns))
     if found := violations(turns):
         raise BenchError("\n".join(["counts are outside of scripts/peers/ceilings.py:", *found]))

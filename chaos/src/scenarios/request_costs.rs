@@ -80,6 +80,7 @@ fn run(context: &Context) -> Result<()> {
     let python = needs::file(&["/usr/bin/python3", "/usr/local/bin/python3"], "python3")?;
     let (shim_dir, counter_dir) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let (shim, counter) = (Shim::new(shim_dir.path())?, compile(COUNTER, counter_dir.path())?);
+    shim.set(&[])?;
     // Each tick is a proposal too, so a try must fit between two of them.
     let mut options = ClusterOptions::default().gateways(1).patient_members().set("DFS_TICK_MS", 5000);
     options.settings.extend(shim.environment());
