@@ -84,7 +84,9 @@ async fn respond(State(proxy): State<Arc<Proxy>>, request: Request) -> Response 
 }
 
 async fn forward(proxy: &Proxy, request: Request) -> Result<Response> {
-    let (head, mut body) = request.into_parts();
+    let (mut head, mut body) = request.into_parts();
+    // Otherwise the real server would offer the caller a stream, whose items would pass this proxy unseen.
+    head.headers.remove("dfs-multiplex");
     if head.uri.path().ends_with("ChunkData/Get") {
         let bytes = to_bytes(body, 1 << 20).await?;
         let id = ChunkId::from_slice(&v1::GetRequest::decode(&bytes[GRPC_PREFIX_BYTES..])?.chunk_id)?;
