@@ -14,8 +14,8 @@ use bytes::BytesMut;
 const SHORTEST: usize = 256 << 10;
 /// A longer buffer would take too much of the pool.
 const LONGEST: usize = 8 << 20;
-/// Capacities are multiples of this, so that chunks of similar lengths share buffers.
-const STEP: usize = 64 << 10;
+/// Capacities are multiples of this, so that chunks of similar lengths share buffers. Budgets do not count the excess.
+const STEP: usize = SHORTEST / 16;
 /// A buffer that is not back after so many other takes is left to its holder, such as a cache or a slow reader.
 const LONGEST_LOAN: u64 = 64;
 
@@ -117,6 +117,29 @@ mod tests {
         let third = pool.take(MIB - 1);
         assert_eq!((third.as_ptr(), third.len(), third.capacity()), (address, 0, MIB));
         assert_eq!(pool.slots.len(), 2);
+    }
+
+    #[test]
+    fn a_buffer_exceeds_what_its_taker_counts_by_at_most_a_sixteenth() {
+        let mut pool = BufferPool::new(2 * LONGEST);
+        for wanted in [LONGEST, 4 * MIB + 1, MIB + 1, SHORTEST + 1, SHORTEST] {
+            assert!((wanted..=wanted + wanted / 16).contains(&pool.take(wanted).capacity()), "{wanted}");
+        }
+    }
+
+    #[test]
+    fn a_buffer_is_not_lent_again_while_a_split_part_is_held() {
+        let mut pool = BufferPool::new(8 * MIB);
+        let mut head = pool.take(MIB);
+        head.resize(MIB, 1);
+        let tail = head.split_off(10);
+        // The head outgrows its place and moves, so only the tail is left in the buffer.
+        head.resize(2 * MIB, 2);
+        pool.take(MIB).resize(MIB, 3);
+        assert!(tail.iter().chain(&head[..10]).all(|byte| *byte == 1));
+        assert!(!pool.slots[0].is_idle());
+        drop(tail);
+        assert!(pool.slots[0].is_idle());
     }
 
     #[test]
