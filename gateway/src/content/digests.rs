@@ -114,6 +114,18 @@ mod tests {
         }
     }
 
+    /// The assembly loads words straight from the content, wherever that begins.
+    #[test]
+    fn md5_agrees_at_every_alignment() {
+        let ones = [0xff; 300];
+        for start in 0..64 {
+            let expected: [u8; 16] = <md5::Md5 as md5::Digest>::digest(&ones[start..]).into();
+            let mut hasher = Md5::new();
+            hasher.update(&ones[start..]);
+            assert_eq!(hasher.finalize(), expected, "from {start}");
+        }
+    }
+
     /// The well-known values for "123456789".
     #[test]
     fn each_kind_has_its_check_value() {
