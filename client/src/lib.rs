@@ -35,10 +35,12 @@
 //! means that nobody knows whether the change was made. Look first, then decide.
 
 mod allocator;
+pub mod attributes;
 mod awake;
 mod calls;
 mod client;
 pub mod config;
+pub mod conflict;
 pub mod contexts;
 mod credential;
 mod dial;

@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use dfs_client::attributes::Attributes;
 use dfs_client::{Client, config};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,11 @@ pub(crate) struct FileStamp {
 }
 
 impl FileStamp {
+    /// Without the mode if the file system has made it up.
+    pub fn metadata(&self, keeps_modes: bool) -> BTreeMap<String, String> {
+        Attributes { mtime_ns: Some(self.mtime_ns), mode: keeps_modes.then_some(self.mode) }.metadata()
+    }
+
     pub fn of(meta: &Metadata) -> Self {
         let ns = |seconds: i64, nanos: i64| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
         Self {

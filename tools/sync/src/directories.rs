@@ -6,19 +6,19 @@ use std::fs::{File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::PermissionsExt as _;
 
+use dfs_client::attributes::{DIRECTORY_MODE_BITS, MODE, directory_metadata, directory_mode};
+use dfs_client::conflict::conflict_key;
 use dfs_client::{Condition, PutOptions};
 use tool_kit::address::local_parts;
 use tool_kit::safe_write::Root;
 use tool_kit::{CliError, blocking};
 
-use crate::attributes::{MODE, directory_metadata, directory_mode};
-use crate::local_file::conflict_key;
 use crate::transfer::Transfers;
 
 /// Of a directory without a marker.
 pub(crate) const USUAL_MODE: u32 = 0o755;
 /// With the sticky bit, without which a shared directory lets any user delete the files of others.
-pub(crate) const MODE_BITS: u32 = 0o1777;
+pub(crate) const MODE_BITS: u32 = DIRECTORY_MODE_BITS;
 const CONTENT_TYPE: &str = "application/x-directory";
 
 pub(crate) fn mode_of(meta: &Metadata) -> u32 {

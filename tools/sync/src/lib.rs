@@ -4,10 +4,9 @@
 //!   without I/O.
 //! - `transfer`, `upload`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
 //! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
-//! - `attributes`: times and modes as user metadata. `exclude`: the patterns of `--exclude`.
+//! - `exclude`: the patterns of `--exclude`.
 //! - `file_system`, `names` and `mounts`: what the local side can hold, and whether all of it is there.
 
-mod attributes;
 mod baseline;
 mod directories;
 mod directory_plan;

@@ -5,16 +5,8 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
 
-use dfs_types::ids::hex;
-use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock};
-
 use super::baseline::FileStamp;
-use super::plan::CONFLICT_MARK;
-use tool_kit::format;
 use tool_kit::safe_write::{NewFile, Root};
-
-const MAX_NAME_BYTES: usize = 255;
-const MAX_EXTENSION_BYTES: usize = 32;
 
 /// Gives `new` the name of the file `scanned`. Returns whether that one stays, under the key `copy`.
 pub(crate) fn replace(
@@ -75,16 +67,6 @@ pub(crate) fn check_unchanged(
     }
 }
 
-/// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file.
-pub(crate) fn conflict_key(key: &str) -> String {
-    let (directory, name) = key.split_at(key.rfind('/').map_or(0, |slash| slash + 1));
-    let dot = name.rfind('.').filter(|dot| *dot > 0 && name.len() - dot <= MAX_EXTENSION_BYTES);
-    let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
-    let time = format::time(SystemClock::new().unix_millis()).replace(['-', ':'], "");
-    let end = format!("{CONFLICT_MARK}{time}-{}{extension}", hex(&OsEntropy.array::<2>()));
-    format!("{directory}{}{end}", &stem[..stem.floor_char_boundary(MAX_NAME_BYTES - end.len())])
-}
-
 fn name<'p>(parts: &[&'p str]) -> &'p str {
     parts.last().copied().unwrap_or_default()
 }
@@ -123,6 +105,7 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
+    use dfs_client::conflict::{CONFLICT_MARK, conflict_key};
 
     /// A directory with the file `a` as it was scanned, and a finished download of it.
     fn downloaded() -> (tempfile::TempDir, Root, NewFile, Option<FileStamp>) {
@@ -176,7 +159,7 @@ mod tests {
     fn the_longest_name_has_a_conflict_copy() {
         for name in [format!("{}.txt", "ü".repeat(125)), format!("a.{}", "x".repeat(253))] {
             let copy = conflict_key(&name);
-            assert!(copy.len() <= MAX_NAME_BYTES && copy.contains(CONFLICT_MARK), "{copy}");
+            assert!(copy.len() <= 255 && copy.contains(CONFLICT_MARK), "{copy}");
         }
     }
 }

@@ -2,10 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::baseline::{BaselineEntry, Entries, FileStamp};
+use dfs_client::conflict::CONFLICT_MARK;
 
-/// In the names of the copies that keep an edit.
-pub(crate) const CONFLICT_MARK: &str = ".conflict-";
+use super::baseline::{BaselineEntry, Entries, FileStamp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Direction {

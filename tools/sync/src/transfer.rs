@@ -6,14 +6,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use dfs_client::attributes::Attributes;
+use dfs_client::conflict::conflict_key;
 use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
 use serde::Serialize;
 
-use super::attributes::Attributes;
 use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
 use super::file_system::FileSystems;
-use super::local_file::{self, check_unchanged, conflict_key, open_unchanged};
+use super::local_file::{self, check_unchanged, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
 use tool_kit::address::{Address, local_parts};
 use tool_kit::batch::{Failure, share_memory};
@@ -171,7 +172,7 @@ impl Transfers<'_> {
                     && theirs.mtime_ns.is_some_and(|ns| !system.is_same_time(ns, local.mtime_ns)));
         let mut entry = BaselineEntry { version: info.version, local, hash: short_hash(&info.content_hash) };
         if differs && !self.dry_run && self.direction == Direction::Upload {
-            let metadata = info.user_metadata.into_iter().chain(Attributes::metadata(&local, true)).collect();
+            let metadata = info.user_metadata.into_iter().chain(local.metadata(true)).collect();
             let own = CopyOptions { metadata: Some((info.content_type, metadata)), ..CopyOptions::default() };
             let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
             let source = FileRef::from(&info.path).at_version(info.version);

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _};
 
+use dfs_client::attributes::outlives_content;
 use dfs_client::{Condition, PutOptions, Source};
 use dfs_types::{ErrorCode, media_types};
 use tool_kit::CliError;
@@ -9,7 +10,6 @@ use tool_kit::batch::{LARGE_BYTES, share_memory};
 use tool_kit::resume::resume_file;
 use tool_kit::safe_write::Root;
 
-use crate::attributes::{Attributes, outlives_content};
 use crate::baseline::{BaselineEntry, FileStamp, short_hash};
 use crate::plan::RemoteFile;
 use crate::transfer::Transfers;
@@ -30,7 +30,7 @@ impl Transfers<'_> {
         let local =
             self.locally(key, |root, parts| Ok(FileStamp::of(&root.open_file(parts)?.metadata()?))).await?;
         let mut options = self.inherited(key, old.map(|old| old.version)).await?;
-        options.user_metadata.extend(Attributes::metadata(&local, self.file_systems.of(key).keeps_modes));
+        options.user_metadata.extend(local.metadata(self.file_systems.of(key).keeps_modes));
         if options.content_type.is_empty() {
             options.content_type = media_types::by_name(key).unwrap_or_default().to_owned();
         }

@@ -2,13 +2,14 @@
 //! files keeps the name, and the file becomes a conflict copy. An empty one gives way.
 
 use dfs_client::Condition;
+use dfs_client::conflict::conflict_key;
 use tool_kit::CliError;
 use tool_kit::batch::Failure;
 
 use super::SyncSession;
 use super::merge::parents;
 use crate::baseline::{BaselineEntry, short_hash};
-use crate::local_file::{self, conflict_key};
+use crate::local_file;
 use crate::plan::{Direction, Step, Task};
 use crate::transfer::{Action, SyncedFile, Transfers};
 

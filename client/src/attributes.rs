@@ -1,5 +1,5 @@
 //! The modification time and the mode of a file as user metadata, in the form that rclone gives them: `mtime` in decimal
-//! seconds, `mode` in octal.
+//! seconds, `mode` in octal. `dfsctl sync` and the mount share it.
 
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
@@ -7,20 +7,21 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, UNIX_EPOCH};
 
-use dfs_client::v1;
+use dfs_proto::v1;
 
-use super::baseline::FileStamp;
-use super::directories::MODE_BITS;
-
-const MTIME: &str = "mtime";
-pub(crate) const MODE: &str = "mode";
-const REGULAR_FILE: u32 = 0o100_000;
-const DIRECTORY: u32 = 0o040_000;
+pub const MTIME: &str = "mtime";
+pub const MODE: &str = "mode";
+pub const REGULAR_FILE: u32 = 0o100_000;
+pub const DIRECTORY: u32 = 0o040_000;
+/// The content of such a file is the link's target.
+pub const SYMLINK: u32 = 0o120_000;
+/// What [`directory_mode`] keeps: the permissions and the sticky bit.
+pub const DIRECTORY_MODE_BITS: u32 = 0o1777;
 const FILE_TYPE: u32 = 0o170_000;
 const NANOS: i128 = 1_000_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Attributes {
+pub struct Attributes {
     pub mtime_ns: Option<i128>,
     /// Without setuid and the like: whoever can write to a bucket must not make such programs on this machine.
     pub mode: Option<u32>,
@@ -35,12 +36,9 @@ impl Attributes {
         }
     }
 
-    /// Without the mode if the file system has made it up.
-    pub fn metadata(stamp: &FileStamp, keeps_modes: bool) -> BTreeMap<String, String> {
-        let (sign, ns) = (if stamp.mtime_ns < 0 { "-" } else { "" }, stamp.mtime_ns.abs());
-        let mtime = format!("{sign}{}.{:09}", ns / NANOS, ns % NANOS);
-        let mode = keeps_modes.then(|| (MODE.to_owned(), format!("{:o}", REGULAR_FILE | stamp.mode)));
-        mode.into_iter().chain([(MTIME.to_owned(), mtime)]).collect()
+    pub fn metadata(self) -> BTreeMap<String, String> {
+        let mode = self.mode.map(|mode| (MODE.to_owned(), format!("{:o}", REGULAR_FILE | mode)));
+        mode.into_iter().chain(self.mtime_ns.map(|ns| (MTIME.to_owned(), format_time(ns)))).collect()
     }
 
     pub fn apply(self, file: &File) -> io::Result<()> {
@@ -55,17 +53,17 @@ impl Attributes {
     }
 }
 
-pub(crate) fn directory_metadata(mode: u32) -> BTreeMap<String, String> {
+pub fn directory_metadata(mode: u32) -> BTreeMap<String, String> {
     BTreeMap::from([(MODE.to_owned(), format!("{:o}", DIRECTORY | mode))])
 }
 
-pub(crate) fn directory_mode(marker: &v1::FileInfo) -> Option<u32> {
-    parse_mode(marker.user_metadata.get(MODE)?, DIRECTORY).map(|mode| mode & MODE_BITS)
+pub fn directory_mode(marker: &v1::FileInfo) -> Option<u32> {
+    parse_mode(marker.user_metadata.get(MODE)?, DIRECTORY).map(|mode| mode & DIRECTORY_MODE_BITS)
 }
 
 /// Whether this entry of the metadata still holds when the content changes. Names with one colon are stored headers, or the
 /// gateway's notes on parts, checksums and keys. Other tools keep a hash of the content.
-pub(crate) fn outlives_content(name: &str) -> bool {
+pub fn outlives_content(name: &str) -> bool {
     const HEADERS: [&str; 5] =
         ["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
     const HASHES: [&str; 7] = ["md5", "sha1", "sha256", "sha512", "crc32", "checksum", "s3cmd-attrs"];
@@ -75,14 +73,20 @@ pub(crate) fn outlives_content(name: &str) -> bool {
     }
 }
 
-fn parse_time(text: &str) -> Option<i128> {
+pub fn format_time(unix_ns: i128) -> String {
+    let (sign, ns) = (if unix_ns < 0 { "-" } else { "" }, unix_ns.abs());
+    format!("{sign}{}.{:09}", ns / NANOS, ns % NANOS)
+}
+
+/// In nanoseconds since 1970.
+pub fn parse_time(text: &str) -> Option<i128> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let ns = i128::from(format!("{fraction:0<9.9}").parse::<u32>().ok()?);
     Some(i128::from(seconds.parse::<i64>().ok()?) * NANOS + if text.starts_with('-') { -ns } else { ns })
 }
 
 /// s3fs writes it in decimal. Read as octal, that is not of this `kind`.
-fn parse_mode(text: &str, kind: u32) -> Option<u32> {
+pub fn parse_mode(text: &str, kind: u32) -> Option<u32> {
     let is_of_kind = |mode: &u32| mode & FILE_TYPE == kind;
     let octal = u32::from_str_radix(text, 8).ok();
     let decimal = text.parse::<u32>().ok().filter(is_of_kind);
@@ -100,8 +104,7 @@ mod tests {
     #[test]
     fn attributes_come_back_from_metadata() {
         for mtime_ns in [0, 1_798_329_600_000_000_001, -1_500_000_000, -5] {
-            let metadata =
-                Attributes::metadata(&FileStamp { mtime_ns, mode: 0o750, ..FileStamp::default() }, true);
+            let metadata = Attributes { mtime_ns: Some(mtime_ns), mode: Some(0o750) }.metadata();
             let info = v1::FileInfo { user_metadata: metadata.into_iter().collect(), ..Default::default() };
             assert_eq!(Attributes::of(&info), Attributes { mtime_ns: Some(mtime_ns), mode: Some(0o750) });
         }
