@@ -72,15 +72,17 @@ pub use config::Config;
 pub use dfs_proto::v1;
 pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, UploadId};
 pub use get::{
-    ChallengeOutcome, ChallengedCopy, ChunkCache, LeafProver, NodePossession, PossessionReport, ProveOptions,
-    ReadRange, ReadStream, SealedExtent,
+    ChallengeOutcome, ChallengedCopy, ChunkCache, LeafProver, NodePossession, PinnedFile, PossessionReport,
+    ProveOptions, ReadRange, ReadStream, SealedExtent,
 };
 pub use options::{
     ApiKeyOptions, BucketOptions, Condition, CopyOptions, FileRef, LinkOptions, ListPage, Listing, Policy,
     PutOptions, S3KeyOptions,
 };
 pub use progress::{Progress, ProgressSnapshot};
-pub use put::{ChunkHasher, HashedChunk, Memory, Multipart, Part, PutChunk, PutResult, Source, Tap, Writer};
+pub use put::{
+    ChunkHasher, HashedChunk, Memory, Multipart, Part, PutChunk, PutResult, Source, StoredChunk, Tap, Writer,
+};
 pub use session::Session;
 pub use watch::Watcher;
 

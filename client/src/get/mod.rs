@@ -6,6 +6,7 @@ mod challenge;
 mod fetch;
 mod leaf_prover;
 pub(crate) mod pace;
+mod pinned_file;
 mod possession;
 mod possession_report;
 mod receive;
@@ -35,6 +36,7 @@ use tracing::Instrument;
 pub use self::cache::ChunkCache;
 use self::fetch::{Reading, fetch};
 pub use self::leaf_prover::{LeafProver, SealedExtent};
+pub use self::pinned_file::PinnedFile;
 pub use self::possession::ProveOptions;
 pub use self::possession_report::{ChallengeOutcome, ChallengedCopy, NodePossession, PossessionReport};
 use self::sharing::fetch_sharing;
@@ -167,30 +169,41 @@ impl Client {
                 return Ok(ReadStream { info, length, body: Body::Whole(Some(Ok(bytes))) });
             }
             first.info = Some(info.clone());
-            let mut windows = Windows::new(self.clone(), first, start, end);
-            let reading = Arc::new(Reading {
-                client: self.clone(),
-                realm: windows.realm.clone(),
-                pinned: windows.pinned().clone(),
-                size: info.size,
-                customer_key,
-            });
-            if let Some(all) = fetch_short(&reading, &mut windows).await {
-                return Ok(ReadStream { info, length: end - start, body: Body::Whole(Some(all)) });
-            }
-            let (send, parts) = mpsc::channel(1);
-            let fetcher = match &self.shared_memory {
-                Some(memory) => {
-                    tokio::spawn(fetch_sharing(reading, windows, memory.clone(), send).in_current_span())
-                }
-                None => {
-                    let memory = Memory::new(self.memory_bytes);
-                    tokio::spawn(fetch_all(reading, windows, memory, send).in_current_span())
-                }
-            };
-            let body = Body::Chunks { parts, _fetcher: AbortOnDropHandle::new(fetcher) };
-            Ok(ReadStream { info, length: end - start, body })
+            let windows = Windows::new(self.clone(), first, start, end);
+            Ok(self.stream_windows(info, windows, customer_key).await)
         })
+    }
+
+    /// Fetches what `windows` names.
+    async fn stream_windows(
+        &self,
+        info: v1::FileInfo,
+        mut windows: Windows,
+        customer_key: Option<CustomerKey>,
+    ) -> ReadStream {
+        let length = windows.left();
+        let reading = Arc::new(Reading {
+            client: self.clone(),
+            realm: windows.realm.clone(),
+            pinned: windows.pinned().clone(),
+            size: info.size,
+            customer_key,
+        });
+        if let Some(all) = fetch_short(&reading, &mut windows).await {
+            return ReadStream { info, length, body: Body::Whole(Some(all)) };
+        }
+        let (send, parts) = mpsc::channel(1);
+        let fetcher = match &self.shared_memory {
+            Some(memory) => {
+                tokio::spawn(fetch_sharing(reading, windows, memory.clone(), send).in_current_span())
+            }
+            None => {
+                let memory = Memory::new(self.memory_bytes);
+                tokio::spawn(fetch_all(reading, windows, memory, send).in_current_span())
+            }
+        };
+        let body = Body::Chunks { parts, _fetcher: AbortOnDropHandle::new(fetcher) };
+        ReadStream { info, length, body }
     }
 
     /// A whole file in memory.

@@ -2,6 +2,7 @@
 //! the first answer named, and asks again when the grants in an answer grow old.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -81,7 +82,7 @@ pub(crate) struct PinnedVersion {
 }
 
 impl PinnedVersion {
-    fn of(first: &v1::OpenReadResponse) -> Self {
+    pub fn of(first: &v1::OpenReadResponse) -> Self {
         let (id, version) =
             first.info.as_ref().map(|info| (info.file_id.clone(), info.version)).unwrap_or_default();
         let file = v1::FileSelector { by: Some(v1::file_selector::By::FileId(id)), version: Some(version) };
@@ -119,8 +120,18 @@ impl Windows {
     /// Goes on from the first answer, for the bytes `[offset, end)`.
     pub fn new(client: Client, first: v1::OpenReadResponse, offset: u64, end: u64) -> Self {
         let pinned = PinnedVersion::of(&first);
-        let (planned, realm) = (first.chunks.into(), first.realm_id);
-        Self { client, pinned, begin: offset, next: offset, end, planned, asked: Instant::now(), realm }
+        Self::resume(client, pinned, first.realm_id, (first.chunks.into(), Instant::now()), offset..end)
+    }
+
+    /// Reads a range of a version that was pinned before. `planned` are its first chunks, if any, as of `asked`.
+    pub fn resume(
+        client: Client,
+        pinned: PinnedVersion,
+        realm: Bytes,
+        (planned, asked): (VecDeque<v1::ReadChunk>, Instant),
+        range: Range<u64>,
+    ) -> Self {
+        Self { client, pinned, begin: range.start, next: range.start, end: range.end, planned, asked, realm }
     }
 
     pub fn pinned(&self) -> &PinnedVersion {

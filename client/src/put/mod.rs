@@ -11,6 +11,7 @@
 
 mod calls;
 mod chunk;
+mod edit;
 mod hashed;
 mod multipart;
 mod pages;
@@ -41,7 +42,7 @@ pub use multipart::{Multipart, Part};
 pub use single::PutChunk;
 pub(crate) use source::blocking;
 pub use tap::Tap;
-pub use writer::Writer;
+pub use writer::{StoredChunk, Writer};
 
 use self::pipeline::Transfer;
 use self::source::{Chunks, Piece};

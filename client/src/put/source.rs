@@ -237,6 +237,8 @@ fn fill(file: &mut File, plain: &mut BytesMut, want: usize) -> std::io::Result<(
 pub(crate) enum Again {
     File(FileStamp),
     Bytes(Bytes),
+    /// The version that is being edited. It has the chunks that were kept, at the same offsets.
+    Version(crate::PinnedFile),
     /// A pipe cannot be read again.
     Never,
 }
@@ -244,11 +246,21 @@ pub(crate) enum Again {
 impl Again {
     /// Reads one range, or returns `None` if that is impossible. The caller must check that the content is the same.
     pub async fn read(&self, offset: u64, size: u64) -> Result<Option<BytesMut>> {
+        if let Self::Version(file) = self
+            && offset + size <= file.info().size
+        {
+            let mut stream = file.read(crate::ReadRange::new(offset, size)).await?;
+            let mut plain = BytesMut::with_capacity(sealed_length(size) as usize);
+            while let Some(bytes) = futures::TryStreamExt::try_next(&mut stream).await? {
+                plain.extend_from_slice(&bytes);
+            }
+            return Ok(Some(plain));
+        }
         let again = self.clone();
         blocking(move || {
             let mut plain = BytesMut::with_capacity(sealed_length(size) as usize);
             match again {
-                Self::Never => return Ok(None),
+                Self::Never | Self::Version(_) => return Ok(None),
                 Self::Bytes(bytes) => {
                     plain.extend_from_slice(&bytes[offset as usize..(offset + size) as usize]);
                 }

@@ -53,10 +53,23 @@ pub struct Writer {
 
 /// A chunk that an upload references, with what another upload needs to reference it too. Not `Debug`: it holds a secret.
 #[derive(Clone)]
-pub(super) struct StoredChunk {
+pub struct StoredChunk {
     id: ChunkId,
     size: u64,
     secret: Secret<32>,
+}
+
+impl StoredChunk {
+    pub(super) fn of(chunk: &v1::ReadChunk) -> Result<Self> {
+        let secret = Secret::from_slice(&chunk.secret)
+            .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a chunk's secret has a wrong length"))?;
+        Ok(Self { id: ChunkId::from_slice(&chunk.chunk_id)?, size: chunk.size, secret })
+    }
+
+    /// Plaintext bytes.
+    pub fn size(&self) -> u64 {
+        self.size
+    }
 }
 
 impl Client {
@@ -232,8 +245,15 @@ impl Writer {
         })
     }
 
-    /// Adds a chunk that another upload references, without sending it.
-    pub(super) async fn reference(&mut self, chunk: &StoredChunk) -> Result<()> {
+    /// Adds a chunk that the cluster has, without sending it. [`PinnedFile::edit`](crate::PinnedFile::edit) gives such chunks.
+    ///
+    /// # Errors
+    /// `failed_precondition` with a customer's key; else as [`push`](Self::push).
+    pub async fn reference(&mut self, chunk: &StoredChunk) -> Result<()> {
+        if self.upload.customer_key.get().is_some() {
+            let message = "a file with a customer's key cannot share chunks: push its content";
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+        }
         let StoredChunk { id, size, secret } = chunk.clone();
         let (index, offset) = (self.chunks, self.bytes);
         self.chunks += 1;
