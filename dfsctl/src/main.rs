@@ -241,7 +241,8 @@ fn main() -> ExitCode {
         }
     };
     // These watch for signals themselves: `dev` stops its servers in good order first, and a mount commits what it has.
-    let watches_signals = matches!(cli.command, Command::Dev(_) | Command::Mount(_));
+    let watches_signals = matches!(cli.command, Command::Dev(_) | Command::Mount(_))
+        || matches!(&cli.command, Command::Kubernetes(args) if args.watches_signals());
     let span = tracing::info_span!("command", otel.name = named, otel.kind = "client");
     let work = async {
         tokio::select! {

@@ -175,6 +175,7 @@ const NOT_SHOWN: &[&str] = &[
     "machine ok-to-stop",
     "machine remove",
     "machine restart",
+    "kubernetes csi-node",
     "kubernetes prepare",
     "kubernetes recovery-kit",
     "pki renew",

@@ -3,6 +3,7 @@
 
 mod api;
 mod claims;
+mod csi;
 mod keys;
 mod kit;
 mod provision;
@@ -34,7 +35,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The code of an error that no waiting ends.
 const REFUSED: &str = "conflict";
 
-/// The jobs of the Helm chart, and its recovery kit
+/// The jobs and the CSI driver of the Helm chart, and its recovery kit
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubernetesArgs {
     #[command(subcommand)]
@@ -76,6 +77,28 @@ enum KubernetesCommand {
         after_help = "Example: dfsctl kubernetes renew    (in the chart's job, which sets DFS_RELEASE)"
     )]
     Renew(JobArgs),
+    /// The CSI driver on a node: answer the kubelet, mount volumes, and hand them to the mounter
+    #[command(
+        after_help = "Example:\n  dfsctl kubernetes csi-node --driver distribute --node node-1 --state-dir /state"
+    )]
+    CsiNode(csi::NodeArgs),
+    /// Serve the volumes that the CSI driver mounts on this node
+    #[command(
+        after_help = "Example:\n  dfsctl kubernetes csi-mounter --state-dir /state -- --cache-size=64M"
+    )]
+    CsiMounter(csi::MounterArgs),
+    /// Make a bucket, a key and a PersistentVolume for each claim of the CSI driver
+    #[command(
+        after_help = "Example:\n  dfsctl kubernetes csi-provisioner --driver distribute --namespace dfs"
+    )]
+    CsiProvisioner(csi::ProvisionerArgs),
+}
+
+impl KubernetesArgs {
+    /// The mounter lets its mounts commit before it ends.
+    pub fn watches_signals(&self) -> bool {
+        matches!(self.command, KubernetesCommand::CsiMounter(_))
+    }
 }
 
 #[derive(clap::Args, Debug)]
@@ -104,6 +127,9 @@ pub(crate) async fn run(args: KubernetesArgs, context: &Context) -> Result<(), C
     match args.command {
         KubernetesCommand::RecoveryKit { dir } => kit::export(dir, context).await,
         KubernetesCommand::SetMasterKey { file } => kit::set_master_key(&file, context).await,
+        KubernetesCommand::CsiNode(args) => args.run(context).await,
+        KubernetesCommand::CsiMounter(args) => args.run(context).await,
+        KubernetesCommand::CsiProvisioner(args) => args.run(context).await,
         KubernetesCommand::Prepare(args) => {
             let mut job = Job::new(&args, context)?;
             let claims = Claim::list(&job.api, &job.release).await?;

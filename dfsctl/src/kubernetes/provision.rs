@@ -61,7 +61,10 @@ async fn bucket(job: &mut Job, client: &Client, spec: &BucketSpec) -> Result<(),
 }
 
 /// The settings that the values state and the bucket lacks. None if there are none.
-fn differences(spec: &BucketSpec, bucket: Option<&v1::Bucket>) -> Result<Option<BucketOptions>, CliError> {
+pub(super) fn differences(
+    spec: &BucketSpec,
+    bucket: Option<&v1::Bucket>,
+) -> Result<Option<BucketOptions>, CliError> {
     let code = bucket.and_then(|bucket| bucket.policy?.erasure());
     let copies = bucket.filter(|_| code.is_none()).map(|bucket| Policy::resolved(bucket.policy).target);
     let has_versions = bucket.is_some_and(|bucket| bucket.versioning() == v1::Versioning::On);

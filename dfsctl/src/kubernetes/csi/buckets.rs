@@ -1,0 +1,55 @@
+//! A provisioned volume in the cluster: a bucket with a quota, and a user of the same name who has its key. One user could
+//! not have the keys of more than a hundred volumes. Every step can be repeated.
+
+use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, QuotaOf, v1};
+use dfs_types::Actions;
+
+use super::super::provision::differences;
+use super::super::refusal;
+use super::claim::VolumePlan;
+use crate::CliError;
+
+pub(super) async fn create(client: &Client, plan: &VolumePlan) -> Result<(), CliError> {
+    let name = &plan.bucket.name;
+    let options = differences(&plan.bucket, None)?.unwrap_or_default();
+    ignoring(ErrorCode::AlreadyExists, client.create_bucket(name, options).await)?;
+    let bucket = client.bucket(name).await?;
+    // Any user may create a bucket, and would see the files of a volume in it.
+    if bucket.owner != client.who_am_i().await?.principal_id {
+        return Err(refusal(format!("the bucket {name} belongs to {}: make a new claim", bucket.owner_name)));
+    }
+    let quota = v1::Quota { bytes: Some(plan.quota_bytes), files: None };
+    client.set_quota(&QuotaOf::Bucket(name.clone()), quota, false).await?;
+    Ok(())
+}
+
+/// The key manages its bucket, because a mount shows the quota and drops the versions that its own `fsync` made.
+pub(super) async fn new_key(client: &Client, name: &str) -> Result<String, CliError> {
+    ignoring(ErrorCode::AlreadyExists, client.create_principal(name, v1::Role::User).await)?;
+    client.share_bucket(name, name, Actions::ALL.bits()).await?;
+    let options = ApiKeyOptions {
+        user: name.to_owned(),
+        label: "kubernetes volume".to_owned(),
+        buckets: vec![name.to_owned()],
+        ..Default::default()
+    };
+    Ok(client.create_api_key(&options, "").await?.api_key)
+}
+
+/// Deletes no file: the cluster refuses a bucket that has any, also deleted ones that are kept.
+pub(super) async fn delete_if_empty(client: &Client, name: &str) -> Result<(), CliError> {
+    match ignoring(ErrorCode::BucketNotFound, client.delete_bucket(name).await) {
+        Err(error) if error.code == ErrorCode::BucketNotEmpty => {
+            Err(refusal(format!("the bucket {name} has files, so it stays, and this volume with it")))
+        }
+        Err(error) => Err(error.into()),
+        Ok(()) => ignoring(ErrorCode::NotFound, client.remove_principal(name).await).map_err(CliError::from),
+    }
+}
+
+fn ignoring<T>(code: ErrorCode, result: Result<T, DfsError>) -> Result<(), DfsError> {
+    match result {
+        Err(error) if error.code != code => Err(error),
+        _ => Ok(()),
+    }
+}
