@@ -41,6 +41,10 @@ buckets:
   - { name: archive, erasure: 4+2 }
 s3Keys:
   - { secretName: photos-s3, buckets: [photos], access: write }
+csi:
+  enabled: true
+  kubeletDir: /var/lib/k0s/kubelet/
+  storageClass: { reclaimPolicy: Delete, parameters: { copies: 2, versioning: on }, mountOptions: [strict] }
 bridge:
   enabled: true
   bootstrap: [/ip4/192.0.2.8/tcp/4001/p2p/PEER]

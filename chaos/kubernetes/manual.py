@@ -10,23 +10,24 @@ TOP = Path(__file__).resolve().parents[2]
 PAGE = "docs/operations/kubernetes.md"
 
 
-def section(heading):
-    found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", (TOP / PAGE).read_text(), re.M | re.S)
-    assert found, f"{PAGE} has no section {heading!r}"
+def section(heading, page=PAGE):
+    found = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", (TOP / page).read_text(), re.M | re.S)
+    assert found, f"{page} has no section {heading!r}"
     return found[1]
 
 
-def block(heading, words, language=""):
+def block(heading, words, language="", page=PAGE):
     """The first block of code in the section that has these words."""
-    for kind, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```$", section(heading), re.M | re.S):
+    for kind, text in re.findall(r"^ *```(\w*)\n(.*?)^ *```$", section(heading, page), re.M | re.S):
         if kind == language and words in text:
             return textwrap.dedent(text)
-    raise AssertionError(f"{PAGE}, {heading}: no block of code has {words!r}")
+    raise AssertionError(f"{page}, {heading}: no block of code has {words!r}")
 
 
-def commands(heading, words):
+def commands(heading, words, page=PAGE):
     """That block's commands. A loop is one command, and so is a line that goes on in the next."""
-    return re.findall(r"^for .*?^done$|^\S(?:[^\n]*[\\|]\n)*[^\n]*", block(heading, words), re.M | re.S)
+    text = block(heading, words, page=page)
+    return re.findall(r"^for .*?^done$|^\S(?:[^\n]*[\\|]\n)*[^\n]*", text, re.M | re.S)
 
 
 def inline(heading, words):

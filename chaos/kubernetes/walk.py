@@ -10,11 +10,13 @@ from pathlib import Path
 
 import changes
 import upkeep
+import volumes
 from release import Release
 from sandbox import Sandbox
 
 USUAL = [
     changes.install,
+    volumes.volumes,
     changes.upgrade,
     changes.scale_up,
     changes.scale_down,

@@ -153,6 +153,38 @@ buckets: []
 #   - { secretName: photos-s3, buckets: [photos], access: write }
 s3Keys: []
 
+# Buckets as volumes of pods: docs/operations/kubernetes-volumes.md. It runs a privileged pod on each node.
+csi:
+  enabled: false
+  # Of the CSIDriver and the StorageClass. Default: "distribute", after namePrefix. Volumes name it, so never change it.
+  name: ""
+  kubeletDir: /var/lib/kubelet
+  # On each node, for what pods have written and the cluster does not have yet. It must outlive a reboot.
+  stateDir: /var/lib/dfs-csi
+  # The nodes whose pods can have volumes.
+  nodeSelector: {}
+  tolerations: [{ operator: Exists }]
+  # An evicted mounter would take the mounts of its node with it.
+  priorityClassName: system-node-critical
+  # Of csi-node and csi-provisioner.
+  resources:
+    requests: { cpu: 10m, memory: 32Mi }
+    limits: { memory: 512Mi }
+  mounter:
+    # For each volume of each pod.
+    cacheSize: 64M
+    spoolSize: 4G
+    # Reaching a memory limit would end all mounts of the node.
+    resources:
+      requests: { cpu: 50m, memory: 256Mi }
+  storageClass:
+    enabled: true
+    # Neither deletes a file. "Delete" removes the bucket of a deleted claim once it is empty.
+    reclaimPolicy: Retain
+    # Of new buckets: copies, erasure, keep, versioning.
+    parameters: {}
+    mountOptions: []
+
 # A bridge to IPFS.
 bridge:
   enabled: false

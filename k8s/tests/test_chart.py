@@ -153,6 +153,21 @@ class Chart(unittest.TestCase):
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(named, done.stderr, values)
 
+    def test_the_csi_driver_is_off_by_default_and_has_few_rights(self):
+        self.assertFalse([kind for kind, _ in render("dfs") if kind in ("CSIDriver", "DaemonSet", "ClusterRole")])
+        objects = render("dfs", "--set", "csi.enabled=true")
+        self.assertEqual(objects["StorageClass", "distribute"]["reclaimPolicy"], "Retain")
+        rules = objects["ClusterRole", "distribute-csi"]["rules"] + objects["Role", "csi-provisioner"]["rules"]
+        self.assertEqual({verb for rule in rules for verb in rule["verbs"]}, {"get", "list", "create"})
+        self.assertEqual([rule["verbs"] for rule in rules if "secrets" in rule["resources"]], [["create"]])
+        node, mounter = (objects["DaemonSet", name]["spec"] for name in ("csi-node", "csi-mounter"))
+        for spec in (node, mounter):
+            self.assertIs(spec["template"]["spec"]["automountServiceAccountToken"], False)
+        self.assertEqual(mounter["updateStrategy"], {"type": "OnDelete"})
+        pod = mounter["template"]["spec"]
+        self.assertTrue(pod["securityContext"]["runAsNonRoot"])
+        self.assertEqual([item["key"] for item in pod["volumes"][0]["secret"]["items"]], ["ca.pem", "dfsctl.toml"])
+
     def test_a_daily_backup_verifies_what_it_builds_on(self):
         for every, verifies in (("1d", True), ("1h", False)):
             job = render("dfs", "--set", f"backup.metadata.every={every}")["CronJob", "backup-metadata"]

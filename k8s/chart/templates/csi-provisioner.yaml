@@ -1,0 +1,71 @@
+{{- if and .Values.csi.enabled .Values.csi.storageClass.enabled }}
+{{- $name := include "dfs.csi.name" . }}
+{{- $account := include "dfs.name" (list . "csi-provisioner") }}
+{{- $class := .Values.csi.storageClass }}
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "dfs.labels" (list . "csi-provisioner") | nindent 4 }}
+provisioner: {{ $name }}
+reclaimPolicy: {{ $class.reclaimPolicy }}
+mountOptions: {{ $class.mountOptions | default list | toJson }}
+{{- with $class.parameters }}
+parameters:
+  {{- range $key, $value := . }}
+  {{ $key }}: {{ include "dfs.text" $value | quote }}
+  {{- end }}
+{{- end }}
+---
+{{ include "dfs.hooks.account" (list . "csi-provisioner" "- { apiGroups: [\"\"], resources: [secrets], verbs: [create] }" "") }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-csi
+  labels:
+    {{- include "dfs.labels" (list . "csi-provisioner") | nindent 4 }}
+rules:
+  - { apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list] }
+  - { apiGroups: [""], resources: [persistentvolumes], verbs: [list, create{{ if eq $class.reclaimPolicy "Delete" }}, delete{{ end }}] }
+  - { apiGroups: [""], resources: [events], verbs: [create] }
+  - { apiGroups: [storage.k8s.io], resources: [storageclasses], verbs: [get] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $name }}-csi
+  labels:
+    {{- include "dfs.labels" (list . "csi-provisioner") | nindent 4 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-csi }
+subjects:
+  - { kind: ServiceAccount, name: {{ $account }}, namespace: {{ .Release.Namespace | quote }} }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "dfs.metadata" (list . "csi-provisioner" "csi-provisioner") | nindent 2 }}
+spec:
+  replicas: 1
+  strategy: { type: Recreate }
+  selector:
+    matchLabels:
+      {{- include "dfs.selector" (list . "csi-provisioner") | nindent 6 }}
+  template:
+    {{- include "dfs.clientPod" (list . "csi-provisioner") | replace "Token: false" "Token: true" | nindent 4 }}
+      serviceAccountName: {{ $account }}
+      containers:
+        - name: csi-provisioner
+          {{- include "dfs.containerDefaults" (list . "dfsctl") | nindent 10 }}
+          command: [dfsctl, kubernetes, csi-provisioner]
+          args:
+            - --driver={{ $name }}
+            - --namespace={{ .Release.Namespace }}
+          resources:
+            {{- .Values.csi.resources | default dict | toYaml | nindent 12 }}
+          volumeMounts:
+            - { name: config, mountPath: /etc/dfs, readOnly: true }
+      volumes:
+        {{- include "dfs.clientVolume" . | nindent 8 }}
+{{- end }}

@@ -1,0 +1,110 @@
+{{- /* ROOT. The name of the CSIDriver, of the StorageClass, and of all else that has no namespace. */}}
+{{- define "dfs.csi.name" -}}
+{{ .Values.csi.name | default (include "dfs.name" (list . "distribute")) }}
+{{- end }}
+
+{{- /* ROOT. Both DaemonSets run on the same nodes, and neither calls Kubernetes. */}}
+{{- define "dfs.csi.placement" -}}
+automountServiceAccountToken: false
+{{- with pick .Values.csi "nodeSelector" "tolerations" "priorityClassName" }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.csi.enabled }}
+{{- $name := include "dfs.csi.name" . }}
+{{- $kubelet := clean .Values.csi.kubeletDir }}
+{{- $state := print (clean .Values.csi.stateDir) "/" $name }}
+apiVersion: storage.k8s.io/v1
+kind: CSIDriver
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "dfs.labels" (list . "csi-node") | nindent 4 }}
+spec:
+  attachRequired: false
+  fsGroupPolicy: File
+  volumeLifecycleModes: [Persistent, Ephemeral]
+---
+# Answers the kubelet and mounts. It serves no file, so it can be replaced under running pods.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  {{- include "dfs.metadata" (list . "csi-node" "csi-node") | nindent 2 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "dfs.selector" (list . "csi-node") | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "dfs.podLabels" (list . "csi-node") | nindent 8 }}
+    spec:
+      {{- include "dfs.csi.placement" . | nindent 6 }}
+      {{- omit (include "dfs.podDefaults" . | fromYaml) "securityContext" | toYaml | nindent 6 }}
+      containers:
+        - name: csi-node
+          image: {{ include "dfs.image" (list . "dfsctl") | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          # Kubernetes lets only a privileged container pass mounts to the machine.
+          securityContext: { privileged: true, runAsUser: 0, runAsGroup: 0, readOnlyRootFilesystem: true }
+          command: [dfsctl, kubernetes, csi-node]
+          args:
+            - --driver={{ $name }}
+            - --node=$(NODE)
+            - {{ print "--kubelet-dir=" $kubelet | quote }}
+            - --state-dir=/state
+          env:
+            - { name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+          resources:
+            {{- .Values.csi.resources | default dict | toYaml | nindent 12 }}
+          volumeMounts:
+            - { name: pods, mountPath: {{ print $kubelet "/pods" | quote }}, mountPropagation: Bidirectional }
+            - { name: plugins, mountPath: {{ print $kubelet "/plugins_registry" | quote }} }
+            - { name: state, mountPath: /state }
+      volumes:
+        - { name: pods, hostPath: { path: {{ print $kubelet "/pods" | quote }}, type: Directory } }
+        - { name: plugins, hostPath: { path: {{ print $kubelet "/plugins_registry" | quote }}, type: Directory } }
+        - { name: state, hostPath: { path: {{ quote $state }}, type: DirectoryOrCreate } }
+---
+# Serves the mounts of its node, which end with it. So no upgrade replaces it, and `kubectl drain` leaves it running.
+apiVersion: apps/v1
+kind: DaemonSet
+metadata:
+  {{- include "dfs.metadata" (list . "csi-mounter" "csi-mounter") | nindent 2 }}
+spec:
+  updateStrategy: { type: OnDelete }
+  selector:
+    matchLabels:
+      {{- include "dfs.selector" (list . "csi-mounter") | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "dfs.clientLabels" (list . "csi-mounter") | nindent 8 }}
+    spec:
+      {{- include "dfs.csi.placement" . | nindent 6 }}
+      {{- include "dfs.podDefaults" . | nindent 6 }}
+      # A mount commits for up to 60 s.
+      terminationGracePeriodSeconds: 90
+      containers:
+        - name: csi-mounter
+          {{- include "dfs.containerDefaults" (list . "dfsctl") | nindent 10 }}
+          command: [dfsctl, kubernetes, csi-mounter]
+          args:
+            - --state-dir=/state
+            - --
+            - --cache-size={{ .Values.csi.mounter.cacheSize }}
+            - --spool-size={{ .Values.csi.mounter.spoolSize }}
+          resources:
+            {{- .Values.csi.mounter.resources | default dict | toYaml | nindent 12 }}
+          volumeMounts:
+            - { name: config, mountPath: /etc/dfs, readOnly: true }
+            - { name: state, mountPath: /state }
+      volumes:
+        # Without the admin's key.
+        - name: config
+          secret:
+            secretName: {{ include "dfs.name" (list . "dfsctl") }}
+            items: [{ key: ca.pem, path: ca.pem }, { key: dfsctl.toml, path: dfsctl.toml }]
+        - { name: state, hostPath: { path: {{ quote $state }}, type: DirectoryOrCreate } }
+{{- end }}
