@@ -43,7 +43,8 @@ pub(super) async fn delete_if_empty(client: &Client, name: &str) -> Result<(), C
             Err(refusal(format!("the bucket {name} has files, so it stays, and this volume with it")))
         }
         Err(error) => Err(error.into()),
-        Ok(()) => ignoring(ErrorCode::NotFound, client.remove_principal(name).await).map_err(CliError::from),
+        Ok(()) => ignoring(ErrorCode::PrincipalNotFound, client.remove_principal(name).await)
+            .map_err(CliError::from),
     }
 }
 
