@@ -103,6 +103,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ),
     // The engines behind the long commands of dfsctl, and what they share with it.
     ("tool-kit", 4, &["dfs-types", "transport", "dfs-client"]),
+    ("dfs-mount", 5, &["atomic-file", "dfs-types", "dfs-client"]),
     ("dfs-sync", 5, &["atomic-file", "dfs-types", "dfs-client", "tool-kit"]),
     (
         "dfs-transfer",
@@ -124,6 +125,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         &[
             "http-client",
             "tool-kit",
+            "dfs-mount",
             "dfs-sync",
             "dfs-transfer",
             "cluster-health",

@@ -1,0 +1,73 @@
+//! Follows the change feed, and tells the file system.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use dfs_client::{ErrorCode, v1};
+use metrics::gauge;
+
+use super::Cluster;
+use crate::fs::FileSystem;
+use crate::store::Change;
+use crate::telemetry::FEED_LIVE;
+
+/// A watcher gives a page at least every 15 s.
+const SILENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_secs(1);
+/// Servers that have no feed, or do not show it to this user, will not change soon.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(60);
+
+/// Runs until it is dropped.
+pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
+    let watch = || cluster.client.watch(&cluster.bucket, &cluster.prefix, None);
+    let (mut watcher, mut is_new, mut has_failed) = (watch(), true, false);
+    loop {
+        let error = match tokio::time::timeout(SILENCE, watcher.next()).await {
+            Ok(Ok(page)) => {
+                if std::mem::take(&mut is_new) {
+                    fs.restart_feed(page.cursor);
+                }
+                let changes: Vec<_> =
+                    page.changes.iter().filter_map(|change| relative(&cluster, change)).collect();
+                fs.apply_changes(&changes, page.cursor);
+                if !page.more {
+                    fs.set_feed_live(true);
+                    gauge!(FEED_LIVE).set(1.0);
+                    has_failed = false;
+                }
+                continue;
+            }
+            Ok(Err(error)) => Some(error),
+            Err(_) => None,
+        };
+        fs.set_feed_live(false);
+        gauge!(FEED_LIVE).set(0.0);
+        if !std::mem::replace(&mut has_failed, true) {
+            let cause = error.as_ref().map_or("no response", |error| error.message.as_str());
+            tracing::warn!(
+                ?cause,
+                "the change feed is interrupted: names are cached for 1 s until it is back"
+            );
+        }
+        let code = error.map(|error| error.code);
+        if matches!(
+            code,
+            Some(ErrorCode::CursorExpired | ErrorCode::BucketNotFound | ErrorCode::InvalidArgument)
+        ) {
+            (watcher, is_new) = (watch(), true);
+        }
+        let is_refused = matches!(
+            code,
+            Some(ErrorCode::Unimplemented | ErrorCode::PermissionDenied | ErrorCode::Unauthenticated)
+        );
+        tokio::time::sleep(if is_refused { PAUSE_AFTER_REFUSAL } else { PAUSE }).await;
+    }
+}
+
+fn relative(cluster: &Cluster, change: &v1::FileChange) -> Option<Change> {
+    Some(Change {
+        key: change.key.strip_prefix(&cluster.prefix)?.to_owned(),
+        position: change.position,
+        is_delete: change.kind() == v1::FileChangeKind::Delete,
+    })
+}

@@ -1,0 +1,182 @@
+//! The [`Store`] of a real cluster, over the SDK.
+
+mod content;
+mod feed;
+mod upload;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use dfs_client::{
+    ChunkCache, Client, Condition, CopyOptions, DfsError, DfsPath, ErrorCode, FileId, FileRef, Listing,
+    Memory, PutOptions, RenamedPrefix, v1,
+};
+
+use self::content::ClusterContent;
+pub(crate) use self::feed::follow;
+use self::upload::ClusterUpload;
+use crate::options::MountOptions;
+use crate::store::{Committed, Content, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage};
+
+#[derive(Clone)]
+pub(crate) struct Cluster {
+    client: Client,
+    bucket: String,
+    /// Empty, or with a closing slash.
+    prefix: String,
+    /// For chunks that are being sent. Reads have their own, so that idle readers cannot stop a commit.
+    upload_memory: Memory,
+}
+
+impl Cluster {
+    pub fn new(client: &Client, options: &MountOptions) -> Self {
+        const LEAST_BYTES: u64 = 16 << 20;
+        let half = (options.cache_bytes / 2).max(LEAST_BYTES);
+        let cache = ChunkCache::new(options.cache_bytes, |_| {});
+        Self {
+            client: client.with_shared_memory(&Memory::new(half)).with_cache(&cache),
+            bucket: options.bucket.clone(),
+            prefix: options.key_prefix(),
+            upload_memory: Memory::new(half),
+        }
+    }
+
+    fn path(&self, key: &str) -> String {
+        format!("/{}/{}{key}", self.bucket, self.prefix)
+    }
+}
+
+#[async_trait]
+impl Store for Cluster {
+    async fn stat(&self, key: &str) -> StoreResult<Option<Object>> {
+        let info = unless_missing(self.client.stat(self.path(key)).await)?;
+        Ok(info.filter(|info| !info.deleted).map(object_of))
+    }
+
+    async fn list(&self, prefix: &str, cursor: &str, limit: u32) -> StoreResult<Page> {
+        let listing = Listing {
+            delimiter: "/".to_owned(),
+            cursor: cursor.to_owned(),
+            limit,
+            with_metadata: true,
+            ..Listing::under(self.bucket.as_str(), format!("{}{prefix}", self.prefix))
+        };
+        let (page, root) = (self.client.list(listing).await?, self.path(""));
+        let entries = page.entries.into_iter().filter_map(|entry| match entry.kind? {
+            v1::list_entry::Kind::File(info) => {
+                Some((info.path.strip_prefix(&root)?.to_owned(), Some(object_of(info))))
+            }
+            v1::list_entry::Kind::CommonPrefix(key) => {
+                Some((key.strip_prefix(&self.prefix)?.to_owned(), None))
+            }
+        });
+        Ok(Page { entries: entries.collect(), cursor: page.next_cursor })
+    }
+
+    async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>> {
+        let Some(file) = unless_missing(self.client.pin_file(self.path(key)).await)? else { return Ok(None) };
+        let object = object_of(file.info().clone());
+        let content: Arc<dyn Content> = Arc::new(ClusterContent::new(self.clone(), file));
+        Ok(Some((object, content)))
+    }
+
+    async fn open_version(&self, object: &Object) -> StoreResult<Arc<dyn Content>> {
+        let file = self.client.pin_file(reference_to(object)?).await?;
+        Ok(Arc::new(ClusterContent::new(self.clone(), file)))
+    }
+
+    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
+        let client = &self.client;
+        let at = |position| Committed { position, ..Committed::default() };
+        match mutation {
+            Mutation::Put { key, content, labels, if_version } => {
+                let (path, options) = (self.path(key).parse::<DfsPath>()?, put_options(labels, if_version));
+                client.put_small(&path, content.clone(), &options).await.map(committed)
+            }
+            Mutation::Copy { from, key, labels, if_version } => {
+                let metadata = Some((labels.content_type.clone(), labels.metadata.clone()));
+                let options = CopyOptions { metadata, ..CopyOptions::default() };
+                let condition = Condition { if_to_version: Some(if_version), ..Condition::default() };
+                client
+                    .copy_with(reference_to(from)?, &self.path(key), condition, &options)
+                    .await
+                    .map(committed_as)
+            }
+            Mutation::Delete { key } => {
+                Ok(at(client.delete(self.path(key), Condition::default(), false).await?.position))
+            }
+            Mutation::Drop { object } => {
+                Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
+            }
+            Mutation::Rename { from, to, if_version, replaces } => {
+                let condition =
+                    Condition { if_version: Some(if_version), if_to_version: (!replaces).then_some(0) };
+                client.rename(&self.path(from), &self.path(to), condition).await.map(committed_as)
+            }
+            Mutation::RenameFolder { from, to } => {
+                match client.rename_prefix(&self.path(from), &self.path(to)).await? {
+                    RenamedPrefix::Moved(moved) => Ok(at(moved.position)),
+                    RenamedPrefix::NotAtomic(reason) => Err(DfsError::new(ErrorCode::Unimplemented, reason)),
+                }
+            }
+        }
+    }
+
+    async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>> {
+        let writer = self.client.write(&self.path(key), expected, None).await?;
+        Ok(Box::new(ClusterUpload::new(writer, Vec::new(), self.upload_memory.clone())))
+    }
+
+    /// Only those who manage the bucket see its usage. The others get zeros.
+    async fn usage(&self) -> StoreResult<Usage> {
+        let usage = self.client.bucket(&self.bucket).await?.usage.unwrap_or_default();
+        let (stored, quota) = (usage.stored.unwrap_or_default(), usage.quota.unwrap_or_default());
+        Ok(Usage { bytes: stored.bytes, files: stored.files, max_bytes: quota.bytes, max_files: quota.files })
+    }
+}
+
+fn unless_missing<T>(outcome: StoreResult<T>) -> StoreResult<Option<T>> {
+    match outcome {
+        Err(error) if error.code == ErrorCode::NotFound => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+fn reference_to(object: &Object) -> StoreResult<FileRef> {
+    Ok(FileRef::from(FileId::from_slice(&object.file_id)?).at_version(object.version))
+}
+
+fn object_of(info: v1::FileInfo) -> Object {
+    let labels = Labels {
+        content_type: info.content_type,
+        metadata: info.user_metadata.into_iter().collect(),
+        tags: info.tags.into_iter().collect(),
+    };
+    Object {
+        file_id: info.file_id.to_vec(),
+        version: info.version,
+        size: info.size,
+        updated_ms: info.updated_unix_ms,
+        labels,
+    }
+}
+
+fn put_options(labels: &Labels, if_version: Option<u64>) -> PutOptions {
+    PutOptions {
+        if_version,
+        content_type: labels.content_type.clone(),
+        user_metadata: labels.metadata.clone(),
+        tags: labels.tags.clone(),
+        ..PutOptions::default()
+    }
+}
+
+fn committed(done: v1::CommitUploadResponse) -> Committed {
+    let position = done.position.max(done.version);
+    Committed { file_id: done.file_id.to_vec(), version: done.version, position, is_permanent: done.own_id }
+}
+
+fn committed_as(info: v1::FileInfo) -> Committed {
+    let (position, is_permanent) = (info.position.max(info.version), !info.version_id.is_empty());
+    Committed { file_id: info.file_id.to_vec(), version: info.version, position, is_permanent }
+}

@@ -1,0 +1,270 @@
+//! The uncommitted changes of one file, as a journal in the spool: lines of JSON, and behind each `write` its bytes.
+//!
+//! Each change is in the journal before its call returns, so it survives the death of the mount. It survives a power loss
+//! once a commit has failed, which syncs the journal. Only a commit or an unlink removes it; dropping a [`Draft`] does not.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use crate::extents::{Extent, Extents};
+use crate::spool::{EXTENT_COST, Spool};
+use crate::store::{Labels, Object};
+
+const MAX_LINE_BYTES: u64 = 1 << 20;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Record {
+    /// Where the commit goes, and the version that it must find there.
+    Target {
+        key: String,
+        if_version: u64,
+    },
+    /// The file is the first `bytes` of this version. Only before any write.
+    Inherit {
+        base: Option<Object>,
+        bytes: u64,
+        labels: Labels,
+    },
+    Write {
+        offset: u64,
+        length: u64,
+    },
+    Resize {
+        size: u64,
+    },
+    /// The file is whole, and a commit begins.
+    Close {
+        labels: Labels,
+        boot_id: String,
+    },
+    /// The commit failed, and all before this record is on the disk.
+    Fail {
+        error: String,
+    },
+    /// The file has no name any more.
+    Unlink,
+}
+
+/// What the records add up to.
+#[derive(Default)]
+pub(crate) struct Journal {
+    pub key: String,
+    pub if_version: u64,
+    pub base: Option<Object>,
+    /// So many bytes at the start are those of `base`, unless they were written. Other unwritten bytes are zero.
+    pub inherited: u64,
+    pub size: u64,
+    pub extents: Extents,
+    pub labels: Labels,
+    /// The boot in which the file was closed, if it has not changed since.
+    closed_in: Option<String>,
+    pub error: Option<String>,
+    is_unlinked: bool,
+    /// Of the valid records.
+    length: u64,
+}
+
+impl Journal {
+    /// Reads up to the first record that is not whole.
+    pub fn read(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let total = file.metadata()?.len();
+        let (mut reader, mut journal, mut line) = (BufReader::new(file), Self::default(), Vec::new());
+        loop {
+            line.clear();
+            reader.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut line)?;
+            let record = serde_json::from_slice::<Record>(&line).ok().filter(|_| line.ends_with(b"\n"));
+            let Some(record) = record else { return Ok(journal) };
+            let at = journal.length + line.len() as u64;
+            if let Record::Write { offset, length } = record {
+                if at.saturating_add(length) > total || offset.checked_add(length).is_none() {
+                    return Ok(journal);
+                }
+                reader.seek_relative(length as i64)?;
+            }
+            journal.apply(record, at);
+        }
+    }
+
+    /// False if the next mount has nothing to save: the file was deleted, or only opened.
+    pub fn is_wanted(&self) -> bool {
+        !self.is_unlinked && !self.key.is_empty() && (self.is_closed() || !self.extents.is_empty())
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed_in.is_some()
+    }
+
+    /// The version whose content the file has, unchanged.
+    pub fn copy_of(&self) -> Option<&Object> {
+        let is_untouched = self.extents.is_empty() && self.inherited == self.size;
+        self.base.as_ref().filter(|base| is_untouched && base.size == self.size && self.size > 0)
+    }
+
+    /// `at`: where the record's line ends.
+    fn apply(&mut self, record: Record, at: u64) {
+        self.length = at;
+        match record {
+            Record::Target { key, if_version } => (self.key, self.if_version) = (key, if_version),
+            Record::Inherit { base, bytes, labels } => {
+                (self.base, self.inherited, self.size, self.labels) = (base, bytes, bytes, labels);
+                self.closed_in = None;
+            }
+            Record::Write { offset, length } => {
+                self.extents.insert(Extent { start: offset, end: offset + length, at });
+                (self.size, self.closed_in) = (self.size.max(offset + length), None);
+                self.length += length;
+            }
+            Record::Resize { size } => {
+                self.extents.remove(size, u64::MAX);
+                (self.size, self.inherited, self.closed_in) = (size, self.inherited.min(size), None);
+            }
+            Record::Close { labels, boot_id } => {
+                (self.labels, self.closed_in, self.error) = (labels, Some(boot_id), None);
+            }
+            Record::Fail { error } => self.error = Some(error),
+            Record::Unlink => self.is_unlinked = true,
+        }
+    }
+}
+
+/// It keeps no descriptor, because a full quota can leave thousands of drafts.
+pub(crate) struct Draft {
+    pub journal: Journal,
+    spool: Arc<Spool>,
+    path: PathBuf,
+    /// What the spool counts for it.
+    pub cost: u64,
+}
+
+impl Draft {
+    pub fn create(spool: &Arc<Spool>, records: [Record; 2]) -> io::Result<Self> {
+        let path = spool.new_path();
+        OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let mut draft = Self { journal: Journal::default(), spool: Arc::clone(spool), path, cost: 0 };
+        match records.into_iter().try_for_each(|record| draft.note(record)) {
+            Ok(()) => Ok(draft),
+            Err(error) => {
+                draft.remove();
+                Err(error)
+            }
+        }
+    }
+
+    /// None if the file has nothing to save.
+    pub fn recover(spool: &Arc<Spool>, path: PathBuf) -> io::Result<Option<Self>> {
+        let mut draft = Self { journal: Journal::read(&path)?, spool: Arc::clone(spool), path, cost: 0 };
+        if !draft.journal.is_wanted() {
+            draft.remove();
+            return Ok(None);
+        }
+        draft.open()?.set_len(draft.journal.length)?;
+        draft.account();
+        Ok(Some(draft))
+    }
+
+    /// Whether the file was closed, and no power loss can have damaged it since.
+    pub fn is_whole(&self) -> bool {
+        let is_this_boot = |boot: &String| !boot.is_empty() && *boot == self.spool.boot_id;
+        self.journal.closed_in.as_ref().is_some_and(|boot| self.journal.error.is_some() || is_this_boot(boot))
+    }
+
+    pub fn note(&mut self, record: Record) -> io::Result<()> {
+        self.append(record, &[])
+    }
+
+    pub fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
+        let (length, end) = (data.len() as u64, offset + data.len() as u64);
+        blocking(data.len(), || {
+            if self.journal.is_closed() || self.journal.extents.unwritten(offset, end).is_some() {
+                return self.append(Record::Write { offset, length }, data);
+            }
+            // In place, so that rewriting a page again and again does not fill the spool.
+            let file = self.open()?;
+            self.journal.extents.within(offset, end).try_for_each(|extent| {
+                file.write_all_at(
+                    &data[(extent.start - offset) as usize..(extent.end - offset) as usize],
+                    extent.at,
+                )
+            })
+        })
+    }
+
+    /// Lays what was written over `bytes`, which begin at `offset` of the file.
+    pub fn overlay(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
+        blocking(bytes.len(), || {
+            let file = self.open()?;
+            self.journal.extents.within(offset, offset + bytes.len() as u64).try_for_each(|extent| {
+                let range = (extent.start - offset) as usize..(extent.end - offset) as usize;
+                file.read_exact_at(&mut bytes[range], extent.at)
+            })
+        })
+    }
+
+    pub fn close(&mut self, labels: &Labels) -> io::Result<()> {
+        if self.journal.is_closed() && self.journal.labels == *labels {
+            return Ok(());
+        }
+        self.note(Record::Close { labels: labels.clone(), boot_id: self.spool.boot_id.clone() })
+    }
+
+    /// Makes the draft durable, with the reason why it is still here.
+    pub fn park(&mut self, error: &str) -> io::Result<()> {
+        if self.journal.is_closed() && self.journal.error.as_deref() == Some(error) {
+            return Ok(());
+        }
+        blocking(usize::MAX, || {
+            let file = self.open()?;
+            file.sync_data()?;
+            self.note(Record::Fail { error: error.to_owned() })?;
+            file.sync_data()?;
+            atomic_file::sync_dir(&self.spool.folder)
+        })
+    }
+
+    pub fn remove(self) {
+        if let Err(error) = blocking(self.cost as usize, || fs::remove_file(&self.path)) {
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove a file of the spool");
+        }
+        self.spool.account(self.cost, 0);
+    }
+
+    fn append(&mut self, record: Record, data: &[u8]) -> io::Result<()> {
+        let mut line = serde_json::to_vec(&record)?;
+        line.push(b'\n');
+        let (file, start) = (self.open()?, self.journal.length);
+        let at = start + line.len() as u64;
+        if let Err(error) = file.write_all_at(&line, start).and_then(|()| file.write_all_at(data, at)) {
+            // Otherwise a shorter record could be followed by these bytes, which would be read as records.
+            file.set_len(start)?;
+            return Err(error);
+        }
+        self.journal.apply(record, at);
+        self.account();
+        Ok(())
+    }
+
+    fn account(&mut self) {
+        let cost = self.journal.length + EXTENT_COST * (1 + self.journal.extents.len() as u64);
+        self.spool.account(std::mem::replace(&mut self.cost, cost), cost);
+    }
+
+    fn open(&self) -> io::Result<File> {
+        OpenOptions::new().read(true).write(true).open(&self.path)
+    }
+}
+
+/// Runs work on so many bytes. If that takes long, other tasks move to another thread meanwhile.
+pub(crate) fn blocking<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+    const SHORT_BYTES: usize = 256 << 10;
+    let has_workers =
+        || Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+    if bytes > SHORT_BYTES && has_workers() { tokio::task::block_in_place(work) } else { work() }
+}

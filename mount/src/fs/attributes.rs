@@ -1,0 +1,133 @@
+//! `setattr`. A file with a draft takes the change into its next commit. Another one is copied onto itself, which moves no
+//! content. A directory gets a new marker.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use dfs_client::ErrorCode;
+
+use super::commit::{Patience, version_of};
+use super::{FileState, FileSystem, Stat};
+use crate::attr::{Attr, Kind, now_ns};
+use crate::cache::Node;
+use crate::error::{Errno, Result};
+use crate::inodes::ROOT;
+use crate::path;
+use crate::store::{Labels, Mutation};
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct AttrChange {
+    pub mode: Option<u32>,
+    pub uid: Option<u32>,
+    pub gid: Option<u32>,
+    pub size: Option<u64>,
+    pub mtime_ns: Option<i128>,
+}
+
+impl FileSystem {
+    /// `handle` is 0 for a call by path.
+    pub async fn setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {
+        self.check_writable()?;
+        if self.attr(number)?.kind == Kind::Directory {
+            // An inode from a listing does not have its marker's attributes yet.
+            self.getattr(number).await?;
+        }
+        let _moves = self.moves.read().await;
+        let mut state = self.state(number).await?;
+        if let Some(size) = change.size {
+            if handle == 0 && state.draft.is_none() {
+                self.pin_current(number, &mut state, 0).await?;
+            }
+            self.resize(number, &mut state, handle, size).await?;
+        }
+        let (path, is_removed) =
+            self.tree().inodes.get(number).map(|inode| (inode.path.clone(), inode.is_removed))?;
+        let mut old = self.attr(number)?;
+        if old.kind == Kind::Directory {
+            old.mtime_ns = self.tree().cache.modified_ns(&path).unwrap_or(old.mtime_ns);
+        }
+        let (uid, gid) = self.stored_owner(change.uid, change.gid);
+        let new = Attr {
+            mode: change.mode.map_or(old.mode, |mode| mode & old.kind.mode_bits()),
+            uid: uid.or(old.uid),
+            gid: gid.or(old.gid),
+            mtime_ns: change.mtime_ns.unwrap_or(old.mtime_ns),
+            ..old
+        };
+        if new != old {
+            let new = Attr { ctime_ns: now_ns(), ..new };
+            match new.kind {
+                // The root's attributes come from the options, and a change lasts as long as the mount.
+                _ if is_removed || number == ROOT || state.draft.is_some() => {}
+                Kind::Directory => self.relabel_directory(number, &path, new).await?,
+                Kind::File | Kind::Symlink => self.relabel_file(number, &path, &mut state, new).await?,
+            }
+            let mut tree = self.tree();
+            tree.inodes.get(number)?.attr = new;
+            if new.kind == Kind::Directory {
+                tree.cache.touch(&path, None);
+            }
+        }
+        // So that `touch` returns after the commit.
+        state.is_due |= state.draft.is_some() && new != old && change.size.is_none();
+        if state.writers == 0 && (new != old || change.size.is_some()) {
+            self.commit(number, &mut state, Patience::Caller).await?;
+        }
+        self.stat(&mut self.tree(), number)
+    }
+
+    /// Those of an owner and a group that this mount stores.
+    pub(super) fn stored_owner(&self, uid: Option<u32>, gid: Option<u32>) -> (Option<u32>, Option<u32>) {
+        let stores = |given: Option<u32>| self.options.allow_other && given.is_none();
+        (uid.filter(|_| stores(self.options.uid)), gid.filter(|_| stores(self.options.gid)))
+    }
+
+    async fn relabel_file(&self, number: u64, key: &str, state: &mut FileState, attr: Attr) -> Result<()> {
+        let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
+        let labels = attr.label(&base.labels);
+        let copy = Mutation::Copy { from: &base, key, labels: &labels, if_version: base.version };
+        let committed = match self.patiently(|| self.store.mutate(copy)).await {
+            Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => {
+                return Err(self.stale(number, key));
+            }
+            outcome => outcome?,
+        };
+        let object = version_of(&committed, base.size, &labels);
+        {
+            let mut tree = self.tree();
+            tree.inodes.get(number)?.position = committed.position;
+            tree.record(key, Node::File(object.clone()), committed.position);
+        }
+        // `tar` and `cp -p` do this to an empty file between its exclusive creation and its close.
+        let interim =
+            state.interim.filter(|_| state.writers > 0 && base.size == 0 && !committed.is_permanent);
+        if interim.is_some() {
+            self.drop_version(base);
+        }
+        self.moved(number, state, object).await?;
+        state.interim = interim;
+        Ok(())
+    }
+
+    async fn relabel_directory(&self, number: u64, path: &str, attr: Attr) -> Result<()> {
+        let labels = match self.resolve(path).await?.node {
+            Node::Directory(Some(marker)) => {
+                // An object with content whose key ends with a slash is not ours to replace.
+                if marker.size > 0 {
+                    return Err(Errno(libc::EPERM));
+                }
+                attr.label(&marker.labels)
+            }
+            _ => attr.label(&Labels::default()),
+        };
+        let (key, content) = (path::prefix(path), Bytes::new());
+        let put = Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None };
+        let outcome = self.patiently(|| self.store.mutate(put)).await;
+        let mut tree = self.tree();
+        let committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;
+        let inode = tree.inodes.get(number)?;
+        (inode.version, inode.position) = (committed.version, committed.position);
+        tree.record(path, Node::Directory(Some(version_of(&committed, 0, &labels))), committed.position);
+        Ok(())
+    }
+}

@@ -1,0 +1,332 @@
+//! Makes a draft the next version of its file. Each commit is conditional, and the loser of a race is saved under a conflict
+//! key. After any other failure the draft stays in the spool, synced, and is retried.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use dfs_client::ErrorCode;
+use dfs_client::attributes::outlives_content;
+use dfs_client::conflict::conflict_key;
+use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
+use metrics::counter;
+
+use super::{BACKOFF, FileState, FileSystem, timed_out, within};
+use crate::attr::now_ns;
+use crate::cache::Node;
+use crate::draft::{Draft, Record};
+use crate::error::{Errno, Result, is_transient, of_spool};
+use crate::layout;
+use crate::path;
+use crate::store::{Committed, Content, Edit, Labels, Mutation, Object, StoreResult, Upload};
+use crate::telemetry::{COMMITS, CONFLICTS, UPLOADED_BYTES};
+
+/// For a step of a commit that no caller waits for. The SDK gives up much earlier if nothing moves.
+const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
+/// How long the SDK tries before it reports an outage.
+const SDK_PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// Repeats through an outage, for the mount's timeout.
+    Caller,
+    /// One attempt, however slow the network is.
+    Background,
+}
+
+/// An upload that runs while the file is written. The spool keeps its bytes too, so dropping it loses nothing.
+pub(crate) struct Stream {
+    upload: Box<dyn Upload>,
+    sent: u64,
+}
+
+/// One attempt of a commit.
+#[derive(Clone, Copy)]
+struct Attempt<'a> {
+    draft: &'a Draft,
+    pin: Option<&'a Arc<dyn Content>>,
+    /// Sends all chunks, and keeps none.
+    rewrites: bool,
+    /// For each step.
+    limit: Duration,
+}
+
+/// A new version, with its content if that is small.
+type Published = (Committed, Option<Bytes>);
+
+impl FileState {
+    /// The content from this offset on is about to change.
+    pub(super) fn unstream(&mut self, offset: u64) {
+        if self.stream.as_ref().is_some_and(|stream| offset < stream.sent) {
+            (self.stream, self.is_random) = (None, offset > 0);
+        }
+    }
+}
+
+impl FileSystem {
+    /// A lost race is no error here: it sets `lost_race`, and the inode has the path of the conflict copy.
+    pub(super) async fn commit(&self, number: u64, state: &mut FileState, patience: Patience) -> Result<()> {
+        let (attr, is_removed) =
+            self.tree().inodes.get(number).map(|inode| (inode.attr, inode.is_removed))?;
+        let Some(draft) = state.draft.as_mut().filter(|_| !is_removed) else { return Ok(()) };
+        let mut labels = attr.label(&draft.journal.labels);
+        if draft.journal.copy_of().is_none() {
+            labels.metadata.retain(|name, _| outlives_content(name));
+        }
+        if let Err(error) = draft.close(&labels) {
+            // On a full disk, the commit is the way out.
+            tracing::warn!(%error, "cannot write to the spool");
+            draft.journal.labels = labels;
+        }
+        let outcome = tokio::select! {
+            outcome = self.publish(number, state, patience) => outcome,
+            () = self.abandon.notified() => Err(timed_out()),
+        };
+        counter!(COMMITS, "result" => if outcome.is_ok() { "ok" } else { "failed" }).increment(1);
+        match outcome {
+            Ok(published) => self.finish(number, state, published),
+            Err(error) => {
+                self.postpone(number, state, &error);
+                Err(Errno::of(&error))
+            }
+        }
+    }
+
+    /// Uploads the chunks of a new file that are complete, after a write that ended at `end`.
+    pub(super) async fn stream(&self, number: u64, state: &mut FileState, end: u64) {
+        let is_kept = self.tree().inodes.dirty.get(&number).is_some_and(|backlog| backlog.error.is_none());
+        let Some(draft) = state.draft.as_ref().filter(|draft| is_kept && draft.journal.inherited == 0) else {
+            return;
+        };
+        while !state.is_random {
+            let sent = state.stream.as_ref().map_or(0, |stream| stream.sent);
+            let (length, limit) = (chunk_bytes_at(sent), self.options.timeout);
+            if end < sent + length || draft.journal.extents.unwritten(sent, sent + length).is_some() {
+                return;
+            }
+            let upload = match state.stream.take() {
+                Some(stream) => Ok(stream.upload),
+                None => within(limit, self.store.upload(&draft.journal.key, 0)).await,
+            };
+            // After a failure the commit sends everything, and reports what is wrong.
+            let attempt = Attempt { draft, pin: None, rewrites: true, limit };
+            if let Ok(mut upload) = upload
+                && self.push(&mut upload, attempt, sent, length).await.is_ok()
+            {
+                state.stream = Some(Stream { upload, sent: sent + length });
+            }
+            state.is_random = state.stream.is_none();
+        }
+    }
+
+    /// Removes the draft.
+    pub(super) fn discard(&self, number: u64, state: &mut FileState) {
+        (state.stream, state.is_random, state.is_due) = (None, false, false);
+        if let Some(draft) = state.draft.take() {
+            draft.remove();
+        }
+        self.settle(number);
+    }
+
+    /// Sends the draft to a free name beside its own.
+    pub(super) fn divert(&self, draft: &mut Draft) -> StoreResult<()> {
+        let lost = draft.journal.key.clone();
+        let beside = Some(conflict_key(&lost)).filter(|key| self.fits(key));
+        let key = beside.unwrap_or_else(|| conflict_key(path::split(&lost).1));
+        draft.note(Record::Target { key, if_version: 0 }).map_err(of_spool)
+    }
+
+    async fn publish(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        patience: Patience,
+    ) -> StoreResult<Published> {
+        let mut limit = if patience == Patience::Caller { self.options.timeout } else { BACKGROUND_STEP };
+        let (mut rewrites, mut retry) = (false, 0);
+        loop {
+            let (start, was_streamed) = (Instant::now(), state.stream.is_some());
+            let error = match self.attempt(number, state, rewrites, limit).await {
+                Ok(Some(published)) => return Ok(published),
+                Ok(None) => continue,
+                Err(error) => error,
+            };
+            let lacks_chunks = matches!(
+                error.code,
+                ErrorCode::ChunksMissing | ErrorCode::Integrity | ErrorCode::UploadNotFound
+            );
+            if is_transient(&error) && patience == Patience::Caller {
+                // What came before the SDK's last wait was progress, and no part of the outage.
+                limit = limit.saturating_sub(start.elapsed().min(SDK_PATIENCE));
+                let delay = BACKOFF.delay(retry).min(limit);
+                tokio::time::sleep(delay).await;
+                (limit, retry) = (limit - delay, retry + 1);
+                if limit.is_zero() || error == timed_out() {
+                    return Err(error);
+                }
+            } else if !rewrites && (lacks_chunks || was_streamed) {
+                rewrites = true;
+            } else {
+                return Err(error);
+            }
+        }
+    }
+
+    /// None: the race is lost, and the draft has another key.
+    async fn attempt(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        rewrites: bool,
+        limit: Duration,
+    ) -> StoreResult<Option<Published>> {
+        let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
+        // A file that was overwritten as a whole does not need its old version, which may be gone.
+        let (key, inherits) =
+            (journal.key.clone(), journal.extents.unwritten(0, journal.inherited).is_some());
+        let pin = if inherits { self.pin(&key, state).await? } else { None };
+        let stream = state.stream.take();
+        let draft = state.draft.as_mut().expect("only drafts are committed");
+        let attempt = Attempt { draft: &*draft, pin: pin.as_ref(), rewrites, limit };
+        match self.send(attempt, stream).await {
+            Err(error) if error.code == ErrorCode::VersionMismatch => {}
+            outcome => return outcome.map(Some),
+        }
+        if let Some(own) = self.find_own(attempt).await? {
+            return Ok(Some((Committed::found(own), None)));
+        }
+        self.divert(draft)?;
+        let copy = draft.journal.key.clone();
+        tracing::warn!(
+            ?key,
+            ?copy,
+            "another writer has changed the file: this content is saved as a conflict copy"
+        );
+        counter!(CONFLICTS).increment(1);
+        (state.lost_race, state.interim) = (state.writers > 0, None);
+        let mut tree = self.tree();
+        // The inode follows the draft, so that later writes go to the copy too.
+        tree.inodes.rename(number, &copy, 0);
+        tree.cache.doubt(&key, Instant::now());
+        tree.touch_parent(&copy);
+        self.invalidate(&tree, &key);
+        Ok(None)
+    }
+
+    async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
+        let Attempt { draft, pin, rewrites, limit } = attempt;
+        let journal = &draft.journal;
+        let (key, labels, if_version, size) =
+            (journal.key.as_str(), &journal.labels, journal.if_version, journal.size);
+        if let Some(from) = journal.copy_of() {
+            match within(limit, self.store.mutate(Mutation::Copy { from, key, labels, if_version })).await {
+                // The source was replaced. The pin may still read it.
+                Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::PermissionDenied) => {}
+                outcome => return Ok((outcome?, None)),
+            }
+        }
+        if size <= MAX_INLINE_BYTES as u64 {
+            let content = self.fill(draft, pin, 0, size).await?.freeze();
+            let put = Mutation::Put { key, content: &content, labels, if_version: Some(if_version) };
+            let committed = within(limit, self.store.mutate(put)).await?;
+            counter!(UPLOADED_BYTES).increment(size);
+            return Ok((committed, Some(content)));
+        }
+        let edit = match pin.filter(|_| !rewrites) {
+            Some(pin) => within(limit, pin.edit(key, size)).await?,
+            None => None,
+        };
+        let (mut upload, old, sent) = match (edit, stream) {
+            (Some(Edit { upload, chunks }), _) => (upload, chunks, 0),
+            (None, Some(Stream { upload, sent })) => (upload, Vec::new(), sent),
+            (None, None) => (within(limit, self.store.upload(key, size)).await?, Vec::new(), 0),
+        };
+        let is_written = |start, end| journal.extents.within(start, end).next().is_some();
+        for piece in layout::cut(&old, journal.inherited, size, is_written) {
+            match piece.kept {
+                Some(index) => within(limit, upload.keep(index)).await?,
+                None if piece.offset < sent => {}
+                None => self.push(&mut upload, attempt, piece.offset, piece.size).await?,
+            }
+        }
+        Ok((within(limit, upload.commit(labels, if_version)).await?, None))
+    }
+
+    async fn push(
+        &self,
+        upload: &mut Box<dyn Upload>,
+        attempt: Attempt<'_>,
+        offset: u64,
+        length: u64,
+    ) -> StoreResult<()> {
+        let _buffer =
+            tokio::time::timeout(attempt.limit, self.buffers.acquire()).await.map_err(|_| timed_out())?;
+        let chunk = self.fill(attempt.draft, attempt.pin, offset, length).await?;
+        counter!(UPLOADED_BYTES).increment(length);
+        within(attempt.limit, upload.push(chunk)).await
+    }
+
+    /// The current version, if it is this draft byte for byte: an attempt whose response was lost has made it.
+    async fn find_own(&self, attempt: Attempt<'_>) -> StoreResult<Option<Object>> {
+        let (journal, step) = (&attempt.draft.journal, chunk_bytes_at(0));
+        let Some((object, content)) = self.patiently(|| self.store.open(&journal.key)).await? else {
+            return Ok(None);
+        };
+        if object.size != journal.size || object.labels.metadata != journal.labels.metadata {
+            return Ok(None);
+        }
+        for offset in (0..object.size).step_by(step as usize) {
+            let length = step.min(object.size - offset);
+            let theirs = self.patiently(|| content.read(offset, length)).await?;
+            if self.fill(attempt.draft, attempt.pin, offset, length).await?[..] != theirs[..] {
+                return Ok(None);
+            }
+        }
+        Ok(Some(object))
+    }
+
+    fn finish(&self, number: u64, state: &mut FileState, (committed, content): Published) -> Result<()> {
+        let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
+        let (key, object) = (journal.key.clone(), version_of(&committed, journal.size, &journal.labels));
+        let is_interim = state.writer != 0 && !committed.is_permanent;
+        let replaced = state.base.replace(Arc::clone(&object));
+        if let Some(replaced) = replaced.filter(|_| is_interim && state.interim == Some(state.writer)) {
+            self.drop_version(replaced);
+        }
+        state.interim = is_interim.then_some(state.writer);
+        state.pin = content.map(|content| Arc::new(content) as Arc<dyn Content>);
+        {
+            let mut tree = self.tree();
+            let inode = tree.inodes.get(number)?;
+            (inode.version, inode.position) = (committed.version, committed.position);
+            tree.record(&key, Node::File(object), committed.position);
+        }
+        self.discard(number, state);
+        Ok(())
+    }
+
+    /// Old versions count in full for quotas. If this fails, the version goes after the bucket's keep time.
+    pub(super) fn drop_version(&self, object: Arc<Object>) {
+        let (store, may_drop) = (Arc::clone(&self.store), Arc::clone(&self.may_drop));
+        if may_drop.load(Ordering::Relaxed) {
+            tokio::spawn(async move {
+                let outcome = store.mutate(Mutation::Drop { object: &object }).await;
+                if outcome.is_err_and(|error| error.code == ErrorCode::PermissionDenied) {
+                    may_drop.store(false, Ordering::Relaxed);
+                }
+            });
+        }
+    }
+}
+
+/// The version that a mutation of this mount has made.
+pub(super) fn version_of(committed: &Committed, size: u64, labels: &Labels) -> Arc<Object> {
+    Arc::new(Object {
+        file_id: committed.file_id.clone(),
+        version: committed.version,
+        size,
+        updated_ms: (now_ns() / 1_000_000) as u64,
+        labels: labels.clone(),
+    })
+}

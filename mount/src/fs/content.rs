@@ -1,0 +1,230 @@
+//! Reads and changes the content of files. A change goes into the file's draft, which lies over its pinned version.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use dfs_client::{DfsError, ErrorCode, Writer};
+use dfs_types::limits::{GIB, MAX_INLINE_BYTES, MAX_VERSION_BYTES};
+use metrics::counter;
+
+use super::commit::Patience;
+use super::{FileState, FileSystem};
+use crate::attr::{MAX_TARGET_BYTES, now_ns};
+use crate::draft::{Draft, Record};
+use crate::error::{Errno, Result, of_spool};
+use crate::spool::EXTENT_COST;
+use crate::store::{Content, StoreResult};
+use crate::telemetry::{READ_BYTES, WRITTEN_BYTES};
+
+impl FileSystem {
+    /// Fewer bytes only at the end of the file.
+    pub async fn read(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
+        let bytes = match self.read_once(number, offset, length).await {
+            // A commit of this mount may have dropped the version under the read.
+            Err(Errno(libc::ESTALE)) => self.read_once(number, offset, length).await?,
+            bytes => bytes?,
+        };
+        counter!(READ_BYTES).increment(bytes.len() as u64);
+        Ok(bytes)
+    }
+
+    pub async fn readlink(&self, number: u64) -> Result<Bytes> {
+        self.read_once(number, 0, MAX_TARGET_BYTES).await
+    }
+
+    pub async fn write(&self, number: u64, handle: u64, offset: u64, data: &[u8]) -> Result<()> {
+        let end = offset.checked_add(data.len() as u64).filter(|end| *end <= MAX_VERSION_BYTES);
+        let end = end.ok_or(Errno(libc::EFBIG))?;
+        if data.is_empty() {
+            return Ok(());
+        }
+        let _moves = self.moves.read().await;
+        self.make_room(number, data.len() as u64 + EXTENT_COST).await?;
+        let mut state = self.state(number).await?;
+        self.pin(&self.path(number)?, &mut state).await?;
+        state.unstream(offset);
+        self.change(number, &mut state, handle, |draft| draft.write(offset, data))?;
+        state.is_due = true;
+        counter!(WRITTEN_BYTES).increment(data.len() as u64);
+        self.stream(number, &mut state, end).await;
+        Ok(())
+    }
+
+    /// `fallocate`: the file is at least so long. No space is reserved.
+    pub async fn extend(&self, number: u64, handle: u64, size: u64) -> Result<()> {
+        let _moves = self.moves.read().await;
+        let mut state = self.state(number).await?;
+        if size > self.attr(number)?.size {
+            self.resize(number, &mut state, handle, size).await?;
+        }
+        Ok(())
+    }
+
+    /// `copy_file_range` from the start of a committed file into an empty one. No content moves, and if the calls cover the
+    /// whole file, its commit is one `Copy`. Returns how many bytes were copied.
+    ///
+    /// # Errors
+    /// `EOPNOTSUPP` for any other range. The kernel then reads and writes.
+    pub async fn copy_range(&self, from: u64, to: u64, handle: u64, offset: u64, length: u64) -> Result<u64> {
+        const UNSUPPORTED: Errno = Errno(libc::EOPNOTSUPP);
+        let _moves = self.moves.read().await;
+        let (source, pin) = {
+            let mut state = self.state(from).await?;
+            // A writer's next commit may drop the version.
+            let source =
+                state.base.clone().filter(|_| from != to && state.draft.is_none() && state.writers == 0);
+            (source.ok_or(UNSUPPORTED)?, self.pin(&self.path(from)?, &mut state).await?)
+        };
+        let length = length.min(GIB).min(source.size.saturating_sub(offset));
+        if length == 0 {
+            return Ok(0);
+        }
+        let mut state = self.state(to).await?;
+        let continues = state.draft.as_ref().is_some_and(|draft| {
+            let journal = &draft.journal;
+            let is_same = journal.base.as_ref().is_some_and(|base| base.is(&source));
+            is_same && journal.extents.is_empty() && journal.inherited == offset
+        });
+        if self.attr(to)?.size != offset || (offset > 0 && !continues) {
+            return Err(UNSUPPORTED);
+        }
+        // With its content type and tags, so that `mv` keeps them when it has to copy a folder.
+        let (base, labels) = (Some((*source).clone()), source.labels.clone());
+        state.unstream(0);
+        self.change(to, &mut state, handle, |draft| {
+            draft.note(Record::Inherit { base, bytes: offset + length, labels })
+        })?;
+        (state.pin, state.is_due) = (pin, true);
+        Ok(length)
+    }
+
+    pub(super) async fn resize(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        handle: u64,
+        size: u64,
+    ) -> Result<()> {
+        if size > MAX_VERSION_BYTES {
+            return Err(Errno(libc::EFBIG));
+        }
+        if size > 0 {
+            self.pin(&self.path(number)?, state).await?;
+        }
+        state.unstream(size);
+        self.change(number, state, handle, |draft| draft.note(Record::Resize { size }))
+    }
+
+    /// Applies a change to the draft, which is begun if there is none.
+    pub(super) fn change(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        handle: u64,
+        change: impl FnOnce(&mut Draft) -> io::Result<()>,
+    ) -> Result<()> {
+        let is_new = state.draft.is_none();
+        let mut draft = match state.draft.take() {
+            Some(draft) => draft,
+            None => self.begin_draft(number, state)?,
+        };
+        if let Err(error) = change(&mut draft) {
+            if is_new {
+                draft.remove();
+            } else {
+                state.draft = Some(draft);
+            }
+            return Err(of_spool(error).into());
+        }
+        let (size, cost, time_ns) = (draft.journal.size, draft.cost, now_ns());
+        (state.draft, state.writer) = (Some(draft), handle);
+        let mut tree = self.tree();
+        let inode = tree.inodes.get(number)?;
+        (inode.attr.size, inode.attr.mtime_ns, inode.attr.ctime_ns) = (size, time_ns, time_ns);
+        if !inode.is_removed {
+            tree.inodes.dirty.entry(number).or_default().spool_bytes = cost;
+        }
+        Ok(())
+    }
+
+    /// A range of a draft, in a buffer that can be sealed in place.
+    pub(super) async fn fill(
+        &self,
+        draft: &Draft,
+        pin: Option<&Arc<dyn Content>>,
+        offset: u64,
+        length: u64,
+    ) -> StoreResult<BytesMut> {
+        let is_chunk = length > MAX_INLINE_BYTES as u64;
+        let mut bytes = if is_chunk { Writer::buffer(length) } else { BytesMut::new() };
+        bytes.resize(length as usize, 0);
+        let journal = &draft.journal;
+        if let Some((from, to)) = journal.extents.unwritten(offset, journal.inherited.min(offset + length)) {
+            let pin = pin.ok_or_else(|| DfsError::new(ErrorCode::Internal, "a draft lacks its version"))?;
+            let old = self.patiently(|| pin.read(from, to - from)).await?;
+            bytes[(from - offset) as usize..(to - offset) as usize].copy_from_slice(&old);
+        }
+        draft.overlay(offset, &mut bytes).map_err(of_spool)?;
+        Ok(bytes)
+    }
+
+    async fn read_once(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
+        let mut state = self.state(number).await?;
+        let length = length.min(self.attr(number)?.size.saturating_sub(offset));
+        if length == 0 {
+            return Ok(Bytes::new());
+        }
+        let pin = self.pin(&self.path(number)?, &mut state).await?;
+        if let Some(draft) = &state.draft {
+            return Ok(self.fill(draft, pin.as_ref(), offset, length).await?.freeze());
+        }
+        // Reads of a committed version run side by side.
+        drop(state);
+        let pin = pin.ok_or(Errno(libc::EIO))?;
+        Ok(self.patiently(|| pin.read(offset, length)).await?)
+    }
+
+    fn begin_draft(&self, number: u64, state: &FileState) -> Result<Draft> {
+        let (key, if_version, attr, is_removed) = {
+            let mut tree = self.tree();
+            let inode = tree.inodes.get(number)?;
+            (inode.path.clone(), inode.version, inode.attr, inode.is_removed)
+        };
+        let base = state.base.as_deref().cloned();
+        let labels = attr.label(&base.as_ref().map(|base| base.labels.clone()).unwrap_or_default());
+        let target = if is_removed { Record::Unlink } else { Record::Target { key, if_version } };
+        let records = [target, Record::Inherit { base, bytes: attr.size, labels }];
+        Ok(Draft::create(&self.spool, records).map_err(of_spool)?)
+    }
+
+    /// Commits the largest drafts until the spool can take so many bytes more. The file's next commit drops that version.
+    async fn make_room(&self, writing: u64, bytes: u64) -> Result<()> {
+        while self.spool.used() + bytes > self.options.spool_bytes {
+            let largest = {
+                let tree = self.tree();
+                let hopeful = tree
+                    .inodes
+                    .dirty
+                    .iter()
+                    .filter(|(number, backlog)| backlog.error.is_none() || **number == writing);
+                hopeful.max_by_key(|(_, backlog)| backlog.spool_bytes).map(|(number, _)| *number)
+            };
+            let Some(number) = largest else {
+                let message =
+                    "the spool is full of files that cannot be committed, or that are deleted and still open";
+                return Err(DfsError::new(ErrorCode::NoSpace, message).into());
+            };
+            let Ok(mut state) = self.state(number).await else { continue };
+            if self.spool.used() + bytes <= self.options.spool_bytes {
+                break;
+            }
+            match self.commit(number, &mut state, Patience::Caller).await {
+                // In an outage each further file would take the whole timeout.
+                Err(errno) if number == writing || errno == Errno(libc::EIO) => return Err(errno),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

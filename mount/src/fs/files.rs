@@ -1,0 +1,235 @@
+//! Opens and closes files. All handles of an inode share one state, as they share its page cache.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dfs_types::limits::MAX_INLINE_BYTES;
+
+use super::commit::{Patience, Stream};
+use super::{FileSystem, lock};
+use crate::attr::Attr;
+use crate::cache::Node;
+use crate::draft::Draft;
+use crate::error::{Errno, Result};
+use crate::store::{Content, Object, StoreResult};
+
+/// The kernel repeats an open that got `ESTALE` at once.
+const REOPEN_WITHIN: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub(crate) struct FileState {
+    /// The version that this mount has last read or committed.
+    pub(super) base: Option<Arc<Object>>,
+    /// The content that the draft inherits, or else that of `base`. None until it is needed.
+    pub(super) pin: Option<Arc<dyn Content>>,
+    pub(super) draft: Option<Draft>,
+    /// An upload that has the beginning of the draft.
+    pub(super) stream: Option<Stream>,
+    /// The draft is not streamed: it was not written in order, or its stream has failed.
+    pub(super) is_random: bool,
+    pub(super) writers: u32,
+    /// The handle that made the last change.
+    pub(super) writer: u64,
+    /// The next close commits. A file that was only created or truncated waits for its release: a shell closes a
+    /// duplicate of the descriptor before `>` has written anything.
+    pub(super) is_due: bool,
+    /// The handle for which `base` was committed. Its next commit drops that version.
+    pub(super) interim: Option<u64>,
+    /// The content was saved as a conflict copy, and the writer does not know yet.
+    pub(super) lost_race: bool,
+}
+
+impl FileState {
+    pub fn of(base: Option<Arc<Object>>) -> Self {
+        Self { base, ..Self::default() }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Access {
+    Read,
+    Write,
+    /// `O_TRUNC`.
+    Truncate,
+}
+
+/// The version that an open found in place of its inode's. The kernel repeats an open only once, so the second one takes
+/// this, and does not fail if the file has changed yet again.
+pub(super) struct StaleOpen {
+    path: String,
+    object: Object,
+    content: Arc<dyn Content>,
+    at: Instant,
+}
+
+impl FileSystem {
+    /// Pins the current version, and returns a handle.
+    ///
+    /// # Errors
+    /// `ESTALE` if the inode has another version. The kernel then looks the name up again.
+    pub async fn open(&self, number: u64, access: Access, thread: u32) -> Result<u64> {
+        let writes = access != Access::Read;
+        if writes {
+            self.check_writable()?;
+        }
+        let _moves = self.moves.read().await;
+        let mut state = self.state(number).await?;
+        let is_removed = self.tree().inodes.get(number)?.is_removed;
+        if state.draft.is_none() && !is_removed {
+            self.pin_current(number, &mut state, thread).await?;
+        }
+        let handle = self.new_handle(writes);
+        if access == Access::Truncate {
+            self.resize(number, &mut state, handle, 0).await?;
+        }
+        self.tree().inodes.get(number)?.opens += 1;
+        state.writers += u32::from(writes);
+        Ok(handle)
+    }
+
+    /// Each `close` of a descriptor, of which a handle can have many.
+    pub async fn flush(&self, number: u64, handle: u64) -> Result<()> {
+        if !writes(handle) {
+            return Ok(());
+        }
+        let _moves = self.moves.read().await;
+        let mut state = self.state(number).await?;
+        if state.is_due {
+            self.commit(number, &mut state, Patience::Caller).await?;
+        }
+        report_race(&mut state)
+    }
+
+    pub async fn fsync(&self, number: u64) -> Result<()> {
+        let _moves = self.moves.read().await;
+        let mut state = self.state(number).await?;
+        self.commit(number, &mut state, Patience::Caller).await?;
+        self.hold(number, &mut state).await;
+        report_race(&mut state)
+    }
+
+    /// The end of a handle. No caller waits for it, and the kernel may have forgotten the inode already.
+    pub async fn release(&self, number: u64, handle: u64) {
+        let _moves = self.moves.read().await;
+        let Ok(mut state) = self.state(number).await else { return };
+        if writes(handle) {
+            state.writers = state.writers.saturating_sub(1);
+            let is_untried = state.draft.as_ref().is_some_and(|draft| !draft.journal.is_closed());
+            if is_untried && (state.writers == 0 || state.writer == handle) {
+                // A failure is logged, and the commit is retried.
+                let _ = self.commit(number, &mut state, Patience::Background).await;
+            }
+            state.lost_race &= state.writers > 0;
+        }
+        let (is_last, is_removed) = self.tree().inodes.get(number).map_or((false, false), |inode| {
+            inode.opens = inode.opens.saturating_sub(1);
+            (inode.opens == 0, inode.is_removed)
+        });
+        if is_last && is_removed {
+            self.discard(number, &mut state);
+        }
+        if is_last && state.draft.is_none() {
+            state.pin = None;
+        }
+        self.forget(number, 0);
+    }
+
+    /// The content below the draft, or of the version. It is pinned now if it was not.
+    pub(super) async fn pin(
+        &self,
+        path: &str,
+        state: &mut FileState,
+    ) -> StoreResult<Option<Arc<dyn Content>>> {
+        let wanted = match &state.draft {
+            Some(draft) => draft.journal.base.as_ref().filter(|_| draft.journal.inherited > 0),
+            None => state.base.as_deref().filter(|base| base.size > 0),
+        };
+        let Some(wanted) = wanted else { return Ok(None) };
+        if state.pin.is_none() {
+            state.pin = Some(self.open_object(path, wanted).await?);
+        }
+        Ok(state.pin.clone())
+    }
+
+    /// Pins the version of an open file while it is current. Once it is replaced, that takes the History right.
+    pub(super) async fn hold(&self, number: u64, state: &mut FileState) {
+        let path = self
+            .tree()
+            .inodes
+            .get(number)
+            .ok()
+            .filter(|inode| inode.opens > 0)
+            .map(|inode| inode.path.clone());
+        if let Some(path) = path {
+            // The next read tries again, and has a caller for the error.
+            let _ = self.pin(&path, state).await;
+        }
+    }
+
+    /// The file has a new version with the same content. The old pin serves on if the new one cannot be had.
+    pub(super) async fn repin(&self, number: u64, state: &mut FileState) {
+        if state.base.as_ref().is_some_and(|base| base.size > MAX_INLINE_BYTES as u64) {
+            let old = state.pin.take();
+            self.hold(number, state).await;
+            state.pin = state.pin.take().or(old);
+        }
+    }
+
+    /// Another writer has changed the inode's path.
+    pub(super) fn stale(&self, number: u64, path: &str) -> Errno {
+        let mut tree = self.tree();
+        tree.inodes.detach(number);
+        tree.cache.doubt(path, Instant::now());
+        Errno(libc::ESTALE)
+    }
+
+    async fn open_object(&self, path: &str, wanted: &Object) -> StoreResult<Arc<dyn Content>> {
+        match self.patiently(|| self.store.open(path)).await? {
+            Some((current, content)) if current.is(wanted) => Ok(content),
+            _ => self.patiently(|| self.store.open_version(wanted)).await,
+        }
+    }
+
+    pub(super) async fn pin_current(&self, number: u64, state: &mut FileState, thread: u32) -> Result<()> {
+        let (path, position) = (self.path(number)?, self.tree().cache.position);
+        let base = state.base.clone().unwrap_or_default();
+        let first_try = lock(&self.stale_opens).remove(&thread);
+        let first_try = first_try.filter(|open| open.path == path && open.at.elapsed() < REOPEN_WITHIN);
+        let is_repeated = first_try.is_some();
+        let found = match first_try.filter(|open| open.object.is(&base)) {
+            Some(open) => Some((open.object, open.content)),
+            None => self.patiently(|| self.store.open(&path)).await?,
+        };
+        let Some((object, content)) = found else { return Err(self.stale(number, &path)) };
+        if object.is(&base) {
+            // Tags change without a new version.
+            (state.base, state.pin) = (Some(Arc::new(object)), Some(content));
+            return Ok(());
+        }
+        if is_repeated && let Ok(content) = self.patiently(|| self.store.open_version(&base)).await {
+            state.pin = Some(content);
+            return Ok(());
+        }
+        {
+            let mut tree = self.tree();
+            tree.inodes.detach(number);
+            tree.record(&path, Node::File(Arc::new(object.clone())), position);
+        }
+        let mut stale_opens = lock(&self.stale_opens);
+        stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
+        stale_opens.insert(thread, StaleOpen { path, object, content, at: Instant::now() });
+        Err(Errno(libc::ESTALE))
+    }
+
+    pub(super) fn attr(&self, number: u64) -> Result<Attr> {
+        Ok(self.tree().inodes.get(number)?.attr)
+    }
+}
+
+fn writes(handle: u64) -> bool {
+    handle & 1 == 1
+}
+
+fn report_race(state: &mut FileState) -> Result<()> {
+    if std::mem::take(&mut state.lost_race) { Err(Errno(libc::ESTALE)) } else { Ok(()) }
+}

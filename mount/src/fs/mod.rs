@@ -1,0 +1,281 @@
+//! The file system: the calls of the kernel, by inode number, over a [`Store`]. It knows neither FUSE nor the network.
+//!
+//! Locks, in the order in which they are taken: `moves`, the states of inodes (the lower number first), `tree`. No lock is
+//! held while the kernel is notified. A call must run to its end: do not drop its future.
+
+mod attributes;
+mod commit;
+mod content;
+mod files;
+mod lookup;
+mod names;
+mod rename;
+mod retry;
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::SyncSender;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use dfs_client::{DfsError, ErrorCode};
+use dfs_types::Backoff;
+use dfs_types::limits::MAX_KEY_BYTES;
+use tokio::sync::{Notify, OwnedMutexGuard, RwLock, Semaphore};
+
+pub(crate) use self::attributes::AttrChange;
+pub(crate) use self::files::{Access, FileState};
+pub(crate) use self::names::NewNode;
+use crate::attr::{Attr, Kind, now_ns};
+use crate::cache::{NameCache, Node, Sighting};
+use crate::error::{Errno, Result, is_transient};
+use crate::inodes::Inodes;
+use crate::options::MountOptions;
+use crate::path;
+use crate::spool::Spool;
+use crate::store::{Change, Store, StoreResult, Usage};
+
+const BACKOFF: Backoff = Backoff::from_millis(50, 1000);
+/// Chunks that are read from the spool at once, before they count in the memory of transfers.
+const CHUNK_BUFFERS: usize = 4;
+
+/// An inode as the kernel gets it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stat {
+    pub number: u64,
+    pub attr: Attr,
+    pub uid: u32,
+    pub gid: u32,
+    pub links: u32,
+    /// False: the kernel must ask again before it uses this.
+    pub is_fresh: bool,
+}
+
+/// A name that the kernel must look up again.
+pub(crate) struct Invalidation {
+    pub parent: u64,
+    pub name: String,
+}
+
+struct Tree {
+    inodes: Inodes,
+    cache: NameCache,
+}
+
+impl Tree {
+    /// Notes what a mutation of this mount has made of a path.
+    fn record(&mut self, path: &str, node: Node, position: u64) {
+        self.cache.learn(path, Sighting { node, position }, Instant::now());
+    }
+
+    /// A name came or went.
+    fn touch_parent(&mut self, path: &str) {
+        self.cache.touch(path::split(path).0, Some(now_ns()));
+    }
+}
+
+pub(crate) struct FileSystem {
+    pub options: MountOptions,
+    store: Arc<dyn Store>,
+    spool: Arc<Spool>,
+    key_prefix: String,
+    /// The user and the group of this process.
+    owner: (u32, u32),
+    tree: Mutex<Tree>,
+    /// Shared by whatever uses a path in a mutation. The rename of a folder has it alone.
+    moves: RwLock<()>,
+    /// By handle.
+    listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
+    /// By thread.
+    stale_opens: Mutex<HashMap<u32, files::StaleOpen>>,
+    usage: Mutex<Option<(Instant, Usage)>>,
+    next_handle: AtomicU64,
+    buffers: Semaphore,
+    /// Ends the commits that are under way.
+    abandon: Notify,
+    /// False once the cluster has refused to drop a version. Each refusal is a line in the audit log.
+    may_drop: Arc<AtomicBool>,
+    invalidations: SyncSender<Invalidation>,
+}
+
+impl FileSystem {
+    pub fn new(
+        options: MountOptions,
+        store: Arc<dyn Store>,
+        spool: Arc<Spool>,
+        invalidations: SyncSender<Invalidation>,
+    ) -> Self {
+        let inodes = Inodes::new(Attr::new(Kind::Directory, options.dir_mode, now_ns()));
+        Self {
+            key_prefix: options.key_prefix(),
+            options,
+            store,
+            spool,
+            owner: (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw()),
+            tree: Mutex::new(Tree { inodes, cache: NameCache::default() }),
+            moves: RwLock::new(()),
+            listings: Mutex::default(),
+            stale_opens: Mutex::default(),
+            usage: Mutex::default(),
+            next_handle: AtomicU64::new(1),
+            buffers: Semaphore::new(CHUNK_BUFFERS),
+            abandon: Notify::new(),
+            may_drop: Arc::new(AtomicBool::new(true)),
+            invalidations,
+        }
+    }
+
+    /// Takes in a page of the change feed.
+    pub fn apply_changes(&self, changes: &[Change], cursor: u64) {
+        let (mut tree, now, time_ns) = (self.tree(), Instant::now(), now_ns());
+        for change in changes {
+            for path in tree.cache.apply(change, now, time_ns) {
+                let Some(number) = tree.inodes.at(&path) else { continue };
+                // To invalidate a directory would cut off the processes that work in it. Its entry expires within a second.
+                let is_file = tree.inodes.get(number).is_ok_and(|inode| inode.attr.kind != Kind::Directory);
+                if is_file && !tree.inodes.dirty.contains_key(&number) {
+                    self.invalidate(&tree, &path);
+                }
+            }
+        }
+        tree.cache.position = tree.cache.position.max(cursor);
+    }
+
+    /// Says whether the feed is followed without a gap.
+    pub fn set_feed_live(&self, is_live: bool) {
+        self.tree().cache.set_live(is_live, now_ns());
+    }
+
+    /// The feed begins anew at this cursor, which after a restore of the cluster is lower than those before.
+    pub fn restart_feed(&self, cursor: u64) {
+        let mut tree = self.tree();
+        tree.cache.position = cursor;
+        tree.cache.clear();
+    }
+
+    pub fn forget(&self, number: u64, lookups: u64) {
+        self.tree().inodes.forget(number, lookups);
+    }
+
+    /// It never fails and hardly waits, so that `df` works in an outage.
+    pub async fn usage(&self) -> Usage {
+        const LIFETIME: Duration = Duration::from_secs(2);
+        let known = *lock(&self.usage);
+        if let Some((_, usage)) = known.filter(|(at, _)| at.elapsed() < LIFETIME) {
+            return usage;
+        }
+        let usage = within(LIFETIME, self.store.usage()).await.ok();
+        let usage = usage.or(known.map(|(_, usage)| usage)).unwrap_or_default();
+        *lock(&self.usage) = Some((Instant::now(), usage));
+        usage
+    }
+
+    #[cfg(test)]
+    pub fn inode_count(&self) -> usize {
+        self.tree().inodes.count()
+    }
+
+    fn tree(&self) -> MutexGuard<'_, Tree> {
+        lock(&self.tree)
+    }
+
+    async fn state(&self, number: u64) -> Result<OwnedMutexGuard<FileState>> {
+        let state = Arc::clone(&self.tree().inodes.get(number)?.state);
+        Ok(state.lock_owned().await)
+    }
+
+    fn path(&self, number: u64) -> Result<String> {
+        Ok(self.tree().inodes.get(number)?.path.clone())
+    }
+
+    fn child(&self, parent: u64, name: &str) -> Result<String> {
+        let path = path::join(&self.path(parent)?, name);
+        if name.len() > path::MAX_NAME_BYTES || !self.fits(&path) {
+            return Err(Errno(libc::ENAMETOOLONG));
+        }
+        if path::is_name(name) { Ok(path) } else { Err(Errno(libc::EINVAL)) }
+    }
+
+    fn fits(&self, key: &str) -> bool {
+        self.key_prefix.len() + key.len() <= MAX_KEY_BYTES
+    }
+
+    fn check_writable(&self) -> Result<()> {
+        if self.options.read_only { Err(Errno(libc::EROFS)) } else { Ok(()) }
+    }
+
+    /// Odd if it may write. Never 0, which stands for a call without a handle.
+    fn new_handle(&self, writes: bool) -> u64 {
+        (self.next_handle.fetch_add(1, Ordering::Relaxed) << 1) | u64::from(writes)
+    }
+
+    fn stat(&self, tree: &mut Tree, number: u64) -> Result<Stat> {
+        let inode = tree.inodes.get(number)?;
+        let mut attr = inode.attr;
+        if attr.kind == Kind::Directory
+            && let Some(time_ns) = tree.cache.modified_ns(&inode.path)
+        {
+            (attr.mtime_ns, attr.ctime_ns) = (time_ns, time_ns.max(attr.ctime_ns));
+        }
+        if self.options.gid.is_some() {
+            attr.mode |= (attr.mode & 0o700) >> 3;
+        }
+        let shown =
+            |given: Option<u32>, stored: Option<u32>| given.or(stored.filter(|_| self.options.allow_other));
+        Ok(Stat {
+            number,
+            attr,
+            uid: shown(self.options.uid, attr.uid).unwrap_or(self.owner.0),
+            gid: shown(self.options.gid, attr.gid).unwrap_or(self.owner.1),
+            // For a directory, 1 tells `find` that its subdirectories are not counted.
+            links: u32::from(!inode.is_removed),
+            is_fresh: true,
+        })
+    }
+
+    /// For a response that the kernel counts as a lookup.
+    fn entry(&self, tree: &mut Tree, number: u64) -> Result<Stat> {
+        tree.inodes.get(number)?.lookups += 1;
+        self.stat(tree, number)
+    }
+
+    /// If the queue is full, the kernel's entry expires within a second.
+    fn invalidate(&self, tree: &Tree, path: &str) {
+        let (parent, name) = path::split(path);
+        if let Some(parent) = tree.inodes.at(parent) {
+            let _ = self.invalidations.try_send(Invalidation { parent, name: name.to_owned() });
+        }
+    }
+
+    /// Repeats a call through an outage, for at most the mount's timeout.
+    async fn patiently<T, F>(&self, call: impl Fn() -> F) -> StoreResult<T>
+    where
+        F: Future<Output = StoreResult<T>>,
+    {
+        let (start, mut retry) = (Instant::now(), 0);
+        let left = || self.options.timeout.saturating_sub(start.elapsed());
+        loop {
+            let error = match within(left(), call()).await {
+                Err(error) if is_transient(&error) => error,
+                outcome => return outcome,
+            };
+            tokio::time::sleep(BACKOFF.delay(retry).min(left())).await;
+            if left().is_zero() {
+                return Err(error);
+            }
+            retry += 1;
+        }
+    }
+}
+
+async fn within<T>(limit: Duration, call: impl Future<Output = StoreResult<T>>) -> StoreResult<T> {
+    tokio::time::timeout(limit, call).await.unwrap_or_else(|_| Err(timed_out()))
+}
+
+fn timed_out() -> DfsError {
+    DfsError::new(ErrorCode::Timeout, "the cluster did not respond in time")
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

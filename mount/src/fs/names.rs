@@ -1,0 +1,252 @@
+//! Makes and removes names: files, symlinks and directories.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use dfs_client::ErrorCode;
+use tokio::sync::OwnedMutexGuard;
+
+use super::commit::version_of;
+use super::{FileState, FileSystem, Stat};
+use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
+use crate::cache::Node;
+use crate::draft::Record;
+use crate::error::{Errno, Result, is_transient};
+use crate::path;
+use crate::store::{Committed, Content, Labels, Mutation, StoreResult};
+
+const SETGID: u32 = 0o2000;
+
+/// The mode of a new inode, and who makes it.
+#[derive(Clone, Copy)]
+pub(crate) struct NewNode {
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
+}
+
+impl FileSystem {
+    /// Makes a file and opens it. An exclusive one is committed at once, so lock files work between machines.
+    pub async fn create(
+        &self,
+        parent: u64,
+        name: &str,
+        new: NewNode,
+        is_exclusive: bool,
+    ) -> Result<(Stat, u64)> {
+        self.check_writable()?;
+        let _moves = self.moves.read().await;
+        let (path, attr) = (self.child(parent, name)?, self.new_attr(parent, Kind::File, new)?);
+        let handle = self.new_handle(true);
+        let (stat, is_permanent) = if is_exclusive {
+            self.put_node(&path, attr, Bytes::new()).await?
+        } else {
+            // The kernel has a miss that may be a minute old. Otherwise the whole write would end as a conflict copy.
+            if self.patiently(|| self.store.stat(&path)).await?.is_some() {
+                self.tree().cache.doubt(&path, Instant::now());
+                return Err(Errno(libc::ESTALE));
+            }
+            let mut tree = self.tree();
+            let position = tree.cache.position;
+            // Later than any sighting, until the draft holds the inode.
+            let number = tree.inodes.insert(&path, attr, None, position + 1);
+            tree.touch_parent(&path);
+            (self.entry(&mut tree, number)?, true)
+        };
+        let mut state = self.state(stat.number).await?;
+        if !is_exclusive && let Err(errno) = self.change(stat.number, &mut state, handle, |_| Ok(())) {
+            self.forget(stat.number, 1);
+            return Err(errno);
+        }
+        (state.writers, state.writer, state.interim) =
+            (state.writers + 1, handle, (!is_permanent).then_some(handle));
+        let mut tree = self.tree();
+        tree.inodes.get(stat.number)?.opens += 1;
+        Ok((self.stat(&mut tree, stat.number)?, handle))
+    }
+
+    pub async fn symlink(&self, parent: u64, name: &str, target: Bytes, new: NewNode) -> Result<Stat> {
+        self.check_writable()?;
+        if target.len() as u64 > MAX_TARGET_BYTES {
+            return Err(Errno(libc::ENAMETOOLONG));
+        }
+        let _moves = self.moves.read().await;
+        let attr = Attr { size: target.len() as u64, ..self.new_attr(parent, Kind::Symlink, new)? };
+        let (stat, _) = self.put_node(&self.child(parent, name)?, attr, target.clone()).await?;
+        self.state(stat.number).await?.pin = Some(Arc::new(target) as Arc<dyn Content>);
+        Ok(stat)
+    }
+
+    pub async fn mkdir(&self, parent: u64, name: &str, new: NewNode) -> Result<Stat> {
+        self.check_writable()?;
+        let _moves = self.moves.read().await;
+        let path = self.child(parent, name)?;
+        // The marker's condition sees neither a file of this name nor keys inside.
+        let seen = self.query(&path).await?;
+        if !matches!(seen.node, Node::Missing) {
+            return Err(Errno(libc::EEXIST));
+        }
+        let (stat, _) =
+            self.put_node(&path, self.new_attr(parent, Kind::Directory, new)?, Bytes::new()).await?;
+        self.tree().cache.learn_listing(&path, &BTreeMap::new(), seen.position, Instant::now());
+        Ok(stat)
+    }
+
+    /// Open handles keep the content, and what they write is not committed.
+    pub async fn unlink(&self, parent: u64, name: &str) -> Result<()> {
+        self.check_writable()?;
+        let _moves = self.moves.read().await;
+        let path = self.child(parent, name)?;
+        let mut held = self.state_at(&path).await;
+        let mut is_stored = true;
+        if let Some((number, state)) = &mut held {
+            self.hold(*number, state).await;
+            // A file that was never committed has no key to delete. One that is there belongs to another writer.
+            is_stored = state.draft.as_ref().is_none_or(|draft| draft.journal.if_version != 0);
+        }
+        if is_stored {
+            self.delete(&path, &path).await?;
+        }
+        if let Some((number, mut state)) = held {
+            self.remove(number, &mut state);
+        }
+        self.left(&path).await;
+        Ok(())
+    }
+
+    pub async fn rmdir(&self, parent: u64, name: &str) -> Result<()> {
+        self.check_writable()?;
+        let _moves = self.moves.read().await;
+        let path = self.child(parent, name)?;
+        let (marker, has_drafts) = (path::prefix(&path), !self.tree().inodes.dirty_below(&path).is_empty());
+        let keys = self.first_keys(&marker, 2).await?;
+        if has_drafts || keys.iter().any(|(key, _)| *key != marker) {
+            return Err(Errno(libc::ENOTEMPTY));
+        }
+        if !keys.is_empty() {
+            self.delete(&marker, &path).await?;
+        }
+        if let Some((number, mut state)) = self.state_at(&path).await {
+            self.remove(number, &mut state);
+        }
+        // It may have hidden a file.
+        self.tree().cache.doubt(&path, Instant::now());
+        self.left(&path).await;
+        Ok(())
+    }
+
+    /// The inode of a path, locked.
+    async fn state_at(&self, path: &str) -> Option<(u64, OwnedMutexGuard<FileState>)> {
+        let number = self.tree().inodes.at(path)?;
+        let state = self.state(number).await.ok()?;
+        // A commit that held the lock may have made it a conflict copy.
+        let is_there = self.tree().inodes.at(path) == Some(number);
+        is_there.then_some((number, state))
+    }
+
+    /// The inode has lost its name through this mount.
+    pub(super) fn remove(&self, number: u64, state: &mut FileState) {
+        let is_open = {
+            let mut tree = self.tree();
+            tree.inodes.detach(number);
+            tree.inodes.get(number).is_ok_and(|inode| {
+                inode.is_removed = true;
+                inode.opens > 0
+            })
+        };
+        state.stream = None;
+        if !is_open {
+            self.discard(number, state);
+        } else if let Some(draft) = &mut state.draft {
+            // At worst the next mount saves a file that was deleted.
+            let _ = draft.note(Record::Unlink);
+            self.settle(number);
+        }
+        self.forget(number, 0);
+    }
+
+    /// A name has left its directory. If that was the last key of a directory without a marker, it gets one, because a
+    /// directory must not vanish under `rm -r` or under a process that works in it.
+    pub(super) async fn left(&self, path: &str) {
+        self.tree().touch_parent(path);
+        let directory = path::split(path).0;
+        let cached = self.tree().cache.get(directory, Instant::now());
+        if directory.is_empty() || cached.is_some_and(|seen| matches!(seen.node, Node::Directory(Some(_)))) {
+            return;
+        }
+        let marker = path::prefix(directory);
+        if self.first_keys(&marker, 1).await.is_ok_and(|keys| keys.is_empty()) {
+            let labels =
+                Attr::new(Kind::Directory, self.options.dir_mode, now_ns()).label(&Labels::default());
+            // The removal has succeeded, whatever becomes of this.
+            if let Ok(committed) = self.put_new(&marker, &Bytes::new(), &labels).await {
+                let node = Node::Directory(Some(version_of(&committed, 0, &labels)));
+                self.tree().record(directory, node, committed.position);
+            }
+        }
+    }
+
+    async fn delete(&self, key: &str, path: &str) -> Result<()> {
+        match self.patiently(|| self.store.mutate(Mutation::Delete { key })).await {
+            Ok(committed) => self.tree().record(path, Node::Missing, committed.position),
+            Err(error) => {
+                self.tree().cache.doubt(path, Instant::now());
+                if error.code != ErrorCode::NotFound {
+                    return Err(error.into());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Commits a new file, symlink or marker. Also returns whether the bucket keeps that version for good.
+    async fn put_node(&self, path: &str, attr: Attr, content: Bytes) -> Result<(Stat, bool)> {
+        let is_directory = attr.kind == Kind::Directory;
+        let key = if is_directory { path::prefix(path) } else { path.to_owned() };
+        let labels = attr.label(&Labels::default());
+        let outcome = self.put_new(&key, &content, &labels).await;
+        let mut tree = self.tree();
+        let committed = outcome.map_err(|error| {
+            tree.cache.doubt(path, Instant::now());
+            if error.code == ErrorCode::VersionMismatch { Errno(libc::EEXIST) } else { error.into() }
+        })?;
+        let object = version_of(&committed, attr.size, &labels);
+        let number = tree.inodes.insert(path, attr, Some(Arc::clone(&object)), committed.position);
+        let node = if is_directory { Node::Directory(Some(object)) } else { Node::File(object) };
+        tree.record(path, node, committed.position);
+        tree.touch_parent(path);
+        tree.cache.touch(path, None);
+        Ok((self.entry(&mut tree, number)?, committed.is_permanent))
+    }
+
+    /// Fails with `version_mismatch` if the key is taken, unless an attempt whose response was lost has taken it.
+    async fn put_new(&self, key: &str, content: &Bytes, labels: &Labels) -> StoreResult<Committed> {
+        let attempts = AtomicU32::new(0);
+        let put = || {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            self.store.mutate(Mutation::Put { key, content, labels, if_version: Some(0) })
+        };
+        match self.patiently(put).await {
+            Err(error) if !is_transient(&error) && attempts.load(Ordering::Relaxed) > 1 => {
+                // The mtime has nanoseconds, so it tells whose put this was.
+                let current = self.patiently(|| self.store.stat(key)).await?;
+                current
+                    .filter(|object| object.labels.metadata == labels.metadata)
+                    .map(Committed::found)
+                    .ok_or(error)
+            }
+            outcome => outcome,
+        }
+    }
+
+    fn new_attr(&self, parent: u64, kind: Kind, new: NewNode) -> Result<Attr> {
+        let parent = self.stat(&mut self.tree(), parent)?;
+        let inherits = parent.attr.mode & SETGID != 0;
+        let mode = if inherits && kind == Kind::Directory { new.mode | SETGID } else { new.mode };
+        let (uid, gid) = self.stored_owner(Some(new.uid), Some(if inherits { parent.gid } else { new.gid }));
+        Ok(Attr { uid, gid, ..Attr::new(kind, mode, now_ns()) })
+    }
+}

@@ -1,0 +1,217 @@
+//! Renames files and folders. An upload is bound to its key, so drafts are committed before they move.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Instant;
+
+use dfs_client::ErrorCode;
+
+use super::commit::{Patience, version_of};
+use super::{FileState, FileSystem};
+use crate::attr::Kind;
+use crate::cache::Node;
+use crate::error::{Errno, Result};
+use crate::path;
+use crate::store::{Committed, Mutation, Object};
+
+impl FileSystem {
+    /// `replaces` is false for `RENAME_NOREPLACE`. The kernel has checked that both names are of one kind.
+    ///
+    /// # Errors
+    /// `EXDEV` for a folder that cannot move in one step. `mv` then copies it.
+    pub async fn rename(&self, from: (u64, &str), to: (u64, &str), replaces: bool) -> Result<()> {
+        self.check_writable()?;
+        let source = self.lookup(from.0, from.1).await?;
+        let outcome = if source.attr.kind == Kind::Directory {
+            let _moves = self.moves.write().await;
+            self.rename_folder(source.number, to, replaces).await
+        } else {
+            let _moves = self.moves.read().await;
+            self.rename_file(source.number, from, to, replaces).await
+        };
+        self.forget(source.number, 1);
+        outcome
+    }
+
+    async fn rename_file(
+        &self,
+        number: u64,
+        from: (u64, &str),
+        to: (u64, &str),
+        replaces: bool,
+    ) -> Result<()> {
+        let (from, to) = (self.child(from.0, from.1)?, self.child(to.0, to.1)?);
+        let target = self.tree().inodes.at(&to);
+        if from == to || target == Some(number) {
+            return Ok(());
+        }
+        let mut replaced = None;
+        if let Some(target) = target.filter(|target| *target < number) {
+            replaced = self.state(target).await.ok();
+        }
+        let mut state = self.state(number).await?;
+        if let Some(target) = target.filter(|target| *target > number) {
+            replaced = self.state(target).await.ok();
+        }
+        // A commit that held the lock may have made it a conflict copy.
+        let target = target.filter(|target| self.tree().inodes.at(&to) == Some(*target));
+        let mut replaced = target.zip(replaced);
+        self.commit(number, &mut state, Patience::Caller).await?;
+        if self.path(number)? != from {
+            // After `ESTALE` the kernel would try again, and rename the file of the writer who has won.
+            return Err(Errno(libc::EIO));
+        }
+        if let Some((target, state)) = &mut replaced {
+            self.hold(*target, state).await;
+        }
+        let base = state.base.clone().ok_or(Errno(libc::ENOENT))?;
+        let committed = self.move_object(number, &base, (&from, &to), replaces).await?;
+        if let Some((target, mut state)) = replaced {
+            self.remove(target, &mut state);
+        }
+        let object = version_of(&committed, base.size, &base.labels);
+        {
+            let mut tree = self.tree();
+            tree.inodes.rename(number, &to, committed.position);
+            tree.record(&from, Node::Missing, committed.position);
+            tree.record(&to, Node::File(Arc::clone(&object)), committed.position);
+            tree.touch_parent(&to);
+        }
+        self.moved(number, &mut state, object).await?;
+        drop(state);
+        self.left(&from).await;
+        Ok(())
+    }
+
+    async fn move_object(
+        &self,
+        number: u64,
+        base: &Object,
+        (from, to): (&str, &str),
+        replaces: bool,
+    ) -> Result<Committed> {
+        let attempts = AtomicU32::new(0);
+        let rename = || {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            self.store.mutate(Mutation::Rename { from, to, if_version: base.version, replaces })
+        };
+        let error = match self.patiently(rename).await {
+            Ok(committed) => return Ok(committed),
+            Err(error) => error,
+        };
+        self.doubt_both(from, to);
+        if !matches!(error.code, ErrorCode::NotFound | ErrorCode::VersionMismatch) {
+            return Err(error.into());
+        }
+        let is_repeated = attempts.load(Ordering::Relaxed) > 1 && error.code == ErrorCode::NotFound;
+        match self.patiently(|| self.store.stat(to)).await? {
+            Some(there) if is_repeated && is_alike(&there, base) => Ok(Committed::found(there)),
+            Some(_) if !replaces => Err(Errno(libc::EEXIST)),
+            _ => Err(self.stale(number, from)),
+        }
+    }
+
+    async fn rename_folder(&self, number: u64, to: (u64, &str), replaces: bool) -> Result<()> {
+        let (from, to) = (self.path(number)?, self.child(to.0, to.1)?);
+        if from == to {
+            return Ok(());
+        }
+        match self.query(&to).await?.node {
+            Node::Missing => {}
+            _ if !replaces => return Err(Errno(libc::EEXIST)),
+            Node::File(_) => return Err(Errno(libc::ENOTDIR)),
+            Node::Directory(_) | Node::Prefix => {}
+        }
+        if !self.tree().inodes.dirty_below(&to).is_empty() {
+            return Err(Errno(libc::ENOTEMPTY));
+        }
+        let drafts = self.tree().inodes.dirty_below(&from);
+        for (file, _) in drafts {
+            let mut state = self.state(file).await?;
+            self.commit(file, &mut state, Patience::Caller).await?;
+        }
+        let position = self.move_keys(&from, &to).await?;
+        let mut open_files = Vec::new();
+        {
+            let mut tree = self.tree();
+            if let Some(target) = tree.inodes.at(&to) {
+                tree.inodes.get(target)?.is_removed = true;
+            }
+            for inside in tree.inodes.below(&from) {
+                let inode = tree.inodes.get(inside)?;
+                let path = format!("{to}{}", &inode.path[from.len()..]);
+                open_files.extend((inode.opens > 0).then_some(inside));
+                tree.inodes.rename(inside, &path, position);
+            }
+            tree.inodes.rename(number, &to, position);
+            tree.record(&from, Node::Missing, position);
+            tree.record(&to, Node::Prefix, position);
+            tree.cache.forget_below(&from);
+            tree.cache.forget_below(&to);
+            tree.touch_parent(&to);
+        }
+        // In some buckets a file gets a new version when it moves. A closed one then gets a new inode at its next lookup.
+        for file in open_files {
+            let (Ok(mut state), Ok(path)) = (self.state(file).await, self.path(file)) else { continue };
+            // If this fails, the file's next commit is at worst a conflict copy.
+            let Ok(Some(there)) = self.patiently(|| self.store.stat(&path)).await else { continue };
+            if there.version <= position && state.base.as_ref().is_some_and(|base| is_alike(&there, base)) {
+                self.moved(file, &mut state, Arc::new(there)).await?;
+            }
+        }
+        self.left(&from).await;
+        Ok(())
+    }
+
+    /// Returns a position at which the keys have moved.
+    async fn move_keys(&self, from: &str, to: &str) -> Result<u64> {
+        let attempts = AtomicU32::new(0);
+        let rename = || {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            self.store.mutate(Mutation::RenameFolder { from, to })
+        };
+        let error = match self.patiently(rename).await {
+            Ok(committed) => return Ok(committed.position),
+            Err(error) => error,
+        };
+        self.doubt_both(from, to);
+        let is_refused = matches!(error.code, ErrorCode::NotFound | ErrorCode::AlreadyExists);
+        if is_refused
+            && attempts.load(Ordering::Relaxed) > 1
+            && self.first_keys(&path::prefix(from), 1).await?.is_empty()
+            && !self.first_keys(&path::prefix(to), 1).await?.is_empty()
+        {
+            return Ok(self.tree().cache.position);
+        }
+        Err(match error.code {
+            ErrorCode::Unimplemented => Errno(libc::EXDEV),
+            ErrorCode::NotFound => Errno(libc::ENOENT),
+            ErrorCode::AlreadyExists => Errno(libc::ENOTEMPTY),
+            _ => error.into(),
+        })
+    }
+
+    /// The inode's content is that of `object` now.
+    pub(super) async fn moved(&self, number: u64, state: &mut FileState, object: Arc<Object>) -> Result<()> {
+        self.tree().inodes.get(number)?.version = object.version;
+        let is_same = state.base.as_ref().is_some_and(|base| base.is(&object));
+        (state.base, state.interim) = (Some(object), None);
+        if is_same {
+            self.hold(number, state).await;
+        } else {
+            self.repin(number, state).await;
+        }
+        Ok(())
+    }
+
+    fn doubt_both(&self, from: &str, to: &str) {
+        let mut tree = self.tree();
+        tree.cache.doubt(from, Instant::now());
+        tree.cache.doubt(to, Instant::now());
+    }
+}
+
+/// The metadata of a file that a mount or `sync` wrote has its mtime in nanoseconds.
+fn is_alike(one: &Object, other: &Object) -> bool {
+    one.size == other.size && one.labels.metadata == other.labels.metadata
+}

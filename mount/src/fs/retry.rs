@@ -1,0 +1,152 @@
+//! Drafts that outlive their close: those whose commit failed, and those that an earlier mount has left.
+
+use std::time::{Duration, Instant};
+
+use dfs_client::DfsError;
+use dfs_types::Backoff;
+use futures::StreamExt as _;
+use metrics::gauge;
+
+use super::commit::Patience;
+use super::{FileState, FileSystem, Tree};
+use crate::attr::{Attr, Kind};
+use crate::draft::Draft;
+use crate::inodes::Backlog;
+use crate::spool::PendingFile;
+use crate::store::{Object, StoreResult};
+use crate::telemetry::FAILED_FILES;
+
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);
+const COMMITS_AT_ONCE: usize = 8;
+const DRAIN_PAUSE: Duration = Duration::from_millis(500);
+
+impl FileSystem {
+    /// Takes over the drafts of an earlier mount, oldest first. One that was still being written gets a conflict key, so that
+    /// half a file never replaces a whole one.
+    pub async fn adopt(&self, drafts: Vec<Draft>) -> StoreResult<()> {
+        for mut draft in drafts {
+            let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
+            if is_taken || !draft.is_whole() {
+                let key = draft.journal.key.clone();
+                self.divert(&mut draft)?;
+                let copy = &draft.journal.key;
+                tracing::warn!(
+                    ?key,
+                    ?copy,
+                    "an earlier mount did not finish this file: it is saved as a conflict copy"
+                );
+            }
+            let journal = &draft.journal;
+            let shown = Object { size: journal.size, labels: journal.labels.clone(), ..Object::default() };
+            let attr = Attr { kind: Kind::File, ..Attr::of_file(&shown, &self.options) };
+            let attr = Attr { ctime_ns: attr.mtime_ns, ..attr };
+            let number = self.tree().inodes.insert(&journal.key, attr, None, 0);
+            let backlog =
+                Backlog { spool_bytes: draft.cost, retry_at: Some(Instant::now()), ..Backlog::default() };
+            self.tree().inodes.dirty.insert(number, backlog);
+            if let Ok(mut state) = self.state(number).await {
+                (state.draft, state.is_due) = (Some(draft), true);
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the commits again whose backoff has passed.
+    pub async fn retry_due(&self) {
+        let now = Instant::now();
+        self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now)).await;
+    }
+
+    /// Commits all drafts, also those of open files. Returns those that are left after `patience`, synced.
+    pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
+        let start = Instant::now();
+        let commits = async {
+            loop {
+                self.commit_where(|_| true).await;
+                if self.pending().is_empty() || start.elapsed() + DRAIN_PAUSE >= patience {
+                    break;
+                }
+                tokio::time::sleep(DRAIN_PAUSE).await;
+            }
+        };
+        // An abandoned commit fails, which syncs its draft.
+        let mut commits = std::pin::pin!(commits);
+        let mut wait = patience;
+        while tokio::time::timeout(wait, &mut commits).await.is_err() {
+            self.abandon.notify_waiters();
+            wait = Duration::from_millis(10);
+        }
+        self.pending()
+    }
+
+    pub fn pending(&self) -> Vec<PendingFile> {
+        let mut tree = self.tree();
+        let errors: Vec<_> =
+            tree.inodes.dirty.iter().map(|(number, backlog)| (*number, backlog.error.clone())).collect();
+        let pending = errors.into_iter().filter_map(|(number, error)| {
+            let inode = tree.inodes.get(number).ok()?;
+            Some(PendingFile {
+                key: format!("{}{}", self.key_prefix, inode.path),
+                bytes: inode.attr.size,
+                error,
+            })
+        });
+        pending.collect()
+    }
+
+    /// After a commit that failed.
+    pub(super) fn postpone(&self, number: u64, state: &mut FileState, error: &DfsError) {
+        let Some(draft) = &mut state.draft else { return };
+        if let Err(error) = draft.park(&error.message) {
+            tracing::error!(key = ?draft.journal.key, %error, "cannot sync the spool");
+        }
+        let mut tree = self.tree();
+        let backlog = tree.inodes.dirty.entry(number).or_default();
+        if backlog.error.replace(error.message.clone()).is_none() {
+            tracing::error!(
+                key = ?draft.journal.key, code = %error.code, error = ?error.message,
+                "a commit failed: the file stays in the spool and is retried"
+            );
+        }
+        backlog.retry_at = Some(Instant::now() + RETRY_BACKOFF.delay(backlog.failures));
+        backlog.failures = backlog.failures.saturating_add(1);
+        count_failed(&tree);
+    }
+
+    /// The inode has nothing to commit any more.
+    pub(super) fn settle(&self, number: u64) {
+        let mut tree = self.tree();
+        if tree.inodes.dirty.remove(&number).is_some_and(|backlog| backlog.error.is_some()) {
+            count_failed(&tree);
+        }
+        tree.inodes.forget(number, 0);
+    }
+
+    async fn commit_where(&self, is_wanted: impl Fn(&Backlog) -> bool) {
+        let numbers: Vec<u64> = {
+            let tree = self.tree();
+            tree.inodes
+                .dirty
+                .iter()
+                .filter(|(_, backlog)| is_wanted(backlog))
+                .map(|(number, _)| *number)
+                .collect()
+        };
+        futures::stream::iter(numbers)
+            .for_each_concurrent(COMMITS_AT_ONCE, |number| self.commit_alone(number))
+            .await;
+    }
+
+    async fn commit_alone(&self, number: u64) {
+        let _moves = self.moves.read().await;
+        if let Ok(mut state) = self.state(number).await {
+            // A failure is in the backlog.
+            let _ = self.commit(number, &mut state, Patience::Background).await;
+        }
+    }
+}
+
+fn count_failed(tree: &Tree) {
+    gauge!(FAILED_FILES)
+        .set(tree.inodes.dirty.values().filter(|backlog| backlog.error.is_some()).count() as f64);
+}

@@ -1,0 +1,529 @@
+//! Translates between FUSE and the file system. Locks, extended attributes and hard links are left to the defaults: the
+//! kernel keeps locks by itself, and refuses the other two.
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use bytes::Bytes;
+use fuser::asynchronous::{
+    AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, DirEntPlusList, DirEntPlusListBuilder,
+    EntryResponse, OpenResponse, ReadResponse, RequestContext, Result, SetAttr, StatfsResponse, WriteData,
+};
+use fuser::{
+    CopyFileRangeFlags, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget,
+    Generation, INodeNo, InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner,
+    RenameFlags, TimeOrNow, WriteFlags,
+};
+
+use crate::attr::{Kind, now_ns, unix_ns};
+use crate::fs::{Access, AttrChange, FileSystem, NewNode, Stat};
+use crate::{error, interrupt, telemetry};
+
+/// How long the kernel keeps names and attributes. After that it asks the mount's cache. So a lost invalidation is harmless.
+const TTL: Duration = Duration::from_secs(1);
+const BLOCK_BYTES: u32 = 4096;
+/// What programs take as the size of their buffers.
+const IO_BYTES: u32 = 128 << 10;
+/// The least that an entry of `readdirplus` takes.
+const ENTRY_BYTES: usize = 160;
+/// What `statfs` shows as free without a quota.
+const PLENTY: u64 = 1 << 50;
+
+pub(crate) struct Adapter {
+    pub fs: Arc<FileSystem>,
+    /// False if another process has mounted, which may be in another PID namespace.
+    pub sees_callers: bool,
+}
+
+/// What a response makes the kernel hold. It is given back if the caller was interrupted and never gets the response.
+#[derive(Default)]
+struct Holdings {
+    lookups: Vec<u64>,
+    handle: Option<(u64, u64)>,
+}
+
+impl Holdings {
+    fn of(stat: &Stat) -> Self {
+        Self { lookups: vec![stat.number], handle: None }
+    }
+}
+
+/// An entry of a directory: the offset behind it, its name, its inode.
+type Listed = (u64, String, Stat);
+
+impl Adapter {
+    async fn run<T, F>(
+        &self,
+        context: &RequestContext,
+        name: &'static str,
+        call: impl FnOnce(Arc<FileSystem>) -> F,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = error::Result<T>> + Send + 'static,
+    {
+        self.run_holding(context, name, call, |_| Holdings::default()).await
+    }
+
+    /// An interrupted call goes on as a task, so that it leaves nothing half done.
+    async fn run_holding<T, F>(
+        &self,
+        context: &RequestContext,
+        name: &'static str,
+        call: impl FnOnce(Arc<FileSystem>) -> F,
+        holdings: impl FnOnce(&T) -> Holdings + Send + 'static,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = error::Result<T>> + Send + 'static,
+    {
+        let (start, mut call) = (Instant::now(), Box::pin(call(Arc::clone(&self.fs))));
+        let outcome = tokio::select! {
+            biased;
+            outcome = &mut call => Some(outcome),
+            () = interrupt::requested(context, self.sees_callers) => None,
+        };
+        let outcome = outcome.unwrap_or_else(|| {
+            let fs = Arc::clone(&self.fs);
+            tokio::spawn(async move {
+                let held = call.await.map(|result| holdings(&result)).unwrap_or_default();
+                if let Some((number, handle)) = held.handle {
+                    fs.release(number, handle).await;
+                }
+                held.lookups.into_iter().for_each(|number| fs.forget(number, 1));
+            });
+            Err(error::Errno(libc::EINTR))
+        });
+        telemetry::operation(name, outcome.as_ref().err().map(|errno| errno.0), start.elapsed());
+        outcome.map_err(|errno| Errno::from_i32(errno.0))
+    }
+
+    /// Offers entries to `add` until it returns false. `counts`: the kernel takes each as a lookup.
+    async fn list(
+        &self,
+        context: &RequestContext,
+        (number, handle, offset): (u64, u64, u64),
+        capacity: usize,
+        counts: bool,
+        mut add: impl FnMut(&Listed) -> bool + Send,
+    ) -> Result<()> {
+        // The offsets 0 and 1 are those of `.` and `..`.
+        let (index, most) = (offset.saturating_sub(2) as usize, capacity / ENTRY_BYTES + 1);
+        let call = move |fs: Arc<FileSystem>| async move {
+            let (own, entries) = fs.readdir(number, handle, index, most).await?;
+            let entries = entries.into_iter().map(|entry| (entry.next as u64 + 2, entry.name, entry.stat));
+            Ok((own, entries.collect::<Vec<Listed>>()))
+        };
+        let holdings = |(_, entries): &(Stat, Vec<Listed>)| Holdings {
+            lookups: entries.iter().map(|entry| entry.2.number).collect(),
+            handle: None,
+        };
+        let (own, entries) = self.run_holding(context, "readdir", call, holdings).await?;
+        let dots =
+            [(1, ".".to_owned(), own), (2, "..".to_owned(), Stat { number: self.fs.parent(number), ..own })];
+        let mut has_room = dots.iter().filter(|dot| dot.0 > offset).all(&mut add);
+        for entry in &entries {
+            has_room = has_room && add(entry);
+            if !(has_room && counts) {
+                self.fs.forget(entry.2.number, 1);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl AsyncFilesystem for Adapter {
+    async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
+        // Each is an optimization that an old kernel may lack. The writeback cache stays off.
+        for capability in
+            [InitFlags::FUSE_ATOMIC_O_TRUNC, InitFlags::FUSE_DO_READDIRPLUS, InitFlags::FUSE_PARALLEL_DIROPS]
+        {
+            let _ = config.add_capabilities(capability);
+        }
+        let _ = config.set_max_write(1 << 20);
+        // Releases are background requests, and wait for commits. A few must not stop all read-ahead.
+        let _ = config.set_max_background(256);
+        Ok(())
+    }
+
+    async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
+        let name = text(name)?;
+        let call = move |fs: Arc<FileSystem>| async move { fs.lookup(parent.0, &name).await };
+        Ok(entry(&self.run_holding(context, "lookup", call, Holdings::of).await?))
+    }
+
+    async fn forget(&self, forgets: &[Forget]) {
+        forgets.iter().for_each(|forget| self.fs.forget(forget.ino().0, forget.nlookup()));
+    }
+
+    async fn getattr(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        _: Option<FileHandle>,
+    ) -> Result<AttrResponse> {
+        let stat = self.run(context, "getattr", move |fs| async move { fs.getattr(ino.0).await }).await?;
+        Ok(AttrResponse::new(TTL, attr(&stat)))
+    }
+
+    async fn setattr(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        changes: SetAttr,
+        handle: Option<FileHandle>,
+        _: bool,
+    ) -> Result<AttrResponse> {
+        let change = AttrChange {
+            mode: changes.mode.map(|mode| u32::from(mode.bits())),
+            uid: changes.uid,
+            gid: changes.gid,
+            size: changes.size,
+            mtime_ns: changes.mtime.map(|time| match time {
+                TimeOrNow::SpecificTime(time) => unix_ns(time),
+                TimeOrNow::Now => now_ns(),
+            }),
+        };
+        let handle = handle.map_or(0, |handle| handle.0);
+        let stat = self
+            .run(context, "setattr", move |fs| async move { fs.setattr(ino.0, handle, change).await })
+            .await?;
+        Ok(AttrResponse::new(TTL, attr(&stat)))
+    }
+
+    async fn readlink(&self, context: &RequestContext, ino: INodeNo) -> Result<PathBuf> {
+        let target = self.run(context, "readlink", move |fs| async move { fs.readlink(ino.0).await }).await?;
+        Ok(OsString::from_vec(target.to_vec()).into())
+    }
+
+    async fn mknod(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        kind: FileType,
+        mode: Mode,
+        _: Mode,
+        _: u32,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        if kind != FileType::RegularFile {
+            return Err(Errno::EPERM);
+        }
+        let (name, new) = (text(name)?, new_node(mode, &owner));
+        let call = move |fs: Arc<FileSystem>| async move {
+            let (stat, handle) = fs.create(parent.0, &name, new, true).await?;
+            fs.release(stat.number, handle).await;
+            Ok(stat)
+        };
+        Ok(entry(&self.run_holding(context, "create", call, Holdings::of).await?))
+    }
+
+    async fn mkdir(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        let (name, new) = (text(name)?, new_node(mode, &owner));
+        let call = move |fs: Arc<FileSystem>| async move { fs.mkdir(parent.0, &name, new).await };
+        Ok(entry(&self.run_holding(context, "mkdir", call, Holdings::of).await?))
+    }
+
+    async fn symlink(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        owner: Owner,
+    ) -> Result<EntryResponse> {
+        let (name, new) = (text(name)?, new_node(Mode::from_bits_truncate(0o777), &owner));
+        let target = Bytes::copy_from_slice(target.as_os_str().as_bytes());
+        let call = move |fs: Arc<FileSystem>| async move { fs.symlink(parent.0, &name, target, new).await };
+        Ok(entry(&self.run_holding(context, "symlink", call, Holdings::of).await?))
+    }
+
+    async fn create(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _: Mode,
+        flags: OpenFlags,
+        _: bool,
+        owner: Owner,
+    ) -> Result<(EntryResponse, OpenResponse)> {
+        let (name, new, is_exclusive) = (text(name)?, new_node(mode, &owner), flags.0 & libc::O_EXCL != 0);
+        let call =
+            move |fs: Arc<FileSystem>| async move { fs.create(parent.0, &name, new, is_exclusive).await };
+        let holdings = |(stat, handle): &(Stat, u64)| Holdings {
+            handle: Some((stat.number, *handle)),
+            ..Holdings::of(stat)
+        };
+        let (stat, handle) = self.run_holding(context, "create", call, holdings).await?;
+        Ok((entry(&stat), opened(handle)))
+    }
+
+    async fn unlink(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
+        let name = text(name)?;
+        self.run(context, "unlink", move |fs| async move { fs.unlink(parent.0, &name).await }).await
+    }
+
+    async fn rmdir(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
+        let name = text(name)?;
+        self.run(context, "rmdir", move |fs| async move { fs.rmdir(parent.0, &name).await }).await
+    }
+
+    async fn rename(
+        &self,
+        context: &RequestContext,
+        parent: INodeNo,
+        name: &OsStr,
+        new_parent: INodeNo,
+        new_name: &OsStr,
+        flags: RenameFlags,
+        _: Option<Owner>,
+    ) -> Result<()> {
+        if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
+            return Err(Errno::EINVAL);
+        }
+        let (from, to) = (text(name)?, text(new_name)?);
+        let call = move |fs: Arc<FileSystem>| async move {
+            fs.rename((parent.0, &from), (new_parent.0, &to), flags.is_empty()).await
+        };
+        self.run(context, "rename", call).await
+    }
+
+    async fn open(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        flags: OpenFlags,
+        _: bool,
+    ) -> Result<OpenResponse> {
+        let access = match flags.acc_mode() {
+            _ if flags.0 & libc::O_TRUNC != 0 => Access::Truncate,
+            OpenAccMode::O_RDONLY => Access::Read,
+            OpenAccMode::O_WRONLY | OpenAccMode::O_RDWR => Access::Write,
+        };
+        let thread = context.pid();
+        let call = move |fs: Arc<FileSystem>| async move { fs.open(ino.0, access, thread).await };
+        let holdings = move |handle: &u64| Holdings { lookups: Vec::new(), handle: Some((ino.0, *handle)) };
+        Ok(opened(self.run_holding(context, "open", call, holdings).await?))
+    }
+
+    async fn release(
+        &self,
+        ino: INodeNo,
+        handle: FileHandle,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+        _: bool,
+    ) -> Result<()> {
+        self.fs.release(ino.0, handle.0).await;
+        Ok(())
+    }
+
+    async fn read(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        size: u32,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+    ) -> Result<ReadResponse> {
+        let call = move |fs: Arc<FileSystem>| async move { fs.read(ino.0, offset, size.into()).await };
+        Ok(ReadResponse::new(self.run(context, "read", call).await?))
+    }
+
+    async fn write(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        data: WriteData,
+        write_flags: WriteFlags,
+        _: OpenFlags,
+        _: Option<LockOwner>,
+    ) -> Result<u32> {
+        let length = data.len() as u32;
+        // The kernel does not send a mapped page again, so its write must not end early.
+        if write_flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            let outcome = self.fs.write(ino.0, handle.0, offset, &data).await;
+            return outcome.map(|()| length).map_err(|errno| Errno::from_i32(errno.0));
+        }
+        let call = move |fs: Arc<FileSystem>| async move { fs.write(ino.0, handle.0, offset, &data).await };
+        self.run(context, "write", call).await.map(|()| length)
+    }
+
+    async fn flush(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        _: LockOwner,
+    ) -> Result<()> {
+        self.run(context, "flush", move |fs| async move { fs.flush(ino.0, handle.0).await }).await
+    }
+
+    async fn fsync(&self, context: &RequestContext, ino: INodeNo, _: FileHandle, _: bool) -> Result<()> {
+        self.run(context, "fsync", move |fs| async move { fs.fsync(ino.0).await }).await
+    }
+
+    async fn opendir(&self, _: &RequestContext, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        Ok(OpenResponse::new(FileHandle(self.fs.opendir()), FopenFlags::empty()))
+    }
+
+    async fn readdir(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        mut builder: DirEntListBuilder,
+    ) -> Result<DirEntList> {
+        let capacity = builder.remaining_capacity();
+        let add =
+            |(next, name, stat): &Listed| builder.add(*next, name, INodeNo(stat.number), kind(stat)).is_ok();
+        self.list(context, (ino.0, handle.0, offset), capacity, false, add).await?;
+        Ok(builder.build())
+    }
+
+    async fn readdirplus(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        mut builder: DirEntPlusListBuilder,
+    ) -> Result<DirEntPlusList> {
+        let capacity = builder.remaining_capacity();
+        let add = |(next, name, stat): &Listed| builder.add(*next, name, &entry(stat)).is_ok();
+        self.list(context, (ino.0, handle.0, offset), capacity, true, add).await?;
+        Ok(builder.build())
+    }
+
+    async fn releasedir(&self, _: INodeNo, handle: FileHandle, _: OpenFlags) -> Result<()> {
+        self.fs.releasedir(handle.0);
+        Ok(())
+    }
+
+    /// Changes of names are committed before their calls return.
+    async fn fsyncdir(&self, _: &RequestContext, _: INodeNo, _: FileHandle, _: bool) -> Result<()> {
+        Ok(())
+    }
+
+    async fn statfs(&self, _: &RequestContext, _: INodeNo) -> Result<StatfsResponse> {
+        let (usage, block) = (self.fs.usage().await, u64::from(BLOCK_BYTES));
+        let bytes = usage.max_bytes.unwrap_or(usage.bytes + PLENTY);
+        let mut response = StatfsResponse::default();
+        (response.bsize, response.frsize, response.blocks) = (BLOCK_BYTES, BLOCK_BYTES, bytes / block);
+        response.bfree = bytes.saturating_sub(usage.bytes) / block;
+        response.bavail = response.bfree;
+        response.files = usage.max_files.unwrap_or(usage.files + PLENTY / u64::from(IO_BYTES));
+        response.ffree = response.files.saturating_sub(usage.files);
+        Ok(response)
+    }
+
+    async fn fallocate(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: FallocateFlags,
+    ) -> Result<()> {
+        if !mode.is_empty() {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        let size = offset.saturating_add(length);
+        self.run(context, "fallocate", move |fs| async move { fs.extend(ino.0, handle.0, size).await }).await
+    }
+
+    async fn copy_file_range(
+        &self,
+        context: &RequestContext,
+        from: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        to: INodeNo,
+        handle: FileHandle,
+        to_offset: u64,
+        length: u64,
+        _: CopyFileRangeFlags,
+    ) -> Result<u64> {
+        if offset != to_offset {
+            return Err(Errno::EOPNOTSUPP);
+        }
+        let call = move |fs: Arc<FileSystem>| async move {
+            fs.copy_range(from.0, to.0, handle.0, offset, length).await
+        };
+        self.run(context, "copy_file_range", call).await
+    }
+}
+
+/// Keys are UTF-8.
+fn text(name: &OsStr) -> Result<String> {
+    name.to_str().map(str::to_owned).ok_or(Errno::EILSEQ)
+}
+
+/// The kernel has applied the umask.
+fn new_node(mode: Mode, owner: &Owner) -> NewNode {
+    NewNode { mode: mode.bits().into(), uid: owner.uid, gid: owner.gid }
+}
+
+/// The content of an inode changes only through this kernel, so its pages stay valid.
+fn opened(handle: u64) -> OpenResponse {
+    OpenResponse::new(FileHandle(handle), FopenFlags::FOPEN_KEEP_CACHE)
+}
+
+fn entry(stat: &Stat) -> EntryResponse {
+    let ttl = if stat.is_fresh { TTL } else { Duration::ZERO };
+    EntryResponse::new(ttl, ttl, attr(stat), Generation(0))
+}
+
+fn kind(stat: &Stat) -> FileType {
+    match stat.attr.kind {
+        Kind::File => FileType::RegularFile,
+        Kind::Directory => FileType::Directory,
+        Kind::Symlink => FileType::Symlink,
+    }
+}
+
+fn attr(stat: &Stat) -> FileAttr {
+    let time = |ns: i128| {
+        let distance = Duration::from_nanos(u64::try_from(ns.abs()).unwrap_or(u64::MAX));
+        if ns < 0 { UNIX_EPOCH - distance } else { UNIX_EPOCH + distance }
+    };
+    let mtime = time(stat.attr.mtime_ns);
+    FileAttr {
+        ino: INodeNo(stat.number),
+        size: stat.attr.size,
+        blocks: stat.attr.size.div_ceil(512),
+        atime: mtime,
+        mtime,
+        ctime: time(stat.attr.ctime_ns),
+        crtime: mtime,
+        kind: kind(stat),
+        perm: stat.attr.mode as u16,
+        nlink: stat.links,
+        uid: stat.uid,
+        gid: stat.gid,
+        rdev: 0,
+        blksize: IO_BYTES,
+        flags: 0,
+    }
+}

@@ -1,0 +1,36 @@
+//! A bucket or a prefix as a folder, by FUSE. Files stay ordinary objects. `OVERVIEW.md` has the rules.
+//!
+//! - `mount`, `fuse`, `interrupt`: the session with the kernel.
+//! - `fs`: the file system, which knows neither FUSE nor the network. `inodes`, `cache` and `attr` hold its state.
+//! - `spool`, `draft`, `extents`: uncommitted data on the local disk. `export` copies it out. `layout`: the chunks of a commit.
+//! - `store`: what the file system needs of a cluster. `cluster`: that, over the SDK.
+
+#![cfg(target_os = "linux")]
+
+mod attr;
+mod cache;
+mod cluster;
+mod draft;
+mod error;
+mod export;
+mod extents;
+mod fs;
+mod fuse;
+mod inodes;
+mod interrupt;
+mod layout;
+mod mount;
+mod options;
+mod path;
+mod spool;
+mod store;
+mod telemetry;
+#[cfg(test)]
+mod tests;
+
+pub use error::MountError;
+pub use export::{ExportedFile, export_spool};
+pub use mount::{FILESYSTEM_TYPE, Mount, MountTarget};
+pub use options::MountOptions;
+pub use spool::{PendingFile, pending_in};
+pub use telemetry::describe_metrics;

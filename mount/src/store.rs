@@ -1,0 +1,169 @@
+//! What the file system needs of a cluster. Keys are relative to the mount's prefix. Tests have a model behind it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Serialize};
+
+pub(crate) type StoreResult<T> = dfs_client::Result<T>;
+
+/// What a version has beside its content.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Labels {
+    pub content_type: String,
+    pub metadata: BTreeMap<String, String>,
+    pub tags: BTreeMap<String, String>,
+}
+
+/// One version of a file.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct Object {
+    pub file_id: Vec<u8>,
+    pub version: u64,
+    pub size: u64,
+    pub updated_ms: u64,
+    pub labels: Labels,
+}
+
+impl Object {
+    pub fn is(&self, other: &Object) -> bool {
+        self.version == other.version && self.file_id == other.file_id
+    }
+}
+
+/// The result of a mutation.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Committed {
+    pub file_id: Vec<u8>,
+    pub version: u64,
+    pub position: u64,
+    /// The bucket keeps each version, so the mount must not drop this one.
+    pub is_permanent: bool,
+}
+
+impl Committed {
+    /// For a version that an attempt with an unknown outcome has made.
+    pub fn found(object: Object) -> Self {
+        Self {
+            file_id: object.file_id,
+            version: object.version,
+            position: object.version,
+            is_permanent: true,
+        }
+    }
+}
+
+/// A part of one directory. It may be empty and still have a cursor.
+pub(crate) struct Page {
+    /// Keys with their objects, and common prefixes without.
+    pub entries: Vec<(String, Option<Object>)>,
+    /// Empty at the end.
+    pub cursor: String,
+}
+
+/// An `if_version` of 0 means that the key must be free.
+#[derive(Clone, Copy)]
+pub(crate) enum Mutation<'a> {
+    /// At most 16 KiB.
+    Put {
+        key: &'a str,
+        content: &'a Bytes,
+        labels: &'a Labels,
+        if_version: Option<u64>,
+    },
+    /// The copy has the tags of its source.
+    Copy {
+        from: &'a Object,
+        key: &'a str,
+        labels: &'a Labels,
+        if_version: u64,
+    },
+    Delete {
+        key: &'a str,
+    },
+    /// Drops a version that was replaced.
+    Drop {
+        object: &'a Object,
+    },
+    Rename {
+        from: &'a str,
+        to: &'a str,
+        if_version: u64,
+        replaces: bool,
+    },
+    /// Fails with `unimplemented` if it cannot be done in one step.
+    RenameFolder {
+        from: &'a str,
+        to: &'a str,
+    },
+}
+
+/// An entry of the change feed.
+pub(crate) struct Change {
+    pub key: String,
+    pub position: u64,
+    pub is_delete: bool,
+}
+
+/// What is stored, and the quota.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Usage {
+    pub bytes: u64,
+    pub files: u64,
+    pub max_bytes: Option<u64>,
+    pub max_files: Option<u64>,
+}
+
+/// All reads are linearizable.
+#[async_trait]
+pub(crate) trait Store: Send + Sync {
+    async fn stat(&self, key: &str) -> StoreResult<Option<Object>>;
+    /// With `/` as the delimiter.
+    async fn list(&self, prefix: &str, cursor: &str, limit: u32) -> StoreResult<Page>;
+    /// Pins the current version.
+    async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>>;
+    /// Pins a version that may have been replaced. Not every user may.
+    async fn open_version(&self, object: &Object) -> StoreResult<Arc<dyn Content>>;
+    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed>;
+    /// `expected` is 0 if the size is unknown.
+    async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>>;
+    async fn usage(&self) -> StoreResult<Usage>;
+}
+
+/// The content of a pinned version.
+#[async_trait]
+pub(crate) trait Content: Send + Sync {
+    /// Exactly this range, which lies inside the content.
+    async fn read(&self, offset: u64, length: u64) -> StoreResult<Bytes>;
+    /// Begins an upload that can keep chunks of this content. None if it has no chunks.
+    async fn edit(&self, key: &str, expected: u64) -> StoreResult<Option<Edit>>;
+}
+
+pub(crate) struct Edit {
+    pub upload: Box<dyn Upload>,
+    /// The sizes of the old chunks. Empty if the upload cannot keep them.
+    pub chunks: Vec<u64>,
+}
+
+/// A new version, chunk after chunk. Dropping it aborts it.
+#[async_trait]
+pub(crate) trait Upload: Send {
+    async fn push(&mut self, chunk: BytesMut) -> StoreResult<()>;
+    /// Adds the old chunk with this index, without sending it.
+    async fn keep(&mut self, index: usize) -> StoreResult<()>;
+    async fn commit(self: Box<Self>, labels: &Labels, if_version: u64) -> StoreResult<Committed>;
+}
+
+/// Small content that this mount has just committed.
+#[async_trait]
+impl Content for Bytes {
+    async fn read(&self, offset: u64, length: u64) -> StoreResult<Bytes> {
+        Ok(self.slice(offset as usize..(offset + length) as usize))
+    }
+
+    async fn edit(&self, _: &str, _: u64) -> StoreResult<Option<Edit>> {
+        Ok(None)
+    }
+}

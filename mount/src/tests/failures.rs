@@ -1,0 +1,112 @@
+//! Races, refusals, lost responses and the death of the mount. None of them loses what was written.
+
+use std::time::Duration;
+
+use dfs_client::ErrorCode;
+
+use super::{LONG, Model, Mounted};
+use crate::error::Errno;
+use crate::fs::Access;
+use crate::inodes::ROOT;
+use crate::spool::{Identity, Spool};
+
+fn conflict_copy(model: &Model) -> Vec<u8> {
+    let copies: Vec<_> = model.keys().into_iter().filter(|key| key.contains(".conflict-")).collect();
+    assert_eq!(copies.len(), 1, "{copies:?}");
+    model.content(&copies[0])
+}
+
+#[tokio::test]
+async fn two_mounts_race_and_both_contents_survive() {
+    let model = Model::new();
+    let (one, other) = (Mounted::new(&model).await, Mounted::new(&model).await);
+    one.put("f", b"....").await.unwrap();
+    let (won, lost) =
+        (one.open("f", Access::Write).await.unwrap(), other.open("f", Access::Write).await.unwrap());
+    one.write(won, 0, b"A").await;
+    other.write(lost, 3, b"B").await;
+    one.close(won).await.unwrap();
+    assert_eq!(other.fs.flush(lost.0, lost.1).await, Err(Errno(libc::ESTALE)));
+    other.write(lost, 4, b"C").await;
+    other.close(lost).await.unwrap();
+    assert_eq!((model.content("f"), conflict_copy(&model)), (b"A...".to_vec(), b"...BC".to_vec()));
+    assert_eq!(other.read(other.open("f", Access::Read).await.unwrap()).await, b"A...");
+}
+
+#[tokio::test]
+async fn a_refused_commit_gives_its_errno_and_the_next_mount_makes_it() {
+    for (code, errno) in [
+        (ErrorCode::QuotaExceeded, libc::EDQUOT),
+        (ErrorCode::Unauthenticated, libc::EACCES),
+        (ErrorCode::Unavailable, libc::EIO),
+    ] {
+        let model = Model::new();
+        let mount = Mounted::with(&model, |options| options.timeout = Duration::ZERO).await;
+        mount.put("f", b"old").await.unwrap();
+        model.state().refusal = Some(code);
+        let file = mount.open("f", Access::Write).await.unwrap();
+        mount.write(file, 3, b" and new").await;
+        assert_eq!(mount.close(file).await, Err(Errno(errno)));
+        assert_eq!(mount.fs.drain(Duration::ZERO).await[0].key, "f");
+        assert_eq!(mount.spooled(), ["f"]);
+
+        let mount = mount.restart().await;
+        assert_eq!(mount.read(mount.open("f", Access::Read).await.unwrap()).await, b"old and new");
+        model.state().refusal = None;
+        mount.fs.retry_due().await;
+        assert_eq!((model.content("f"), mount.spooled().len()), (b"old and new".to_vec(), 0));
+    }
+}
+
+#[tokio::test]
+async fn half_a_file_is_saved_beside_the_whole_one() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"whole").await.unwrap();
+    mount.write(mount.open("f", Access::Truncate).await.unwrap(), 0, b"ha").await;
+    let deleted = mount.create("deleted", false).await.unwrap();
+    mount.write(deleted, 0, b"x").await;
+    mount.fs.unlink(ROOT, "deleted").await.unwrap();
+    let mount = mount.restart().await;
+    assert!(mount.fs.drain(LONG).await.is_empty());
+    assert_eq!((model.content("f"), conflict_copy(&model)), (b"whole".to_vec(), b"ha".to_vec()));
+}
+
+#[tokio::test]
+async fn a_lost_response_is_no_conflict() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    model.state().loses_response = true;
+    let file = mount.create("f", true).await.unwrap();
+    mount.write(file, 0, b"once").await;
+    model.state().loses_response = true;
+    mount.close(file).await.unwrap();
+    model.state().loses_response = true;
+    mount.fs.rename((ROOT, "f"), (ROOT, "g"), true).await.unwrap();
+    assert_eq!((model.keys(), model.content("g")), (vec!["g".to_owned()], b"once".to_vec()));
+}
+
+#[tokio::test]
+async fn a_full_spool_that_cannot_be_committed_refuses_the_write() {
+    let model = Model::new();
+    let mount = Mounted::with(&model, |options| options.spool_bytes = 15_000).await;
+    let file = mount.create("f", false).await.unwrap();
+    mount.write(file, 0, &[1; 10_000]).await;
+    model.state().refusal = Some(ErrorCode::QuotaExceeded);
+    assert_eq!(mount.fs.write(file.0, file.1, 10_000, &[2; 10_000]).await, Err(Errno(libc::EDQUOT)));
+    model.state().refusal = None;
+    mount.write(file, 10_000, &[2; 10_000]).await;
+    mount.close(file).await.unwrap();
+    assert!(model.content("f") == [[1; 10_000], [2; 10_000]].concat());
+}
+
+#[tokio::test]
+async fn a_spool_serves_one_mount_of_one_place() {
+    let mount = Mounted::new(&Model::new()).await;
+    mount.write(mount.create("f", false).await.unwrap(), 0, b"x").await;
+    let elsewhere = Identity::new("cluster".into(), "other".into(), String::new());
+    let refusal = |spool: &std::path::Path| Spool::open(spool, &elsewhere).err().unwrap().to_string();
+    assert!(refusal(mount.spool.path()).contains("another mount uses it"));
+    drop(mount.fs);
+    assert!(refusal(mount.spool.path()).contains("uncommitted files of dfs://bucket/"));
+}

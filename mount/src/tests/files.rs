@@ -1,0 +1,131 @@
+//! When a file is committed, and what the commit sends.
+
+use super::{Model, Mounted, NEW};
+use crate::attr::Kind;
+use crate::error::Errno;
+use crate::fs::{Access, AttrChange};
+use crate::inodes::ROOT;
+use crate::store::Labels;
+
+const CHUNK: usize = 4 << 20;
+
+#[tokio::test]
+async fn a_redirection_never_publishes_an_empty_file() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"old").await.unwrap();
+    let file = mount.open("f", Access::Truncate).await.unwrap();
+    mount.fs.flush(file.0, file.1).await.unwrap();
+    assert_eq!(model.content("f"), b"old");
+    mount.write(file, 0, b"new").await;
+    mount.fs.flush(file.0, file.1).await.unwrap();
+    assert_eq!(model.content("f"), b"new");
+    // A mapped page comes after the last close.
+    mount.write(file, 0, b"N").await;
+    mount.fs.release(file.0, file.1).await;
+    assert_eq!((model.content("f"), mount.spooled().len()), (b"New".to_vec(), 0));
+}
+
+#[tokio::test]
+async fn only_one_mount_gets_a_lock_file_and_its_interim_versions_go() {
+    let model = Model::new();
+    let (one, other) = (Mounted::new(&model).await, Mounted::new(&model).await);
+    let lock = one.create("lock", true).await.unwrap();
+    assert_eq!(other.create("lock", true).await.err(), Some(Errno(libc::EEXIST)));
+    one.write(lock, 0, b"a").await;
+    one.fs.fsync(lock.0).await.unwrap();
+    one.write(lock, 1, b"b").await;
+    one.close(lock).await.unwrap();
+    let again = one.open("lock", Access::Write).await.unwrap();
+    one.write(again, 2, b"c").await;
+    one.close(again).await.unwrap();
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    let kept: Vec<_> = model.state().versions.values().map(|chunks| chunks.concat()).collect();
+    assert_eq!(kept, [b"ab".to_vec(), b"abc".to_vec()]);
+}
+
+#[tokio::test]
+async fn a_handle_keeps_its_version_and_an_open_gets_the_new_one() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    model.put("f", b"first", &Labels::default());
+    let old = mount.open("f", Access::Read).await.unwrap();
+    model.put("f", b"second", &Labels::default());
+    let new = mount.open("f", Access::Read).await.unwrap();
+    assert_ne!(old.0, new.0);
+    assert_eq!((mount.read(old).await, mount.read(new).await), (b"first".to_vec(), b"second".to_vec()));
+}
+
+#[tokio::test]
+async fn writes_stream_and_edits_and_copies_send_only_what_is_new() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    let sent = || std::mem::take(&mut model.state().sent_bytes);
+    let mut expected = vec![7; 2 * CHUNK + 5];
+    let file = mount.create("f", false).await.unwrap();
+    mount.write(file, 0, &expected).await;
+    assert_eq!((sent(), model.keys().len()), (2 * CHUNK, 0));
+    mount.close(file).await.unwrap();
+    assert_eq!(sent(), 5);
+
+    let file = mount.open("f", Access::Write).await.unwrap();
+    mount.write(file, CHUNK as u64 + 9, &[8]).await;
+    expected[CHUNK + 9] = 8;
+    mount.close(file).await.unwrap();
+    assert_eq!(sent(), CHUNK);
+
+    let (from, to) =
+        (mount.open("f", Access::Read).await.unwrap(), mount.create("copy", false).await.unwrap());
+    assert_eq!(mount.fs.copy_range(from.0, to.0, to.1, 0, 100).await, Ok(100));
+    assert_eq!(mount.fs.copy_range(from.0, to.0, to.1, 100, u64::MAX).await, Ok(expected.len() as u64 - 100));
+    mount.close(to).await.unwrap();
+    assert!(sent() == 0 && model.content("copy") == expected);
+}
+
+#[tokio::test]
+async fn a_header_that_is_patched_after_streaming_is_committed() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    let (file, mut expected) = (mount.create("film", false).await.unwrap(), vec![7; CHUNK + 1]);
+    mount.write(file, 0, &expected).await;
+    mount.write(file, 4, &[9]).await;
+    expected[4] = 9;
+    mount.close(file).await.unwrap();
+    assert!(model.content("film") == expected);
+}
+
+#[tokio::test]
+async fn an_edit_keeps_labels_but_no_checksum() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    let metadata =
+        [("author", "a"), (":checksum-crc32", "x")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let labels = Labels { content_type: "text/plain".into(), metadata: metadata.into(), ..Labels::default() };
+    model.put("f", b"text", &labels);
+    let change = AttrChange { mode: Some(0o4755), mtime_ns: Some(1_500_000_000), ..AttrChange::default() };
+    mount.fs.setattr(mount.find("f").await.unwrap(), 0, change).await.unwrap();
+    let stored = model.object("f").labels.metadata;
+    assert_eq!(
+        [&stored["mode"], &stored["mtime"], &stored[":checksum-crc32"]],
+        ["100755", "1.500000000", "x"]
+    );
+
+    let file = mount.open("f", Access::Write).await.unwrap();
+    mount.write(file, 0, b"T").await;
+    mount.close(file).await.unwrap();
+    let stored = model.object("f").labels;
+    assert_eq!(stored.metadata.keys().collect::<Vec<_>>(), ["author", "mode", "mtime"]);
+    assert_eq!(stored.content_type, "text/plain");
+}
+
+#[tokio::test]
+async fn another_mount_sees_a_symlink() {
+    let model = Model::new();
+    Mounted::new(&model).await.fs.symlink(ROOT, "link", "../target".into(), NEW).await.unwrap();
+    let other = Mounted::new(&model).await;
+    let link = other.fs.lookup(ROOT, "link").await.unwrap();
+    assert_eq!(link.attr.kind, Kind::Symlink);
+    assert_eq!(other.fs.readlink(link.number).await.unwrap(), "../target");
+}

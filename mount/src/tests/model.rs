@@ -1,0 +1,272 @@
+//! A cluster in memory, with versions, chunks, conditions, a feed, faults and counters.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+
+use async_trait::async_trait;
+use bytes::{Bytes, BytesMut};
+use dfs_client::{DfsError, ErrorCode};
+
+use crate::store::{
+    Change, Committed, Content, Edit, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
+};
+
+const PAGE: usize = 3;
+const MAX_FOLDER_KEYS: usize = 4;
+
+pub struct Model {
+    this: Weak<Model>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub struct State {
+    current: BTreeMap<String, Object>,
+    /// The chunks of each version that is kept.
+    pub versions: BTreeMap<u64, Vec<Bytes>>,
+    feed: Vec<(String, u64, bool)>,
+    position: u64,
+    /// Each mutation fails with this.
+    pub refusal: Option<ErrorCode>,
+    /// The next mutation is applied, and its response is lost.
+    pub loses_response: bool,
+    pub sent_bytes: usize,
+    pub lookups: usize,
+}
+
+impl Model {
+    pub fn new() -> Arc<Self> {
+        Arc::new_cyclic(|this| Self { this: this.clone(), state: Mutex::default() })
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    pub fn keys(&self) -> Vec<String> {
+        self.state().current.keys().cloned().collect()
+    }
+
+    pub fn object(&self, key: &str) -> Object {
+        self.state().current[key].clone()
+    }
+
+    pub fn content(&self, key: &str) -> Vec<u8> {
+        let version = self.object(key).version;
+        self.state().versions[&version].concat()
+    }
+
+    /// As another client.
+    pub fn put(&self, key: &str, content: &[u8], labels: &Labels) {
+        self.change(|state| state.put(key, vec![Bytes::copy_from_slice(content)], labels, None)).unwrap();
+    }
+
+    pub fn changes(&self) -> Vec<Change> {
+        let feed = self.state().feed.clone();
+        feed.into_iter().map(|(key, position, is_delete)| Change { key, position, is_delete }).collect()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State) -> StoreResult<Committed>) -> StoreResult<Committed> {
+        let mut state = self.state();
+        if let Some(code) = state.refusal {
+            return fail(code);
+        }
+        state.position += 1;
+        let committed = Committed { position: state.position, ..change(&mut state)? };
+        if std::mem::take(&mut state.loses_response) {
+            fail(ErrorCode::UnknownOutcome)
+        } else {
+            Ok(committed)
+        }
+    }
+
+    fn pinned(&self, version: u64) -> Arc<dyn Content> {
+        Arc::new(Pinned { model: self.this.upgrade().unwrap(), version })
+    }
+
+    fn begin(&self, key: &str, old: Vec<Bytes>) -> Box<dyn Upload> {
+        Box::new(Pushed { model: self.this.upgrade().unwrap(), key: key.to_owned(), old, chunks: Vec::new() })
+    }
+}
+
+impl State {
+    fn check(&self, key: &str, if_version: Option<u64>) -> StoreResult<()> {
+        let current = self.current.get(key).map_or(0, |object| object.version);
+        if if_version.is_some_and(|wanted| wanted != current) {
+            fail(ErrorCode::VersionMismatch)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn chunks(&self, version: u64) -> StoreResult<Vec<Bytes>> {
+        self.versions.get(&version).cloned().map_or(fail(ErrorCode::NotFound), Ok)
+    }
+
+    fn put(
+        &mut self,
+        key: &str,
+        chunks: Vec<Bytes>,
+        labels: &Labels,
+        if_version: Option<u64>,
+    ) -> StoreResult<Committed> {
+        self.check(key, if_version)?;
+        let (version, size) = (self.position, chunks.iter().map(Bytes::len).sum::<usize>() as u64);
+        self.versions.insert(version, chunks);
+        Ok(self.install(key, Object { version, size, labels: labels.clone(), ..Object::default() }))
+    }
+
+    fn install(&mut self, key: &str, object: Object) -> Committed {
+        let committed = Committed { version: object.version, ..Committed::default() };
+        self.current.insert(key.to_owned(), object);
+        self.feed.push((key.to_owned(), self.position, false));
+        committed
+    }
+
+    fn take(&mut self, key: &str) -> StoreResult<Object> {
+        let Some(object) = self.current.remove(key) else { return fail(ErrorCode::NotFound) };
+        self.feed.push((key.to_owned(), self.position, true));
+        Ok(object)
+    }
+
+    fn under(&self, prefix: &str) -> Vec<String> {
+        self.current.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
+    }
+
+    fn apply(&mut self, mutation: Mutation<'_>) -> StoreResult<Committed> {
+        match mutation {
+            Mutation::Put { key, content, labels, if_version } => {
+                self.sent_bytes += content.len();
+                return self.put(key, vec![content.clone()], labels, if_version);
+            }
+            Mutation::Copy { from, key, labels, if_version } => {
+                let chunks = self.chunks(from.version)?;
+                return self.put(key, chunks, labels, Some(if_version));
+            }
+            Mutation::Delete { key } => {
+                self.take(key)?;
+            }
+            Mutation::Drop { object } => {
+                assert!(self.current.values().all(|current| current.version != object.version));
+                self.versions.remove(&object.version);
+            }
+            Mutation::Rename { from, to, if_version, replaces } => {
+                if !self.current.contains_key(from) {
+                    return fail(ErrorCode::NotFound);
+                }
+                self.check(from, Some(if_version))?;
+                self.check(to, (!replaces).then_some(0))?;
+                let object = self.take(from)?;
+                return Ok(self.install(to, object));
+            }
+            Mutation::RenameFolder { from, to } => {
+                let (keys, marker) = (self.under(&format!("{from}/")), format!("{to}/"));
+                if keys.len() > MAX_FOLDER_KEYS {
+                    return fail(ErrorCode::Unimplemented);
+                }
+                if self.under(&marker).iter().any(|key| *key != marker) {
+                    return fail(ErrorCode::AlreadyExists);
+                }
+                for key in keys {
+                    let object = self.take(&key)?;
+                    self.install(&key.replacen(from, to, 1), object);
+                }
+            }
+        }
+        Ok(Committed::default())
+    }
+}
+
+#[async_trait]
+impl Store for Model {
+    async fn stat(&self, key: &str) -> StoreResult<Option<Object>> {
+        let mut state = self.state();
+        state.lookups += 1;
+        Ok(state.current.get(key).cloned())
+    }
+
+    async fn list(&self, prefix: &str, cursor: &str, limit: u32) -> StoreResult<Page> {
+        let (state, mut all) = (self.state(), BTreeMap::new());
+        for key in state.under(prefix) {
+            match key[prefix.len()..].find('/') {
+                Some(slash) => all.insert(key[..=prefix.len() + slash].to_owned(), None),
+                None => all.insert(key.clone(), state.current.get(&key).cloned()),
+            };
+        }
+        let most = if limit == 0 { PAGE } else { limit as usize };
+        let entries: Vec<_> = all.into_iter().filter(|(key, _)| key.as_str() > cursor).take(most).collect();
+        let cursor = entries.get(most - 1).map(|(key, _)| key.clone()).unwrap_or_default();
+        Ok(Page { entries, cursor })
+    }
+
+    async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>> {
+        let object = self.state().current.get(key).cloned();
+        Ok(object.map(|object| (object.clone(), self.pinned(object.version))))
+    }
+
+    /// As for a user without the History right.
+    async fn open_version(&self, object: &Object) -> StoreResult<Arc<dyn Content>> {
+        let is_current = self.state().current.values().any(|current| current.is(object));
+        if is_current { Ok(self.pinned(object.version)) } else { fail(ErrorCode::NotFound) }
+    }
+
+    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
+        self.change(|state| state.apply(mutation))
+    }
+
+    async fn upload(&self, key: &str, _: u64) -> StoreResult<Box<dyn Upload>> {
+        Ok(self.begin(key, Vec::new()))
+    }
+
+    async fn usage(&self) -> StoreResult<Usage> {
+        Ok(Usage::default())
+    }
+}
+
+struct Pinned {
+    model: Arc<Model>,
+    version: u64,
+}
+
+#[async_trait]
+impl Content for Pinned {
+    async fn read(&self, offset: u64, length: u64) -> StoreResult<Bytes> {
+        let all = Bytes::from(self.model.state().chunks(self.version)?.concat());
+        Ok(all.slice(offset as usize..(offset + length) as usize))
+    }
+
+    async fn edit(&self, key: &str, _: u64) -> StoreResult<Option<Edit>> {
+        let old = self.model.state().chunks(self.version)?;
+        let chunks = old.iter().map(|chunk| chunk.len() as u64).collect();
+        Ok(Some(Edit { upload: self.model.begin(key, old), chunks }))
+    }
+}
+
+struct Pushed {
+    model: Arc<Model>,
+    key: String,
+    old: Vec<Bytes>,
+    chunks: Vec<Bytes>,
+}
+
+#[async_trait]
+impl Upload for Pushed {
+    async fn push(&mut self, chunk: BytesMut) -> StoreResult<()> {
+        self.model.state().sent_bytes += chunk.len();
+        self.chunks.push(chunk.freeze());
+        Ok(())
+    }
+
+    async fn keep(&mut self, index: usize) -> StoreResult<()> {
+        self.chunks.push(self.old[index].clone());
+        Ok(())
+    }
+
+    async fn commit(self: Box<Self>, labels: &Labels, if_version: u64) -> StoreResult<Committed> {
+        self.model.change(|state| state.put(&self.key, self.chunks.clone(), labels, Some(if_version)))
+    }
+}
+
+fn fail<T>(code: ErrorCode) -> StoreResult<T> {
+    Err(DfsError::new(code, code.as_str()))
+}
