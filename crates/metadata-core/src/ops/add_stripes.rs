@@ -2,7 +2,8 @@
 //!
 //! In a conversion the replicas are deleted in the same command, and only if the stripe is complete and spread. The first
 //! stripe wins, so a second leader's shards become orphans. A chunk that has no readable form takes any stripe that gives it
-//! back: these are shards that an older state does not know. Nothing is deleted then.
+//! back: these are shards that an older state does not know. Nothing is deleted then. Apply cannot tell whether a node that drains is
+//! alive, so from level 10 a chunk with copies only on such nodes takes them too, beside what is listed.
 
 use dfs_proto::v1;
 
@@ -11,6 +12,7 @@ use crate::query::{self, CopyView};
 use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rules::chunks::{is_shard, key_of, settle};
+use crate::rules::features::RELEASE_0_10;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::recovery;
 use crate::rules::stripes::{self, OfferedStripe, ShardBytes};
@@ -37,7 +39,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AddStripes) -> OpResult {
         let chunk = ctx.view(key, &before)?;
         let counts = |_, copy: &CopyView| copy.counts();
         let mut row = before.clone();
-        if chunk.present + chunk.leaving() == 0 && offer.view.copies_where(counts) > 0 {
+        let recovers = chunk.present == 0 && offer.view.copies_where(counts) > 0;
+        if recovers && chunk.leaving() == 0 {
             if !offer.suits(&row) {
                 stripes::detach(ctx, key, &mut row, ShardBytes::Keep)?;
             }
@@ -47,7 +50,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AddStripes) -> OpResult {
             && offer.view.is_sound(domains, counts)
         {
             stripes::drop_replicas(ctx, key, &mut row)?;
-        } else {
+        } else if !(recovers && offer.suits(&row) && ctx.feature_level()? >= RELEASE_0_10) {
             continue;
         }
         offer.attach(ctx, &mut row)?;

@@ -12,7 +12,7 @@ use crate::query::{self, ChunkView};
 use crate::repair::{self, Avoid, Limits, LiveNode};
 use crate::rows::ChunkKey;
 use crate::rows::pages::{Entry, clear_list};
-use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
+use crate::rules::features::{RELEASE_0_8, RELEASE_0_9, RELEASE_0_10};
 use crate::stripes::Form;
 use crate::testing::*;
 use crate::tolerance::{DiskLabels, Tolerance};
@@ -440,6 +440,31 @@ fn a_recovery_converts_nothing_and_takes_the_shards_of_a_lost_chunk() {
     assert_eq!(cluster.add_stripe(1, "2+1", &["n1", "", ""]), 0, "one shard gives nothing back");
     assert_eq!(cluster.add_stripe(1, "2+1", &["n1", "", "n3"]), 1, "whatever code the older state wants");
     assert_eq!((cluster.chunk(1).present, cluster.world.counters().pending_purges), (1, 0));
+}
+
+/// After a restore the state lists replicas that have become shards since, and one of them on a dead node that drains. The
+/// file could not be read, and the drain could not end.
+#[test]
+fn a_chunk_that_is_listed_only_on_a_draining_node_takes_its_shards() {
+    let mut cluster = Cluster::new("a b c d e f");
+    cluster.put("photos", "f", 1, &SIX[..3]);
+    cluster.states(&["n1"], NodeState::Draining);
+    let found = ["n4", "", "n6"];
+    cluster.states(&["n2", "n3"], NodeState::Down);
+    assert_eq!(cluster.add_stripe(1, "2+1", &found), 0, "level 9 applies as release 0.9 does");
+    let raise = v1::RaiseFeatureLevel { level: RELEASE_0_10 };
+    cluster.world.ok(cluster.world.admin, Kind::RaiseFeatureLevel(raise));
+    cluster.states(&["n2"], NodeState::Up);
+    assert_eq!(cluster.add_stripe(1, "2+1", &found), 0, "a replica counts");
+    cluster.states(&["n2"], NodeState::Down);
+    assert_eq!(cluster.add_stripe(1, "2+1", &["n4", "", ""]), 0, "one shard gives nothing back");
+    assert_eq!(cluster.add_stripe(1, "2+1", &found), 1);
+    let chunk = cluster.chunk(1);
+    assert_eq!((chunk.present, chunk.copies.len(), cluster.world.counters().pending_purges), (1, 3, 0));
+
+    cluster.states(&["n4"], NodeState::Draining);
+    cluster.world.node("n7", "g");
+    assert_eq!(cluster.add_stripe(1, "3+1", &["n5", "n6", "n7", ""]), 0, "it would unlist readable shards");
 }
 
 #[test]

@@ -16,7 +16,8 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId};
 use futures::future::join_all;
-use metadata_core::query::{self, ChunkView};
+use metadata_core::apply::{RELEASE_0_10, require_level};
+use metadata_core::query::{self, ChunkView, CopyView};
 use metadata_core::repair::{ShardSource, StripeSources};
 use metadata_core::rows::ChunkKey;
 
@@ -99,7 +100,14 @@ impl StrayShardCheck {
         let manager = &self.manager;
         let chunk = query::chunk(&manager.view()?, key)?;
         let Some(chunk) = chunk.filter(|chunk| chunk.wanted > 0) else { return Ok(true) };
-        if chunk.present + chunk.leaving() == 0 {
+        // A dead node that drains stays in that state, so its copies are listed as usable for good.
+        let is_readable = |_, copy: &CopyView| {
+            let node = NodeId::new(copy.holder.node_id.as_str()).ok();
+            copy.is_usable() && node.and_then(|node| table.get(&node)).is_some_and(|at| at.alive)
+        };
+        let is_stranded =
+            chunk.copies_where(is_readable) == 0 && require_level(&manager.view()?, RELEASE_0_10).is_ok();
+        if chunk.present == 0 && (chunk.leaving() == 0 || is_stranded) {
             let mut failed = Ok(false);
             for of_one_code in strays.chunk_by(|a, b| a.code == b.code) {
                 match self.adopt(table, &chunk, of_one_code).await {
