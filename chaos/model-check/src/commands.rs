@@ -156,6 +156,7 @@ pub fn command(kind: Kind) -> v1::Command {
             | Kind::CommitUpload(_)
             | Kind::DeleteFile(_)
             | Kind::EndRecovery(_)
+            | Kind::SetNodeState(_)
     );
     v1::Command { principal_id: id(if by_user { USER } else { 0 }), kind: Some(kind), ..Default::default() }
 }

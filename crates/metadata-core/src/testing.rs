@@ -299,8 +299,9 @@ impl World {
 
     pub fn set_state(&mut self, name: &str, state: v1::NodeState) {
         let node = query::node(&self.kv, name).unwrap().unwrap().row;
+        let resumes = (node.state(), state) == (v1::NodeState::Draining, v1::NodeState::Up);
         let c = v1::SetNodeState { node_id: name.into(), incarnation: node.incarnation, state: state.into() };
-        self.ok(CLUSTER, Kind::SetNodeState(c));
+        self.ok(if resumes { self.admin } else { CLUSTER }, Kind::SetNodeState(c));
     }
 
     /// Runs all rechecks to their end as the leader does, two chunks at a time and without the repair delay.
