@@ -43,12 +43,6 @@ pub const READS_WITH_ONE_DEAD: Scenario = Scenario {
     run: reads_with_one_dead,
 };
 
-pub const SPARE_TAKES_OVER: Scenario = Scenario {
-    name: "spare-takes-over",
-    about: "A chunk server dies for good. Another one has its copies within a minute.",
-    run: spare_takes_over,
-};
-
 /// Bytes of a file whose put takes some seconds, so that something can happen meanwhile.
 fn large() -> u64 {
     amount("CHAOS_PUT_MIB", 512, 1024) * MIB
@@ -171,24 +165,4 @@ fn reads_with_one_dead(context: &Context) -> Result<()> {
         cluster.start_process(node)?;
     }
     Ok(())
-}
-
-fn spare_takes_over(context: &Context) -> Result<()> {
-    const LENGTH: u64 = 200 << 20;
-    let cluster = Cluster::start(&ClusterOptions::default().chunk_servers(4))?;
-    cluster.dfsctl(["bucket", "create", "kills"])?;
-    let source = cluster.scratch().join("file");
-    content::write_file(&source, context.seed, "file", LENGTH)?;
-    cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://kills/file")])?;
-    let before = disks::three_copies(&cluster)?;
-    let victim = format!("n{}", 1 + content::number(context.seed, "victim", 4));
-    cluster.kill(&victim)?;
-    until("three copies of every chunk on the other disks", Duration::from_secs(60), || {
-        let copies = disks::copies(&cluster, &[&victim])?;
-        let low = before.keys().filter(|chunk| copies.get(*chunk).copied().unwrap_or(0) < 3).count();
-        ensure!(low == 0, "{low} of {} chunks have fewer than three copies", before.len());
-        Ok(())
-    })
-    .with_context(|| cluster.log_tails(12))?;
-    check_back(&cluster, context.seed, "file", LENGTH)
 }

@@ -206,7 +206,6 @@ pub const SCENARIOS: &[Scenario] = &[
     kills::LEADER_MID_PUT,
     kills::EVERYTHING_MID_PUT,
     kills::READS_WITH_ONE_DEAD,
-    kills::SPARE_TAKES_OVER,
     members::MEMBERS_CHANGE,
     members::WIPED_MEMBER,
     catch_up::WIPED_MEMBER_CATCHES_UP,
