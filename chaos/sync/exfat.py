@@ -55,10 +55,13 @@ def modes_and_times_stay(remote, _):
     write("src/private/key", "one", 0o600)
     write("src/plain", "one", 0o644)
     os.chmod("src/private", 0o700)
+    long_ago = 1_700_000_000
+    os.utime("src/plain", (long_ago, long_ago))
     sync("src", remote)
     with exfat("usb"):
         sync(remote, "usb/f")
     with exfat("usb"):
+        assert os.stat("usb/f/plain").st_mtime == long_ago
         does_nothing("--checksum", remote, "usb/f")
         does_nothing("--checksum", "usb/f", remote)
         # These edits have one size, and often one time.

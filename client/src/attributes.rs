@@ -2,7 +2,7 @@
 //! seconds, `mode` in octal. `dfsctl sync` and the mount share it.
 
 use std::collections::BTreeMap;
-use std::fs::{File, Permissions};
+use std::fs::{File, FileTimes, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, UNIX_EPOCH};
@@ -49,7 +49,9 @@ impl Attributes {
             let distance = Duration::from_nanos(u64::try_from(ns.abs()).ok()?);
             if ns < 0 { UNIX_EPOCH.checked_sub(distance) } else { UNIX_EPOCH.checked_add(distance) }
         });
-        time.map_or(Ok(()), |time| file.set_modified(time))
+        // File systems on libfuse 2 ignore a modification time that comes without an access time.
+        let times = |time| FileTimes::new().set_modified(time).set_accessed(time);
+        time.map_or(Ok(()), |time| file.set_times(times(time)))
     }
 }
 

@@ -2,7 +2,7 @@
 //! mode, round times and refuse some characters. Their type does not tell, least of all with FUSE, so a file is made and looked at.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File, FileTimes, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -94,7 +94,8 @@ impl FileSystem {
         let file = File::create_new(&path)?;
         // Odd seconds and nines show each kind of rounding.
         let time = Duration::new(1_600_000_001, 999_999_999);
-        let is_time_set = file.set_modified(UNIX_EPOCH + time).is_ok();
+        let times = FileTimes::new().set_modified(UNIX_EPOCH + time).set_accessed(UNIX_EPOCH + time);
+        let is_time_set = file.set_times(times).is_ok();
         drop(file);
         let stored = fs::metadata(&path).ok().filter(|_| is_time_set);
         let error_ns =
