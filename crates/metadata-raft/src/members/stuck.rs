@@ -5,8 +5,8 @@
 //! - Its entries reach no majority although small messages do. This happens where a router drops large packets.
 //!
 //! Another member has to be able to do better. So a majority without this member must answer, have room, and need no whole
-//! snapshot. And slow disks are no reason, because they would be as slow for the next leader: a member answers no heartbeat
-//! while it writes an entry. So a majority must answer heartbeats at once, again and again, while an entry does not arrive.
+//! snapshot. And slow disks are no reason, because they would be as slow for the next leader: a member answers heartbeats late
+//! during a slow fsync. So a majority must answer heartbeats at once, again and again, while an entry does not arrive.
 //!
 //! Owner: [`watch`], one task per member.
 
@@ -23,6 +23,7 @@ use super::hand_off::{self, Leaving};
 use crate::network::hello::Greeter;
 use crate::network::peers::Peers;
 use crate::space::{Space, has_no_room};
+use crate::storage::log_store::LogStore;
 use crate::types::{LogId, Raft, RaftMetrics};
 
 const LOOK: Duration = Duration::from_millis(250);
@@ -31,6 +32,10 @@ const TOO_LONG: Duration = Duration::from_secs(2);
 /// So often a majority must answer within this time, with a pause as long between two questions.
 const ANSWERS: u32 = 4;
 const PROMPTLY: Duration = Duration::from_millis(150);
+/// An fsync is slow after this time, which is less than the questions take together.
+const SLOW_SYNC: Duration = Duration::from_millis(250);
+/// So long a heartbeat waits for a slow fsync: longer than [`PROMPTLY`], and too short to cost the leader its quorum.
+const LATE: Duration = Duration::from_millis(200);
 /// After an attempt, whatever came of it.
 const PAUSE: Duration = Duration::from_secs(10);
 
@@ -107,6 +112,14 @@ pub async fn watch(
 pub(super) fn takes_entries(answer: &v1::HelloResponse, purged: Option<LogId>) -> bool {
     let has_room = !answer.disk.as_ref().is_some_and(has_no_room);
     has_room && purged.is_none_or(|purged| answer.last_log_index >= purged.index)
+}
+
+/// Delays the response to a heartbeat during a slow fsync, so that the leader does not blame its links.
+pub async fn show_slow_disk(log: &LogStore) {
+    if log.syncing_for().is_some_and(|time| time >= SLOW_SYNC) {
+        // A failed write stops openraft.
+        let _ = timeout(LATE, log.all_synced()).await;
+    }
 }
 
 /// Whether a majority answers heartbeats at once.

@@ -34,6 +34,7 @@ use crate::members::hand_off::{self, Leaving, Order};
 use crate::members::membership::Membership;
 use crate::members::older_cluster::Call;
 use crate::members::rollback_guard::Acknowledged;
+use crate::members::stuck;
 use crate::space::Space;
 use crate::storage::log_store::LogStore;
 use crate::storage::open::mark_lost;
@@ -162,6 +163,7 @@ impl Local {
             return Err(Status::resource_exhausted("the disk of this member is full"));
         }
         let (leader, committed) = (append.request.vote, append.request.leader_commit);
+        let is_heartbeat = append.request.entries.is_empty();
         let response = match self.raft.append_entries(append.request).await.map_err(stopped)? {
             Ok(_) => AppendResponse::Success,
             Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
@@ -173,6 +175,9 @@ impl Local {
             self.heard.now();
             if message.wants_lease {
                 reply.lease_ms = self.promises.promise(&self.raft, leader).await;
+            }
+            if is_heartbeat {
+                stuck::show_slow_disk(&self.log).await;
             }
         }
         Ok(reply)

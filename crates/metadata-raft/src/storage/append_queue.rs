@@ -4,6 +4,7 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use tokio::sync::watch;
@@ -25,6 +26,8 @@ struct Waiting {
     /// Counts all that was ever queued.
     submitted: u64,
     has_writer: bool,
+    /// When the write that runs now began.
+    writing_since: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -66,11 +69,13 @@ impl AppendQueue {
             let mut waiting = self.waiting();
             if waiting.callbacks.is_empty() && waiting.committed.is_none() {
                 waiting.has_writer = false;
+                waiting.writing_since = None;
                 return;
             }
             let entries = std::mem::take(&mut waiting.entries);
             let callbacks = std::mem::take(&mut waiting.callbacks);
             let (committed, upto) = (waiting.committed.take(), waiting.submitted);
+            waiting.writing_since = Some(Instant::now());
             drop(waiting);
             let earlier = self.written.borrow().failure.clone();
             let failure = earlier.or_else(|| {
@@ -85,6 +90,11 @@ impl AppendQueue {
                 callback.io_completed(outcome(failure.as_deref()));
             }
         }
+    }
+
+    /// For how long the current write has run. None: there is none.
+    pub(super) fn writing_for(&self) -> Option<Duration> {
+        self.waiting().writing_since.map(|since| since.elapsed())
     }
 
     /// Returns when all that was queued before this call is written, or sooner if a write makes `is_enough` true.
@@ -126,11 +136,13 @@ mod tests {
                 assert!(!queue.push(vec![entry(3)], IOFlushed::noop()));
             }
             assert!(queue.written(|| false).now_or_never().is_none());
+            assert!(queue.writing_for().is_some());
             let indexes: Vec<u64> = entries.iter().map(|entry| entry.log_id.index).collect();
             writes.push((indexes, committed.map(|id| id.index)));
             Ok(())
         });
         assert_eq!(writes, [(vec![1], None), (vec![2, 3], Some(1))]);
+        assert_eq!(queue.writing_for(), None);
         queue.written(|| false).now_or_never().unwrap().unwrap();
     }
 

@@ -13,6 +13,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
@@ -126,8 +127,22 @@ impl LogStore {
         self.log.queue.written(|| self.bounds().last.next_index() >= end).await
     }
 
-    async fn all_synced(&self) -> io::Result<()> {
+    pub async fn all_synced(&self) -> io::Result<()> {
         self.log.queue.written(|| false).await
+    }
+
+    /// For how long the current append has waited for the disk. None: there is none.
+    pub fn syncing_for(&self) -> Option<Duration> {
+        self.log.queue.writing_for()
+    }
+
+    /// An append whose fsync ends when the result is called.
+    #[cfg(test)]
+    pub fn append_to_hung_disk(&self, new: Vec<Entry>) -> Box<dyn FnOnce() + Send> {
+        self.log.accept(&new);
+        assert!(self.log.queue.push(new, IOFlushed::noop()));
+        let log = Arc::clone(&self.log);
+        Box::new(move || log.queue.write_all(|new, committed| log.append(new, committed)))
     }
 
     async fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -334,14 +349,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.blocking(move |log| log.save_vote(vote)).await
     }
 
+    /// Holds openraft's core until the entry is synced here too. A leader whose disk hangs can apply nothing, and this way it
+    /// sends no heartbeats either, so the others elect another one.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        match committed {
-            // During an fsync, a write of its own would block this thread.
-            Some(committed) if !self.log.queue.push_committed(committed) => {
-                self.log.save_committed(committed)
-            }
-            _ => Ok(()),
-        }
+        let Some(committed) = committed else { return Ok(()) };
+        self.synced_before(committed.index + 1).await?;
+        // During the fsync of a later entry, a write of its own would block this thread.
+        if self.log.queue.push_committed(committed) { Ok(()) } else { self.log.save_committed(committed) }
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {

@@ -161,6 +161,27 @@ async fn a_log_that_went_back_gets_a_new_id() {
 }
 
 #[tokio::test]
+async fn an_entry_is_replicated_before_its_fsync_and_all_else_waits_for_it() {
+    let home = Home::new();
+    let opened = home.open();
+    let [mut replication, mut apply, mut commit, mut cut] = [(); 4].map(|()| opened.log.clone());
+    let sync = opened.log.append_to_hung_disk(vec![entry(0)]);
+    assert_eq!(replication.limited_get_log_entries(0, 1).await.unwrap().len(), 1);
+    let mut applying = Box::pin(apply.try_get_log_entries(0..1));
+    let mut committing = Box::pin(commit.save_committed(Some(id(1, 0))));
+    let mut cutting = Box::pin(cut.truncate_after(Some(id(1, 0))));
+    assert!(futures::poll!(&mut applying).is_pending());
+    assert!(futures::poll!(&mut committing).is_pending());
+    assert!(futures::poll!(&mut cutting).is_pending());
+    assert_eq!(opened.log.bounds().last, None);
+    sync();
+    assert_eq!(applying.await.unwrap().len(), 1);
+    committing.await.unwrap();
+    cutting.await.unwrap();
+    assert_eq!(replication.read_committed().await.unwrap(), Some(id(1, 0)));
+}
+
+#[tokio::test]
 async fn a_forgotten_vote_alone_is_a_loss_too() {
     let home = Home::new();
     let opened = home.open();

@@ -93,6 +93,7 @@ async fn what_only_the_log_has_is_kept() {
         group.kill(name).await;
     }
     group.losses.heal();
+    group.at(&leader).inner.local.log.all_synced().await.unwrap();
     let lost = others.iter().cloned().collect();
     group.at(&leader).recover(&lost, first(100), now()).await.unwrap();
     group.kill(&leader).await;
