@@ -59,7 +59,8 @@ impl NodeDriver {
             }
             // Only a mount commits a spool.
             if let Some(uncommitted) = status.uncommitted {
-                self.mount(volume, None)
+                // The mounter has no privileges, so its record must not choose where root mounts.
+                self.mount(Volume { target: target.to_owned(), ..volume }, None)
                     .map_err(|error| Status::unavailable(format!("{uncommitted}; {}", error.message())))?;
             }
         }

@@ -206,6 +206,19 @@ fn unpublishing_fails_and_keeps_the_spool_until_it_is_committed() {
 }
 
 #[test]
+fn a_spool_is_committed_at_the_path_of_the_call_whatever_its_record_says() {
+    let machine = Machine::start();
+    machine.publish("outage").unwrap();
+    machine.mounter.stop_all();
+    let other = machine.dir.path().join("pods/2/mount").display().to_string();
+    let volume = Volume { target: other.clone(), ..Volume::parse(&machine.request("good")).unwrap() };
+    std::fs::write(machine.folder().join("volume.json"), serde_json::to_vec(&volume).unwrap()).unwrap();
+    std::fs::write(machine.folder().join("api.key"), "good").unwrap();
+    machine.unpublish("v1").unwrap();
+    assert!(machine.is_clean() && !machine.kernel.is_mounted(&other).unwrap() && !Path::new(&other).exists());
+}
+
+#[test]
 fn wrong_requests_are_invalid_arguments() {
     let machine = Machine::start();
     let changes: [fn(&mut NodePublishVolumeRequest); 10] = [
