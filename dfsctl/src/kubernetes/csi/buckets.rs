@@ -26,6 +26,11 @@ pub(super) async fn create(client: &Client, plan: &VolumePlan) -> Result<(), Cli
 /// The key manages its bucket, because a mount shows the quota and drops the versions that its own `fsync` made.
 pub(super) async fn new_key(client: &Client, name: &str) -> Result<String, CliError> {
     ignoring(ErrorCode::AlreadyExists, client.create_principal(name, v1::Role::User).await)?;
+    if !is_volume_user(&client.principal(name).await?) {
+        return Err(refusal(format!(
+            "the name {name} is taken by a group or another user: make a new claim"
+        )));
+    }
     client.share_bucket(name, name, Actions::ALL.bits()).await?;
     let options = ApiKeyOptions {
         user: name.to_owned(),
@@ -43,14 +48,45 @@ pub(super) async fn delete_if_empty(client: &Client, name: &str) -> Result<(), C
             Err(refusal(format!("the bucket {name} has files, so it stays, and this volume with it")))
         }
         Err(error) => Err(error.into()),
-        Ok(()) => ignoring(ErrorCode::PrincipalNotFound, client.remove_principal(name).await)
-            .map_err(CliError::from),
+        Ok(()) => {
+            ignoring(ErrorCode::PrincipalNotFound, remove_user(client, name).await).map_err(CliError::from)
+        }
     }
+}
+
+async fn remove_user(client: &Client, name: &str) -> Result<(), DfsError> {
+    if is_volume_user(&client.principal(name).await?) {
+        client.remove_principal(name).await?;
+    }
+    Ok(())
+}
+
+/// Only administrators make users and groups, except by single sign-on, where people may choose their own name.
+fn is_volume_user(principal: &v1::PrincipalInfo) -> bool {
+    !principal.group && principal.oidc_subject.is_empty() && principal.role() == v1::Role::User
 }
 
 fn ignoring<T>(code: ErrorCode, result: Result<T, DfsError>) -> Result<(), DfsError> {
     match result {
         Err(error) if error.code != code => Err(error),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn somebody_else_of_the_same_name_is_not_the_user_of_a_volume() {
+        let user = || v1::PrincipalInfo { role: v1::Role::User as i32, ..Default::default() };
+        assert!(is_volume_user(&user()));
+        for other in [
+            v1::PrincipalInfo { oidc_subject: "7".to_owned(), ..user() },
+            v1::PrincipalInfo { group: true, ..user() },
+            v1::PrincipalInfo { role: v1::Role::Admin as i32, ..user() },
+        ] {
+            assert!(!is_volume_user(&other));
+        }
     }
 }
