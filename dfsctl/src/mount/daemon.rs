@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -29,6 +30,8 @@ pub(super) fn is_child() -> bool {
 pub(super) async fn spawn(output: Output, signals: &mut Signals) -> Result<(), CliError> {
     let failed = |error| CliError::io("starting the mount's process", error);
     let mut child = Command::new(std::env::current_exe().map_err(failed)?)
+        // If the helper is a copy and no link, its name would have the arguments translated again.
+        .arg0("dfsctl")
         .args(super::fstab::command_line()?.into_iter().skip(1))
         .env(CHILD_VARIABLE, "1")
         .stdin(Stdio::null())
@@ -55,11 +58,15 @@ pub(super) async fn spawn(output: Output, signals: &mut Signals) -> Result<(), C
     }
 }
 
-/// Leaves the terminal and the working directory. All output goes to `log` from here on.
-pub(super) fn detach(log: &Path) -> Result<(), CliError> {
+/// Leaves the terminal and the working directory, and then sends all output to `log`. The parent reports success as soon as
+/// `announce` has printed its line, so what can fail comes before that.
+pub(super) fn detach(log: &Path, announce: impl FnOnce() -> Result<(), CliError>) -> Result<(), CliError> {
+    let failed = |error| CliError::io(format!("opening {}", log.display()), error);
+    let file = open_log(log).map_err(failed)?;
     rustix::process::setsid().map_err(|error| CliError::io("leaving the terminal", error.into()))?;
     std::env::set_current_dir("/").map_err(|error| CliError::io("changing to /", error))?;
-    redirect_output(log).map_err(|error| CliError::io(format!("opening {}", log.display()), error))
+    announce()?;
+    redirect_output(&file).map_err(failed)
 }
 
 /// Never returns.
@@ -68,7 +75,7 @@ pub(super) async fn rotate_log(log: Option<&Path>) {
     loop {
         if std::fs::metadata(log).is_ok_and(|metadata| metadata.len() > MAX_LOG_BYTES)
             && let Err(error) =
-                std::fs::rename(log, log.with_extension("1")).and_then(|()| redirect_output(log))
+                std::fs::rename(log, log.with_extension("1")).and_then(|()| redirect_output(&open_log(log)?))
         {
             tracing::warn!(%error, "cannot rotate the log");
         }
@@ -76,8 +83,11 @@ pub(super) async fn rotate_log(log: Option<&Path>) {
     }
 }
 
-fn redirect_output(log: &Path) -> std::io::Result<()> {
-    let file = File::options().append(true).create(true).mode(0o600).open(log)?;
+fn open_log(log: &Path) -> std::io::Result<File> {
+    File::options().append(true).create(true).mode(0o600).open(log)
+}
+
+fn redirect_output(file: &File) -> std::io::Result<()> {
     for stream in [libc::STDOUT_FILENO, libc::STDERR_FILENO] {
         // SAFETY: both descriptors are open, and the standard stream stays open under its number.
         #[allow(unsafe_code)]

@@ -137,10 +137,11 @@ pub(crate) async fn run(args: MountArgs, context: &Context) -> Result<(), CliErr
     let state = state.as_ref();
     let log = state.filter(|_| detaches).map(MountState::log_file);
     let served = async {
-        announce(context, &options, state, log.as_deref())?;
         if let Some(log) = &log {
-            daemon::detach(log)?;
+            daemon::detach(log, || announce(context, &options, state, Some(log.as_path())))?;
             tracing::info!(source = ?options.source(), "mounted");
+        } else {
+            announce(context, &options, state, None)?;
         }
         tokio::select! {
             () = mount.unmounted() => return Ok(false),
