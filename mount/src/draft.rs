@@ -102,6 +102,12 @@ impl Journal {
         self.closed_in.is_some()
     }
 
+    /// Whether the file was closed in this boot, or synced after it was closed.
+    pub fn is_whole(&self, boot_id: &str) -> bool {
+        let is_this_boot = |boot: &str| !boot.is_empty() && boot == boot_id;
+        self.closed_in.as_deref().is_some_and(|boot| self.error.is_some() || is_this_boot(boot))
+    }
+
     /// The version whose content the file has, unchanged.
     pub fn copy_of(&self) -> Option<&Object> {
         let is_untouched = self.extents.is_empty() && self.inherited == self.size;
@@ -172,8 +178,7 @@ impl Draft {
 
     /// Whether the file was closed, and no power loss can have damaged it since.
     pub fn is_whole(&self) -> bool {
-        let is_this_boot = |boot: &String| !boot.is_empty() && *boot == self.spool.boot_id;
-        self.journal.closed_in.as_ref().is_some_and(|boot| self.journal.error.is_some() || is_this_boot(boot))
+        self.journal.is_whole(&self.spool.boot_id)
     }
 
     pub fn note(&mut self, record: Record) -> io::Result<()> {

@@ -6,14 +6,14 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use crate::draft::Journal;
-use crate::spool::{drafts_in, pending_in};
+use crate::spool::{boot_id, drafts_in, pending_in};
 
 /// A file that [`export_spool`] has written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExportedFile {
     pub path: PathBuf,
-    /// False: it was never closed, or it is an edit and has zeros for the bytes that only the cluster has. Its name then ends
-    /// in `.partial`.
+    /// False: it was never closed, a power loss may have damaged it, or it is an edit and has zeros for the bytes that only the
+    /// cluster has. Its name then ends in `.partial`.
     pub is_whole: bool,
 }
 
@@ -33,7 +33,8 @@ pub fn export_spool(spool_dir: &Path, to: &Path) -> io::Result<Vec<ExportedFile>
         if !journal.is_wanted() {
             continue;
         }
-        let is_whole = journal.is_closed() && journal.extents.unwritten(0, journal.inherited).is_none();
+        let is_whole =
+            journal.is_whole(&boot_id()) && journal.extents.unwritten(0, journal.inherited).is_none();
         let ending = if is_whole { "" } else { ".partial" };
         // A key can have several drafts, and with the ending its name can be too long.
         let (path, mut file) = create(to, &format!("{}{ending}", journal.key))
@@ -95,5 +96,20 @@ mod tests {
         }
         assert_eq!(pending_in(&spool_dir).unwrap().len(), 3);
         assert_eq!(export_spool(&spool_dir, &to).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+    }
+
+    #[test]
+    fn a_file_that_was_not_synced_before_a_reboot_is_marked() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool_dir = folder.path().join("spool");
+        let identity = Identity::new("cluster".to_owned(), "bucket".to_owned(), String::new());
+        let (spool, _) = Spool::open(&spool_dir, &identity).unwrap();
+        let target = Record::Target { key: "file".to_owned(), if_version: 0 };
+        let close = Record::Close { labels: Labels::default(), boot_id: "earlier".to_owned() };
+        let mut draft = Draft::create(&spool, [target, close]).unwrap();
+        let is_whole = |to: &str| export_spool(&spool_dir, &folder.path().join(to)).unwrap()[0].is_whole;
+        assert!(!is_whole("unsynced"));
+        draft.park("an outage").unwrap();
+        assert!(is_whole("synced"));
     }
 }

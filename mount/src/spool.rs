@@ -96,10 +96,9 @@ impl Spool {
                 )));
             }
         }
-        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
         let spool = Arc::new(Self {
             folder: folder.to_owned(),
-            boot_id: boot_id.trim().to_owned(),
+            boot_id: boot_id(),
             used: AtomicU64::new(0),
             next: AtomicU64::new(files.last().map_or(0, |(number, _)| number + 1)),
             _lock: lock,
@@ -154,6 +153,16 @@ pub fn pending_in(spool_dir: &Path) -> io::Result<Vec<PendingFile>> {
         }
     }
     Ok(pending)
+}
+
+/// Whether a mount has used this folder as its spool.
+pub fn is_spool(folder: &Path) -> bool {
+    folder.join(IDENTITY_FILE).is_file()
+}
+
+/// Empty if the kernel does not say.
+pub(crate) fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned()
 }
 
 /// The oldest first.

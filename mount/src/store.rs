@@ -130,6 +130,8 @@ pub(crate) trait Store: Send + Sync {
     /// `expected` is 0 if the size is unknown.
     async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>>;
     async fn usage(&self) -> StoreResult<Usage>;
+    /// Ends the share links to this prefix and to those below it. Fails if one is left.
+    async fn end_links(&self, prefix: &str) -> StoreResult<()>;
 }
 
 /// The content of a pinned version.

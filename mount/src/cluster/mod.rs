@@ -127,6 +127,14 @@ impl Store for Cluster {
         Ok(Box::new(ClusterUpload::new(writer, Vec::new(), self.upload_memory.clone())))
     }
 
+    async fn end_links(&self, prefix: &str) -> StoreResult<()> {
+        let links = self.client.end_folder_links(&self.path(prefix)).await?;
+        if let Some(error) = links.incomplete {
+            tracing::debug!(?prefix, error = ?error.message, "the links of other users were not searched");
+        }
+        links.kept.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+
     /// Only those who manage the bucket see its usage. The others get zeros.
     async fn usage(&self) -> StoreResult<Usage> {
         let usage = self.client.bucket(&self.bucket).await?.usage.unwrap_or_default();

@@ -134,8 +134,20 @@ impl FileSystem {
         }
         // It may have hidden a file.
         self.tree().cache.doubt(&path, Instant::now());
+        self.end_links(&path).await;
         self.left(&path).await;
         Ok(())
+    }
+
+    /// A share link names a prefix, so it would give the files of a later directory with this name.
+    pub(super) async fn end_links(&self, directory: &str) {
+        let prefix = path::prefix(directory);
+        if let Err(error) = self.patiently(|| self.store.end_links(&prefix)).await {
+            tracing::warn!(
+                ?directory, error = ?error.message,
+                "the folder is gone, but its share links may give the files of a later one with this name"
+            );
+        }
     }
 
     /// The inode of a path, locked.

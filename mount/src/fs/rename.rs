@@ -159,6 +159,7 @@ impl FileSystem {
                 self.moved(file, &mut state, Arc::new(there)).await?;
             }
         }
+        self.end_links(&from).await;
         self.left(&from).await;
         Ok(())
     }

@@ -32,6 +32,8 @@ pub struct State {
     pub loses_response: bool,
     pub sent_bytes: usize,
     pub lookups: usize,
+    /// The prefixes whose share links were ended.
+    pub ended_links: Vec<String>,
 }
 
 impl Model {
@@ -220,6 +222,11 @@ impl Store for Model {
 
     async fn usage(&self) -> StoreResult<Usage> {
         Ok(Usage::default())
+    }
+
+    async fn end_links(&self, prefix: &str) -> StoreResult<()> {
+        self.state().ended_links.push(prefix.to_owned());
+        Ok(())
     }
 }
 

@@ -51,6 +51,7 @@ async fn a_directory_without_a_marker_outlasts_its_last_file() {
     assert_eq!(model.keys(), ["d/"]);
     mount.fs.rmdir(ROOT, "d").await.unwrap();
     assert!(model.keys().is_empty() && mount.find("d").await.is_err());
+    assert_eq!(model.state().ended_links, ["d/"]);
 }
 
 #[tokio::test]
@@ -102,4 +103,5 @@ async fn a_folder_moves_with_its_open_files_or_gives_exdev() {
         mount.put(name, b"x").await.unwrap();
     }
     assert_eq!(mount.fs.rename((ROOT, "b"), (ROOT, "c"), true).await, Err(Errno(libc::EXDEV)));
+    assert_eq!(model.state().ended_links, ["a/"]);
 }
