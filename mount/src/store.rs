@@ -82,6 +82,7 @@ pub(crate) enum Mutation<'a> {
     },
     Delete {
         key: &'a str,
+        if_version: Option<u64>,
     },
     /// Drops a version that was replaced.
     Drop {

@@ -102,8 +102,9 @@ impl Store for Cluster {
                     .await
                     .map(committed_as)
             }
-            Mutation::Delete { key } => {
-                Ok(at(client.delete(self.path(key), Condition::default(), false).await?.position))
+            Mutation::Delete { key, if_version } => {
+                let condition = Condition { if_version, ..Condition::default() };
+                Ok(at(client.delete(self.path(key), condition, false).await?.position))
             }
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))

@@ -101,14 +101,16 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let path = self.child(parent, name)?;
         let mut held = self.state_at(&path).await;
-        let mut is_stored = true;
-        if let Some((number, state)) = &mut held {
+        let version = if let Some((number, state)) = &mut held {
             self.hold(*number, state).await;
-            // A file that was never committed has no key to delete. One that is there belongs to another writer.
-            is_stored = state.draft.as_ref().is_none_or(|draft| draft.journal.if_version != 0);
-        }
-        if is_stored {
-            self.delete(&path, &path).await?;
+            let committed = self.tree().inodes.get(*number)?.version;
+            state.draft.as_ref().map_or(committed, |draft| draft.journal.if_version)
+        } else {
+            self.patiently(|| self.store.stat(&path)).await?.map_or(0, |object| object.version)
+        };
+        // A file that was never committed has no key to delete. One that is there belongs to another writer.
+        if version != 0 {
+            self.delete(&path, &path, version).await?;
         }
         if let Some((number, mut state)) = held {
             self.remove(number, &mut state);
@@ -126,8 +128,9 @@ impl FileSystem {
         if has_drafts || keys.iter().any(|(key, _)| *key != marker) {
             return Err(Errno(libc::ENOTEMPTY));
         }
-        if !keys.is_empty() {
-            self.delete(&marker, &path).await?;
+        if let Some((_, object)) = keys.first() {
+            let version = object.as_ref().map_or(0, |object| object.version);
+            self.delete(&marker, &path, version).await?;
         }
         if let Some((number, mut state)) = self.state_at(&path).await {
             self.remove(number, &mut state);
@@ -201,12 +204,18 @@ impl FileSystem {
         }
     }
 
-    async fn delete(&self, key: &str, path: &str) -> Result<()> {
-        match self.patiently(|| self.store.mutate(Mutation::Delete { key })).await {
+    /// A repeated attempt deletes only `version`: the first may have worked, and another writer may have taken the name since.
+    async fn delete(&self, key: &str, path: &str, version: u64) -> Result<()> {
+        let attempts = AtomicU32::new(0);
+        let delete = || {
+            let is_repeated = attempts.fetch_add(1, Ordering::Relaxed) > 0;
+            self.store.mutate(Mutation::Delete { key, if_version: is_repeated.then_some(version) })
+        };
+        match self.patiently(delete).await {
             Ok(committed) => self.tree().record(path, Node::Missing, committed.position),
             Err(error) => {
                 self.tree().cache.doubt(path, Instant::now());
-                if error.code != ErrorCode::NotFound {
+                if !matches!(error.code, ErrorCode::NotFound | ErrorCode::VersionMismatch) {
                     return Err(error.into());
                 }
             }

@@ -110,3 +110,14 @@ async fn a_spool_serves_one_mount_of_one_place() {
     drop(mount.fs);
     assert!(refusal(mount.spool.path()).contains("uncommitted files of dfs://bucket/"));
 }
+
+#[tokio::test]
+async fn a_repeated_delete_spares_the_next_holder_of_a_lock_file() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("lock", b"ours").await.unwrap();
+    model.state().loses_response = true;
+    model.state().put_meanwhile = Some("lock");
+    mount.fs.unlink(ROOT, "lock").await.unwrap();
+    assert_eq!(model.content("lock"), b"theirs");
+}

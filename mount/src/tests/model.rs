@@ -30,6 +30,8 @@ pub struct State {
     pub refusal: Option<ErrorCode>,
     /// The next mutation is applied, and its response is lost.
     pub loses_response: bool,
+    /// Another client puts this key while that response is lost.
+    pub put_meanwhile: Option<&'static str>,
     pub sent_bytes: usize,
     pub lookups: usize,
     /// The prefixes whose share links were ended.
@@ -76,6 +78,10 @@ impl Model {
         state.position += 1;
         let committed = Committed { position: state.position, ..change(&mut state)? };
         if std::mem::take(&mut state.loses_response) {
+            if let Some(key) = state.put_meanwhile.take() {
+                state.position += 1;
+                state.put(key, vec![Bytes::from_static(b"theirs")], &Labels::default(), None)?;
+            }
             fail(ErrorCode::UnknownOutcome)
         } else {
             Ok(committed)
@@ -145,7 +151,8 @@ impl State {
                 let chunks = self.chunks(from.version)?;
                 return self.put(key, chunks, labels, Some(if_version));
             }
-            Mutation::Delete { key } => {
+            Mutation::Delete { key, if_version } => {
+                self.check(key, if_version)?;
                 self.take(key)?;
             }
             Mutation::Drop { object } => {
