@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use dfs_client::ErrorCode;
+use dfs_client::attributes::MTIME;
 
 use super::commit::{Patience, version_of};
 use super::{FileState, FileSystem};
@@ -130,8 +131,8 @@ impl FileSystem {
             let mut state = self.state(file).await?;
             self.commit(file, &mut state, Patience::Caller).await?;
         }
+        let open_files = self.open_and_current(&from).await?;
         let position = self.move_keys(&from, &to).await?;
-        let mut open_files = Vec::new();
         {
             let mut tree = self.tree();
             if let Some(target) = tree.inodes.at(&to) {
@@ -140,7 +141,6 @@ impl FileSystem {
             for inside in tree.inodes.below(&from) {
                 let inode = tree.inodes.get(inside)?;
                 let path = format!("{to}{}", &inode.path[from.len()..]);
-                open_files.extend((inode.opens > 0).then_some(inside));
                 tree.inodes.rename(inside, &path, position);
             }
             tree.inodes.rename(number, &to, position);
@@ -162,6 +162,26 @@ impl FileSystem {
         self.end_links(&from).await;
         self.left(&from).await;
         Ok(())
+    }
+
+    /// The open files in a directory that no other writer has replaced. Only they may take the version that a move gives.
+    async fn open_and_current(&self, directory: &str) -> Result<Vec<u64>> {
+        let (inside, mut current) = (self.tree().inodes.below(directory), Vec::new());
+        for number in inside {
+            let open = self
+                .tree()
+                .inodes
+                .get(number)
+                .ok()
+                .filter(|inode| inode.opens > 0)
+                .map(|inode| (inode.path.clone(), inode.version));
+            let Some((path, version)) = open else { continue };
+            let there = self.patiently(|| self.store.stat(&path)).await?;
+            if there.is_some_and(|there| there.version == version) {
+                current.push(number);
+            }
+        }
+        Ok(current)
     }
 
     /// Returns a position at which the keys have moved.
@@ -212,7 +232,10 @@ impl FileSystem {
     }
 }
 
-/// The metadata of a file that a mount or `sync` wrote has its mtime in nanoseconds.
+/// Whether one is the other, perhaps under a new number. The metadata of a file that a mount or `sync` wrote has its mtime in
+/// nanoseconds. Without that, an equal size says nothing.
 fn is_alike(one: &Object, other: &Object) -> bool {
-    one.size == other.size && one.labels.metadata == other.labels.metadata
+    let metadata = &one.labels.metadata;
+    one.is(other)
+        || (one.size == other.size && metadata.contains_key(MTIME) && *metadata == other.labels.metadata)
 }

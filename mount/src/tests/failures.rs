@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dfs_client::ErrorCode;
 
-use super::{LONG, Model, Mounted};
+use super::{LONG, Model, Mounted, NEW};
 use crate::error::Errno;
 use crate::fs::Access;
 use crate::inodes::ROOT;
@@ -120,4 +120,19 @@ async fn a_repeated_delete_spares_the_next_holder_of_a_lock_file() {
     model.state().put_meanwhile = Some("lock");
     mount.fs.unlink(ROOT, "lock").await.unwrap();
     assert_eq!(model.content("lock"), b"theirs");
+}
+
+#[tokio::test]
+async fn a_folder_rename_does_not_hide_the_version_of_another_writer() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.fs.mkdir(ROOT, "a", NEW).await.unwrap();
+    mount.put("a/f", b"one").await.unwrap();
+    let file = mount.open("a/f", Access::Write).await.unwrap();
+    let labels = model.object("a/f").labels;
+    model.put("a/f", b"two", &labels);
+    mount.fs.rename((ROOT, "a"), (ROOT, "b"), true).await.unwrap();
+    mount.write(file, 0, b"O").await;
+    assert_eq!(mount.close(file).await, Err(Errno(libc::ESTALE)));
+    assert_eq!((model.content("b/f"), conflict_copy(&model)), (b"two".to_vec(), b"One".to_vec()));
 }
