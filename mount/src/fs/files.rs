@@ -81,6 +81,8 @@ impl FileSystem {
         let handle = self.new_handle(writes);
         if access == Access::Truncate {
             self.resize(number, &mut state, handle, 0).await?;
+            // A commit that failed has left it set.
+            state.is_due = false;
         }
         self.tree().inodes.get(number)?.opens += 1;
         state.writers += u32::from(writes);

@@ -51,10 +51,10 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Tries the commits again whose backoff has passed.
+    /// Tries the commits again whose backoff has passed. A draft that is being written again waits for its close.
     pub async fn retry_due(&self) {
         let now = Instant::now();
-        self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now)).await;
+        self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now), false).await;
     }
 
     /// Commits all drafts, also those of open files. Returns those that are left after `patience`, synced.
@@ -62,7 +62,7 @@ impl FileSystem {
         let start = Instant::now();
         let commits = async {
             loop {
-                self.commit_where(|_| true).await;
+                self.commit_where(|_| true, true).await;
                 if self.pending().is_empty() || start.elapsed() + DRAIN_PAUSE >= patience {
                     break;
                 }
@@ -122,7 +122,7 @@ impl FileSystem {
         tree.inodes.forget(number, 0);
     }
 
-    async fn commit_where(&self, is_wanted: impl Fn(&Backlog) -> bool) {
+    async fn commit_where(&self, is_wanted: impl Fn(&Backlog) -> bool, also_unclosed: bool) {
         let numbers: Vec<u64> = {
             let tree = self.tree();
             tree.inodes
@@ -133,13 +133,15 @@ impl FileSystem {
                 .collect()
         };
         futures::stream::iter(numbers)
-            .for_each_concurrent(COMMITS_AT_ONCE, |number| self.commit_alone(number))
+            .for_each_concurrent(COMMITS_AT_ONCE, |number| self.commit_alone(number, also_unclosed))
             .await;
     }
 
-    async fn commit_alone(&self, number: u64) {
+    async fn commit_alone(&self, number: u64, also_unclosed: bool) {
         let _moves = self.moves.read().await;
-        if let Ok(mut state) = self.state(number).await {
+        let Ok(mut state) = self.state(number).await else { return };
+        let is_closed = state.draft.as_ref().is_some_and(|draft| draft.journal.is_closed());
+        if also_unclosed || is_closed || state.writers == 0 {
             // A failure is in the backlog.
             let _ = self.commit(number, &mut state, Patience::Background).await;
         }

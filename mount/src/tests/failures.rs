@@ -136,3 +136,25 @@ async fn a_folder_rename_does_not_hide_the_version_of_another_writer() {
     assert_eq!(mount.close(file).await, Err(Errno(libc::ESTALE)));
     assert_eq!((model.content("b/f"), conflict_copy(&model)), (b"two".to_vec(), b"One".to_vec()));
 }
+
+#[tokio::test]
+async fn a_retry_does_not_publish_a_file_that_is_being_written_again() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"whole").await.unwrap();
+    model.state().refusal = Some(ErrorCode::QuotaExceeded);
+    let file = mount.open("f", Access::Truncate).await.unwrap();
+    mount.write(file, 0, b"refused").await;
+    assert_eq!(mount.close(file).await, Err(Errno(libc::EDQUOT)));
+    // The next mount has the retry due at once.
+    let mount = mount.restart().await;
+    model.state().refusal = None;
+    let file = mount.open("f", Access::Truncate).await.unwrap();
+    mount.fs.flush(file.0, file.1).await.unwrap();
+    mount.write(file, 0, b"ha").await;
+    mount.fs.retry_due().await;
+    assert_eq!(model.content("f"), b"whole");
+    mount.write(file, 2, b"lves").await;
+    mount.close(file).await.unwrap();
+    assert_eq!(model.content("f"), b"halves");
+}
