@@ -20,7 +20,7 @@ use fuser::{
 };
 
 use crate::attr::{Kind, now_ns, unix_ns};
-use crate::fs::{Access, AttrChange, FileSystem, NewNode, Stat};
+use crate::fs::{Access, AttrChange, FileSystem, NewNode, Stat, finish_interrupted};
 use crate::{error, interrupt, telemetry};
 
 /// How long the kernel keeps names and attributes. After that it asks the mount's cache. So a lost invalidation is harmless.
@@ -90,7 +90,7 @@ impl Adapter {
         let outcome = outcome.unwrap_or_else(|| {
             let fs = Arc::clone(&self.fs);
             tokio::spawn(async move {
-                let held = call.await.map(|result| holdings(&result)).unwrap_or_default();
+                let held = finish_interrupted(call).await.map(|result| holdings(&result)).unwrap_or_default();
                 if let Some((number, handle)) = held.handle {
                     fs.release(number, handle).await;
                 }

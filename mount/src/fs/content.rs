@@ -9,7 +9,7 @@ use dfs_types::limits::{GIB, MAX_INLINE_BYTES, MAX_VERSION_BYTES};
 use metrics::counter;
 
 use super::commit::Patience;
-use super::{FileState, FileSystem};
+use super::{FileState, FileSystem, check_not_interrupted};
 use crate::attr::{MAX_TARGET_BYTES, now_ns};
 use crate::draft::{Draft, Record};
 use crate::error::{Errno, Result, of_spool};
@@ -124,6 +124,7 @@ impl FileSystem {
         handle: u64,
         change: impl FnOnce(&mut Draft) -> io::Result<()>,
     ) -> Result<()> {
+        check_not_interrupted()?;
         let is_new = state.draft.is_none();
         let mut draft = match state.draft.take() {
             Some(draft) => draft,

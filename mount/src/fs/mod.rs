@@ -39,6 +39,20 @@ const BACKOFF: Backoff = Backoff::from_millis(50, 1000);
 /// Chunks that are read from the spool at once, before they count in the memory of transfers.
 const CHUNK_BUFFERS: usize = 4;
 
+tokio::task_local! {
+    static INTERRUPTED: ();
+}
+
+/// Runs the rest of a call whose caller has got `EINTR`. It finishes a commit, but begins no change and repeats no request:
+/// the caller has gone on, and a late truncation or write would destroy what came after it.
+pub(crate) async fn finish_interrupted<F: Future>(call: F) -> F::Output {
+    INTERRUPTED.scope((), call).await
+}
+
+fn check_not_interrupted() -> Result<()> {
+    if INTERRUPTED.try_with(|_| ()).is_ok() { Err(Errno(libc::EINTR)) } else { Ok(()) }
+}
+
 /// An inode as the kernel gets it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stat {
@@ -260,7 +274,7 @@ impl FileSystem {
                 outcome => return outcome,
             };
             tokio::time::sleep(BACKOFF.delay(retry).min(left())).await;
-            if left().is_zero() {
+            if left().is_zero() || check_not_interrupted().is_err() {
                 return Err(error);
             }
             retry += 1;

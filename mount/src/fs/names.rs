@@ -10,7 +10,7 @@ use dfs_client::ErrorCode;
 use tokio::sync::OwnedMutexGuard;
 
 use super::commit::version_of;
-use super::{FileState, FileSystem, Stat};
+use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
 use crate::cache::Node;
 use crate::draft::Record;
@@ -206,6 +206,7 @@ impl FileSystem {
 
     /// A repeated attempt deletes only `version`: the first may have worked, and another writer may have taken the name since.
     async fn delete(&self, key: &str, path: &str, version: u64) -> Result<()> {
+        check_not_interrupted()?;
         let attempts = AtomicU32::new(0);
         let delete = || {
             let is_repeated = attempts.fetch_add(1, Ordering::Relaxed) > 0;
@@ -225,6 +226,7 @@ impl FileSystem {
 
     /// Commits a new file, symlink or marker. Also returns whether the bucket keeps that version for good.
     async fn put_node(&self, path: &str, attr: Attr, content: Bytes) -> Result<(Stat, bool)> {
+        check_not_interrupted()?;
         let is_directory = attr.kind == Kind::Directory;
         let key = if is_directory { path::prefix(path) } else { path.to_owned() };
         let labels = attr.label(&Labels::default());

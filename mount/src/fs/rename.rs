@@ -8,7 +8,7 @@ use dfs_client::ErrorCode;
 use dfs_client::attributes::MTIME;
 
 use super::commit::{Patience, version_of};
-use super::{FileState, FileSystem};
+use super::{FileState, FileSystem, check_not_interrupted};
 use crate::attr::Kind;
 use crate::cache::Node;
 use crate::error::{Errno, Result};
@@ -91,6 +91,7 @@ impl FileSystem {
         (from, to): (&str, &str),
         replaces: bool,
     ) -> Result<Committed> {
+        check_not_interrupted()?;
         let attempts = AtomicU32::new(0);
         let rename = || {
             attempts.fetch_add(1, Ordering::Relaxed);
@@ -186,6 +187,7 @@ impl FileSystem {
 
     /// Returns a position at which the keys have moved.
     async fn move_keys(&self, from: &str, to: &str) -> Result<u64> {
+        check_not_interrupted()?;
         let attempts = AtomicU32::new(0);
         let rename = || {
             attempts.fetch_add(1, Ordering::Relaxed);

@@ -6,7 +6,7 @@ use dfs_client::ErrorCode;
 
 use super::{LONG, Model, Mounted, NEW};
 use crate::error::Errno;
-use crate::fs::Access;
+use crate::fs::{Access, finish_interrupted};
 use crate::inodes::ROOT;
 use crate::spool::{Identity, Spool};
 
@@ -157,4 +157,20 @@ async fn a_retry_does_not_publish_a_file_that_is_being_written_again() {
     mount.write(file, 2, b"lves").await;
     mount.close(file).await.unwrap();
     assert_eq!(model.content("f"), b"halves");
+}
+
+#[tokio::test]
+async fn an_interrupted_call_finishes_its_commit_and_begins_no_change() {
+    const EINTR: Errno = Errno(libc::EINTR);
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    let file = mount.create("f", false).await.unwrap();
+    mount.write(file, 0, b"kept").await;
+    finish_interrupted(mount.fs.flush(file.0, file.1)).await.unwrap();
+    assert_eq!(finish_interrupted(mount.fs.write(file.0, file.1, 0, b"late")).await, Err(EINTR));
+    assert_eq!(finish_interrupted(mount.fs.open(file.0, Access::Truncate, 1)).await, Err(EINTR));
+    assert_eq!(finish_interrupted(mount.fs.unlink(ROOT, "f")).await, Err(EINTR));
+    assert_eq!(finish_interrupted(mount.fs.rename((ROOT, "f"), (ROOT, "g"), true)).await, Err(EINTR));
+    mount.close(file).await.unwrap();
+    assert_eq!((model.content("f"), mount.spooled().len()), (b"kept".to_vec(), 0));
 }
