@@ -39,7 +39,8 @@ enum SpoolCommand {
         mount_point: Option<PathBuf>,
     },
     /// Copy the waiting files of a mount into a local folder. It needs no cluster, and leaves the spool as it is
-    #[command(after_help = "Examples:\n  dfsctl spool export /mnt/photos ./rescued")]
+    #[command(after_help = "Examples:\n  dfsctl spool export /mnt/photos ./rescued\n  \
+        dfsctl spool export --from-spool /state/ID/spool /state/rescued")]
     Export {
         /// The mount point
         #[arg(value_name = "DIR")]
@@ -47,6 +48,9 @@ enum SpoolCommand {
         /// A folder that does not exist yet
         #[arg(value_name = "TO")]
         to: PathBuf,
+        /// DIR is the spool itself, such as that of a mount with --fd
+        #[arg(long)]
+        from_spool: bool,
     },
 }
 
@@ -59,6 +63,9 @@ struct Spool {
 pub(crate) async fn run(args: SpoolArgs, context: &Context) -> Result<(), CliError> {
     let mount_point = match &args.command {
         SpoolCommand::Ls { mount_point } | SpoolCommand::Commit { mount_point } => mount_point.as_deref(),
+        SpoolCommand::Export { mount_point: spool, to, from_spool: true } => {
+            return export_folder(context, spool, to);
+        }
         SpoolCommand::Export { mount_point, .. } => Some(mount_point.as_path()),
     };
     let (spools, mut errors) = find(mount_point)?;
@@ -203,6 +210,21 @@ fn export(context: &Context, spools: Vec<&Spool>, to: &Path) -> Result<(), CliEr
         };
         files.extend(dfs_mount::export_spool(&state.spool_dir(), &folder).map_err(failed)?);
     }
+    report_exported(context, &files)
+}
+
+/// A wrong path must not pass for an empty spool, which its owner may then delete.
+fn export_folder(context: &Context, spool: &Path, to: &Path) -> Result<(), CliError> {
+    if !dfs_mount::is_spool(spool) {
+        let error = CliError::failed(format!("{} is not a spool that this user can read", spool.display()));
+        return Err(CliError { exit: Exit::NotFound, ..error });
+    }
+    let files = dfs_mount::export_spool(spool, to)
+        .map_err(|error| CliError::io(format!("exporting to {}", to.display()), error))?;
+    report_exported(context, &files)
+}
+
+fn report_exported(context: &Context, files: &[ExportedFile]) -> Result<(), CliError> {
     let path = |file: &ExportedFile| file.path.display().to_string();
     let shown: Vec<Value> =
         files.iter().map(|file| json!({ "path": path(file), "whole": file.is_whole })).collect();
@@ -215,8 +237,23 @@ fn export(context: &Context, spools: Vec<&Spool>, to: &Path) -> Result<(), CliEr
     match files.iter().filter(|file| !file.is_whole).count() {
         0 => Ok(()),
         partial => Err(CliError::failed(format!("files that are not whole, and end in .partial: {partial}")).with_hint(
-            "they were never closed, or are edits with zeros where only the cluster has the bytes. Keep the spool: a commit \
-             needs it",
+            "they were never closed, may have been cut by a power loss, or are edits with zeros where only the cluster has the \
+             bytes. Keep the spool: a commit needs it",
         )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_folder_that_is_no_spool_is_not_reported_as_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        let context = Context::new(None, None, None, crate::Output::default());
+        for wrong in [folder.path().to_owned(), folder.path().join("missing")] {
+            let error = export_folder(&context, &wrong, &folder.path().join("out")).unwrap_err();
+            assert_eq!(error.exit, Exit::NotFound);
+        }
     }
 }
