@@ -10,10 +10,15 @@ use crate::settings::Settings;
 
 /// The buffer pool: about the eight chunks that a put has under way.
 const POOLED_BYTES: usize = 33 << 20;
+/// Other freed memory that glibc keeps: so many MiB in each of so many arenas. All of it fits into what a gateway has beside the
+/// content of its requests.
+const KEPT_MIB: u8 = 15;
+const KEPT_POOLS: u8 = 2;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
     dfs_client::keep_buffers(POOLED_BYTES);
+    dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
 }
 
