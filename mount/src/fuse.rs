@@ -316,7 +316,14 @@ impl AsyncFilesystem for Adapter {
             OpenAccMode::O_WRONLY | OpenAccMode::O_RDWR => Access::Write,
         };
         let thread = context.pid();
-        let call = move |fs: Arc<FileSystem>| async move { fs.open(ino.0, access, thread).await };
+        let is_read_only = matches!(flags.acc_mode(), OpenAccMode::O_RDONLY);
+        let call = move |fs: Arc<FileSystem>| async move {
+            // With `O_RDONLY | O_TRUNC` the kernel checks for a running program only after this call has emptied the file.
+            if access == Access::Truncate && is_read_only && fs.getattr(ino.0).await?.attr.size > 0 {
+                return Err(error::Errno(libc::EINVAL));
+            }
+            fs.open(ino.0, access, thread).await
+        };
         let holdings = move |handle: &u64| Holdings { lookups: Vec::new(), handle: Some((ino.0, *handle)) };
         Ok(opened(self.run_holding(context, "open", call, holdings).await?))
     }
