@@ -164,7 +164,7 @@ def full_quota(case):
     space = os.statvfs(mount.path)
     assert 150_000 < space.f_blocks * space.f_frsize < 250_000, space
     content = fail_at_close(case, new_file(mount), errno.EDQUOT)
-    assert "quota" in mount.pending()["t/file"] and "t/file" in mount.log.read_text()
+    assert "quota" in mount.pending()["t/file"] and 'key="file"' in mount.log.read_text()
     dfsctl("quota", "clear", "--bucket", case.bucket)
     until("the mount's own retry", lambda: not mount.pending())
     assert case.stored("file") == content

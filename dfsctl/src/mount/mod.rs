@@ -23,7 +23,8 @@ use crate::{CliError, Context};
 use state::{MountRecord, MountState};
 
 /// What a mount logs unless `DFSCTL_LOG` is set. Shells ignore the error of `close`, so it may be seen only there.
-pub(crate) const LOG_FILTER: &str = "warn,dfs_mount=info,dfsctl=info";
+/// fuser warns of each call that is left to its defaults, such as `link`.
+pub(crate) const LOG_FILTER: &str = "warn,fuser::asynchronous=error,dfs_mount=info,dfsctl=info";
 
 const EXAMPLES: &str = "\
 Examples:
