@@ -1,24 +1,25 @@
 """The most that one request for an object of 64 KiB may cost. The scenario `request-costs` holds the programs to it.
 
-Followers and chunk servers are summed, because it varies which of them serves a request.
+Followers and chunk servers are summed, because it varies which of them serves a request. A member's second fsync
+is that of its witness, for which no request waits.
 """
 
 from meters import ALLOCATIONS, FSYNCS, MESSAGES
 
 LIMITED = (MESSAGES, ALLOCATIONS, FSYNCS)
 CEILINGS: dict[tuple[str, str], tuple[float, float, float]] = {
-    ("head", "gateway"): (6, 1500, 0.5),
-    ("head", "leader"): (10, 2500, 0.5),
-    ("head", "followers"): (8, 1500, 0.5),
-    ("head", "chunk servers"): (1, 300, 0.5),
-    ("get", "gateway"): (12, 2500, 0.5),
-    ("get", "leader"): (10, 3000, 0.5),
-    ("get", "followers"): (8, 1500, 0.5),
-    ("get", "chunk servers"): (8, 1200, 0.5),
-    ("put", "gateway"): (24, 5000, 0.5),
-    ("put", "leader"): (30, 10000, 2.5),
-    ("put", "followers"): (24, 8000, 5),
-    ("put", "chunk servers"): (40, 5000, 4.5),
+    ("head", "gateway"): (3, 450, 0.5),
+    ("head", "leader"): (4, 700, 0.5),
+    ("head", "followers"): (4, 250, 0.5),
+    ("head", "chunk servers"): (1, 100, 0.5),
+    ("get", "gateway"): (6, 600, 0.5),
+    ("get", "leader"): (4, 900, 0.5),
+    ("get", "followers"): (4, 250, 0.5),
+    ("get", "chunk servers"): (3, 250, 0.5),
+    ("put", "gateway"): (8, 700, 0.5),
+    ("put", "leader"): (8, 2800, 2.5),
+    ("put", "followers"): (7, 2200, 5),
+    ("put", "chunk servers"): (9, 1100, 3.5),
 }
 
 # A ceiling rises by so much for each second that a request takes. That covers timers: the subtraction misses their
