@@ -74,7 +74,12 @@ impl FileSystem {
         }
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
-        let is_removed = self.tree().inodes.get(number)?.is_removed;
+        let (is_removed, opens) =
+            self.tree().inodes.get(number).map(|inode| (inode.is_removed, inode.opens))?;
+        // The name went while this call waited, perhaps by an interrupted `rm`. What it wrote would be dropped.
+        if writes && is_removed && opens == 0 {
+            return Err(Errno(libc::ESTALE));
+        }
         if state.draft.is_none() && !is_removed {
             self.pin_current(number, &mut state, thread).await?;
         }

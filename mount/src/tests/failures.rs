@@ -174,3 +174,15 @@ async fn an_interrupted_call_finishes_its_commit_and_begins_no_change() {
     mount.close(file).await.unwrap();
     assert_eq!((model.content("f"), mount.spooled().len()), (b"kept".to_vec(), 0));
 }
+
+#[tokio::test]
+async fn an_open_that_a_delete_overtakes_looks_the_name_up_again() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"old").await.unwrap();
+    let number = mount.find("f").await.unwrap();
+    mount.fs.unlink(ROOT, "f").await.unwrap();
+    assert_eq!(mount.fs.open(number, Access::Truncate, 1).await, Err(Errno(libc::ESTALE)));
+    mount.put("f", b"new").await.unwrap();
+    assert_eq!(model.content("f"), b"new");
+}
