@@ -240,6 +240,13 @@ impl<'n> Planner<'n> {
         possible.iter().copied().filter(is_kept).collect()
     }
 
+    /// Whether a copy may be read. A node that drains keeps that state when it dies, so only its heartbeats tell.
+    fn may_read(&self, copy: &CopyView) -> bool {
+        let responds =
+            || self.nodes.get(copy.holder.node_id.as_str()).is_some_and(|budget| budget.node.readable);
+        copy.holder.counts() || (copy.holder.leaves() && responds())
+    }
+
     fn present(&self, chunk: &ChunkView) -> Present<'n> {
         let mut sources: Vec<RankedSource<'n>> = Vec::new();
         let (mut holders, mut spread) = (BTreeSet::new(), Spread::default());
@@ -258,7 +265,8 @@ impl<'n> Planner<'n> {
                 sources.push((copy.doubted, (failed, degraded), budget.reads, &node.node, node));
             }
         }
-        if chunk.stripe.as_ref().is_some_and(|stripe| stripe.copies_where(|_, copy| copy.is_usable()) > 0) {
+        let is_usable = |_, copy: &CopyView| !copy.doubted && self.may_read(copy);
+        if chunk.stripe.as_ref().is_some_and(|stripe| stripe.copies_where(is_usable) > 0) {
             sources.retain(|(doubted, ..)| !doubted);
         } else if sources.iter().all(|(doubted, ..)| *doubted) {
             // Doubted copies are all that can be read, so they are sources only.

@@ -320,6 +320,26 @@ fn a_shard_leaves_a_draining_node_by_a_plain_copy() {
     assert_eq!((cluster.trim(shard, "n3"), cluster.world.counters().deficits), (1, 0));
 }
 
+/// The stripe passed for readable, so repair tried in vain to rebuild its shards, and the last replica stayed alone.
+#[test]
+fn a_replica_is_copied_if_its_stripe_needs_a_dead_node_that_drains() {
+    let mut cluster = Cluster::coded("a b c d e f g");
+    cluster.add(cluster.key(1), "n7");
+    cluster.states(&["n1", "n2"], NodeState::Down);
+    cluster.states(&["n3"], NodeState::Draining);
+    assert_ne!(
+        cluster.repair_plan().orders[0].chunk,
+        cluster.key(1),
+        "while n3 responds, a shard is rebuilt"
+    );
+    let mut nodes = cluster.live_nodes();
+    nodes.iter_mut().filter(|node| node.node.as_str() == "n3").for_each(|node| node.readable = false);
+    let deficits = query::deficits_page(&cluster.world.kv, None, 64).unwrap();
+    let orders = repair::plan(&deficits, &nodes, &Avoid::default(), LIMITS).orders;
+    let copied: Vec<_> = orders.iter().map(|order| (order.chunk, order.sources[0].as_str())).collect();
+    assert_eq!(copied, [(cluster.key(1), "n7"); 2]);
+}
+
 #[test]
 fn a_copy_of_a_shard_goes_only_if_the_stripe_loses_nothing() {
     let mut cluster = Cluster::coded("a a b b c c b");

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dfs_types::{ChunkId, ErasureCode, NodeId};
 
 use super::{Lack, LiveNode, Planner, Present, most};
-use crate::query::{ChunkView, CopyView, StripeView};
+use crate::query::{ChunkView, StripeView};
 use crate::rows::ChunkKey;
 use crate::stripes::fits;
 
@@ -66,8 +66,8 @@ impl<'n> Planner<'n> {
             return waits;
         };
         // Doubted shards are tried only if there is no replica to copy.
-        let has_replica = chunk.copies.iter().any(CopyView::is_usable);
-        if stripe.copies_where(|_, copy| copy.holder.is_read() && !(copy.doubted && has_replica)) == 0 {
+        let has_replica = chunk.copies.iter().any(|copy| !copy.doubted && self.may_read(copy));
+        if stripe.copies_where(|_, copy| self.may_read(copy) && !(copy.doubted && has_replica)) == 0 {
             return false;
         }
         let is_planned = neediest_shard(chunk).is_some_and(|shard| {
