@@ -260,6 +260,9 @@ impl Log {
 
     fn truncate(&self, since: u64) -> io::Result<()> {
         let bounds = *lock(&self.bounds);
+        if since >= bounds.last.next_index() {
+            return Ok(());
+        }
         let before = match since.checked_sub(1) {
             Some(index) => self.read(index, since, usize::MAX)?.first().map(|entry| entry.log_id),
             None => None,

@@ -364,11 +364,12 @@ async fn foreign_directories_are_refused() {
 #[tokio::test]
 async fn a_hole_in_the_log_is_refused() {
     let home = Home::new();
+    home.fill(1).await;
     let opened = home.open();
-    let mut log = opened.log.clone();
-    log.blocking_append([entry(0), entry(1)]).await.unwrap();
-    assert!(log.blocking_append([entry(3)]).await.is_err());
-    assert_eq!(indexes(&log).await, [0, 1]);
+    assert!(opened.log.clone().blocking_append([entry(7)]).await.is_err());
+    // After a failed write the log serves nothing more.
+    shut(opened).await;
+    assert_eq!(indexes(&home.open().log).await, [0, 1, 2, 3, 4, 5]);
 }
 
 /// A table was deleted as a whole although its last entry had to stay. The member could not start any more.
