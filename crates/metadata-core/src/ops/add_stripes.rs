@@ -3,7 +3,7 @@
 //! In a conversion the replicas are deleted in the same command, and only if the stripe is complete and spread. The first
 //! stripe wins, so a second leader's shards become orphans. A chunk that has no readable form takes any stripe that gives it
 //! back: these are shards that an older state does not know. Nothing is deleted then. Apply cannot tell whether a node that drains is
-//! alive, so from level 10 a chunk with copies only on such nodes takes them too, beside what is listed.
+//! alive, so from level 10 a chunk with copies only on such nodes takes them too.
 
 use dfs_proto::v1;
 
@@ -39,18 +39,19 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AddStripes) -> OpResult {
         let chunk = ctx.view(key, &before)?;
         let counts = |_, copy: &CopyView| copy.counts();
         let mut row = before.clone();
-        let recovers = chunk.present == 0 && offer.view.copies_where(counts) > 0;
-        if recovers && chunk.leaving() == 0 {
+        let is_conversion = converts
+            && row.stripe.is_none()
+            && chunk.erasure == Some(offer.view.code)
+            && offer.view.is_sound(domains, counts);
+        let is_lost = chunk.present == 0
+            && (chunk.leaving() == 0 || (!is_conversion && ctx.feature_level()? >= RELEASE_0_10));
+        if is_lost && offer.view.copies_where(counts) > 0 {
             if !offer.suits(&row) {
                 stripes::detach(ctx, key, &mut row, ShardBytes::Keep)?;
             }
-        } else if converts
-            && row.stripe.is_none()
-            && chunk.erasure == Some(offer.view.code)
-            && offer.view.is_sound(domains, counts)
-        {
+        } else if is_conversion {
             stripes::drop_replicas(ctx, key, &mut row)?;
-        } else if !(recovers && offer.suits(&row) && ctx.feature_level()? >= RELEASE_0_10) {
+        } else {
             continue;
         }
         offer.attach(ctx, &mut row)?;

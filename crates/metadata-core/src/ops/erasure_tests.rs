@@ -484,7 +484,8 @@ fn a_chunk_that_is_listed_only_on_a_draining_node_takes_its_shards() {
 
     cluster.states(&["n4"], NodeState::Draining);
     cluster.world.node("n7", "g");
-    assert_eq!(cluster.add_stripe(1, "3+1", &["n5", "n6", "n7", ""]), 0, "it would unlist readable shards");
+    assert_eq!(cluster.add_stripe(1, "3+1", &["n5", "n6", "n7", ""]), 1, "the listed stripe needs n4");
+    assert_eq!((cluster.chunk(1).present, cluster.world.counters().pending_purges), (1, 0));
 }
 
 #[test]
