@@ -8,8 +8,9 @@ use_quick_build
 use_target
 use_rocksdb
 cd "$here"
-DFS_WRITE_DOCS=1 cargo test --locked -q -p metadata-server --test servers the_committed_reference
-DFS_WRITE_DOCS=1 cargo test --locked -q -p repository-checks --test suite the_page_of_limits
+# With --workspace the libraries have the features that `make test` gives them, and are not compiled again.
+DFS_WRITE_DOCS=1 cargo test --locked -q --workspace --test servers the_committed_reference
+DFS_WRITE_DOCS=1 cargo test --locked -q --workspace --test suite the_page_of_limits
 programs=${DFS_BIN_DIR:-$here/bin/test}
 "$here/scripts/references.py" "$programs"
 DFS_BIN_DIR=$programs "$here/scripts/metrics-doc.sh" > "$here/docs/reference/metrics.md"
