@@ -1,12 +1,11 @@
-//! Translates between FUSE and the file system. Locks, extended attributes and hard links are left to the defaults: the
-//! kernel keeps locks by itself, and refuses the other two.
+//! Each request of the kernel as a call of the file system. Locks, extended attributes and hard links are left to the
+//! defaults: the kernel keeps locks by itself, and refuses the other two.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fuser::asynchronous::{
@@ -14,127 +13,19 @@ use fuser::asynchronous::{
     EntryResponse, OpenResponse, ReadResponse, RequestContext, Result, SetAttr, StatfsResponse, WriteData,
 };
 use fuser::{
-    CopyFileRangeFlags, Errno, FallocateFlags, FileAttr, FileHandle, FileType, FopenFlags, Forget,
-    Generation, INodeNo, InitFlags, KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner,
-    RenameFlags, TimeOrNow, WriteFlags,
+    CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, Forget, INodeNo, InitFlags,
+    KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, TimeOrNow, WriteFlags,
 };
 
-use crate::attr::{Kind, now_ns, unix_ns};
-use crate::fs::{Access, AttrChange, FileSystem, NewNode, Stat, finish_interrupted};
-use crate::{error, interrupt, telemetry};
+use super::Adapter;
+use super::convert::{BLOCK_BYTES, IO_BYTES, TTL, attr, entry, kind, new_node, opened, text};
+use super::dispatch::{Holdings, Listed};
+use crate::attr::{now_ns, unix_ns};
+use crate::error;
+use crate::fs::{Access, AttrChange, FileSystem, Stat};
 
-/// How long the kernel keeps names and attributes. After that it asks the mount's cache. So a lost invalidation is harmless.
-const TTL: Duration = Duration::from_secs(1);
-const BLOCK_BYTES: u32 = 4096;
-/// What programs take as the size of their buffers.
-const IO_BYTES: u32 = 128 << 10;
-/// The least that an entry of `readdirplus` takes.
-const ENTRY_BYTES: usize = 160;
 /// What `statfs` shows as free without a quota.
 const PLENTY: u64 = 1 << 50;
-
-pub(crate) struct Adapter {
-    pub fs: Arc<FileSystem>,
-    /// False if another process has mounted, which may be in another PID namespace.
-    pub sees_callers: bool,
-}
-
-/// What a response makes the kernel hold. It is given back if the caller was interrupted and never gets the response.
-#[derive(Default)]
-struct Holdings {
-    lookups: Vec<u64>,
-    handle: Option<(u64, u64)>,
-}
-
-impl Holdings {
-    fn of(stat: &Stat) -> Self {
-        Self { lookups: vec![stat.number], handle: None }
-    }
-}
-
-/// An entry of a directory: the offset behind it, its name, its inode.
-type Listed = (u64, String, Stat);
-
-impl Adapter {
-    async fn run<T, F>(
-        &self,
-        context: &RequestContext,
-        name: &'static str,
-        call: impl FnOnce(Arc<FileSystem>) -> F,
-    ) -> Result<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = error::Result<T>> + Send + 'static,
-    {
-        self.run_holding(context, name, call, |_| Holdings::default()).await
-    }
-
-    /// An interrupted call goes on as a task, so that it leaves nothing half done.
-    async fn run_holding<T, F>(
-        &self,
-        context: &RequestContext,
-        name: &'static str,
-        call: impl FnOnce(Arc<FileSystem>) -> F,
-        holdings: impl FnOnce(&T) -> Holdings + Send + 'static,
-    ) -> Result<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = error::Result<T>> + Send + 'static,
-    {
-        let (start, mut call) = (Instant::now(), Box::pin(call(Arc::clone(&self.fs))));
-        let outcome = tokio::select! {
-            biased;
-            outcome = &mut call => Some(outcome),
-            () = interrupt::requested(context, self.sees_callers) => None,
-        };
-        let outcome = outcome.unwrap_or_else(|| {
-            let fs = Arc::clone(&self.fs);
-            tokio::spawn(async move {
-                let held = finish_interrupted(call).await.map(|result| holdings(&result)).unwrap_or_default();
-                if let Some((number, handle)) = held.handle {
-                    fs.release(number, handle).await;
-                }
-                held.lookups.into_iter().for_each(|number| fs.forget(number, 1));
-            });
-            Err(error::Errno(libc::EINTR))
-        });
-        telemetry::operation(name, outcome.as_ref().err().map(|errno| errno.0), start.elapsed());
-        outcome.map_err(|errno| Errno::from_i32(errno.0))
-    }
-
-    /// Offers entries to `add` until it returns false. `counts`: the kernel takes each as a lookup.
-    async fn list(
-        &self,
-        context: &RequestContext,
-        (number, handle, offset): (u64, u64, u64),
-        capacity: usize,
-        counts: bool,
-        mut add: impl FnMut(&Listed) -> bool + Send,
-    ) -> Result<()> {
-        // The offsets 0 and 1 are those of `.` and `..`.
-        let (index, most) = (offset.saturating_sub(2) as usize, capacity / ENTRY_BYTES + 1);
-        let call = move |fs: Arc<FileSystem>| async move {
-            let (own, entries) = fs.readdir(number, handle, index, most).await?;
-            let entries = entries.into_iter().map(|entry| (entry.next as u64 + 2, entry.name, entry.stat));
-            Ok((own, entries.collect::<Vec<Listed>>()))
-        };
-        let holdings = |(_, entries): &(Stat, Vec<Listed>)| Holdings {
-            lookups: entries.iter().map(|entry| entry.2.number).collect(),
-            handle: None,
-        };
-        let (own, entries) = self.run_holding(context, "readdir", call, holdings).await?;
-        let dots =
-            [(1, ".".to_owned(), own), (2, "..".to_owned(), Stat { number: self.fs.parent(number), ..own })];
-        let mut has_room = dots.iter().filter(|dot| dot.0 > offset).all(&mut add);
-        for entry in &entries {
-            has_room = has_room && add(entry);
-            if !(has_room && counts) {
-                self.fs.forget(entry.2.number, 1);
-            }
-        }
-        Ok(())
-    }
-}
 
 impl AsyncFilesystem for Adapter {
     async fn init(&self, config: &mut KernelConfig) -> io::Result<()> {
@@ -479,58 +370,5 @@ impl AsyncFilesystem for Adapter {
             fs.copy_range(from.0, to.0, handle.0, offset, length).await
         };
         self.run(context, "copy_file_range", call).await
-    }
-}
-
-/// Keys are UTF-8.
-fn text(name: &OsStr) -> Result<String> {
-    name.to_str().map(str::to_owned).ok_or(Errno::EILSEQ)
-}
-
-/// The kernel has applied the umask.
-fn new_node(mode: Mode, owner: &Owner) -> NewNode {
-    NewNode { mode: mode.bits().into(), uid: owner.uid, gid: owner.gid }
-}
-
-/// The content of an inode changes only through this kernel, so its pages stay valid.
-fn opened(handle: u64) -> OpenResponse {
-    OpenResponse::new(FileHandle(handle), FopenFlags::FOPEN_KEEP_CACHE)
-}
-
-fn entry(stat: &Stat) -> EntryResponse {
-    let ttl = if stat.is_fresh { TTL } else { Duration::ZERO };
-    EntryResponse::new(ttl, ttl, attr(stat), Generation(0))
-}
-
-fn kind(stat: &Stat) -> FileType {
-    match stat.attr.kind {
-        Kind::File => FileType::RegularFile,
-        Kind::Directory => FileType::Directory,
-        Kind::Symlink => FileType::Symlink,
-    }
-}
-
-fn attr(stat: &Stat) -> FileAttr {
-    let time = |ns: i128| {
-        let distance = Duration::from_nanos(u64::try_from(ns.abs()).unwrap_or(u64::MAX));
-        if ns < 0 { UNIX_EPOCH - distance } else { UNIX_EPOCH + distance }
-    };
-    let mtime = time(stat.attr.mtime_ns);
-    FileAttr {
-        ino: INodeNo(stat.number),
-        size: stat.attr.size,
-        blocks: stat.attr.size.div_ceil(512),
-        atime: mtime,
-        mtime,
-        ctime: time(stat.attr.ctime_ns),
-        crtime: mtime,
-        kind: kind(stat),
-        perm: stat.attr.mode as u16,
-        nlink: stat.links,
-        uid: stat.uid,
-        gid: stat.gid,
-        rdev: 0,
-        blksize: IO_BYTES,
-        flags: 0,
     }
 }

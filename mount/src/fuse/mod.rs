@@ -1,0 +1,19 @@
+//! Translates between FUSE and the file system.
+//!
+//! - `operations`: each request of the kernel as a call of the file system.
+//! - `dispatch`: runs such a call until it ends or is interrupted.
+//! - `convert`: names and attributes in the kernel's types.
+
+mod convert;
+mod dispatch;
+mod operations;
+
+use std::sync::Arc;
+
+use crate::fs::FileSystem;
+
+pub(crate) struct Adapter {
+    pub fs: Arc<FileSystem>,
+    /// False if another process has mounted, which may be in another PID namespace.
+    pub sees_callers: bool,
+}
