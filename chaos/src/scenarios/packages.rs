@@ -38,6 +38,13 @@ fn run(_: &Context) -> Result<()> {
     ] {
         ensure!(fs::metadata(root.join("usr").join(file)).context(file)?.len() > 0, "{file} is empty");
     }
+    // The holders of BSD licences in a crate's NOTICE, in a bundled C++ library, and in the web console.
+    for holder in ["Latigo LLC", "The LevelDB Authors", "Kevin Decker"] {
+        for tree in ["local", "root/usr"] {
+            let notices = fs::read_to_string(folder.join(tree).join("share/doc/distribute/THIRD-PARTY"));
+            ensure!(notices.context("THIRD-PARTY")?.contains(holder), "{tree} lacks the notice of {holder}");
+        }
+    }
     units(&root)?;
 
     let programs = root.join("usr/bin");
