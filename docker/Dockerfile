@@ -5,6 +5,7 @@
 # `make docker-up` builds all but the last, and that one with IPFS=1. This needs only BuildKit, which Docker 20.10 has, because
 # the programs are compiled here. With programs that are compiled already, images are made in seconds:
 #
+#   scripts/notices.py bin/THIRD-PARTY
 #   docker build -f docker/Dockerfile --build-arg BINARIES=prebuilt --target dfsctl bin/
 ARG BUILDER=rust:1.95-bookworm
 ARG BASE=debian:bookworm-slim
@@ -13,7 +14,7 @@ ARG BINARIES=built
 # ---- the sources, and what compiles them
 FROM ${BUILDER} AS sources
 RUN apt-get update \
- && apt-get install -y --no-install-recommends g++ libclang1-14 libclang-common-14-dev \
+ && apt-get install -y --no-install-recommends g++ libclang1-14 libclang-common-14-dev python3 \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
@@ -46,6 +47,11 @@ RUN --mount=type=cache,id=distribute-registry,target=/usr/local/cargo/registry,s
  && cp /cache/target/release/ipfs-bridge /out/ipfs-bridge \
  && strip --strip-debug /out/ipfs-bridge
 
+# ---- the licences and notices of the libraries, which must accompany the programs
+FROM sources AS built-notices
+RUN --mount=type=cache,id=distribute-registry,target=/usr/local/cargo/registry,sharing=locked \
+    mkdir /out && scripts/notices.py /out/THIRD-PARTY
+
 # ---- programs that are already in the context
 FROM scratch AS prebuilt
 COPY metadata-server chunk-server gateway dfsctl /out/
@@ -53,11 +59,16 @@ COPY metadata-server chunk-server gateway dfsctl /out/
 FROM scratch AS prebuilt-bridge
 COPY ipfs-bridge /out/
 
+FROM scratch AS prebuilt-notices
+COPY THIRD-PARTY /out/
+
 FROM ${BINARIES} AS binaries
 
 FROM ${BINARIES}-bridge AS bridge-binary
 
-# ---- the common base of all images: CA certificates, a user, and folders for data and keys
+FROM ${BINARIES}-notices AS notices
+
+# ---- the common base of all images: CA certificates, a user, folders for data and keys, and the notices
 FROM ${BASE} AS base
 # For S3 servers, identity providers and webhooks with publicly trusted certificates.
 RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
@@ -66,6 +77,7 @@ RUN groupadd --gid 10001 dfs \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin dfs \
  && install -d -o 10001 -g 10001 -m 0700 /data \
  && install -d -m 0755 /etc/dfs
+COPY --from=notices /out/THIRD-PARTY /usr/share/doc/distribute/THIRD-PARTY
 USER 10001:10001
 WORKDIR /
 STOPSIGNAL SIGTERM

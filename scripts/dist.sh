@@ -2,6 +2,7 @@
 # scripts/dist.sh [FOLDER]: writes a tarball, a .deb and SHA256SUMS into FOLDER (dist/), from the programs in ./bin or DFS_BIN_DIR.
 #
 # Both hold the same tree: the tarball for /usr/local, the package for /usr. The same programs give the same bytes.
+# It needs Python 3 and cargo, to collect the licences of the libraries.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -40,6 +41,7 @@ lay_out() { # FOLDER
   "$bin/dfsctl" completions zsh >"$share/zsh/site-functions/_dfsctl"
   "$bin/dfsctl" completions fish >"$share/fish/vendor_completions.d/dfsctl.fish"
   cp -r --no-preserve=mode "$here"/{README.md,CHANGELOG.md,SECURITY.md,LICENSE,docs} "$doc/"
+  "$here/scripts/notices.py" "$doc/THIRD-PARTY"
 }
 
 make_deb() { # TREE

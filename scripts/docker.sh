@@ -47,6 +47,7 @@ build() {
       # As in dist.sh, so that images and packages have the same bytes.
       install -s -m 755 "$bin/$name" "$context/" 2>/dev/null || cp "$bin/$name" "$context/$name"
     done
+    scripts/notices.py "$context/THIRD-PARTY"
   fi
   if [ "$context" = . ]; then
     say "Everything is compiled the first time: some ten minutes on two cores, and 10 GB of disk."

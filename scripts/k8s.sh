@@ -130,6 +130,7 @@ run_pods() {
   for name in metadata-server chunk-server gateway dfsctl ipfs-bridge; do
     strip --strip-debug -o "$work/bin/$name" "$bin/$name" 2>/dev/null || cp "$bin/$name" "$work/bin/$name"
   done
+  scripts/notices.py "$work/bin/THIRD-PARTY"
   "$tools/bin/python" k8s/run.py --bin "$work/bin" --base "$(with_system_cas "$base")" --work "$work/pods" \
     --runroot "$runroot" k8s/rendered/ipfs.yaml
 }
