@@ -31,12 +31,16 @@ def table(lines: list[list[str]]) -> str:
     return "\n".join(f"| {' | '.join(line)} |" for line in cells)
 
 
-def rates(results: Results, servers: list[str]) -> str:
-    shown = [
+def ratios_among(servers: list[str]) -> list[tuple[str, str, tuple[str, ...]]]:
+    return [
         (heading, server, others)
         for heading, server, others in RATIOS
         if server in servers and all(STAND_INS.get(other, other) in servers for other in others)
     ]
+
+
+def rates(results: Results, servers: list[str]) -> str:
+    shown = ratios_among(servers)
     lines = [["objects a second", "streams", *servers, *(heading for heading, _, _ in shown)]]
     for row in results.rows():
         figures = [number(results.figure(row, server, "ops_per_s")) for server in servers]
@@ -44,6 +48,16 @@ def rates(results: Results, servers: list[str]) -> str:
         lines.append([ROWS[row], str(results.streams(row)), *figures, *ratios])
     means = [f"{results.mean_ratio(server, others):.2f}" for _, server, others in shown]
     return table([*lines, ["geometric mean", "", *("" for _ in servers), *means]])
+
+
+def summary(results: Results, servers: list[str]) -> str:
+    """With three decimals, so that 0.896 does not pass for 0.9."""
+    lines = [["ratio of rates", "geometric mean", "lowest", "in row"]]
+    for _, server, others in ratios_among(servers):
+        lowest, row = min((results.ratio(row, server, others), row) for row in results.rows())
+        name = f"{server} / {'best peer' if others == PEERS else others[0]}"
+        lines.append([name, f"{results.mean_ratio(server, others):.3f}", f"{lowest:.3f}", row])
+    return table(lines)
 
 
 def costs(results: Results, servers: list[str]) -> str:
@@ -83,7 +97,7 @@ def floors(results: Results) -> str:
 
 
 def report(results: Results, for_document: bool = False) -> str:
-    """The document describes one version, so it has no column for older programs. Nor has it the single processes."""
+    """The document describes one version, so it has no column for older programs. Nor has it processes or a summary."""
     servers = [name for name in results.servers() if not (for_document and name in (BEFORE, BEFORE_CODED))]
     versions = ", ".join(f"{name} {results.versions[name]}" for name in (BEFORE, OURS, *PEERS) if name in servers)
     command = f"make bench-peers MODES={results.mode} TURNS={results.turns} TURN_SECONDS={results.turn_seconds}"
@@ -94,4 +108,6 @@ def report(results: Results, for_document: bool = False) -> str:
         parts.append(processes(results, servers))
     if results.floors:
         parts.append(floors(results))
+    if not for_document and ratios_among(servers):
+        parts.append(summary(results, servers))
     return "\n\n".join(parts)
