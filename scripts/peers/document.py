@@ -1,11 +1,14 @@
-"""Writes the tables and the plot of one mode between its markers in docs/reference/performance.md."""
+"""Writes the tables and the plot of one mode between its markers in docs/reference/performance.md.
+
+`python3 -B scripts/peers/document.py FILE..` prints the tables of saved runs and writes them, without measuring.
+"""
 
 import sys
 from pathlib import Path
 
 import plot
 import tables
-from results import MODES, Results
+from results import MODES, PEERS, ROWS, Results
 from servers import BenchError
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
@@ -22,3 +25,21 @@ def update(results: Results) -> None:
     section = f"{tables.report(results, for_document=True)}\n\n![{MODES[results.mode]}: rates as bars]({picture.name})"
     DOCUMENT.write_text(f"{head}{begin}\n\n{section}\n\n{end}{tail}")
     print(f"Wrote {DOCUMENT} and {picture.name}", file=sys.stderr)
+
+
+def main() -> None:
+    if len(sys.argv) < 2:
+        raise BenchError("name the plain.json or tls.json that make bench-peers has saved")
+    for file in sys.argv[1:]:
+        results = Results.load(Path(file))
+        print(f"{tables.report(results)}\n")
+        if results.rows() != list(ROWS) or not set(PEERS) <= set(results.servers()):
+            raise BenchError(f"{file} lacks rows or peers, so the document stays as it is")
+        update(results)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (BenchError, OSError) as error:
+        sys.exit(f"error: {error}")

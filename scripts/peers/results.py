@@ -70,6 +70,10 @@ class Results:
     def save(self, file: Path) -> None:
         file.write_text(json.dumps(asdict(self), indent=1))
 
+    @staticmethod
+    def load(file: Path) -> "Results":
+        return Results(**json.loads(file.read_text()))
+
     def rows(self) -> list[str]:
         return [row for row in ROWS if row in self.measured]
 
