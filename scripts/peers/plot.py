@@ -20,7 +20,7 @@ def svg(results: Results) -> str:
     title = f"{MODES[results.mode]}: objects a second, each row scaled to its fastest server"
     shapes = [f"<title>{title}</title>", text(12, 22, title, 'font-size="14" font-weight="bold"')]
     for index, server in enumerate(COLOURS):
-        x = LEFT + index * LONGEST / len(COLOURS)
+        x = 12 + index * WIDTH / len(COLOURS)
         shapes += [bar(x, 38, BAR, server), text(x + BAR + 5, 47, server)]
     y = TOP
     for row in results.rows():
