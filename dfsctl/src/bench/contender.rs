@@ -8,9 +8,12 @@ use dfs_types::{Entropy, OsEntropy};
 
 use super::interface::Interface;
 use super::pattern::Pattern;
-use super::row::Row;
+use super::row::{Operation, Row};
 use super::turn::{Load, Stored, Turn};
 use crate::CliError;
+
+/// How many objects of a population are drawn for one turn.
+const SAMPLE_OBJECTS: usize = 1 << 16;
 
 pub(super) struct Contender {
     pub name: String,
@@ -44,7 +47,16 @@ impl Contender {
         self.stored.get(folder).map_or(0, Vec::len)
     }
 
-    /// One turn. Gets and heads go round the first `working_set` objects of the folder.
+    /// How many objects its server is to hold before this row is measured, if it is set. A listing has a number of its own.
+    pub fn population(&self, row: &Row) -> Option<usize> {
+        match (&self.interface, row.operation) {
+            (Interface::Sdk(_), _) | (_, Operation::List { .. }) => None,
+            (Interface::S3(server), _) => server.objects,
+        }
+    }
+
+    /// One turn. Gets and heads go round the first `working_set` objects of the folder. With a population they go round a
+    /// new random sample of all its objects, so that no turn finds those of the one before in a cache.
     pub async fn run(
         &mut self,
         row: &Row,
@@ -54,14 +66,19 @@ impl Contender {
         max_requests: usize,
     ) -> Result<Turn, CliError> {
         let prefix = format!("{}/{folder}/", self.prefix);
+        let sampled = working_set > 0 && self.population(row).is_some();
         let stored = self.stored.entry(folder).or_default();
+        let working_set = match sampled {
+            true => sample(stored),
+            false => stored.iter().take(working_set).cloned().collect(),
+        };
         let load = Load {
             interface: self.interface.clone(),
             pattern: Arc::clone(&self.pattern),
             bucket: self.bucket.clone(),
             prefix,
             row: row.clone(),
-            working_set: stored.iter().take(working_set).cloned().collect(),
+            working_set,
             time,
             max_requests,
         };
@@ -71,5 +88,26 @@ impl Contender {
         })?;
         stored.append(&mut turn.stored);
         Ok(turn)
+    }
+}
+
+/// Drawn with replacement.
+fn sample<T: Clone>(all: &[T]) -> Vec<T> {
+    let draw = |_| usize::from_ne_bytes(OsEntropy.array()).checked_rem(all.len());
+    (0..SAMPLE_OBJECTS).filter_map(draw).map(|index| all[index].clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_start_of_a_sample_covers_the_whole_population() {
+        let all: Vec<usize> = (0..1_000_000).collect();
+        let tenths: BTreeSet<usize> = sample(&all)[..1000].iter().map(|index| index / 100_000).collect();
+        assert_eq!(tenths.len(), 10);
+        assert!(sample::<usize>(&[]).is_empty());
     }
 }

@@ -24,13 +24,18 @@ const WARM_UP_DIVISOR: u32 = 5;
 const WARM_UP_OBJECT_BYTES: u64 = 16 << 20;
 /// Streams that put a working set.
 const FILL_STREAMS: usize = 8;
+/// Streams that put a population, which is large.
+const POPULATION_STREAMS: usize = 64;
+/// Progress is shown after so many puts.
+const FILL_STEP_OBJECTS: usize = 100_000;
 /// Three copies, as a new bucket of a cluster with three nodes has.
 const DEFAULT_OVERHEAD: f64 = 3.0;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct RowArgs {
     /// Measure these rows instead: put-SIZE-STREAMS, get-SIZE-STREAMS, head-STREAMS, list-KEYS, or `all` for the 16 usual
-    /// ones. A line BENCH_BUCKET in the file of a server replaces --bucket for it
+    /// ones. A line BENCH_BUCKET in the file of a server replaces --bucket for it. With a line BENCH_OBJECTS=N it first
+    /// gets N objects of the row's size, and gets and heads draw from all of them
     #[arg(long, value_name = "ROW,ROW", conflicts_with_all = ["count", "size", "parallel", "large"])]
     row: Vec<Rows>,
     /// How long a server's turn at a row lasts. Requests that have begun are finished
@@ -113,7 +118,7 @@ pub(super) async fn compare(
     for (rotation, row) in args.row.iter().flat_map(|rows| &rows.0).enumerate() {
         output.note(format!("measuring {}", row.name));
         for contender in &mut contenders {
-            prepare(contender, row, args).await?;
+            prepare(contender, row, args, output).await?;
         }
         let mut taken: Vec<Vec<Turn>> = contenders.iter().map(|_| Vec::new()).collect();
         for turn in 0..turns as usize {
@@ -143,11 +148,22 @@ fn route(contender: &Contender) -> Option<Route> {
 }
 
 /// Puts what earlier rows have not left of the working set, and warms up.
-async fn prepare(contender: &mut Contender, row: &Row, args: &RowArgs) -> Result<(), CliError> {
-    let missing = row.working_set().saturating_sub(contender.stored(&row.folder()));
-    if missing > 0 {
-        let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
-        contender.run(&fill, row.folder(), 0, Duration::MAX, missing).await?;
+async fn prepare(
+    contender: &mut Contender,
+    row: &Row,
+    args: &RowArgs,
+    output: Output,
+) -> Result<(), CliError> {
+    let (wanted, streams) = match contender.population(row) {
+        Some(objects) => (objects, POPULATION_STREAMS),
+        None => (row.working_set(), FILL_STREAMS),
+    };
+    let fill = Row { operation: Operation::Put, streams, ..row.clone() };
+    while let missing @ 1.. = wanted.saturating_sub(contender.stored(&row.folder())) {
+        if wanted > FILL_STEP_OBJECTS {
+            output.note(format!("{}: {missing} objects are still to be put", contender.name));
+        }
+        contender.run(&fill, row.folder(), 0, Duration::MAX, missing.min(FILL_STEP_OBJECTS)).await?;
         sync().await?;
     }
     let size = if row.operation == Operation::Put { row.size.min(WARM_UP_OBJECT_BYTES) } else { row.size };

@@ -35,6 +35,8 @@ pub(super) type Sink<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
 const MOST_TEXT: usize = 1000;
 /// Without a buffer, rustls asks the kernel for a few KiB at a time.
 const READ_AHEAD_BYTES: usize = 256 << 10;
+/// The name of each object stays in memory.
+const MAX_OBJECTS: usize = 10_000_000;
 const HTTP1: &[u8] = b"http/1.1";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
@@ -51,6 +53,8 @@ pub(super) struct Server {
     pub overhead: Option<f64>,
     /// The line `BENCH_LOCAL_SHARE`: which part of the stored bytes is on chunk servers that the gateway reaches without TLS.
     pub local_share: f64,
+    /// The line `BENCH_OBJECTS`: how many objects it is given before a row is measured.
+    pub objects: Option<usize>,
     signer: Signer,
 }
 
@@ -88,6 +92,14 @@ impl Server {
                 CliError::usage(format!("{}: BENCH_LOCAL_SHARE must be a number from 0 to 1", file.display()))
             })
         });
+        let objects = value(&text, "BENCH_OBJECTS").map(|text| {
+            text.parse::<usize>().ok().filter(|objects| (1..=MAX_OBJECTS).contains(objects)).ok_or_else(
+                || {
+                    let file = file.display();
+                    CliError::usage(format!("{file}: BENCH_OBJECTS must be a number from 1 to {MAX_OBJECTS}"))
+                },
+            )
+        });
         Ok(Self {
             address: address.trim_end_matches('/').to_owned(),
             tls,
@@ -95,6 +107,7 @@ impl Server {
             bucket: value(&text, "BENCH_BUCKET"),
             overhead: overhead.transpose()?,
             local_share: local_share.transpose()?.unwrap_or(0.0),
+            objects: objects.transpose()?,
             signer: Signer {
                 region: needed(REGION)?,
                 access_key: needed(ACCESS_KEY)?,
