@@ -149,21 +149,22 @@ def run_growth(options: Options, mode: str, counts: list[int]) -> None:
     folder = options.work / "growth"
     folder.mkdir()
     certificate = Certificate.issue(folder) if mode == "tls" else None
-    systems: list[System] = [
-        Distribute(OURS, options.programs, folder, certificate, current=True),
-        SeaweedFS(SEAWEEDFS, options.peers, folder, certificate),
-    ]
+    populations = growth.systems(options.programs, options.peers, folder, certificate, counts)
     try:
-        targets = [target for system in systems for target in system.start() if not target.large_only]
-        figures = growth.measure(options.programs, targets, counts)
-        versions = ", ".join(f"{system.name} {system.version()}" for system in systems)
+        targets = [growth.start(system, count) for system, count in populations.items()]
+        figures = bench(options, targets, list(growth.ROWS))
+        versions = ", ".join(sorted({f"{system.name.split()[0]} {system.version()}" for system in populations}))
     except BenchError:
-        print("\n".join(system.log_tails() for system in systems), file=sys.stderr)
+        print("\n".join(system.log_tails() for system in populations), file=sys.stderr)
         raise
     finally:
-        for system in systems:
+        for system in populations:
             system.stop()
-    print(f"\n{MODES[mode]}, on {describe_machine()}.\n{versions}.\n\n{figures}\n", flush=True)
+    options.results.mkdir(parents=True, exist_ok=True)
+    saved = options.results / f"growth-{mode}.json"
+    saved.write_text(json.dumps(figures, indent=1))
+    print(f"\n{MODES[mode]}, on {describe_machine()}.\n{versions}.\n\n{growth.report(figures, counts)}\n", flush=True)
+    print(f"The servers' data took {output(['du', '-sh', folder]).split()[0]}. Figures: {saved}", file=sys.stderr)
     shutil.rmtree(folder)
 
 

@@ -1,49 +1,68 @@
-"""With COUNTS: which share of their rates Distribute and SeaweedFS keep while a bucket grows."""
+"""With COUNTS: which share of their rates Distribute and SeaweedFS keep in a bucket with more objects.
 
-import json
-import subprocess
-import sys
+Each count has servers of its own and all take turns, because a machine's speed changes while a large bucket is filled.
+Both systems have one replica here: each member holds the whole index, so more would only prolong the fill.
+"""
+
 from pathlib import Path
+from typing import Any
 
-from servers import BenchError, Target
+from results import OURS, SEAWEEDFS
+from servers import BenchError, Certificate, Distribute, SeaweedFS, System, Target
 from tables import number, table
 
-# The last puts before each size are measured.
-MEASURED_PUTS = 5000
+# Gets come first, because puts add objects.
+ROWS = {"get-1k-16": "gets/s", "put-1k-16": "puts/s"}
+
+
+class SingleDistribute(Distribute):
+    MEMBERS = 1
+
+
+class SingleSeaweedFS(SeaweedFS):
+    """One volume server. Several such systems run side by side, so each adds an offset to the ports."""
+
+    def __init__(self, name: str, programs: Path, folder: Path, certificate: Certificate | None, offset: int) -> None:
+        super().__init__(name, programs, folder, certificate)
+        self.MASTER, self.FILER, self.S3 = self.MASTER + offset, self.FILER + offset, self.S3 + offset
+        self.VOLUMES = (self.VOLUMES[0] + offset,)
 
 
 def read_counts(text: str) -> list[int]:
     words = text.replace(",", " ").split()
     counts = [int(word) for word in words if word.isdecimal()]
-    steps = [after - before for before, after in zip([0, *counts], counts, strict=False)]
-    if len(counts) != len(words) or any(step < 2 * MEASURED_PUTS for step in steps):
-        raise BenchError(f"COUNTS: write numbers that rise by at least {2 * MEASURED_PUTS}, such as '10000 1000000'")
+    if len(counts) != len(words) or counts != sorted(set(counts)) or 0 in counts:
+        raise BenchError("COUNTS: write rising numbers of objects, such as '10000 1000000'")
     return counts
 
 
-def put_and_get(programs: Path, targets: list[Target], count: int) -> dict[tuple[str, str], float]:
-    """Puts so many objects of 4 KiB on each server and reads them all. The rates, by env file and operation."""
-    command = [str(programs / "dfsctl"), "bench", "s3", "--output", "json", "--count", str(count), "--large", "4K"]
-    for target in targets:
-        command += ["--env", str(target.env_file)]
-    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode != 0:
-        raise BenchError(f"dfsctl bench s3 failed with {count} objects")
-    runs = json.loads(done.stdout)["runs"]
-    return {(run["interface"], run["operation"]): run["ops_per_s"] for run in runs if run["objects"] == count}
+def systems(
+    programs: Path, peers: Path, folder: Path, certificate: Certificate | None, counts: list[int]
+) -> dict[System, int]:
+    """With their counts, in the order of filling. Ours are last, so a compaction after a fill slows only us."""
+    found: dict[System, int] = {}
+    for offset, count in enumerate(counts):
+        found[SingleSeaweedFS(f"{SEAWEEDFS} {count}", peers, folder, certificate, offset)] = count
+    for count in counts:
+        found[SingleDistribute(f"{OURS} {count}", programs, folder, certificate, current=True)] = count
+    return found
 
 
-def measure(programs: Path, targets: list[Target], counts: list[int]) -> str:
-    """Gets read all objects of a step, so that few of them are in a cache. The first size is the base of the shares."""
-    columns = [(target.env_file, operation) for operation in ("put", "get") for target in targets]
-    lines = [["objects", *(f"{file.stem}, {operation}s/s" for file, operation in columns)]]
-    base: list[float] = []
-    for before, count in zip([0, *counts], counts, strict=False):
-        print(f"\n== {count:,} objects", file=sys.stderr)
-        runs = {"get": put_and_get(programs, targets, count - before - MEASURED_PUTS)}
-        runs["put"] = put_and_get(programs, targets, MEASURED_PUTS)
-        rates = [runs[operation][str(file), operation] for file, operation in columns]
-        base = base or rates
-        cells = [f"{number(rate)} ({100 * rate / first:.0f} %)" for rate, first in zip(rates, base, strict=True)]
-        lines.append([f"{count:,}", *cells])
-    return table(lines)
+def start(system: System, count: int) -> Target:
+    target = system.start()[0]
+    with target.env_file.open("a") as file:
+        file.write(f"export BENCH_OBJECTS={count}\n")
+    return target
+
+
+def report(figures: Any, counts: list[int]) -> str:
+    """Takes the JSON of `dfsctl bench s3 --row`. The first count is the base of the shares."""
+    rates = {(measured["row"], measured["server"]): measured["ops_per_s"] for measured in figures["rows"]}
+    columns = [(row, name) for row in ROWS for name in (OURS, SEAWEEDFS)]
+
+    def cell(row: str, name: str, count: int) -> str:
+        rate, base = (rates[row, f"{name} {objects}"] for objects in (count, counts[0]))
+        return f"{number(rate)} ({100 * rate / base:.0f} %)"
+
+    lines = [[f"{count:,}", *(cell(row, name, count) for row, name in columns)] for count in counts]
+    return table([["objects", *(f"{name}, {ROWS[row]}" for row, name in columns)], *lines])

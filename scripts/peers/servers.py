@@ -231,7 +231,8 @@ class MinIOWithMD5(MinIO):
 class SeaweedFS(System):
     """A master, three volume servers that each get a copy, and one filer that also serves S3."""
 
-    MASTER, VOLUMES, FILER, S3 = 9333, (8081, 8082, 8083), 8888, 8333
+    MASTER, FILER, S3 = 9333, 8888, 8333
+    VOLUMES: tuple[int, ...] = (8081, 8082, 8083)
 
     def start(self) -> list[Target]:
         weed, master = self.programs / "weed", f"{ADDRESS}:{self.MASTER}"
@@ -248,13 +249,13 @@ class SeaweedFS(System):
             (self.folder / str(port)).mkdir()
             self.spawn(f"{role}{port}", [weed, role, f"-ip={ADDRESS}", f"-port={port}", *options])
 
-        replication = "-defaultReplication=002"
+        replication = f"-defaultReplication=00{len(self.VOLUMES) - 1}"
         serve("master", self.MASTER, f"-mdir={self.MASTER}", "-peers=none", "-telemetry=false", replication)
         self.wait_for("the master", lambda: '"IsLeader":true' in (self.fetch(self.MASTER, "/cluster/status") or ""))
         for port in self.VOLUMES:
             serve("volume", port, f"-dir={port}", f"-master={master}", "-max=32")
         serve("filer", self.FILER, f"-defaultStoreDir={self.FILER}", f"-master={master}", *s3)
-        self.wait_for("three volume servers", self.has_all_volume_servers)
+        self.wait_for("the volume servers", self.has_all_volume_servers)
         self.wait_for("S3", lambda: self.fetch(self.S3, "/healthz") is not None)
         shell: list[Argument] = [weed, "shell", f"-master={master}", f"-filer={ADDRESS}:{self.FILER}"]
         said = output(shell, self.env, "fs.configure -locationPrefix=/buckets/ -fsync -apply\n", self.folder)
@@ -295,6 +296,8 @@ class Distribute(System):
     The gateway shares a Unix socket with one chunk server. All other connections between them have TLS.
     """
 
+    MEMBERS = 3
+
     def __init__(self, name: str, programs: Path, folder: Path, certificate: Certificate | None, current: bool) -> None:
         """Only the `current` programs get the settings of the environment."""
         super().__init__(name, programs, folder, certificate)
@@ -307,7 +310,8 @@ class Distribute(System):
         return output([self.programs / "dfsctl", *arguments], self.env)
 
     def start(self) -> list[Target]:
-        self.dfsctl("dev", "up", "--detach", "--gateways", "1", "--data-dir", self.cluster)
+        counts = ["--metadata", str(self.MEMBERS), "--gateways", "1"]
+        self.dfsctl("dev", "up", "--detach", *counts, "--data-dir", self.cluster)
         lines = (self.cluster / "s3.env").read_text()
         sockets = self.socket_dir()
         lines += f"export BENCH_LOCAL_SHARE={len(list(sockets.glob('*.sock'))) / 3 if sockets else 0}\n"
