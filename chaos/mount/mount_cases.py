@@ -23,6 +23,12 @@ ROUNDS = int(os.environ.get("ROUNDS", "1"))
 PATIENCE = 120
 MIB = 1 << 20
 DIES_WITH_US = ["setpriv", "--pdeathsig", "KILL"]
+# EX_UNAVAILABLE, as the project's scripts exit where the machine cannot run them.
+LACKS = 69
+
+
+class Lacks(Exception):
+    """This machine cannot run a case."""
 
 
 def run(*command, code=0, **options):
@@ -179,7 +185,7 @@ def main(*cases):
     """All cases run, even if one fails."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     os.umask(0o022)
-    top, failed = Path.cwd(), []
+    top, failed, lacking = Path.cwd(), [], []
     known = {case.__name__: case for case in cases}
     if unknown := set(sys.argv[1:]) - set(known):
         sys.exit(f"no case {' '.join(unknown)}: there are {' '.join(known)}")
@@ -192,9 +198,12 @@ def main(*cases):
                 dfsctl("bucket", "create", case.bucket)
                 known[name](case)
             print(f"  ok      {name} ({time.monotonic() - start:.0f} s)")
+        except Lacks as reason:
+            print(f"  LACKS   {name}: {reason}")
+            lacking.append(name)
         except Exception:
             print(f"  FAILED  {name} with seed {SEED}\n{traceback.format_exc(limit=-4)}")
             for log in sorted((top / name).glob("*.log")):
                 print(f"--- {log.name}\n{log.read_text(errors='replace')[-3000:]}")
             failed.append(name)
-    sys.exit(f"failed: {' '.join(failed)}" if failed else 0)
+    sys.exit(f"failed: {' '.join(failed)}" if failed else LACKS if lacking else 0)

@@ -1,4 +1,4 @@
-"""Several clients of one prefix, and the other ways to mount it."""
+"""Several clients of one prefix, the other ways to mount it, and other kinds of buckets."""
 
 import contextlib
 import ctypes
@@ -10,6 +10,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from buckets import erasure, interim_versions, versioning
 from mount_cases import (
     DIES_WITH_US,
     MIB,
@@ -25,6 +26,7 @@ from mount_cases import (
     run,
     until,
 )
+from unprivileged import without_root
 
 GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/mount.md"
 # Less than the 60 s after which caches expire, so that only the change feed can explain what is seen.
@@ -162,4 +164,8 @@ def descriptor(case):
 
 
 if __name__ == "__main__":
-    main(race, lock_file, changes_appear, same_as_sync, fstab, dead_mount, descriptor)
+    main(
+        *[race, lock_file, changes_appear, same_as_sync],
+        *[fstab, dead_mount, descriptor, without_root],
+        *[interim_versions, versioning, erasure],
+    )

@@ -9,6 +9,9 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::needs;
 
+/// A script's exit code if no case has failed, but this machine cannot run one.
+const LACKS: i32 = 69;
+
 pub const POSIX: Scenario = Scenario {
     name: "mount-posix",
     about: "fsx finds no wrong byte in a mount, and each failure of pjdfstest follows from a documented rule.",
@@ -34,8 +37,12 @@ pub const PROGRAMS: Scenario = Scenario {
 pub const SHARING: Scenario = Scenario {
     name: "mount-sharing",
     about: "Two mounts see each other's changes, and keep both contents in a race. sync sees the same modes and times. The \
-            guide's line of fstab and an inherited descriptor work.",
-    run: |context| run_script(context, "sharing.py", 1, None),
+            guide's line of fstab, an inherited descriptor and a mount without root work, and so do buckets with versioning \
+            or an erasure code.",
+    run: |context| {
+        needs::file(&["/usr/bin/fusermount3", "/bin/fusermount3"], "fuse3")?;
+        run_script(context, "sharing.py", 1, None)
+    },
 };
 
 pub const FAULTS: Scenario = Scenario {
@@ -69,6 +76,9 @@ fn run_script(context: &Context, script: &str, members: usize, tools: Option<&Pa
         .env("SEED", context.seed.to_string())
         .current_dir(cluster.scratch())
         .status()?;
+    if status.code() == Some(LACKS) {
+        return needs::missing(format!("see the line with LACKS of {script}"));
+    }
     ensure!(status.success(), "{script}: {status}");
     Ok(())
 }

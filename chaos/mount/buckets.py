@@ -1,0 +1,101 @@
+"""Cases of sharing.py on buckets with an erasure code and with versioning."""
+
+import os
+from pathlib import Path
+
+from mount_cases import MIB, dfsctl, run, until
+
+
+def erasure(case):
+    """Each change leaves chunks of over 1 MiB, because smaller ones are replicated."""
+    dfsctl("bucket", "set", case.bucket, "--erasure", "2+1")
+    mount = case.mount("mount", "--config", case.writer())
+    file, model = mount.path / "file", Path("model")
+
+    def write(mode, offset, length):
+        content = case.draw.randbytes(length)
+        for path in [file, model]:
+            with path.open(mode) as opened:
+                opened.seek(offset)
+                opened.write(content)
+
+    def check(change, coded=0):
+        """`coded`: how many chunks of all versions are stripes by now."""
+        dfsctl("get", f"{case.source}/file", change)
+        assert Path(change).read_bytes() == model.read_bytes(), f"get has other content after the {change}"
+        mount.remount()
+        assert file.read_bytes() == model.read_bytes(), f"the mount has other content after the {change}"
+        until(f"the stripes of the {change}", lambda: dfsctl("cluster", "status")["coded_chunks"] >= coded)
+
+    write("wb", 0, 10 * MIB)
+    check("write", coded=3)
+    write("r+b", 4 * MIB - 1000, 5000)
+    check("edit", coded=5)
+    write("ab", 10 * MIB, 3 * MIB // 2)
+    check("append", coded=6)
+    for path in [file, model]:
+        os.truncate(path, 11 * MIB // 2)
+    check("truncation", coded=7)
+
+    # With an empty cache and without a data shard, the rest of the edited chunk must be decoded.
+    chunk = dfsctl("stat", f"{case.source}/file")["worst_chunk"]
+    assert chunk["erasure"] == "2+1", chunk
+    [node] = [location["node_id"] for location in chunk["locations"] if location["shard"] == 0]
+    mount.remount()
+    dfsctl("dev", "kill", node)
+    try:
+        write("r+b", chunk["index"] * 4 * MIB + MIB, 5000)
+        check("degraded-edit")
+    finally:
+        dfsctl("dev", "start", node)
+
+
+def history(case, key):
+    """The content of each version, oldest first. None is a delete marker."""
+    address = f"{case.source}/{key}"
+    return [
+        None if version["deleted"] else run(os.environ["DFSCTL"], "cat", "--version", version["version"], address)
+        for version in reversed(dfsctl("stat", "--versions", address)["versions"])
+    ]
+
+
+def write_in_three_commits(path):
+    with path.open("xb", buffering=0) as file:
+        file.write(b"synced")
+        os.fsync(file.fileno())
+        file.write(b", closed")
+
+
+def interim_versions(case):
+    write_in_three_commits(case.mount("mount").path / "file")
+    until("the drop of two versions", lambda: history(case, "file") == [b"synced, closed"])
+
+
+def versioning(case):
+    """As the owner, who could drop versions."""
+    dfsctl("bucket", "set", case.bucket, "--versioning", "on")
+    mount = case.mount("mount")
+    top, chunked = mount.path, case.draw.randbytes(300_000)
+    write_in_three_commits(top / "old")
+    (top / "old").write_bytes(chunked)
+    (top / "folder").mkdir()
+    (top / "folder/file").write_bytes(b"replaced")
+    (top / "old").rename(top / "folder/file")
+    # The move gives the open file a new version, which its next commit must not take for a conflict.
+    with (top / "folder/file").open("ab", buffering=0) as file:
+        file.write(b"before")
+        (top / "folder").rename(top / "moved")
+        file.write(b"after")
+    mount.remount()
+    assert sorted(str(path.relative_to(top)) for path in top.rglob("*")) == ["moved", "moved/file"]
+    assert (top / "moved/file").read_bytes() == chunked + b"beforeafter"
+    (top / "moved/file").unlink()
+    (top / "moved").rmdir()
+    assert os.listdir(top) == []
+    for key, wanted in {
+        "old": [b"", b"synced", b"synced, closed", chunked, None],
+        "folder/file": [b"replaced", chunked, chunked + b"before", None],
+        "moved/file": [chunked + b"before", chunked + b"beforeafter", None],
+    }.items():
+        found = history(case, key)
+        assert found == wanted, f"{key} has versions of the sizes {[content and len(content) for content in found]}"
