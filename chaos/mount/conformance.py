@@ -9,7 +9,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from mount_cases import MIB, SEED, main, run
+from mount_cases import MIB, SEED, dfsctl, main, run
 
 TOOLS = Path(os.environ["TOOLS"])
 OPERATIONS = int(os.environ.get("FSX_OPERATIONS", "2000"))
@@ -29,7 +29,16 @@ def exercise(mount, operations, settings):
 
 
 def fsx(case):
+    """A quarter of the operations commit the whole file, most by the msync after a mapped write."""
+    # Three replicas of each of these versions would take over 10 GB at full size.
+    dfsctl("bucket", "set", case.bucket, "--copies", 1)
     exercise(case.mount("mount"), OPERATIONS, "flen = 262144")
+
+
+def fsx_as_writer(case):
+    """This user cannot read replaced versions. Without msync, mapped writes stay in the spool among the others."""
+    mount = case.mount("mount", "--config", case.writer())
+    exercise(mount, OPERATIONS // 10, "flen = 262144\nnomsyncafterwrite = true")
 
 
 def fsx_across_chunks(case):
@@ -66,11 +75,11 @@ def check_pjdfstest(folder):
 
 
 def pjdfstest(case):
-    # Its users must be able to reach the mount point.
-    folder = Path(tempfile.mkdtemp(prefix="dfs-pjd-"))
+    # Its users must be able to reach the mount point, and scripts/test.sh makes a TMPDIR that only root can enter.
+    folder = Path(tempfile.mkdtemp(prefix="dfs-pjd-", dir="/tmp"))
     case.callback(folder.rmdir)
     check_pjdfstest(case.mount(folder, "--allow-other").path)
 
 
 if __name__ == "__main__":
-    main(fsx, fsx_across_chunks, pjdfstest)
+    main(fsx, fsx_as_writer, fsx_across_chunks, pjdfstest)
