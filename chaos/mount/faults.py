@@ -102,6 +102,7 @@ def kill_under_load(case, victim):
             load.goes_on()
         finally:
             dfsctl("dev", "start", name)
+    load.goes_on()
     assert_intact(case, mount, load.stop())
 
 
