@@ -257,6 +257,7 @@ class Machine:
             f"--network-namespace-path=/run/netns/{self.name}",
             f"--bind={self.folder}/disks:/disks",
             f"--bind-ro={self.site.share}:/share",
+            *[f"--bind={device}" for device in ("/dev/fuse", "/dev/autofs") if Path(device).exists()],
         ]
         with (self.folder / "console").open("w") as console:
             process = subprocess.Popen(

@@ -38,7 +38,7 @@ def pack_current(site):
 
 def pack_former(site, programs):
     tree = site.folder / "former"
-    tree.mkdir()
+    tree.mkdir(exist_ok=True)
     paths = ["scripts", "docs", "README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE"]
     archive = subprocess.run(["git", "-C", TOP, "archive", FORMER, *paths], stdout=subprocess.PIPE, check=True)
     subprocess.run(["tar", "-C", tree, "-x"], input=archive.stdout, check=True)

@@ -6,6 +6,7 @@ import traceback
 from pathlib import Path
 
 import disaster
+import mounting
 import upkeep
 from cluster import Cluster
 from machines import Site
@@ -13,7 +14,7 @@ from machines import Site
 
 def main(folder, seed, *steps):
     cluster = Cluster(Site(Path(folder)), int(seed))
-    functions = vars(upkeep) | vars(disaster)
+    functions = vars(upkeep) | vars(mounting) | vars(disaster)
     for step in steps:
         started = time.monotonic()
         try:

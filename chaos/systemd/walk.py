@@ -28,8 +28,8 @@ from machines import PATH, Machine, Site, check_host, lack  # noqa: E402
 from manual import TOP  # noqa: E402
 
 STEPS = [
-    *["set-up", "clients", "reboot", "disk-add", "disk-replace", "shared-device", "dead-machine", "package"],
-    *["own-certificate", "former-set-up", "upgrade", "backups", "total-loss", "renewal"],
+    *["set-up", "mount", "clients", "reboot", "disk-add", "disk-replace", "shared-device", "dead-machine"],
+    *["package", "own-certificate", "former-set-up", "upgrade", "backups", "total-loss", "renewal"],
 ]
 SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
 
@@ -52,15 +52,20 @@ def cached(script, *arguments):
 
 
 def prepare(site, keep):
-    if subprocess.run(["git", "-C", TOP, "cat-file", "-e", packages.FORMER], capture_output=True).returncode != 0:
-        lack(f"this copy has no commit {packages.FORMER}, from which the walk upgrades")
-    former = cached("upgrade.sh", "--programs", packages.FORMER)
     site.create(cached("debian-root.sh", "chaos/systemd/packages.txt"), keep)
     packages.pack_current(site)
-    packages.pack_former(site, former)
+
+
+def prepare_former(site):
+    """The first build of that release is long, so only a run that needs it pays for it."""
+    if subprocess.run(["git", "-C", TOP, "cat-file", "-e", packages.FORMER], capture_output=True).returncode != 0:
+        lack(f"this copy has no commit {packages.FORMER}, from which the walk upgrades")
+    packages.pack_former(site, cached("upgrade.sh", "--programs", packages.FORMER))
 
 
 def walk(site, steps, seed):
+    if "former-set-up" in steps and not (site.share / "former/SHA256SUMS").exists():
+        prepare_former(site)
     python = cached("venv.sh", "chaos/s3/requirements.txt")
     variables = {
         "PATH": f"{python.parent}:{cached('programs.sh', 'chaos/s3/minio.txt')}:{PATH}",
