@@ -71,9 +71,9 @@ class Client:
     def settle(self) -> None:
         """Returns when the server has all closed files."""
 
-    def sent_bytes(self) -> float | None:
+    def sent_bytes(self) -> float:
         """Of the last mount, which must be `counted`."""
-        return None
+        raise NotImplementedError
 
     @contextlib.contextmanager
     def mounted(self, counted: bool = False) -> Iterator[Path]:
@@ -103,13 +103,20 @@ class Client:
 class Dfsctl(Client):
     name = "dfsctl mount"
 
+    def __init__(self, system: System) -> None:
+        super().__init__(system)
+        # Otherwise root's mounts leave their records in /var/lib/dfs-mount.
+        self.env["XDG_STATE_HOME"] = str(system.folder / "state")
+
     def command(self, point: Path, cache: Path, counted: bool) -> list[Argument]:
         options: list[Argument] = ["--foreground", "--spool", cache, "--metrics-listen", self.address]
         return [self.system.programs / "dfsctl", "mount", f"dfs://{BUCKET}", point, *options]
 
-    def sent_bytes(self) -> float | None:
+    def sent_bytes(self) -> float:
         found = re.search(r"^\w+_mount_uploaded_bytes_total\S* (\S+)", fetch(f"http://{self.address}/metrics"), re.M)
-        return float(found[1]) if found else 0
+        if not found:
+            raise BenchError("its metrics have no uploaded bytes")
+        return float(found[1])
 
 
 class S3Client(Client):
@@ -124,7 +131,7 @@ class S3Client(Client):
     def endpoint(self, counted: bool) -> str:
         return self.proxy.endpoint if counted else self.direct
 
-    def sent_bytes(self) -> float | None:
+    def sent_bytes(self) -> float:
         return sum(self.proxy.sent)
 
 

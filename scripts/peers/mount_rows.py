@@ -1,9 +1,10 @@
 """Measures four FUSE clients in one run, and writes the tables of docs/reference/performance.md.
 
-scripts/bench-mount.sh starts it. SCALE=0.05 makes a short run, which leaves the document as it is.
+scripts/bench-mount.sh starts it. SCALE=0.05 makes a short run. That, or a quick build, leaves the document as it is.
 """
 
 import filecmp
+import json
 import os
 import random
 import shutil
@@ -16,7 +17,7 @@ from pathlib import Path
 
 from mount_clients import BUCKET, Client, Dfsctl, Rclone, S3fs, Weed, version_of
 from results import describe_machine
-from servers import ADDRESS, BenchError, Certificate, Distribute, SeaweedFS, output
+from servers import ADDRESS, START_SECONDS, BenchError, Certificate, Distribute, SeaweedFS, output
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
 SCALE = float(os.environ.get("SCALE") or "1")
@@ -44,6 +45,8 @@ Column = dict[str, float | None]
 
 
 def seconds(*steps: Callable[[], object]) -> float:
+    # Otherwise a server that syncs would wait for what the script, or a client before it, has left in the page cache.
+    os.sync()
     start = time.monotonic()
     for step in steps:
         step()
@@ -88,6 +91,25 @@ def change_ms(client: Client, file: Path, is_seen: Callable[[int], object]) -> f
     return statistics.median(delays)
 
 
+def edit_mib(ours: Distribute, client: Client, key: str) -> float:
+    def version() -> int:
+        return int(json.loads(ours.dfsctl("stat", "--output", "json", f"dfs://{BUCKET}/{key}"))["version"])
+
+    before = version()
+    with client.mounted(counted=True) as point:
+        with (point / key).open("r+b") as file:
+            file.seek((LARGE_MIB << 19) + 4096)
+            file.write(random.randbytes(4096))
+        # After `close` rclone first downloads the rest of the file, and its queue is empty meanwhile.
+        deadline = time.monotonic() + 10 * START_SECONDS
+        while version() == before:
+            if time.monotonic() > deadline:
+                raise BenchError("it does not store the edit")
+            time.sleep(0.5)
+        client.settle()
+        return client.sent_bytes() / (1 << 20)
+
+
 def measure(client: Client, work: Path) -> Column:
     column: Column = {}
     large, copy, own = new_large_file(work), work / "copy", client.name.split()[0]
@@ -106,18 +128,12 @@ def measure(client: Client, work: Path) -> Column:
             raise BenchError("it lost what was written")
     copy.unlink()
     with client.mounted() as point:
-        start = time.monotonic()
-        lines = long("ls", "-l", point / "listed").splitlines()
-        column[LIST] = LISTED / (time.monotonic() - start)
+        lines: list[bytes] = []
+        column[LIST] = LISTED / seconds(lambda: lines.extend(long("ls", "-l", point / "listed").splitlines()))
         if len(lines) != LISTED + 1:
             raise BenchError(f"ls printed {len(lines)} lines")
-    with client.mounted(counted=True) as point:
-        with (point / own / "large").open("r+b") as file:
-            file.seek((LARGE_MIB << 19) + 4096)
-            file.write(random.randbytes(4096))
-        client.settle()
-        sent = client.sent_bytes()
-        column[EDIT] = None if sent is None else sent / (1 << 20)
+    if isinstance(client.system, Distribute):
+        column[EDIT] = edit_mib(client.system, client, f"{own}/large")
     with client.mounted() as reader, client.mounted() as writer:
         seen = reader / own / "changing"
         seen.stat()
@@ -196,7 +212,10 @@ def main() -> None:
         for client in (mount, S3fs(ours, tools, env_file), Rclone(ours, tools, env_file), weed):
             print(f"== {client.name}", file=sys.stderr)
             columns[client.name] = measure(client, work)
+            # A later failure does not take these figures with it.
+            print(json.dumps(columns[client.name], indent=2), file=sys.stderr)
         columns[NATIVE] = measure_native(ours, mount, work)
+        is_quick = "quick build" in ours.dfsctl("--version")
         versions = [f"Distribute {ours.version()}", f"SeaweedFS {seaweed.version()}"]
         versions += [f"{name} {version_of(tools / name)}" for name in ("s3fs", "rclone")]
     finally:
@@ -204,7 +223,9 @@ def main() -> None:
         seaweed.stop()
     section = report(columns, ", ".join(versions))
     print(f"\n{section}\n")
-    if SCALE == 1:
+    if is_quick:
+        print(f"These figures are of a quick build, so {DOCUMENT} stays as it is.", file=sys.stderr)
+    elif SCALE == 1:
         update_document(section)
 
 
