@@ -4,6 +4,7 @@
 //! held while the kernel is notified. A call must run to its end: do not drop its future.
 
 mod attributes;
+mod calls;
 mod commit;
 mod content;
 mod files;
@@ -24,6 +25,8 @@ use dfs_types::limits::MAX_KEY_BYTES;
 use tokio::sync::{Notify, OwnedMutexGuard, RwLock, Semaphore};
 
 pub(crate) use self::attributes::AttrChange;
+use self::calls::check_not_interrupted;
+pub(crate) use self::calls::{Ending, finish_interrupted, run_until};
 pub(crate) use self::files::{Access, FileState};
 pub(crate) use self::names::NewNode;
 use crate::attr::{Attr, Kind, now_ns};
@@ -38,20 +41,6 @@ use crate::store::{Change, Store, StoreResult, Usage};
 const BACKOFF: Backoff = Backoff::from_millis(50, 1000);
 /// Chunks that are read from the spool at once, before they count in the memory of transfers.
 const CHUNK_BUFFERS: usize = 4;
-
-tokio::task_local! {
-    static INTERRUPTED: ();
-}
-
-/// Runs the rest of a call whose caller has got `EINTR`. It finishes a commit, but begins no change and repeats no request:
-/// the caller has gone on, and a late truncation or write would destroy what came after it.
-pub(crate) async fn finish_interrupted<F: Future>(call: F) -> F::Output {
-    INTERRUPTED.scope((), call).await
-}
-
-fn check_not_interrupted() -> Result<()> {
-    if INTERRUPTED.try_with(|_| ()).is_ok() { Err(Errno(libc::EINTR)) } else { Ok(()) }
-}
 
 /// An inode as the kernel gets it.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,7 @@ use fuser::Errno;
 use fuser::asynchronous::{RequestContext, Result};
 
 use super::Adapter;
-use crate::fs::{FileSystem, Stat, finish_interrupted};
+use crate::fs::{Ending, FileSystem, Stat, finish_interrupted, run_until};
 use crate::{error, interrupt, telemetry};
 
 /// The least that an entry of `readdirplus` takes.
@@ -57,12 +57,10 @@ impl Adapter {
         F: Future<Output = error::Result<T>> + Send + 'static,
     {
         let (start, mut call) = (Instant::now(), Box::pin(call(Arc::clone(&self.fs))));
-        let outcome = tokio::select! {
-            biased;
-            outcome = &mut call => Some(outcome),
-            () = interrupt::requested(context, self.sees_callers) => None,
-        };
-        let outcome = outcome.unwrap_or_else(|| {
+        let ending = run_until(&mut call, interrupt::requested(context, self.sees_callers)).await;
+        let outcome = if let Ending::Finished(outcome) = ending {
+            outcome
+        } else {
             let fs = Arc::clone(&self.fs);
             tokio::spawn(async move {
                 let held = finish_interrupted(call).await.map(|result| holdings(&result)).unwrap_or_default();
@@ -72,7 +70,7 @@ impl Adapter {
                 held.lookups.into_iter().for_each(|number| fs.forget(number, 1));
             });
             Err(error::Errno(libc::EINTR))
-        });
+        };
         telemetry::operation(name, outcome.as_ref().err().map(|errno| errno.0), start.elapsed());
         outcome.map_err(|errno| Errno::from_i32(errno.0))
     }
