@@ -10,7 +10,7 @@ use crate::fs::{Access, finish_interrupted};
 use crate::inodes::ROOT;
 use crate::spool::{Identity, Spool};
 
-fn conflict_copy(model: &Model) -> Vec<u8> {
+pub(super) fn conflict_copy(model: &Model) -> Vec<u8> {
     let copies: Vec<_> = model.keys().into_iter().filter(|key| key.contains(".conflict-")).collect();
     assert_eq!(copies.len(), 1, "{copies:?}");
     model.content(&copies[0])

@@ -2,6 +2,8 @@
 
 mod failures;
 mod files;
+mod interrupts;
+mod links;
 mod model;
 mod names;
 mod random;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use dfs_client::{DfsError, ErrorCode};
+use tokio::sync::oneshot;
 
 use crate::store::{
     Change, Committed, Content, Edit, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
@@ -36,6 +37,17 @@ pub struct State {
     pub lookups: usize,
     /// The prefixes whose share links were ended.
     pub ended_links: Vec<String>,
+    /// Ending them fails, as in an outage.
+    pub keeps_links: bool,
+    stall: Option<(Request, oneshot::Receiver<()>)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    Stat,
+    Mutate,
+    Push,
+    EndLinks,
 }
 
 impl Model {
@@ -68,6 +80,20 @@ impl Model {
     pub fn changes(&self) -> Vec<Change> {
         let feed = self.state().feed.clone();
         feed.into_iter().map(|(key, position, is_delete)| Change { key, position, is_delete }).collect()
+    }
+
+    /// The next request of this kind arrives only when the result is dropped. Later ones overtake it.
+    pub fn stall(&self, request: Request) -> oneshot::Sender<()> {
+        let (send, receive) = oneshot::channel();
+        self.state().stall = Some((request, receive));
+        send
+    }
+
+    async fn arrive(&self, request: Request) {
+        let stall = self.state().stall.take_if(|(stalled, _)| *stalled == request);
+        if let Some((_, released)) = stall {
+            let _ = released.await;
+        }
     }
 
     fn change(&self, change: impl FnOnce(&mut State) -> StoreResult<Committed>) -> StoreResult<Committed> {
@@ -189,6 +215,7 @@ impl State {
 #[async_trait]
 impl Store for Model {
     async fn stat(&self, key: &str) -> StoreResult<Option<Object>> {
+        self.arrive(Request::Stat).await;
         let mut state = self.state();
         state.lookups += 1;
         Ok(state.current.get(key).cloned())
@@ -220,6 +247,7 @@ impl Store for Model {
     }
 
     async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
+        self.arrive(Request::Mutate).await;
         self.change(|state| state.apply(mutation))
     }
 
@@ -232,6 +260,10 @@ impl Store for Model {
     }
 
     async fn end_links(&self, prefix: &str) -> StoreResult<()> {
+        self.arrive(Request::EndLinks).await;
+        if self.state().keeps_links {
+            return fail(ErrorCode::Unavailable);
+        }
         self.state().ended_links.push(prefix.to_owned());
         Ok(())
     }
@@ -266,6 +298,7 @@ struct Pushed {
 #[async_trait]
 impl Upload for Pushed {
     async fn push(&mut self, chunk: BytesMut) -> StoreResult<()> {
+        self.model.arrive(Request::Push).await;
         self.model.state().sent_bytes += chunk.len();
         self.chunks.push(chunk.freeze());
         Ok(())
