@@ -82,7 +82,7 @@ pub(crate) enum Mutation<'a> {
     },
     Delete {
         key: &'a str,
-        if_version: Option<u64>,
+        if_version: u64,
     },
     /// Drops a version that was replaced.
     Drop {
@@ -92,7 +92,7 @@ pub(crate) enum Mutation<'a> {
         from: &'a str,
         to: &'a str,
         if_version: u64,
-        replaces: bool,
+        if_to_version: u64,
     },
     /// Fails with `unimplemented` if it cannot be done in one step.
     RenameFolder {

@@ -103,15 +103,15 @@ impl Store for Cluster {
                     .map(committed_as)
             }
             Mutation::Delete { key, if_version } => {
-                let condition = Condition { if_version, ..Condition::default() };
+                let condition = Condition { if_version: Some(if_version), ..Condition::default() };
                 Ok(at(client.delete(self.path(key), condition, false).await?.position))
             }
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
             }
-            Mutation::Rename { from, to, if_version, replaces } => {
+            Mutation::Rename { from, to, if_version, if_to_version } => {
                 let condition =
-                    Condition { if_version: Some(if_version), if_to_version: (!replaces).then_some(0) };
+                    Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
                 client.rename(&self.path(from), &self.path(to), condition).await.map(committed_as)
             }
             Mutation::RenameFolder { from, to } => {

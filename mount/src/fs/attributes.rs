@@ -7,7 +7,7 @@ use bytes::Bytes;
 use dfs_client::ErrorCode;
 
 use super::commit::{Patience, version_of};
-use super::{FileState, FileSystem, Stat};
+use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::Node;
 use crate::error::{Errno, Result};
@@ -34,6 +34,7 @@ impl FileSystem {
         }
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
+        check_not_interrupted()?;
         if let Some(size) = change.size {
             if handle == 0 && state.draft.is_none() {
                 self.pin_current(number, &mut state, 0).await?;
@@ -86,7 +87,7 @@ impl FileSystem {
         let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
         let labels = attr.label(&base.labels);
         let copy = Mutation::Copy { from: &base, key, labels: &labels, if_version: base.version };
-        let committed = match self.patiently(|| self.store.mutate(copy)).await {
+        let committed = match self.mutate(copy).await?.map_err(|failure| failure.error) {
             Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => {
                 return Err(self.stale(number, key));
             }
@@ -122,7 +123,7 @@ impl FileSystem {
         };
         let (key, content) = (path::prefix(path), Bytes::new());
         let put = Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None };
-        let outcome = self.patiently(|| self.store.mutate(put)).await;
+        let outcome = self.mutate(put).await?.map_err(|failure| failure.error);
         let mut tree = self.tree();
         let committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;
         let inode = tree.inodes.get(number)?;

@@ -8,8 +8,9 @@ use dfs_client::{DfsError, ErrorCode, Writer};
 use dfs_types::limits::{GIB, MAX_INLINE_BYTES, MAX_VERSION_BYTES};
 use metrics::counter;
 
+use super::calls::take_effect;
 use super::commit::Patience;
-use super::{FileState, FileSystem, check_not_interrupted};
+use super::{FileState, FileSystem};
 use crate::attr::{MAX_TARGET_BYTES, now_ns};
 use crate::draft::{Draft, Record};
 use crate::error::{Errno, Result, of_spool};
@@ -124,7 +125,7 @@ impl FileSystem {
         handle: u64,
         change: impl FnOnce(&mut Draft) -> io::Result<()>,
     ) -> Result<()> {
-        check_not_interrupted()?;
+        take_effect()?;
         let is_new = state.draft.is_none();
         let mut draft = match state.draft.take() {
             Some(draft) => draft,

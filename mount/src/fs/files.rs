@@ -66,18 +66,22 @@ impl FileSystem {
     /// Pins the current version, and returns a handle.
     ///
     /// # Errors
-    /// `ESTALE` if the inode has another version. The kernel then looks the name up again.
+    /// `ESTALE` if the inode has another version, or has lost the name. The kernel then looks the name up again.
     pub async fn open(&self, number: u64, access: Access, thread: u32) -> Result<u64> {
         let writes = access != Access::Read;
         if writes {
             self.check_writable()?;
         }
+        let path = self.path(number)?;
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
         let (is_removed, opens) =
             self.tree().inodes.get(number).map(|inode| (inode.is_removed, inode.opens))?;
-        // The name went while this call waited, perhaps by an interrupted `rm`. What it wrote would be dropped.
-        if writes && is_removed && opens == 0 {
+        // The name may have gone while this call waited. What it wrote would then be dropped, or land in another file.
+        let has_name = self.tree().inodes.at(&path) == Some(number);
+        // A deleted file that is open can be opened again, through `/proc`.
+        let is_reopened = is_removed && opens > 0;
+        if writes && !has_name && !is_reopened {
             return Err(Errno(libc::ESTALE));
         }
         if state.draft.is_none() && !is_removed {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use bytes::Bytes;
 use dfs_client::ErrorCode;
 use tokio::sync::OwnedMutexGuard;
 
+use super::calls::Failure;
 use super::commit::version_of;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
@@ -16,7 +16,7 @@ use crate::cache::Node;
 use crate::draft::Record;
 use crate::error::{Errno, Result, is_transient};
 use crate::path;
-use crate::store::{Committed, Content, Labels, Mutation, StoreResult};
+use crate::store::{Committed, Content, Labels, Mutation};
 
 const SETGID: u32 = 0o2000;
 
@@ -49,6 +49,7 @@ impl FileSystem {
                 self.tree().cache.doubt(&path, Instant::now());
                 return Err(Errno(libc::ESTALE));
             }
+            check_not_interrupted()?;
             let mut tree = self.tree();
             let position = tree.cache.position;
             // Later than any sighting, until the draft holds the inode.
@@ -108,10 +109,12 @@ impl FileSystem {
         } else {
             self.patiently(|| self.store.stat(&path)).await?.map_or(0, |object| object.version)
         };
+        check_not_interrupted()?;
         // A file that was never committed has no key to delete. One that is there belongs to another writer.
         if version != 0 {
             self.delete(&path, &path, version).await?;
         }
+        self.follow_names(&[(path.as_str(), held.as_ref().map(|(number, _)| *number))])?;
         if let Some((number, mut state)) = held {
             self.remove(number, &mut state);
         }
@@ -132,14 +135,16 @@ impl FileSystem {
             let version = object.as_ref().map_or(0, |object| object.version);
             self.delete(&marker, &path, version).await?;
         }
-        if let Some((number, mut state)) = self.state_at(&path).await {
+        let held = self.state_at(&path).await;
+        let outcome = self.follow_names(&[(path.as_str(), held.as_ref().map(|(number, _)| *number))]);
+        if let Some((number, mut state)) = held.filter(|_| outcome.is_ok()) {
             self.remove(number, &mut state);
         }
         // It may have hidden a file.
         self.tree().cache.doubt(&path, Instant::now());
         self.end_links(&path).await;
         self.left(&path).await;
-        Ok(())
+        outcome
     }
 
     /// A share link names a prefix, so it would give the files of a later directory with this name.
@@ -204,38 +209,40 @@ impl FileSystem {
         }
     }
 
-    /// A repeated attempt deletes only `version`: the first may have worked, and another writer may have taken the name since.
-    async fn delete(&self, key: &str, path: &str, version: u64) -> Result<()> {
-        check_not_interrupted()?;
-        let attempts = AtomicU32::new(0);
-        let delete = || {
-            let is_repeated = attempts.fetch_add(1, Ordering::Relaxed) > 0;
-            self.store.mutate(Mutation::Delete { key, if_version: is_repeated.then_some(version) })
-        };
-        match self.patiently(delete).await {
-            Ok(committed) => self.tree().record(path, Node::Missing, committed.position),
-            Err(error) => {
-                self.tree().cache.doubt(path, Instant::now());
-                if !matches!(error.code, ErrorCode::NotFound | ErrorCode::VersionMismatch) {
-                    return Err(error.into());
+    /// Deletes the version that the key has now, which is probably `version`. One that comes later stays.
+    async fn delete(&self, key: &str, path: &str, mut version: u64) -> Result<()> {
+        for is_guess in [true, false] {
+            let outcome = self.mutate(Mutation::Delete { key, if_version: version }).await?;
+            let Failure { error, is_repeated } = match outcome {
+                Ok(committed) => {
+                    self.tree().record(path, Node::Missing, committed.position);
+                    break;
                 }
+                Err(failure) => failure,
+            };
+            self.tree().cache.doubt(path, Instant::now());
+            match error.code {
+                // After a lost response, another version may be that of the next holder of a lock file.
+                ErrorCode::VersionMismatch if is_guess && !is_repeated => {}
+                ErrorCode::NotFound | ErrorCode::VersionMismatch => break,
+                _ => return Err(error.into()),
             }
+            let Some(current) = self.patiently(|| self.store.stat(key)).await? else { break };
+            version = current.version;
         }
         Ok(())
     }
 
     /// Commits a new file, symlink or marker. Also returns whether the bucket keeps that version for good.
     async fn put_node(&self, path: &str, attr: Attr, content: Bytes) -> Result<(Stat, bool)> {
-        check_not_interrupted()?;
         let is_directory = attr.kind == Kind::Directory;
         let key = if is_directory { path::prefix(path) } else { path.to_owned() };
         let labels = attr.label(&Labels::default());
         let outcome = self.put_new(&key, &content, &labels).await;
+        // After an interrupt, a later call may have given the name an inode.
+        let outcome = check_not_interrupted().and(outcome);
         let mut tree = self.tree();
-        let committed = outcome.map_err(|error| {
-            tree.cache.doubt(path, Instant::now());
-            if error.code == ErrorCode::VersionMismatch { Errno(libc::EEXIST) } else { error.into() }
-        })?;
+        let committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;
         let object = version_of(&committed, attr.size, &labels);
         let number = tree.inodes.insert(path, attr, Some(Arc::clone(&object)), committed.position);
         let node = if is_directory { Node::Directory(Some(object)) } else { Node::File(object) };
@@ -245,24 +252,21 @@ impl FileSystem {
         Ok((self.entry(&mut tree, number)?, committed.is_permanent))
     }
 
-    /// Fails with `version_mismatch` if the key is taken, unless an attempt whose response was lost has taken it.
-    async fn put_new(&self, key: &str, content: &Bytes, labels: &Labels) -> StoreResult<Committed> {
-        let attempts = AtomicU32::new(0);
-        let put = || {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            self.store.mutate(Mutation::Put { key, content, labels, if_version: Some(0) })
+    /// Fails with `EEXIST` if the key is taken, unless an attempt whose response was lost has taken it.
+    async fn put_new(&self, key: &str, content: &Bytes, labels: &Labels) -> Result<Committed> {
+        let put = Mutation::Put { key, content, labels, if_version: Some(0) };
+        let Failure { error, is_repeated } = match self.mutate(put).await? {
+            Ok(committed) => return Ok(committed),
+            Err(failure) => failure,
         };
-        match self.patiently(put).await {
-            Err(error) if !is_transient(&error) && attempts.load(Ordering::Relaxed) > 1 => {
-                // The mtime has nanoseconds, so it tells whose put this was.
-                let current = self.patiently(|| self.store.stat(key)).await?;
-                current
-                    .filter(|object| object.labels.metadata == labels.metadata)
-                    .map(Committed::found)
-                    .ok_or(error)
+        if is_repeated && !is_transient(&error) {
+            // The mtime has nanoseconds, so it tells whose put this was.
+            let current = self.patiently(|| self.store.stat(key)).await?;
+            if let Some(own) = current.filter(|object| object.labels.metadata == labels.metadata) {
+                return Ok(Committed::found(own));
             }
-            outcome => outcome,
         }
+        Err(if error.code == ErrorCode::VersionMismatch { Errno(libc::EEXIST) } else { error.into() })
     }
 
     fn new_attr(&self, parent: u64, kind: Kind, new: NewNode) -> Result<Attr> {

@@ -1,19 +1,22 @@
 //! Renames files and folders. An upload is bound to its key, so drafts are committed before they move.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use dfs_client::ErrorCode;
 use dfs_client::attributes::MTIME;
 
+use super::calls::Failure;
 use super::commit::{Patience, version_of};
-use super::{FileState, FileSystem, check_not_interrupted};
+use super::{FileState, FileSystem};
 use crate::attr::Kind;
 use crate::cache::Node;
 use crate::error::{Errno, Result};
 use crate::path;
 use crate::store::{Committed, Mutation, Object};
+
+/// A rename gives up when other writers have changed its target so often under it.
+const MAX_TARGET_CHANGES: usize = 100;
 
 impl FileSystem {
     /// `replaces` is false for `RENAME_NOREPLACE`. The kernel has checked that both names are of one kind.
@@ -66,7 +69,9 @@ impl FileSystem {
             self.hold(*target, state).await;
         }
         let base = state.base.clone().ok_or(Errno(libc::ENOENT))?;
-        let committed = self.move_object(number, &base, (&from, &to), replaces).await?;
+        let known = replaced.as_ref().and_then(|(_, state)| state.base.as_ref()).map_or(0, |old| old.version);
+        let committed = self.move_object(number, &base, (&from, &to), replaces.then_some(known)).await?;
+        self.follow_names(&[(from.as_str(), Some(number)), (to.as_str(), target)])?;
         if let Some((target, mut state)) = replaced {
             self.remove(target, &mut state);
         }
@@ -84,33 +89,46 @@ impl FileSystem {
         Ok(())
     }
 
+    /// `replaces`: the version that `to` probably has, or 0. None if it must be free.
     async fn move_object(
         &self,
         number: u64,
         base: &Object,
         (from, to): (&str, &str),
-        replaces: bool,
+        replaces: Option<u64>,
     ) -> Result<Committed> {
-        check_not_interrupted()?;
-        let attempts = AtomicU32::new(0);
-        let rename = || {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            self.store.mutate(Mutation::Rename { from, to, if_version: base.version, replaces })
-        };
-        let error = match self.patiently(rename).await {
-            Ok(committed) => return Ok(committed),
-            Err(error) => error,
-        };
-        self.doubt_both(from, to);
-        if !matches!(error.code, ErrorCode::NotFound | ErrorCode::VersionMismatch) {
-            return Err(error.into());
+        let mut if_to_version = replaces.unwrap_or(0);
+        for _ in 0..MAX_TARGET_CHANGES {
+            let rename = Mutation::Rename { from, to, if_version: base.version, if_to_version };
+            let Failure { error, is_repeated } = match self.mutate(rename).await? {
+                Ok(committed) => return Ok(committed),
+                Err(failure) => failure,
+            };
+            self.doubt_both(from, to);
+            if !matches!(error.code, ErrorCode::NotFound | ErrorCode::VersionMismatch) {
+                return Err(error.into());
+            }
+            let source = self.patiently(|| self.store.stat(from)).await?;
+            let target = self.patiently(|| self.store.stat(to)).await?;
+            let is_unmoved = source.is_some_and(|source| source.version == base.version);
+            if is_unmoved && error.code == ErrorCode::VersionMismatch {
+                if replaces.is_none() {
+                    return Err(Errno(libc::EEXIST));
+                }
+                if_to_version = target.map_or(0, |target| target.version);
+                continue;
+            }
+            return match target {
+                Some(there) if is_repeated && is_alike(&there, base) => Ok(Committed::found(there)),
+                Some(_) if replaces.is_none() => Err(Errno(libc::EEXIST)),
+                _ => {
+                    let stale = self.stale(number, from);
+                    // After `ESTALE` the kernel tries again. If the file has moved, that would rename another one over it.
+                    Err(if is_repeated { Errno(libc::EIO) } else { stale })
+                }
+            };
         }
-        let is_repeated = attempts.load(Ordering::Relaxed) > 1 && error.code == ErrorCode::NotFound;
-        match self.patiently(|| self.store.stat(to)).await? {
-            Some(there) if is_repeated && is_alike(&there, base) => Ok(Committed::found(there)),
-            Some(_) if !replaces => Err(Errno(libc::EEXIST)),
-            _ => Err(self.stale(number, from)),
-        }
+        Err(Errno(libc::EBUSY))
     }
 
     async fn rename_folder(&self, number: u64, to: (u64, &str), replaces: bool) -> Result<()> {
@@ -134,6 +152,10 @@ impl FileSystem {
         }
         let open_files = self.open_and_current(&from).await?;
         let position = self.move_keys(&from, &to).await?;
+        if let Err(errno) = self.follow_names(&[(from.as_str(), Some(number)), (to.as_str(), None)]) {
+            self.end_links(&from).await;
+            return Err(errno);
+        }
         {
             let mut tree = self.tree();
             if let Some(target) = tree.inodes.at(&to) {
@@ -187,20 +209,14 @@ impl FileSystem {
 
     /// Returns a position at which the keys have moved.
     async fn move_keys(&self, from: &str, to: &str) -> Result<u64> {
-        check_not_interrupted()?;
-        let attempts = AtomicU32::new(0);
-        let rename = || {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            self.store.mutate(Mutation::RenameFolder { from, to })
-        };
-        let error = match self.patiently(rename).await {
+        let Failure { error, is_repeated } = match self.mutate(Mutation::RenameFolder { from, to }).await? {
             Ok(committed) => return Ok(committed.position),
-            Err(error) => error,
+            Err(failure) => failure,
         };
         self.doubt_both(from, to);
         let is_refused = matches!(error.code, ErrorCode::NotFound | ErrorCode::AlreadyExists);
         if is_refused
-            && attempts.load(Ordering::Relaxed) > 1
+            && is_repeated
             && self.first_keys(&path::prefix(from), 1).await?.is_empty()
             && !self.first_keys(&path::prefix(to), 1).await?.is_empty()
         {

@@ -44,7 +44,19 @@ impl Adapter {
         self.run_holding(context, name, call, |_| Holdings::default()).await
     }
 
-    /// An interrupted call goes on as a task, so that it leaves nothing half done.
+    /// For a change whose response has no content. It succeeds if it is interrupted after it has taken effect.
+    pub(super) async fn run_change<F>(
+        &self,
+        context: &RequestContext,
+        name: &'static str,
+        call: impl FnOnce(Arc<FileSystem>) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = error::Result<()>> + Send + 'static,
+    {
+        self.dispatch(context, name, call, |_| Holdings::default(), Some(())).await
+    }
+
     pub(super) async fn run_holding<T, F>(
         &self,
         context: &RequestContext,
@@ -56,8 +68,26 @@ impl Adapter {
         T: Send + 'static,
         F: Future<Output = error::Result<T>> + Send + 'static,
     {
+        self.dispatch(context, name, call, holdings, None).await
+    }
+
+    /// An interrupted call goes on as a task, so that it leaves nothing half done. `if_effective`: its response if it has taken
+    /// effect by then.
+    async fn dispatch<T, F>(
+        &self,
+        context: &RequestContext,
+        name: &'static str,
+        call: impl FnOnce(Arc<FileSystem>) -> F,
+        holdings: impl FnOnce(&T) -> Holdings + Send + 'static,
+        if_effective: Option<T>,
+    ) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = error::Result<T>> + Send + 'static,
+    {
         let (start, mut call) = (Instant::now(), Box::pin(call(Arc::clone(&self.fs))));
         let ending = run_until(&mut call, interrupt::requested(context, self.sees_callers)).await;
+        let if_effective = if_effective.filter(|_| matches!(ending, Ending::Effective));
         let outcome = if let Ending::Finished(outcome) = ending {
             outcome
         } else {
@@ -69,7 +99,7 @@ impl Adapter {
                 }
                 held.lookups.into_iter().for_each(|number| fs.forget(number, 1));
             });
-            Err(error::Errno(libc::EINTR))
+            if_effective.ok_or(error::Errno(libc::EINTR))
         };
         telemetry::operation(name, outcome.as_ref().err().map(|errno| errno.0), start.elapsed());
         outcome.map_err(|errno| Errno::from_i32(errno.0))

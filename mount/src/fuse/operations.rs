@@ -166,12 +166,12 @@ impl AsyncFilesystem for Adapter {
 
     async fn unlink(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
         let name = text(name)?;
-        self.run(context, "unlink", move |fs| async move { fs.unlink(parent.0, &name).await }).await
+        self.run_change(context, "unlink", move |fs| async move { fs.unlink(parent.0, &name).await }).await
     }
 
     async fn rmdir(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
         let name = text(name)?;
-        self.run(context, "rmdir", move |fs| async move { fs.rmdir(parent.0, &name).await }).await
+        self.run_change(context, "rmdir", move |fs| async move { fs.rmdir(parent.0, &name).await }).await
     }
 
     async fn rename(
@@ -191,7 +191,7 @@ impl AsyncFilesystem for Adapter {
         let call = move |fs: Arc<FileSystem>| async move {
             fs.rename((parent.0, &from), (new_parent.0, &to), flags.is_empty()).await
         };
-        self.run(context, "rename", call).await
+        self.run_change(context, "rename", call).await
     }
 
     async fn open(
@@ -263,7 +263,7 @@ impl AsyncFilesystem for Adapter {
             return outcome.map(|()| length).map_err(|errno| Errno::from_i32(errno.0));
         }
         let call = move |fs: Arc<FileSystem>| async move { fs.write(ino.0, handle.0, offset, &data).await };
-        self.run(context, "write", call).await.map(|()| length)
+        self.run_change(context, "write", call).await.map(|()| length)
     }
 
     async fn flush(

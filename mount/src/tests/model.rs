@@ -178,19 +178,19 @@ impl State {
                 return self.put(key, chunks, labels, Some(if_version));
             }
             Mutation::Delete { key, if_version } => {
-                self.check(key, if_version)?;
+                self.check(key, Some(if_version))?;
                 self.take(key)?;
             }
             Mutation::Drop { object } => {
                 assert!(self.current.values().all(|current| current.version != object.version));
                 self.versions.remove(&object.version);
             }
-            Mutation::Rename { from, to, if_version, replaces } => {
+            Mutation::Rename { from, to, if_version, if_to_version } => {
                 if !self.current.contains_key(from) {
                     return fail(ErrorCode::NotFound);
                 }
                 self.check(from, Some(if_version))?;
-                self.check(to, (!replaces).then_some(0))?;
+                self.check(to, Some(if_to_version))?;
                 let object = self.take(from)?;
                 return Ok(self.install(to, object));
             }
