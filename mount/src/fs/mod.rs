@@ -8,12 +8,13 @@ mod calls;
 mod commit;
 mod content;
 mod files;
+mod links;
 mod lookup;
 mod names;
 mod rename;
 mod retry;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -91,6 +92,7 @@ pub(crate) struct FileSystem {
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread.
     stale_opens: Mutex<HashMap<u32, files::StaleOpen>>,
+    pending_links: Mutex<VecDeque<links::PendingLinks>>,
     usage: Mutex<Option<(Instant, Usage)>>,
     next_handle: AtomicU64,
     buffers: Semaphore,
@@ -119,6 +121,7 @@ impl FileSystem {
             moves: RwLock::new(()),
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
+            pending_links: Mutex::default(),
             usage: Mutex::default(),
             next_handle: AtomicU64::new(1),
             buffers: Semaphore::new(CHUNK_BUFFERS),

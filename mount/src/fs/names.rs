@@ -10,6 +10,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::calls::Failure;
 use super::commit::version_of;
+use super::links::FirstKey;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
 use crate::cache::Node;
@@ -133,7 +134,11 @@ impl FileSystem {
         }
         if let Some((_, object)) = keys.first() {
             let version = object.as_ref().map_or(0, |object| object.version);
-            self.delete(&marker, &path, version).await?;
+            let outcome = self.delete(&marker, &path, version).await;
+            if outcome == Err(Errno(libc::EIO)) {
+                self.end_links_if_gone(&path, FirstKey::of(&keys));
+            }
+            outcome?;
         }
         let held = self.state_at(&path).await;
         let outcome = self.follow_names(&[(path.as_str(), held.as_ref().map(|(number, _)| *number))]);
@@ -145,17 +150,6 @@ impl FileSystem {
         self.end_links(&path).await;
         self.left(&path).await;
         outcome
-    }
-
-    /// A share link names a prefix, so it would give the files of a later directory with this name.
-    pub(super) async fn end_links(&self, directory: &str) {
-        let prefix = path::prefix(directory);
-        if let Err(error) = self.patiently(|| self.store.end_links(&prefix)).await {
-            tracing::warn!(
-                ?directory, error = ?error.message,
-                "the folder is gone, but its share links may give the files of a later one with this name"
-            );
-        }
     }
 
     /// The inode of a path, locked.

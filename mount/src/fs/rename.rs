@@ -8,10 +8,11 @@ use dfs_client::attributes::MTIME;
 
 use super::calls::Failure;
 use super::commit::{Patience, version_of};
+use super::links::FirstKey;
 use super::{FileState, FileSystem};
 use crate::attr::Kind;
 use crate::cache::Node;
-use crate::error::{Errno, Result};
+use crate::error::{Errno, Result, is_transient};
 use crate::path;
 use crate::store::{Committed, Mutation, Object};
 
@@ -209,25 +210,32 @@ impl FileSystem {
 
     /// Returns a position at which the keys have moved.
     async fn move_keys(&self, from: &str, to: &str) -> Result<u64> {
+        let before = FirstKey::of(&self.first_keys(&path::prefix(from), 1).await?);
         let Failure { error, is_repeated } = match self.mutate(Mutation::RenameFolder { from, to }).await? {
             Ok(committed) => return Ok(committed.position),
             Err(failure) => failure,
         };
         self.doubt_both(from, to);
         let is_refused = matches!(error.code, ErrorCode::NotFound | ErrorCode::AlreadyExists);
-        if is_refused
-            && is_repeated
-            && self.first_keys(&path::prefix(from), 1).await?.is_empty()
-            && !self.first_keys(&path::prefix(to), 1).await?.is_empty()
-        {
+        let has_moved = if is_refused && is_repeated { self.has_moved(from, to).await } else { Ok(false) };
+        if has_moved == Ok(true) {
             return Ok(self.tree().cache.position);
         }
+        if is_repeated || is_transient(&error) {
+            self.end_links_if_gone(from, before);
+        }
+        has_moved?;
         Err(match error.code {
             ErrorCode::Unimplemented => Errno(libc::EXDEV),
             ErrorCode::NotFound => Errno(libc::ENOENT),
             ErrorCode::AlreadyExists => Errno(libc::ENOTEMPTY),
             _ => error.into(),
         })
+    }
+
+    async fn has_moved(&self, from: &str, to: &str) -> Result<bool> {
+        Ok(self.first_keys(&path::prefix(from), 1).await?.is_empty()
+            && !self.first_keys(&path::prefix(to), 1).await?.is_empty())
     }
 
     /// The inode's content is that of `object` now.

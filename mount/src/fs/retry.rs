@@ -52,7 +52,9 @@ impl FileSystem {
     }
 
     /// Tries the commits again whose backoff has passed. A draft that is being written again waits for its close.
+    /// Also ends the share links that an outage has left.
     pub async fn retry_due(&self) {
+        self.retry_links().await;
         let now = Instant::now();
         self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now), false).await;
     }
