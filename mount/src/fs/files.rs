@@ -78,10 +78,16 @@ impl FileSystem {
         let (is_removed, opens) =
             self.tree().inodes.get(number).map(|inode| (inode.is_removed, inode.opens))?;
         // The name may have gone while this call waited. What it wrote would then be dropped, or land in another file.
-        let has_name = self.tree().inodes.at(&path) == Some(number);
-        // A deleted file that is open can be opened again, through `/proc`.
-        let is_reopened = is_removed && opens > 0;
-        if writes && !has_name && !is_reopened {
+        let has_lost_name = if is_removed {
+            // A deleted file that is open can be opened again, through `/proc`.
+            opens == 0
+        } else if state.draft.is_some() {
+            self.tree().inodes.at(&path) != Some(number)
+        } else {
+            // Whether the cluster still has it there is checked below.
+            self.path(number)? != path
+        };
+        if writes && has_lost_name {
             return Err(Errno(libc::ESTALE));
         }
         if state.draft.is_none() && !is_removed {
