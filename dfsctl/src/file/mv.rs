@@ -116,7 +116,7 @@ async fn move_tree(
         "{interrupted}. If none is left, `{}` ends the share links to the old name",
         format::printable(&ending_command(from))
     ));
-    // Links end as soon as one file has moved: a move that is refused leaves them, and one that stops halfway does not.
+    // Links end as soon as one file may have moved: a move that is refused leaves them, and one that stops halfway does not.
     let links = OnceCell::new();
     let end_links = || async {
         let links = LinkReport::end(client, from).await;
@@ -135,14 +135,20 @@ async fn move_tree(
     let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
         let moved = move_file(client, &from, &to, condition).await;
+        if may_have_moved(&moved) {
+            links.get_or_init(&end_links).await;
+        }
         let moved = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
-        links.get_or_init(&end_links).await;
         progress.add_file();
         Ok(json!({ "path": to.to_string(), "version": moved.version }))
     })
     .await;
     drop(bar);
     finish(report, links.into_inner().unwrap_or_default(), context)
+}
+
+fn may_have_moved(outcome: &dfs_client::Result<v1::FileInfo>) -> bool {
+    outcome.as_ref().err().is_none_or(|error| error.code == ErrorCode::UnknownOutcome)
 }
 
 /// None: nothing has moved, and the files are tried one by one.
@@ -196,4 +202,17 @@ fn finish(report: Report, links: LinkReport, context: &Context) -> Result<(), Cl
 /// If the target is a directory, the file keeps its name.
 pub(crate) fn target(from: &Address, to: &Address) -> Address {
     if to.is_directory() { to.join(from.name()) } else { to.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If all responses of a move file by file were lost, the directory was gone and no message named its share links.
+    #[test]
+    fn a_lost_response_ends_the_links_and_a_refusal_does_not() {
+        let after = |code: ErrorCode| may_have_moved(&Err(DfsError::new(code, "failed")));
+        assert!(may_have_moved(&Ok(v1::FileInfo::default())) && after(ErrorCode::UnknownOutcome));
+        assert!(!after(ErrorCode::Unavailable) && !after(ErrorCode::PermissionDenied));
+    }
 }
