@@ -9,6 +9,7 @@ use crate::error::Errno;
 use crate::fs::{Access, finish_interrupted};
 use crate::inodes::ROOT;
 use crate::spool::{Identity, Spool};
+use crate::store::Labels;
 
 pub(super) fn conflict_copy(model: &Model) -> Vec<u8> {
     let copies: Vec<_> = model.keys().into_iter().filter(|key| key.contains(".conflict-")).collect();
@@ -120,6 +121,19 @@ async fn a_repeated_delete_spares_the_next_holder_of_a_lock_file() {
     model.state().put_meanwhile = Some("lock");
     mount.fs.unlink(ROOT, "lock").await.unwrap();
     assert_eq!(model.content("lock"), b"theirs");
+}
+
+/// `rm` succeeded and left the file, as if the refused attempt could have deleted it.
+#[tokio::test]
+async fn a_delete_that_an_outage_has_refused_takes_a_version_that_the_mount_has_not_seen() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"ours").await.unwrap();
+    model.put("f", b"theirs", &Labels::default());
+    model.state().refusal = Some(ErrorCode::Unavailable);
+    let recovery = async { model.state().refusal = None };
+    assert_eq!(tokio::join!(mount.fs.unlink(ROOT, "f"), recovery).0, Ok(()));
+    assert!(model.keys().is_empty());
 }
 
 #[tokio::test]
