@@ -1,103 +1,103 @@
 //! Ends the share links of a folder that is moved or removed. A link names a prefix, so it would give the files of a later
 //! folder with that name. The cluster does not end it by itself.
 //!
-//! What an outage leaves open is logged at once, because it is retried only while this mount runs.
+//! An ended link does not come back. So where an outage leaves the outcome open, the links end only once the name is seen to
+//! be free: a folder that has changed cannot be told from a later one. The doubt is logged at once, because it is checked only
+//! while this mount runs.
 
-use super::{FileSystem, lock};
+use super::{FileSystem, lock, within};
 use crate::error::is_transient;
 use crate::path;
-use crate::store::{Object, StoreResult};
+use crate::store::StoreResult;
 
 /// A request can arrive after its call has ended. So a folder has stayed only when so many retries have seen it.
 const CHECKS: u32 = 60;
 /// Further folders are only logged.
 const MAX_PENDING: usize = 1024;
 
-/// The first entry of a folder, with its version. That is the marker if there is one, so it tells the folder from a later one.
-#[derive(PartialEq, Eq)]
-pub(super) struct FirstKey(Option<(String, u64)>);
-
-impl FirstKey {
-    pub fn of(keys: &[(String, Option<Object>)]) -> Self {
-        Self(
-            keys.first()
-                .map(|(key, object)| (key.clone(), object.as_ref().map_or(0, |object| object.version))),
-        )
-    }
-}
-
-/// A folder whose links may have to end.
-pub(super) struct PendingLinks {
-    directory: String,
-    /// The folder is still there while it begins with this. None: it is gone.
-    unless: Option<FirstKey>,
-    checks: u32,
-}
-
 impl FileSystem {
     /// The folder is gone.
     pub(super) async fn end_links(&self, directory: &str) {
         let prefix = path::prefix(directory);
-        let Err(error) = self.patiently(|| self.store.end_links(&prefix)).await else { return };
+        let Err(error) = self.patiently(|| self.store.end_links(&prefix)).await else {
+            lock(&self.pending_links).remove(directory);
+            return;
+        };
         tracing::warn!(
             ?directory, error = ?error.message,
             "the folder is gone, but its share links may give the files of a later one with this name"
         );
         if is_transient(&error) {
-            self.queue_links(PendingLinks { directory: directory.to_owned(), unless: None, checks: 0 });
+            self.queue_links(directory);
         }
     }
 
-    /// It is unknown whether the folder that began with `before` is gone.
-    pub(super) fn end_links_if_gone(&self, directory: &str, before: FirstKey) {
+    /// It is unknown whether the folder is gone.
+    pub(super) fn end_links_if_gone(&self, directory: &str) {
         tracing::warn!(
             ?directory,
             "the folder may be gone: until its share links are ended, they give the files of a later one with this name"
         );
-        self.queue_links(PendingLinks { directory: directory.to_owned(), unless: Some(before), checks: 0 });
+        self.queue_links(directory);
+    }
+
+    /// The cluster has just shown that no folder has this name. Sends nothing unless an outage has left its links.
+    ///
+    /// # Errors
+    /// Only transient ones. The links are then still pending.
+    pub(super) async fn end_pending_links(&self, directory: &str) -> StoreResult<()> {
+        if !lock(&self.pending_links).contains_key(directory) {
+            return Ok(());
+        }
+        let prefix = path::prefix(directory);
+        let outcome = within(self.options.timeout, self.store.end_links(&prefix)).await;
+        match outcome {
+            Ok(()) => tracing::info!(?directory, "the folder is gone, and its share links are ended"),
+            Err(error) if is_transient(&error) => return Err(error),
+            Err(error) => {
+                tracing::warn!(?directory, error = ?error.message, "the folder's share links cannot be ended");
+            }
+        }
+        lock(&self.pending_links).remove(directory);
+        Ok(())
     }
 
     pub(super) async fn retry_links(&self) {
-        let count = lock(&self.pending_links).len();
-        for _ in 0..count {
-            let next = lock(&self.pending_links).pop_front();
-            let Some(mut pending) = next else { return };
-            let outcome = self.settle_links(&mut pending).await;
-            match outcome {
-                Ok(true) => {}
-                Ok(false) => self.queue_links(pending),
-                Err(error) if is_transient(&error) => {
-                    self.queue_links(pending);
-                    return;
+        let directories: Vec<String> = lock(&self.pending_links).keys().cloned().collect();
+        for directory in directories {
+            let prefix = path::prefix(&directory);
+            let outcome = match self.first_keys(&prefix, 1).await {
+                Ok(keys) if keys.is_empty() => self.end_pending_links(&directory).await,
+                Err(error) if is_transient(&error) => Err(error),
+                _ => {
+                    self.count_check(&directory);
+                    Ok(())
                 }
-                Err(error) => {
-                    let directory = &pending.directory;
-                    tracing::warn!(?directory, error = ?error.message, "the folder's share links cannot be ended");
-                }
+            };
+            // In an outage each further folder would take the whole timeout.
+            if outcome.is_err() {
+                return;
             }
         }
     }
 
-    /// False: the folder is still there, and must be checked again.
-    async fn settle_links(&self, pending: &mut PendingLinks) -> StoreResult<bool> {
-        let prefix = path::prefix(&pending.directory);
-        if let Some(before) = &pending.unless {
-            let keys = self.first_keys(&prefix, 1).await?;
-            if !keys.is_empty() && FirstKey::of(&keys) == *before {
-                pending.checks += 1;
-                return Ok(pending.checks >= CHECKS);
-            }
+    fn count_check(&self, directory: &str) {
+        let mut pending = lock(&self.pending_links);
+        let Some(checks) = pending.get_mut(directory) else { return };
+        *checks += 1;
+        if *checks >= CHECKS {
+            pending.remove(directory);
+            tracing::warn!(
+                ?directory,
+                "the name was not seen free, so its share links stay: if a later folder has it, `dfsctl share rm -r` ends them"
+            );
         }
-        pending.unless = None;
-        self.patiently(|| self.store.end_links(&prefix)).await?;
-        tracing::info!(directory = ?pending.directory, "the folder is gone, and its share links are ended");
-        Ok(true)
     }
 
-    fn queue_links(&self, pending: PendingLinks) {
-        let mut queue = lock(&self.pending_links);
-        if queue.len() < MAX_PENDING {
-            queue.push_back(pending);
+    fn queue_links(&self, directory: &str) {
+        let mut pending = lock(&self.pending_links);
+        if pending.len() < MAX_PENDING {
+            pending.insert(directory.to_owned(), 0);
         }
     }
 }

@@ -14,7 +14,7 @@ mod names;
 mod rename;
 mod retry;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -92,7 +92,8 @@ pub(crate) struct FileSystem {
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread.
     stale_opens: Mutex<HashMap<u32, files::StaleOpen>>,
-    pending_links: Mutex<VecDeque<links::PendingLinks>>,
+    /// The folders whose share links may have to end, and how often each was checked.
+    pending_links: Mutex<BTreeMap<String, u32>>,
     usage: Mutex<Option<(Instant, Usage)>>,
     next_handle: AtomicU64,
     buffers: Semaphore,

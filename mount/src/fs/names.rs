@@ -10,7 +10,6 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::calls::Failure;
 use super::commit::version_of;
-use super::links::FirstKey;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
 use crate::cache::Node;
@@ -91,6 +90,7 @@ impl FileSystem {
         if !matches!(seen.node, Node::Missing) {
             return Err(Errno(libc::EEXIST));
         }
+        self.end_pending_links(&path).await?;
         let (stat, _) =
             self.put_node(&path, self.new_attr(parent, Kind::Directory, new)?, Bytes::new()).await?;
         self.tree().cache.learn_listing(&path, &BTreeMap::new(), seen.position, Instant::now());
@@ -132,14 +132,16 @@ impl FileSystem {
         if has_drafts || keys.iter().any(|(key, _)| *key != marker) {
             return Err(Errno(libc::ENOTEMPTY));
         }
-        if let Some((_, object)) = keys.first() {
-            let version = object.as_ref().map_or(0, |object| object.version);
-            let outcome = self.delete(&marker, &path, version).await;
-            if outcome == Err(Errno(libc::EIO)) {
-                self.end_links_if_gone(&path, FirstKey::of(&keys));
+        let deleted = match keys.first() {
+            Some((_, object)) => {
+                self.delete(&marker, &path, object.as_ref().map_or(0, |object| object.version)).await
             }
-            outcome?;
+            None => Ok(true),
+        };
+        if matches!(deleted, Ok(false) | Err(Errno(libc::EIO))) {
+            self.end_links_if_gone(&path);
         }
+        let is_gone = deleted?;
         let held = self.state_at(&path).await;
         let outcome = self.follow_names(&[(path.as_str(), held.as_ref().map(|(number, _)| *number))]);
         if let Some((number, mut state)) = held.filter(|_| outcome.is_ok()) {
@@ -147,7 +149,9 @@ impl FileSystem {
         }
         // It may have hidden a file.
         self.tree().cache.doubt(&path, Instant::now());
-        self.end_links(&path).await;
+        if is_gone {
+            self.end_links(&path).await;
+        }
         self.left(&path).await;
         outcome
     }
@@ -203,28 +207,31 @@ impl FileSystem {
         }
     }
 
-    /// Deletes the version that the key has now, which is probably `version`. One that comes later stays.
-    async fn delete(&self, key: &str, path: &str, mut version: u64) -> Result<()> {
-        for is_guess in [true, false] {
+    /// Deletes the version that the key has now, which is probably `version`. False: the key has a later one, which stays.
+    async fn delete(&self, key: &str, path: &str, mut version: u64) -> Result<bool> {
+        for _ in 0..2 {
             let outcome = self.mutate(Mutation::Delete { key, if_version: version }).await?;
             let Failure { error, is_repeated } = match outcome {
                 Ok(committed) => {
                     self.tree().record(path, Node::Missing, committed.position);
-                    break;
+                    return Ok(true);
                 }
                 Err(failure) => failure,
             };
             self.tree().cache.doubt(path, Instant::now());
             match error.code {
-                // After a lost response, another version may be that of the next holder of a lock file.
-                ErrorCode::VersionMismatch if is_guess && !is_repeated => {}
-                ErrorCode::NotFound | ErrorCode::VersionMismatch => break,
+                ErrorCode::NotFound => return Ok(true),
+                ErrorCode::VersionMismatch => {}
                 _ => return Err(error.into()),
             }
-            let Some(current) = self.patiently(|| self.store.stat(key)).await? else { break };
+            let Some(current) = self.patiently(|| self.store.stat(key)).await? else { return Ok(true) };
+            // After a lost response, another version may be that of the next holder of a lock file.
+            if is_repeated {
+                break;
+            }
             version = current.version;
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Commits a new file, symlink or marker. Also returns whether the bucket keeps that version for good.

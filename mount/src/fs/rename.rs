@@ -8,7 +8,6 @@ use dfs_client::attributes::MTIME;
 
 use super::calls::Failure;
 use super::commit::{Patience, version_of};
-use super::links::FirstKey;
 use super::{FileState, FileSystem};
 use crate::attr::Kind;
 use crate::cache::Node;
@@ -138,7 +137,7 @@ impl FileSystem {
             return Ok(());
         }
         match self.query(&to).await?.node {
-            Node::Missing => {}
+            Node::Missing => self.end_pending_links(&to).await?,
             _ if !replaces => return Err(Errno(libc::EEXIST)),
             Node::File(_) => return Err(Errno(libc::ENOTDIR)),
             Node::Directory(_) | Node::Prefix => {}
@@ -210,7 +209,6 @@ impl FileSystem {
 
     /// Returns a position at which the keys have moved.
     async fn move_keys(&self, from: &str, to: &str) -> Result<u64> {
-        let before = FirstKey::of(&self.first_keys(&path::prefix(from), 1).await?);
         let Failure { error, is_repeated } = match self.mutate(Mutation::RenameFolder { from, to }).await? {
             Ok(committed) => return Ok(committed.position),
             Err(failure) => failure,
@@ -222,7 +220,7 @@ impl FileSystem {
             return Ok(self.tree().cache.position);
         }
         if is_repeated || is_transient(&error) {
-            self.end_links_if_gone(from, before);
+            self.end_links_if_gone(from);
         }
         has_moved?;
         Err(match error.code {
