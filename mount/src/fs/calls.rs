@@ -5,19 +5,19 @@
 //!
 //! - Inodes follow only a change of which the kernel hears. Any other is like one by another client: opens get `ESTALE`, and
 //!   what old handles write becomes a conflict copy.
-//! - A call that has changed the inodes succeeds, even if it is interrupted afterwards.
-//! - An interrupted call begins no mutation, and each mutation names the versions that it destroys. So a late one spares what
-//!   was written after it.
+//! - A write, delete or rename that has changed the inodes succeeds, even if it is interrupted afterwards.
+//! - An interrupted call begins no mutation, and each mutation names the versions of files that it destroys. So a late one
+//!   spares what was written after it.
 
 use std::cell::Cell;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use dfs_client::DfsError;
+use dfs_client::{DfsError, ErrorCode};
 
 use super::FileSystem;
 use crate::error::{Errno, Result};
-use crate::store::{Committed, Mutation};
+use crate::store::{Committed, Mutation, StoreResult};
 
 tokio::task_local! {
     static INTERRUPTED: ();
@@ -84,13 +84,18 @@ impl FileSystem {
     /// `EINTR`: nothing was sent.
     pub(super) async fn mutate(&self, mutation: Mutation<'_>) -> Result<Outcome> {
         check_not_interrupted()?;
-        let attempts = AtomicU32::new(0);
-        let attempt = || {
-            attempts.fetch_add(1, Ordering::Relaxed);
-            self.store.mutate(mutation)
-        };
-        let outcome = self.patiently(attempt).await;
-        Ok(outcome.map_err(|error| Failure { error, is_repeated: attempts.load(Ordering::Relaxed) > 1 }))
+        let is_repeated = AtomicBool::new(false);
+        let outcome = self.patiently(|| self.try_mutation(mutation, &is_repeated)).await;
+        Ok(outcome.map_err(|error| Failure { error, is_repeated: is_repeated.load(Ordering::Relaxed) }))
+    }
+
+    /// Sets `is_unknown` if it fails and may have been applied.
+    async fn try_mutation(&self, mutation: Mutation<'_>, is_unknown: &AtomicBool) -> StoreResult<Committed> {
+        self.store.mutate(mutation).await.inspect_err(|error| {
+            if matches!(error.code, ErrorCode::UnknownOutcome | ErrorCode::Timeout) {
+                is_unknown.store(true, Ordering::Relaxed);
+            }
+        })
     }
 
     /// [`take_effect`] for names that have changed in the cluster, each with the inode that had it.
