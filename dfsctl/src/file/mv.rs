@@ -1,6 +1,7 @@
 //! `dfsctl mv`.
 
 use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, RenamedPrefix, v1};
@@ -116,7 +117,7 @@ async fn move_tree(
         "{interrupted}. If none is left, `{}` ends the share links to the old name",
         format::printable(&ending_command(from))
     ));
-    // Links end as soon as one file may have moved: a move that is refused leaves them, and one that stops halfway does not.
+    // Links end as soon as one file has moved: a move that is refused leaves them, and one that stops halfway does not.
     let links = OnceCell::new();
     let end_links = || async {
         let links = LinkReport::end(client, from).await;
@@ -132,23 +133,52 @@ async fn move_tree(
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
+    let unknown = Mutex::new(Vec::<String>::new());
     let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
         let moved = move_file(client, &from, &to, condition).await;
-        if may_have_moved(&moved) {
-            links.get_or_init(&end_links).await;
+        if moved.as_ref().is_err_and(|error| error.code == ErrorCode::UnknownOutcome) {
+            unknown.lock().unwrap_or_else(PoisonError::into_inner).push(from.path());
         }
         let moved = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        links.get_or_init(&end_links).await;
         progress.add_file();
         Ok(json!({ "path": to.to_string(), "version": moved.version }))
     })
     .await;
     drop(bar);
+    let unknown = unknown.into_inner().unwrap_or_else(PoisonError::into_inner);
+    if !links.initialized() && !unknown.is_empty() {
+        if any_is_gone(client, &unknown).await {
+            links.get_or_init(&end_links).await;
+        } else {
+            context.output.warning(format!(
+                "files may have moved all the same, which `dfsctl ls` shows. If one has, `{}` ends the share links to the old \
+                 name",
+                ending_command(from)
+            ));
+        }
+    }
     finish(report, links.into_inner().unwrap_or_default(), context)
 }
 
-fn may_have_moved(outcome: &dfs_client::Result<v1::FileInfo>) -> bool {
-    outcome.as_ref().err().is_none_or(|error| error.code == ErrorCode::UnknownOutcome)
+/// False also if the cluster does not tell: an ended link does not come back.
+async fn any_is_gone(client: &Client, paths: &[String]) -> bool {
+    for path in paths {
+        match is_gone(client.stat(path).await) {
+            Some(false) => {}
+            known => return known.is_some(),
+        }
+    }
+    false
+}
+
+/// None: unknown.
+fn is_gone(stat: dfs_client::Result<v1::FileInfo>) -> Option<bool> {
+    match stat {
+        Ok(info) => Some(info.deleted),
+        Err(error) => (error.code == ErrorCode::NotFound).then_some(true),
+    }
 }
 
 /// None: nothing has moved, and the files are tried one by one.
@@ -208,11 +238,12 @@ pub(crate) fn target(from: &Address, to: &Address) -> Address {
 mod tests {
     use super::*;
 
-    /// If all responses of a move file by file were lost, the directory was gone and no message named its share links.
+    /// A lost response alone ended the share links, also of a directory in which nothing had moved.
     #[test]
-    fn a_lost_response_ends_the_links_and_a_refusal_does_not() {
-        let after = |code: ErrorCode| may_have_moved(&Err(DfsError::new(code, "failed")));
-        assert!(may_have_moved(&Ok(v1::FileInfo::default())) && after(ErrorCode::UnknownOutcome));
-        assert!(!after(ErrorCode::Unavailable) && !after(ErrorCode::PermissionDenied));
+    fn a_file_is_gone_only_if_the_cluster_says_so() {
+        let found = |deleted: bool| is_gone(Ok(v1::FileInfo { deleted, ..Default::default() }));
+        let failed = |code: ErrorCode| is_gone(Err(DfsError::new(code, "failed")));
+        assert_eq!([found(true), failed(ErrorCode::NotFound)], [Some(true); 2]);
+        assert_eq!([found(false), failed(ErrorCode::Unavailable)], [Some(false), None]);
     }
 }
