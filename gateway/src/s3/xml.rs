@@ -8,7 +8,6 @@
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use quick_xml::escape::escape;
 pub use s3_protocol::xml::Element;
 
 use crate::content::checksums::{self, OfObject};
@@ -36,11 +35,11 @@ impl Writer {
     }
 
     pub fn open(&mut self, name: &str) {
-        self.0.push_str(&format!("<{name}>"));
+        self.0.extend(["<", name, ">"]);
     }
 
     pub fn close(&mut self, name: &str) {
-        self.0.push_str(&format!("</{name}>"));
+        self.0.extend(["</", name, ">"]);
     }
 
     /// An element with nothing but text.
@@ -62,18 +61,35 @@ impl Writer {
     /// Text inside the element that is open. Characters that no document can have are replaced, so that every client can read
     /// the answer.
     pub fn value(&mut self, text: &str) {
-        let plain: String = text.chars().map(|c| if is_allowed(c) { c } else { '\u{fffd}' }).collect();
-        self.exactly(&plain);
+        self.escaped(text, |document, _| document.push('\u{fffd}'));
     }
 
     fn exactly(&mut self, text: &str) {
-        for c in escape(text).chars() {
-            // Readers take a carriage return as the end of a line, unless it is written as a number.
-            if c == '\r' || !is_allowed(c) {
-                self.0.push_str(&format!("&#{};", u32::from(c)));
-            } else {
-                self.0.push(c);
+        self.escaped(text, push_number);
+    }
+
+    /// `forbidden` writes a character that no document can have. Runs of printable ASCII are copied whole, because a listing
+    /// has little else.
+    fn escaped(&mut self, mut text: &str, forbidden: fn(&mut String, char)) {
+        let is_plain =
+            |byte: &u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'<' | b'>' | b'&' | b'\'' | b'"');
+        loop {
+            let (plain, rest) = text.split_at(text.bytes().take_while(is_plain).count());
+            self.0.push_str(plain);
+            let mut rest = rest.chars();
+            match rest.next() {
+                None => return,
+                Some('<') => self.0.push_str("&lt;"),
+                Some('>') => self.0.push_str("&gt;"),
+                Some('&') => self.0.push_str("&amp;"),
+                Some('\'') => self.0.push_str("&apos;"),
+                Some('"') => self.0.push_str("&quot;"),
+                // Readers take a carriage return as the end of a line, unless it is written as a number.
+                Some('\r') => push_number(&mut self.0, '\r'),
+                Some(c) if is_allowed(c) => self.0.push(c),
+                Some(c) => forbidden(&mut self.0, c),
             }
+            text = rest.as_str();
         }
     }
 
@@ -106,6 +122,10 @@ impl IntoResponse for Writer {
     }
 }
 
+fn push_number(document: &mut String, c: char) {
+    document.push_str(&format!("&#{};", u32::from(c)));
+}
+
 /// The characters that a document can have (XML 1.0, section 2.2).
 fn is_allowed(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
@@ -128,6 +148,14 @@ mod tests {
         let root = Element::read(&writer.finish()).unwrap();
         let keys: Vec<_> = root.all("Object").filter_map(|object| object.text_of("Key")).collect();
         assert_eq!((root.name.as_str(), keys), ("Delete", vec!["a", "<b> & \"c\"", "ä\r\n\u{fffd}"]));
+    }
+
+    #[test]
+    fn text_is_escaped_as_quick_xml_does_it() {
+        let text: String = (' '..='\u{2ff}').chain(['\t', '\n', '😀', 'a']).collect();
+        let mut writer = Writer(String::new());
+        writer.value(&text);
+        assert_eq!(writer.0, quick_xml::escape::escape(&text));
     }
 
     #[test]
