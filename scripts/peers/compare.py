@@ -152,6 +152,7 @@ def run_growth(options: Options, mode: str, counts: list[int]) -> None:
     populations = growth.systems(options.programs, options.peers, folder, certificate, counts)
     try:
         targets = [growth.start(system, count) for system, count in populations.items()]
+        print(f"\n== Putting {2 * sum(counts):,} objects, and then measuring in turns", file=sys.stderr)
         figures = bench(options, targets, list(growth.ROWS))
         versions = ", ".join(sorted({f"{system.name.split()[0]} {system.version()}" for system in populations}))
     except BenchError:
