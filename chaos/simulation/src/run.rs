@@ -13,14 +13,22 @@ const FIRST_FILES: u64 = 8;
 
 /// The same seed gives the same history, as long as the code is the same.
 pub fn simulate(seed: u64) -> History {
+    run(seed, |world| async move { script(&world).await })
+}
+
+/// Ends with the script, or with the first violation.
+pub fn run<F>(seed: u64, script: impl FnOnce(World) -> F) -> History
+where
+    F: Future<Output = ()> + Send + 'static,
+{
     // The paused clock jumps to the next timer whenever all tasks wait.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.expect("a runtime without I/O starts").block_on(async {
         let world = World::new(seed);
         let (running, mut ended) = oneshot::channel::<()>();
-        let scripted = world.clone();
+        let scripted = script(world.clone());
         world.spawn(async move {
-            script(&scripted).await;
+            scripted.await;
             drop(running);
         });
         while ended.try_recv() == Err(TryRecvError::Empty)
@@ -36,7 +44,8 @@ pub fn simulate(seed: u64) -> History {
     })
 }
 
-async fn script(world: &World) {
+/// Starts a leader and the profile's nodes, with empty buckets, and watches the invariants.
+pub async fn found_cluster(world: &World) {
     let profile = world.with(|state| {
         state.announce(format!("{:?}", state.profile));
         state.apply(bootstrap()).expect("the cluster is founded");
@@ -48,6 +57,11 @@ async fn script(world: &World) {
     (0..profile.nodes).for_each(|index| heartbeats::join(world, Some(1 + index % profile.domains)));
     world.spawn(invariants::watch(world.clone()));
     sleep_ms(5_000).await;
+}
+
+async fn script(world: &World) {
+    found_cluster(world).await;
+    let profile = world.with(|state| state.profile.clone());
     for number in 0..FIRST_FILES {
         users::put(world.clone(), number).await;
     }
