@@ -2,12 +2,14 @@
 //! everything. `OVERVIEW.md` has the fault model and the invariants.
 //!
 //! - `run`: the phases of one seed. `profile`, `random`: what the seed draws
+//! - `cases`: scripted histories
 //! - `world`: all that exists. `history`: what happened
 //! - `log`, `leader`: the stand-in for Raft, and the leaderships
 //! - `catalog`, `node`, `network`, `orders`, `heartbeats`: chunks, and the chunk servers
 //! - `users`, `faults`, `operator`: who acts on the cluster
 //! - `invariants`, `convergence`: what must always hold, and what must hold in the end
 
+pub mod cases;
 mod catalog;
 mod convergence;
 mod faults;

@@ -69,7 +69,7 @@ pub async fn put(world: World, number: u64) {
 }
 
 /// An upload that fails is left to expire.
-async fn upload(world: &World, number: u64, file: &File) -> Result<(), DfsError> {
+pub async fn upload(world: &World, number: u64, file: &File) -> Result<(), DfsError> {
     let (id, policy) = (u128::from(number + 1).to_be_bytes(), world.with(|state| state.policy(file.bucket)));
     let upload_id = Bytes::copy_from_slice(&id);
     let administer = |kind| world.with(|state| state.administer(kind));

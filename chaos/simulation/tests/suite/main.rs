@@ -1,9 +1,9 @@
-//! The fixed seeds of the simulation. Four tests share them, so that they run side by side.
+//! The fixed seeds and the scripted cases of the simulation. Four tests share the seeds, so that they run side by side.
 
 use std::ops::Range;
 use std::process::Command;
 
-use simulation::{Branch, Coverage, simulate};
+use simulation::{Branch, Coverage, cases, simulate};
 
 fn check(seeds: Range<u64>) {
     let mut coverage = Coverage::default();
@@ -50,6 +50,12 @@ fn a_simulated_seed_repeats_its_history() {
         assert!(first != previous, "seed {seed} has the history of the one before");
         previous = first;
     }
+}
+
+#[test]
+fn a_simulated_rotten_stray_shard_is_not_listed_and_the_replicas_stay() {
+    let history = cases::rotten_stray_shard();
+    assert_eq!(history.violation(), None, "{}", history.story());
 }
 
 #[test]

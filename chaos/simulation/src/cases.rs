@@ -1,0 +1,79 @@
+//! Scripted cases: histories that the seeds are unlikely to draw.
+
+use dfs_proto::v1::{self, NodeState};
+use metadata_core::query::{self, ChunkView};
+
+use crate::catalog::{self, CHUNKS};
+use crate::history::History;
+use crate::node::{Condition, StoredCopy, Trouble};
+use crate::profile::complete;
+use crate::run::{found_cluster, run};
+use crate::users::{self, File};
+use crate::world::{State, World, sleep_ms};
+
+/// It is large enough for an erasure code.
+const CHUNK: usize = CHUNKS - 1;
+/// Longer than any case.
+const HOUR_MS: u64 = 3_600_000;
+
+/// A chunk has its replicas on two nodes that drain and reboot, and a stray 2+1 stripe on the others. The parity shard, which
+/// the decoder does not read, is rotten. It was listed as good, so the stripe seemed complete and the replicas were deleted.
+pub fn rotten_stray_shard() -> History {
+    run(0, |world| async move {
+        let code = catalog::code((2, 1));
+        world.with(|state| {
+            (state.profile.nodes, state.profile.domains, state.profile.scrub_ms) = (5, 5, HOUR_MS);
+        });
+        found_cluster(&world).await;
+        world.with(|state| state.set_policy(0, complete(v1::Policy { target: 2, ..Default::default() })));
+        sleep_ms(5_000).await;
+        users::upload(&world, 0, &File { bucket: 0, chunks: vec![CHUNK] }).await.expect("no fault is on");
+
+        let (holders, others): (Vec<usize>, Vec<usize>) = world.with(|state| {
+            let replica = catalog::replica(CHUNK).key;
+            (0..state.nodes.len()).partition(|index| state.nodes[*index].disk.contains_key(&replica))
+        });
+        let shards = catalog::shards(CHUNK, code);
+        world.with(|state| {
+            holders.iter().for_each(|index| state.stall_drain(*index));
+            let conditions = [Condition::Intact, Condition::Intact, Condition::Rotten];
+            for ((index, shard), condition) in others.iter().zip(&shards).zip(conditions) {
+                state.nodes[*index].disk.insert(shard.key, StoredCopy { epoch: 0, condition });
+            }
+        });
+        // The epoch floor passes the shards, and inventories find all three before any can be listed.
+        sleep_ms(120_000).await;
+        world.with(|state| {
+            state.set_policy(0, complete(v1::Policy::coded(code)));
+            holders.iter().for_each(|index| state.afflict(*index, Trouble::Down, HOUR_MS));
+        });
+
+        // Repair soon rebuilds the third shard, and then the replicas may go. So the first listing is checked.
+        let limit = world.now_ms() + 60_000;
+        let has_stripe = |view: ChunkView| view.own_stripe().is_some();
+        while world.now_ms() < limit && !world.with(|state| state.chunk(CHUNK)).is_some_and(has_stripe) {
+            sleep_ms(1).await;
+        }
+        world.with(|state| {
+            let view = state.chunk(CHUNK).expect("a file refers to it");
+            let listed: Vec<_> = view.pieces().map(|(key, _)| key).collect();
+            let parity = state.nodes[others[2]].disk.get(&shards[2].key).map(|copy| copy.condition);
+            if listed.contains(&shards[2].key) {
+                state.fail_chunk(CHUNK, "a rotten shard is listed");
+            } else if listed != [view.key, view.key, shards[0].key, shards[1].key] {
+                state.fail_chunk(CHUNK, "a replica or an intact shard is not listed");
+            } else if parity != Some(Condition::Quarantined) {
+                state.fail_chunk(CHUNK, "the rotten shard was not verified");
+            }
+        });
+    })
+}
+
+impl State {
+    /// The node drains, and no peer can fetch its copies.
+    fn stall_drain(&mut self, index: usize) {
+        self.afflict(index, Trouble::CutFromPeers, HOUR_MS);
+        let found = query::node(&self.log.rows, self.nodes[index].name.as_str()).expect("rows decode");
+        self.set_node_state(&found.expect("it has joined").row, NodeState::Draining);
+    }
+}
