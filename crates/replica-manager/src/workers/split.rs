@@ -148,8 +148,9 @@ fn blame(
     Some(SplitFailure { error, target, source: None })
 }
 
-/// A node that has the shard from an earlier try gives its receipt without reading it.
-async fn verify_shard(
+/// Has a node read and hash its shard. A receipt does not prove that: a node gives one for a shard that it already has without
+/// reading it.
+pub(super) async fn verify_shard(
     manager: &ReplicaManager,
     at: &NodeAt,
     shard: ChunkKey,

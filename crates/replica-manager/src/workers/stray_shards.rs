@@ -4,6 +4,7 @@
 //! behind, lists replicas that have become shards since: then these shards are all that is left of the chunk. So an
 //! inventory never takes such a shard for an orphan. It is deleted only after the nodes have confirmed the form that the
 //! state lists. If that form is lost, the shards are decoded, checked against the chunk id, and listed where they are.
+//! Each is verified on its disk first, because the decoder reads only k, and the command that lists a whole stripe may drop the replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use metadata_core::rows::ChunkKey;
 use super::confirm::confirm;
 use super::copying::{copy_limit, stripe_sources};
 use super::resting::Resting;
-use super::split::{shard_ids, witness_request};
+use super::split::{shard_ids, verify_shard, witness_request};
 use crate::node_registry::stray_shards::StrayShard;
 use crate::{GrantFor, NodeAt, NodeTable, ReceiptScope, ReplicaManager, Timing};
 
@@ -140,7 +141,7 @@ impl StrayShardCheck {
         Ok(true)
     }
 
-    /// Lists these shards of one code as the stripe of a lost chunk. False if they are too few.
+    /// Lists the good ones of these shards of one code as the stripe of a lost chunk. False if too few are on live nodes.
     async fn adopt(
         &self,
         table: &NodeTable,
@@ -149,17 +150,20 @@ impl StrayShardCheck {
     ) -> Result<bool, DfsError> {
         let manager = &self.manager;
         let code = ErasureCode::new(strays[0].code.0, strays[0].code.1)?;
-        let live =
-            || strays.iter().filter_map(|stray| Some((stray, table.get(&stray.node).filter(|at| at.alive)?)));
-        let source = |(stray, _): (&StrayShard, _)| ShardSource {
-            index: stray.index as usize,
-            id: stray.id,
-            node: stray.node.clone(),
-        };
-        let mut shards: Vec<ShardSource> = live().map(source).collect();
-        shards.dedup_by_key(|shard| shard.index);
-        if shards.len() < code.data_shards() {
+        let live: Vec<(&StrayShard, &NodeAt)> = strays
+            .iter()
+            .filter_map(|stray| Some((stray, table.get(&stray.node).filter(|at| at.alive)?)))
+            .collect();
+        if one_of_each_index(&live).len() < code.data_shards() {
             return Ok(false);
+        }
+        let good = verified(manager, chunk, &live).await;
+        let shards = one_of_each_index(&good);
+        if shards.len() < code.data_shards() {
+            // An error backs off exponentially, so the good shards are not read again every second.
+            let message =
+                format!("{} of the {} shards needed were verified", shards.len(), code.data_shards());
+            return Err(DfsError::new(ErrorCode::Unavailable, message));
         }
         let (key, sealed_length) = (chunk.key, chunk.sealed_length);
         let decoder = table.must_get(&shards[usize::from(key.chunk.0[0]) % shards.len()].node)?;
@@ -174,8 +178,9 @@ impl StrayShardCheck {
         let of = ReceiptScope { scope: grant_for.scope, realm: key.realm };
         let mut stripe =
             manager.new_stripe(table, of, Stripe::of_sealed(key.chunk, sealed_length, code)?, &ids, &[])?;
-        for (stray, at) in live().filter(|(stray, _)| ids.get(stray.index as usize) == Some(&stray.id)) {
-            if stripe.stored.iter().any(|listed| listed.index == stray.index) {
+        for (stray, at) in good {
+            let is_of_stripe = ids.get(stray.index as usize) == Some(&stray.id);
+            if !is_of_stripe || stripe.stored.iter().any(|listed| listed.index == stray.index) {
                 continue;
             }
             let view = manager.view()?;
@@ -190,6 +195,39 @@ impl StrayShardCheck {
         tracing::warn!(chunk = %key.chunk, %code, "found the shards of a lost chunk: they count again");
         Ok(true)
     }
+}
+
+/// Those of these shards that their nodes have read and hashed, in the same order. A node that does not answer verifies nothing.
+async fn verified<'a>(
+    manager: &ReplicaManager,
+    chunk: &ChunkView,
+    strays: &[(&'a StrayShard, &'a NodeAt)],
+) -> Vec<(&'a StrayShard, &'a NodeAt)> {
+    let mut checks = Vec::new();
+    for &(stray, at) in strays {
+        checks.push(verify_shard(manager, at, chunk.key.across_stripe(stray.id), chunk.sealed_length));
+    }
+    let outcomes = join_all(checks).await;
+    let mut good = Vec::new();
+    for (&(stray, at), outcome) in strays.iter().zip(outcomes) {
+        match outcome.map_err(|failure| failure.error) {
+            Ok(()) => good.push((stray, at)),
+            Err(error) => {
+                tracing::warn!(chunk = %chunk.key.chunk, node = %at.node, code = %error.code, %error, "a stray shard was not verified, so it is not listed");
+            }
+        }
+    }
+    good
+}
+
+/// The shards must be in the order of their indices.
+fn one_of_each_index(strays: &[(&StrayShard, &NodeAt)]) -> Vec<ShardSource> {
+    let mut shards: Vec<ShardSource> = strays
+        .iter()
+        .map(|(stray, _)| ShardSource { index: stray.index as usize, id: stray.id, node: stray.node.clone() })
+        .collect();
+    shards.dedup_by_key(|shard| shard.index);
+    shards
 }
 
 impl Work for StrayShardCheck {
