@@ -9,7 +9,7 @@ use crate::node::{Condition, StoredCopy, Trouble};
 use crate::profile::complete;
 use crate::run::{found_cluster, run};
 use crate::users::{self, File};
-use crate::world::{State, World, sleep_ms};
+use crate::world::{State, sleep_ms};
 
 /// It is large enough for an erasure code.
 const CHUNK: usize = CHUNKS - 1;
