@@ -109,8 +109,10 @@ fn degraded_encoder(context: &Context) -> Result<()> {
     ensure!(at_rest(&cluster)? == 3, "not every chunk is coded");
     read_back(&cluster, context.seed)?;
     let log = std::fs::read_to_string(cluster.process(&cluster.leader()?)?.log)?;
-    let mut blames =
-        log.lines().filter(|line| line.contains("was not converted") || line.contains("is degraded"));
+    // The surplus of the five replicas is deleted meanwhile, so a sound encoder can find its own gone.
+    let is_failed_split =
+        |line: &str| line.contains("was not converted") && !line.contains("chunk_not_found");
+    let mut blames = log.lines().filter(|line| is_failed_split(line) || line.contains("is degraded"));
     ensure!(
         blames.all(|line| line.contains(BAD)),
         "the leader blames another node:\n{}",
