@@ -4,20 +4,15 @@
 //! A copy needs no command of its own, and passes the same checks of rights and quotas as any write. The price is a command
 //! for each file, so a folder does not change at one instant.
 
-mod copies;
-mod feed;
-mod history;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use dfs_client::v1::RestorePoint;
+use dfs_client::restore::{Action, Candidate, FeedScope, Gap, copy_all, shows_a_file_at};
+use dfs_client::v1::{BatchedCopy, RestorePoint};
 use dfs_client::{Client, Condition, DfsError, ErrorCode, Listing, Progress, v1};
 use dfs_types::{Clock as _, SystemClock};
 use serde::Serialize;
 
-use self::feed::FeedScope;
-use self::history::{Candidate, Gap, shows_a_file_at};
 use super::address::Address;
 use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
 use super::not_found::explained;
@@ -75,16 +70,6 @@ struct Selection {
     is_partial: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Action {
-    Restored,
-    Deleted,
-    /// It did not exist at that time, and stays.
-    Newer,
-    Unchanged,
-}
-
 #[derive(Debug, Serialize)]
 struct RestoredFile {
     path: String,
@@ -131,11 +116,12 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let moved = changed.iter().filter(|file| file.was_moved_here()).count();
     let searched = run_calls(changed, async |mut file: Candidate| match file.search(&client, point).await {
         Ok(()) => Ok(file),
-        Err(error) => Err(Failure::new(format!("dfs:/{}", file.head.path), error)),
+        Err(error) => Err(Failure::new(format!("dfs:/{}", file.head.path), error.into())),
     });
     let Report { files: mut changed, mut failed, .. } = searched.await;
-    failed
-        .extend(vanished.iter().map(|path| Failure::new(format!("dfs:/{path}"), Gap::FileGone.error(point))));
+    failed.extend(
+        vanished.iter().map(|path| Failure::new(format!("dfs:/{path}"), gap_error(Gap::FileGone, point))),
+    );
     for scope in &scopes {
         scope.add_last_changes(&client, point, &mut changed).await?;
     }
@@ -155,8 +141,14 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     })
     .await;
     report.failed.append(&mut failed);
-    let to_copy = report.files.extract_if(.., |file| needs_copy(file)).collect();
-    copies::make(&client, to_copy, &progress, &mut report).await;
+    let to_copy: Vec<RestoredFile> = report.files.extract_if(.., |file| needs_copy(file)).collect();
+    let versions = copy_all(&client, to_copy.iter().map(copy_of).collect(), &progress).await;
+    for (file, version) in to_copy.into_iter().zip(versions) {
+        match version {
+            Ok(version) => report.files.push(RestoredFile { version: Some(version), ..file }),
+            Err(error) => report.failed.push(Failure::new(file.path, error.into())),
+        }
+    }
     report.seconds = started.elapsed().as_secs_f64();
     drop(bar);
     let newer_files = report.files.iter().filter(|file| file.action == Action::Newer).count();
@@ -249,7 +241,7 @@ async fn collect_under(
     Ok(any)
 }
 
-/// Decides what the file needs, and deletes it if that is it. Copies are left to [`copies`].
+/// Decides what the file needs, and deletes it if that is it. Copies are left to [`copy_all`].
 async fn prepare(
     client: &Client,
     file: Candidate,
@@ -262,20 +254,13 @@ async fn prepare(
     let earlier = match (resolved, file.earlier) {
         (Ok(earlier), _) => earlier,
         (Err(gap), Some(older)) if args.allow_gaps && gap != Gap::FileGone && older.version != 0 => {
-            let (why, written) = (gap.error(point).message, format::time(older.unix_ms));
+            let (why, written) = (gap.message(point), format::time(older.unix_ms));
             context.output.warning(format!("dfs:/{}: {why}; taking the version of {written}", head.path));
             older
         }
-        (Err(gap), _) => return Err(gap.error(point)),
+        (Err(gap), _) => return Err(gap_error(gap, point)),
     };
-    let action = match earlier.version {
-        0 if head.deleted => Action::Unchanged,
-        0 if args.delete => Action::Deleted,
-        0 => Action::Newer,
-        // As after an earlier run. Another copy would take quota.
-        _ if earlier.same_as_current => Action::Unchanged,
-        _ => Action::Restored,
-    };
+    let action = Action::of(&head, &earlier, args.delete);
     let if_version = if head.deleted { 0 } else { head.version };
     let mut version = None;
     if action == Action::Deleted && !args.dry_run {
@@ -292,6 +277,24 @@ async fn prepare(
         written_at,
         if_version,
     })
+}
+
+fn copy_of(file: &RestoredFile) -> BatchedCopy {
+    let path = file.path.strip_prefix("dfs:/").unwrap_or(&file.path).to_owned();
+    BatchedCopy {
+        from: path.clone(),
+        from_version: file.from_version,
+        to: path,
+        if_version: Some(file.if_version),
+    }
+}
+
+fn gap_error(gap: Gap, point: RestorePoint) -> CliError {
+    let hint = match gap {
+        Gap::FileGone => "renames are not undone: `dfsctl mv` moves a renamed file back",
+        Gap::VersionGone | Gap::Unproven => "`dfsctl stat --versions` shows the versions that are kept",
+    };
+    CliError::from(DfsError::new(ErrorCode::NotFound, gap.message(point))).with_hint(hint)
 }
 
 fn text(all: &RestoreReport) -> String {

@@ -2,51 +2,32 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dfs_client::v1::BatchedCopy;
-use dfs_client::{Client, Condition, ErrorCode, FileRef, Progress, Result};
+use dfs_proto::v1::BatchedCopy;
+use dfs_types::ErrorCode;
 use futures::{StreamExt as _, stream};
 
-use super::RestoredFile;
-use crate::file::batch::{Failure, Report};
+use crate::{Client, Condition, FileRef, Progress, Result};
 
 /// While two batches are in the log, the leader prepares a third. Together they take half of its permits.
 const CONCURRENT_BATCHES: usize = 3;
 /// Of each batch that an older server has refused.
 const CONCURRENT_SINGLES: usize = 40;
 
-/// Adds each file to `report`, as done or as failed.
-pub(super) async fn make(
-    client: &Client,
-    files: Vec<RestoredFile>,
-    progress: &Progress,
-    report: &mut Report<RestoredFile>,
-) {
+/// The new version or the error of each, in their order.
+pub async fn copy_all(client: &Client, copies: Vec<BatchedCopy>, progress: &Progress) -> Vec<Result<u64>> {
     let is_older = &AtomicBool::new(false);
-    let mut batches = stream::iter(files)
+    let mut results = Vec::with_capacity(copies.len());
+    let mut batches = stream::iter(copies)
         .chunks(BatchedCopy::MAX_PER_BATCH)
-        .map(
-            |files| async move { (send(client, files.iter().map(copy_of).collect(), is_older).await, files) },
-        )
-        .buffer_unordered(CONCURRENT_BATCHES);
-    while let Some((results, files)) = batches.next().await {
-        for (file, result) in files.into_iter().zip(results) {
-            match result {
-                Ok(version) => report.files.push(RestoredFile { version: Some(version), ..file }),
-                Err(error) => report.failed.push(Failure::new(file.path, error.into())),
-            }
+        .map(|batch| send(client, batch, is_older))
+        .buffered(CONCURRENT_BATCHES);
+    while let Some(batch) = batches.next().await {
+        for result in batch {
+            results.push(result);
             progress.add_file();
         }
     }
-}
-
-fn copy_of(file: &RestoredFile) -> BatchedCopy {
-    let path = file.path.strip_prefix("dfs:/").unwrap_or(&file.path).to_owned();
-    BatchedCopy {
-        from: path.clone(),
-        from_version: file.from_version,
-        to: path,
-        if_version: Some(file.if_version),
-    }
+    results
 }
 
 async fn send(client: &Client, copies: Vec<BatchedCopy>, is_older: &AtomicBool) -> Vec<Result<u64>> {

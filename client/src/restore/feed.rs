@@ -4,23 +4,24 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use dfs_client::v1::{FileChange, FileChangeKind, RestorePoint};
-use dfs_client::{Client, ErrorCode, Result, Watcher};
+use dfs_proto::v1::{FileChange, FileChangeKind, RestorePoint};
+use dfs_types::ErrorCode;
 
 use super::history::Candidate;
+use crate::{Client, Result, Watcher};
 
 /// Times in a feed are in order, except for commands that are proposed together, or by leaders with different clocks.
 const DISORDER_MS: u64 = 60_000;
 
 /// The keys of a bucket that begin with a prefix.
-pub(super) struct FeedScope {
+pub struct FeedScope {
     pub bucket: String,
     pub prefix: String,
 }
 
 /// The first change of each path after a time.
 #[derive(Default)]
-pub(super) struct NextChanges {
+pub struct NextChanges {
     pub by_path: BTreeMap<String, FileChange>,
     /// The feed may lack some.
     pub is_partial: bool,

@@ -1,16 +1,18 @@
 //! Which version a file had at the restore point. The newest one from before is only a candidate, because one that came after it
 //! may be gone. It counts if the history or the change feed shows that none did.
 
-use dfs_client::v1::{
+use chrono::{DateTime, SecondsFormat};
+use dfs_proto::v1::{
     EarlierVersion, Evidence, FileChange, FileChangeCause, FileChangeKind, FileInfo, RestorePoint,
 };
-use dfs_client::{Client, DfsError, ErrorCode, FileRef};
+use dfs_types::{DfsError, ErrorCode};
+use serde::Serialize;
 
-use crate::{CliError, format};
+use crate::{Client, FileRef};
 
 /// A file that has changed since the restore point.
 #[derive(Default)]
-pub(super) struct Candidate {
+pub struct Candidate {
     pub head: FileInfo,
     /// None: the listing does not say, or after [`search`](Self::search), nothing from before is kept.
     pub earlier: Option<EarlierVersion>,
@@ -21,8 +23,9 @@ pub(super) struct Candidate {
 }
 
 /// Why a file cannot get what it had.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Gap {
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Gap {
     /// The name had a file that it has lost, with its history.
     FileGone,
     VersionGone,
@@ -30,9 +33,20 @@ pub(super) enum Gap {
     Unproven,
 }
 
+/// What a restore does with a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    Restored,
+    Deleted,
+    /// It did not exist at that time, and stays.
+    Newer,
+    Unchanged,
+}
+
 impl Candidate {
     /// Pages through the history, unless the listing has named a candidate.
-    pub async fn search(&mut self, client: &Client, point: RestorePoint) -> Result<(), CliError> {
+    pub async fn search(&mut self, client: &Client, point: RestorePoint) -> Result<(), DfsError> {
         // Below feature level 10, a version that came by a rename has the time of its first name. Its number is right.
         let below = self.next_change.as_ref().map_or(u64::MAX, |change| change.position);
         if self.earlier.as_ref().is_some_and(|earlier| earlier.version < below) {
@@ -113,7 +127,7 @@ impl Candidate {
         &self,
         client: &Client,
         point: RestorePoint,
-    ) -> Result<Result<EarlierVersion, Gap>, CliError> {
+    ) -> Result<Result<EarlierVersion, Gap>, DfsError> {
         Ok(match (self.version_then(point), &self.earlier) {
             (Err(gap), _) => Err(gap),
             (Ok(version), Some(earlier)) if version == earlier.version => Ok(earlier.clone()),
@@ -127,12 +141,13 @@ impl Candidate {
 }
 
 impl Gap {
-    pub fn error(self, point: RestorePoint) -> CliError {
-        let version = match point.as_of_unix_ms {
-            Some(unix_ms) => format!("its version of {}", format::time(unix_ms)),
+    pub fn message(self, point: RestorePoint) -> String {
+        let time = point.as_of_unix_ms.and_then(|ms| DateTime::from_timestamp_millis(ms.try_into().ok()?));
+        let version = match time {
+            Some(time) => format!("its version of {}", time.to_rfc3339_opts(SecondsFormat::Secs, true)),
             None => "the version that it had last".to_owned(),
         };
-        let message = match self {
+        match self {
             Self::FileGone => {
                 format!("{version} is not under this name: the file was renamed, purged or not kept")
             }
@@ -140,18 +155,27 @@ impl Gap {
             Self::Unproven => {
                 format!("its history has a gap, or does not show that it has none: {version} may be gone")
             }
-        };
-        let hint = match self {
-            Self::FileGone => "renames are not undone: `dfsctl mv` moves a renamed file back",
-            Self::VersionGone | Self::Unproven => "`dfsctl stat --versions` shows the versions that are kept",
-        };
-        CliError::from(DfsError::new(ErrorCode::NotFound, message)).with_hint(hint)
+        }
+    }
+}
+
+impl Action {
+    /// `deletes_newer`: files that did not exist at the restore point go.
+    pub fn of(head: &FileInfo, earlier: &EarlierVersion, deletes_newer: bool) -> Self {
+        match earlier.version {
+            0 if head.deleted => Self::Unchanged,
+            0 if deletes_newer => Self::Deleted,
+            0 => Self::Newer,
+            // As after an earlier run. Another copy would take quota.
+            _ if earlier.same_as_current => Self::Unchanged,
+            _ => Self::Restored,
+        }
     }
 }
 
 /// Whether the first change of a name after a time shows that the name had a file then. For a put that is likely, not certain:
 /// the file was begun earlier, but may have been deleted or still uploading.
-pub(super) fn shows_a_file_at(next: &FileChange, unix_ms: u64) -> bool {
+pub fn shows_a_file_at(next: &FileChange, unix_ms: u64) -> bool {
     if next.kind() == FileChangeKind::Delete {
         return true;
     }
@@ -172,7 +196,7 @@ fn is_move(change: &FileChange) -> bool {
         && change.version != change.position
 }
 
-async fn look_up(client: &Client, head: &FileInfo, version: u64) -> dfs_client::Result<EarlierVersion> {
+async fn look_up(client: &Client, head: &FileInfo, version: u64) -> crate::Result<EarlierVersion> {
     let stat = |version| client.stat(FileRef::from(&head.path).at_version(version));
     let then = stat(version).await?;
     let same_as_current = version == head.version
