@@ -23,7 +23,7 @@ pub(super) fn check(c: &v1::PutCredential) -> Check {
             return Err(invalid("passwords and sessions have commands of their own"));
         }
         // Members that do not know S3 keys say the same.
-        v1::CredentialKind::S3Key | v1::CredentialKind::Identity => {
+        v1::CredentialKind::S3Key | v1::CredentialKind::Identity | v1::CredentialKind::Invitation => {
             return Err(invalid("the kind of credential is missing or unknown"));
         }
         v1::CredentialKind::Unspecified => {

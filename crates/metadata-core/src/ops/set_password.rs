@@ -2,7 +2,8 @@
 //! changed after somebody else got to know it. Only the session that asks for it goes on.
 //!
 //! A password does not end. So users who call with something that ends must show the present one too: otherwise
-//! somebody who found an open session could take over the account.
+//! somebody who found an open session could take over the account. An invitation needs none. Every new password ends the
+//! user's invitation, so that works once, and never replaces a password that is newer than itself.
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_PASSWORD_MEMORY_KIB, MAX_PASSWORD_PASSES};
@@ -37,7 +38,12 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPassword) -> OpResult {
         let message = format!("{} logs in with single sign-on, and cannot have a password here", user.name);
         return refuse(ErrorCode::FailedPrecondition, message);
     }
+    let is_invited = ctx.credential_kind() == Some(v1::CredentialKind::Invitation);
+    if is_invited && ctx.caller != principal {
+        return refuse(ErrorCode::PermissionDenied, "an invitation sets only the password of its own user");
+    }
     if ctx.caller == principal
+        && !is_invited
         && credentials::caller_ends(ctx)?
         && !credentials::has_shown_password(ctx, &c.password_id)?
     {
@@ -50,7 +56,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPassword) -> OpResult {
     let mut left = 0;
     for (other, row) in credentials::live(ctx, principal)? {
         let goes = match row.kind() {
-            v1::CredentialKind::Password => true,
+            v1::CredentialKind::Password | v1::CredentialKind::Invitation => true,
             v1::CredentialKind::Session => ctx.credential() != Some(other),
             v1::CredentialKind::ApiKey
             | v1::CredentialKind::S3Key
