@@ -24,7 +24,7 @@ use crate::pipeline::session::cluster_row;
 use crate::pipeline::{Call, Operations, Who};
 
 impl Operations {
-    /// Begins a session for the user with this name and password.
+    /// Begins a session for the user with this name and password. With an invitation, the password is a new one.
     ///
     /// # Errors
     /// `unauthenticated` with one text for all that is wrong. `overloaded` if this address has to wait.
@@ -49,11 +49,21 @@ impl Operations {
 
     async fn try_login(
         &self,
-        request: v1::LoginRequest,
+        mut request: v1::LoginRequest,
         password: Zeroizing<String>,
         limit: Option<Duration>,
     ) -> Result<v1::SessionTokens, DfsError> {
-        let wrong = || DfsError::new(ErrorCode::Unauthenticated, "the name or the password is wrong");
+        let invitation = Zeroizing::new(std::mem::take(&mut request.invitation));
+        let refusal = match invitation.is_empty() {
+            true => "the name or the password is wrong",
+            false => {
+                "this invitation was used, has expired or was revoked: ask an administrator for a new one"
+            }
+        };
+        let wrong = || DfsError::new(ErrorCode::Unauthenticated, refusal);
+        if !invitation.is_empty() && request.user.len() <= MAX_PRINCIPAL_NAME_BYTES {
+            Box::pin(self.accept_invitation(&invitation, &request.user, &password, limit)).await?;
+        }
         if request.user.len() > MAX_PRINCIPAL_NAME_BYTES || password.len() > MAX_PASSWORD_BYTES {
             return Err(wrong());
         }

@@ -71,6 +71,10 @@ impl Session {
     ) -> Result<v1::CommitPosition, DfsError> {
         let password = Zeroizing::new(std::mem::take(&mut request.password));
         let current = Zeroizing::new(std::mem::take(&mut request.current));
+        let is_invited = self.viewer()?.credential_kind() == v1::CredentialKind::Invitation;
+        if is_invited && request.user != self.principal()?.name {
+            return Err(DfsError::new(ErrorCode::Unauthenticated, "the invitation is for another user"));
+        }
         if let Some(position) = self.answered(&request.mutation)? {
             self.must_be_same_password(&request.mutation, password).await?;
             return Ok(v1::CommitPosition { position });
