@@ -7,7 +7,7 @@ use dfs_client::{Client, v1};
 use serde_json::{Value, json};
 
 use crate::key_file::KeyFile;
-use crate::{CliError, Context, format, password, quota, table};
+use crate::{CliError, Context, format, invitation, password, quota, table};
 
 /// Make, show, change and remove users
 #[derive(clap::Args, Debug)]
@@ -27,6 +27,10 @@ enum UserCommand {
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
     },
+    /// Print a link to the console with which a user chooses a password. It works once, and replaces the user's last one
+    Invite(invitation::InviteArgs),
+    /// Revoke a user's invitation link. The user and the home bucket stay
+    Uninvite { name: String },
     /// List users
     Ls,
     /// Show a user with groups and API keys
@@ -72,7 +76,7 @@ enum UserCommand {
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Role {
+pub(crate) enum Role {
     /// May do everything
     Admin,
     /// Has buckets, and uses those that are shared
@@ -107,6 +111,8 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
                 )
             })
         }
+        UserCommand::Invite(args) => invitation::invite(args, &client, context).await,
+        UserCommand::Uninvite { name } => invitation::uninvite(&name, &client, context).await,
         UserCommand::Ls => {
             let users: Vec<_> = client.principals().await?.into_iter().filter(|user| !user.group).collect();
             let value = json!({ "users": users.iter().map(user_json).collect::<Vec<_>>() });
@@ -202,6 +208,8 @@ async fn show(client: &Client, user: &v1::PrincipalInfo, context: &Context) -> R
     let keys = client.api_keys(&user.name).await.ok();
     let mut value = user_json(user);
     value["api_keys"] = json!(keys.as_ref().map(Vec::len));
+    let invited = user.invitation.as_ref().map(|invitation| format::time(invitation.expires_unix_ms));
+    value["invitation_expires_at"] = json!(invited);
     context.output.result(&value, || {
         let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
         let keys =
@@ -219,6 +227,7 @@ async fn show(client: &Client, user: &v1::PrincipalInfo, context: &Context) -> R
             let identity = format!("{} at {}", user.oidc_subject, user.oidc_issuer);
             rows.push(["identity".to_owned(), format::printable(&identity)]);
         }
+        rows.extend(invited.map(|end| ["invited".to_owned(), format!("until {end}")]));
         rows.extend(quota::fields(user.usage.as_ref()));
         table::fields(rows)
     })

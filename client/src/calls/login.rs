@@ -14,10 +14,25 @@ impl Client {
     /// # Errors
     /// `unauthenticated` for a wrong name or password, `overloaded` after many failures.
     pub async fn log_in(&self, user: &str, password: &str, label: &str) -> Result<Session> {
+        self.accept_invitation(user, "", password, label).await
+    }
+
+    /// Sets the user's password with the `token` of an [invitation](Self::invite_user), and [logs in](Self::log_in).
+    ///
+    /// # Errors
+    /// `unauthenticated` if the invitation has ended. `invalid_argument` for a weak password, which leaves it good.
+    pub async fn accept_invitation(
+        &self,
+        user: &str,
+        token: &str,
+        password: &str,
+        label: &str,
+    ) -> Result<Session> {
         let request = v1::LoginRequest {
             user: user.to_owned(),
             password: password.to_owned(),
             label: label.to_owned(),
+            invitation: token.to_owned(),
         };
         let deadline = self.inner.awake.deadline(self.operation());
         let tokens = ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request);

@@ -5,6 +5,19 @@ use dfs_proto::v1;
 use crate::options::ApiKeyOptions;
 use crate::{Client, Result};
 
+/// What [`Client::invite_user`] makes.
+#[derive(Clone, Debug, Default)]
+pub struct InvitationOptions {
+    /// Makes the user, with this role and without an API key. None: the user exists.
+    pub new_user: Option<v1::Role>,
+    /// Also makes a bucket that the new user owns.
+    pub home_bucket: bool,
+    /// The invitation may replace a password that the user has.
+    pub reset: bool,
+    /// How long it is good, in milliseconds. 0: seven days.
+    pub lifetime_ms: u64,
+}
+
 impl Client {
     /// Admin: makes a user. Only this answer holds the API key.
     pub async fn create_principal(&self, name: &str, role: v1::Role) -> Result<v1::PrincipalInfo> {
@@ -12,6 +25,20 @@ impl Client {
             mutation: Some(mutation),
             name: name.to_owned(),
             role: role as i32,
+        };
+        self.change(build).await
+    }
+
+    /// Admin: makes a single-use token with which a user chooses a password. Only this response holds it. It replaces the
+    /// user's last invitation, and [`revoke_api_key`](Self::revoke_api_key) ends it. Needs feature level 10.
+    pub async fn invite_user(&self, name: &str, options: &InvitationOptions) -> Result<v1::Invitation> {
+        let build = |mutation| v1::InviteUserRequest {
+            mutation: Some(mutation),
+            user: name.to_owned(),
+            role: options.new_user.unwrap_or_default() as i32,
+            home_bucket: options.home_bucket,
+            reset: options.reset,
+            lifetime_ms: options.lifetime_ms,
         };
         self.change(build).await
     }

@@ -30,6 +30,8 @@ const SESSION_LABEL: &str = "web console";
 struct SessionForm {
     user: String,
     password: String,
+    /// With it, `password` is the one that the user has just chosen.
+    invitation: String,
     code: String,
     provider: String,
     reauthenticate: bool,
@@ -54,9 +56,10 @@ pub async fn handle(
             response = json!({ "providers": console.options.providers, "webUrl": console.web_url });
             None
         }
-        "password" => Some(
-            client.relay_login(v1::LoginRequest { user: form.user, password: form.password, label }).await?,
-        ),
+        "password" => {
+            let SessionForm { user, password, invitation, .. } = form;
+            Some(client.relay_login(v1::LoginRequest { user, password, label, invitation }).await?)
+        }
         "code" => {
             let access_token = codes::redeem(console.options.login_codes.as_deref(), &form.code).await?;
             Some(v1::SessionTokens { access_token, ..Default::default() })
