@@ -4,6 +4,7 @@
 //! a copy that is still listed and fails the same groups once more counts against its node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -52,27 +53,46 @@ impl Client {
     /// # Errors
     /// Those of looking the file up. A failed challenge is no error: see [`PossessionReport::is_proven`].
     pub async fn prove(&self, file: impl Into<FileRef>, options: ProveOptions) -> Result<PossessionReport> {
+        self.prove_range(file, 0..u64::MAX, options).await
+    }
+
+    /// The same for the chunks that begin in a range of the file's bytes. So adjacent ranges challenge each chunk once.
+    ///
+    /// # Errors
+    /// As [`Client::prove`], and if the range begins behind the end of the file.
+    pub async fn prove_range(
+        &self,
+        file: impl Into<FileRef>,
+        range: Range<u64>,
+        options: ProveOptions,
+    ) -> Result<PossessionReport> {
         if !(1..=ProveOptions::MAX_SAMPLES).contains(&options.samples) {
             let message = format!("samples must be 1 to {}", ProveOptions::MAX_SAMPLES);
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
-        self.prove_selected(file.into().selector()?, options).await
+        self.prove_selected(file.into().selector()?, range, options).await
     }
 
     fn prove_selected(
         &self,
         file: v1::FileSelector,
+        range: Range<u64>,
         options: ProveOptions,
     ) -> BoxFuture<'_, Result<PossessionReport>> {
         Box::pin(async move {
-            let first = window::open(self, file, 0, 0).await?;
+            let first = window::open(self, file, range.start, 0).await?;
             let info = first.info.clone().ok_or_else(|| internal("the read plan names no file"))?;
             let mut report = PossessionReport { info, ..Default::default() };
             if report.info.inline {
                 return Ok(report);
             }
-            options.progress.add_total(report.info.size);
-            let windows = Windows::new(self.clone(), first, 0, report.info.size);
+            let (start, end) = (range.start, range.end.min(report.info.size));
+            options.progress.add_total(end.saturating_sub(start));
+            let begins_inside_chunk = first.chunks.first().is_some_and(|chunk| chunk.offset < start);
+            let mut windows = Windows::new(self.clone(), first, start, end);
+            if begins_inside_chunk {
+                windows.next(u64::MAX).await?;
+            }
             let challenger = Challenger {
                 client: self.clone(),
                 realm: windows.realm.clone(),

@@ -69,3 +69,12 @@ async fn no_public_proof_is_made_if_an_older_server_does_not_name_the_realm() {
     let error = cluster.client.leaf_prover(FILE, &Progress::new()).await.err().unwrap();
     assert!(error.code == ErrorCode::FailedPrecondition && error.message.contains("upgrade"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adjacent_ranges_challenge_each_chunk_once() {
+    let cluster = cluster_with(9 << 20).await;
+    for (range, chunks) in [(0..5 << 20, 2), (5 << 20..u64::MAX, 1)] {
+        let report = cluster.client.prove_range(FILE, range, ProveOptions::default()).await.unwrap();
+        assert_eq!((report.nodes["n1"].proven, report.is_proven()), (chunks, true));
+    }
+}
