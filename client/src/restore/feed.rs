@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use dfs_proto::v1::{FileChange, FileChangeKind, RestorePoint};
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode};
 
 use super::history::Candidate;
 use crate::{Client, Result, Watcher};
@@ -17,6 +17,10 @@ const DISORDER_MS: u64 = 60_000;
 pub struct FeedScope {
     pub bucket: String,
     pub prefix: String,
+    /// A read that needs more pages of the feed fails.
+    pub(super) max_pages: usize,
+    /// Changes behind this position need not be read.
+    pub(super) until: u64,
 }
 
 /// The first change of each path after a time.
@@ -27,19 +31,46 @@ pub struct NextChanges {
     pub is_partial: bool,
 }
 
+/// How far a read of the feed went.
+#[derive(Clone, Copy)]
+pub(super) struct FeedRead {
+    /// The feed does not reach back as far as asked, or the caller has none.
+    pub is_partial: bool,
+    pub until: u64,
+}
+
 impl FeedScope {
+    pub fn new(bucket: &str, prefix: &str) -> Self {
+        Self { bucket: bucket.to_owned(), prefix: prefix.to_owned(), max_pages: usize::MAX, until: u64::MAX }
+    }
+
     pub async fn next_changes(&self, client: &Client, point: RestorePoint) -> Result<NextChanges> {
-        let Some(unix_ms) = point.as_of_unix_ms else { return Ok(NextChanges::default()) };
         let mut by_path = BTreeMap::new();
+        let reading = self.changes_since(client, point, |change| {
+            by_path.entry(format!("/{}/{}", self.bucket, change.key)).or_insert(change);
+        });
+        let is_partial = reading.await?.is_partial;
+        Ok(NextChanges { by_path, is_partial })
+    }
+
+    /// All changes after the restore point, if that is a time.
+    pub(super) async fn changes_since(
+        &self,
+        client: &Client,
+        point: RestorePoint,
+        mut each: impl FnMut(FileChange),
+    ) -> Result<FeedRead> {
+        let Some(unix_ms) = point.as_of_unix_ms else {
+            return Ok(FeedRead { is_partial: false, until: self.until });
+        };
         let watcher = client.watch(&self.bucket, &self.prefix, None).since(unix_ms);
-        let is_complete = read(watcher, |change| {
+        let reading = self.read(watcher, |change| {
             if change.unix_ms > unix_ms {
-                by_path.entry(format!("/{}/{}", self.bucket, change.key)).or_insert(change);
+                each(change);
             }
             ControlFlow::Continue(())
         });
-        let is_partial = !is_complete.await?;
-        Ok(NextChanges { by_path, is_partial })
+        reading.await
     }
 
     /// Gives the files whose history leaves a doubt their last change before the restore point.
@@ -58,7 +89,7 @@ impl FeedScope {
         let watcher = client.watch(&self.bucket, &self.prefix, Some(oldest.saturating_sub(1))).since(0);
         let until = point.as_of_unix_ms.unwrap_or(u64::MAX);
         let mut last = BTreeMap::new();
-        let reading = read(watcher, |change| {
+        let reading = self.read(watcher, |change| {
             if change.unix_ms > until.saturating_add(DISORDER_MS) {
                 return ControlFlow::Break(());
             }
@@ -79,31 +110,40 @@ impl FeedScope {
         }
         Ok(())
     }
-}
 
-/// Reads the puts and deletes up to now. False: the feed does not reach back as far as asked, or the caller has none.
-async fn read(mut watcher: Watcher, mut each: impl FnMut(FileChange) -> ControlFlow<()>) -> Result<bool> {
-    use ErrorCode::{CursorExpired, FailedPrecondition, PermissionDenied, Unimplemented};
-    let mut page = match watcher.read().await {
-        Ok(page) => page,
-        Err(error)
-            if matches!(
-                error.code,
-                CursorExpired | FailedPrecondition | PermissionDenied | Unimplemented
-            ) =>
-        {
-            return Ok(false);
+    /// Reads the puts and deletes up to now.
+    async fn read(
+        &self,
+        mut watcher: Watcher,
+        mut each: impl FnMut(FileChange) -> ControlFlow<()>,
+    ) -> Result<FeedRead> {
+        use ErrorCode::{CursorExpired, FailedPrecondition, PermissionDenied, Unimplemented};
+        let mut page = match watcher.read().await {
+            Ok(page) => page,
+            Err(error)
+                if matches!(
+                    error.code,
+                    CursorExpired | FailedPrecondition | PermissionDenied | Unimplemented
+                ) =>
+            {
+                return Ok(FeedRead { is_partial: true, until: self.until });
+            }
+            Err(error) => return Err(error),
+        };
+        // A busy bucket must not keep this going.
+        let read = FeedRead { is_partial: !page.reaches_back, until: page.position.min(self.until) };
+        for _ in 0..self.max_pages {
+            let mut changes =
+                page.changes.into_iter().filter(|change| change.kind() != FileChangeKind::Attributes);
+            if changes.try_for_each(&mut each).is_break() || !page.more || page.cursor >= read.until {
+                return Ok(read);
+            }
+            page = watcher.read().await?;
         }
-        Err(error) => return Err(error),
-    };
-    // A busy bucket must not keep this going.
-    let (reaches_back, end) = (page.reaches_back, page.position);
-    loop {
-        let mut changes =
-            page.changes.into_iter().filter(|change| change.kind() != FileChangeKind::Attributes);
-        if changes.try_for_each(&mut each).is_break() || !page.more || page.cursor >= end {
-            return Ok(reaches_back);
-        }
-        page = watcher.read().await?;
+        let message = format!(
+            "the bucket has more than {} pages of changes since then: choose a later time, or use `dfsctl restore`",
+            self.max_pages
+        );
+        Err(DfsError::new(ErrorCode::LimitExceeded, message))
     }
 }

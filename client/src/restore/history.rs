@@ -23,8 +23,7 @@ pub struct Candidate {
 }
 
 /// Why a file cannot get what it had.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Gap {
     /// The name had a file that it has lost, with its history.
     FileGone,
@@ -201,7 +200,8 @@ async fn look_up(client: &Client, head: &FileInfo, version: u64) -> crate::Resul
     let then = stat(version).await?;
     let same_as_current = version == head.version
         || (head.may_be_same_as(&then) && stat(head.version).await?.is_same_as(&then));
-    Ok(EarlierVersion { version, unix_ms: then.updated_unix_ms, same_as_current, ..Default::default() })
+    let (unix_ms, size) = (then.updated_unix_ms, then.size);
+    Ok(EarlierVersion { version, unix_ms, size, same_as_current, ..Default::default() })
 }
 
 #[cfg(test)]

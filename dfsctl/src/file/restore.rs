@@ -193,7 +193,7 @@ async fn collect(
     }
     let head = client.stat(&address.file()?).await;
     let head = explained(client, address, head, "use -r to restore all of it").await?;
-    let scope = FeedScope { bucket: address.bucket.clone(), prefix: address.key.clone() };
+    let scope = FeedScope::new(&address.bucket, &address.key);
     let mut next = scope.next_changes(client, point).await?;
     let next_change = next.by_path.remove(&head.path);
     if point.concerns(&head) || next_change.is_some() {
@@ -213,7 +213,7 @@ async fn collect_under(
 ) -> Result<bool, CliError> {
     let mut listing = Listing::under(&directory.bucket, directory.prefix());
     listing.include_deleted = true;
-    let scope = FeedScope { bucket: directory.bucket.clone(), prefix: directory.prefix() };
+    let scope = FeedScope::new(&directory.bucket, &directory.prefix());
     let mut next = scope.next_changes(client, point).await?;
     let mut any = false;
     loop {
