@@ -79,6 +79,7 @@ mod tests {
     #[test]
     fn names_cannot_steer_a_terminal() {
         assert_eq!(printable("a\nb\u{1b}[2J\u{202e}gpj.exe"), r"a\nb\u{1b}[2J\u{202e}gpj.exe");
+        assert_eq!(printable("نامه\u{200c}ها 👩\u{200d}💻"), "نامه\u{200c}ها 👩\u{200d}💻");
         assert_eq!(printable("Grüße \\ 'שלום'"), "Grüße \\ 'שלום'");
     }
 

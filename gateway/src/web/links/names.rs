@@ -112,6 +112,18 @@ mod tests {
         assert!(in_zip("d", "photo\u{202e}gpj.exe").ends_with("-photo_gpj.exe"));
     }
 
+    /// Persian, Sinhala and emoji names were renamed.
+    #[test]
+    fn joiners_are_part_of_a_name() {
+        for name in ["نامه\u{200c}ها", "ශ්\u{200d}රී", "👩\u{200d}💻"] {
+            assert_eq!(in_zip(name, name), format!("{name}/{name}"));
+            assert_eq!(html::shown(name), name);
+        }
+        for hidden in ["\u{61c}", "\u{200b}", "\u{200e}", "\u{200f}", "\u{2066}"] {
+            assert_eq!(html::shown(hidden), "\u{fffd}");
+        }
+    }
+
     #[test]
     fn two_files_stay_two() {
         assert_ne!(in_zip("d", "a:b"), in_zip("d", "a_b"));
