@@ -5,7 +5,7 @@
 //! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
 //! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
-//! - [`console`]: the web console.
+//! - [`console`]: the web console. [`thumbnails`]: small images for it and for share links.
 //! - [`cors`]: which web pages may use a bucket in a browser. [`watchers`]: callers who follow a change feed.
 //! - [`fault`]: why a request fails. [`etag`]: what both faces write alike.
 //! - [`publishing`]: files that buckets publish by themselves. [`bridge`]: the program that speaks with other peers of IPFS.
@@ -24,6 +24,7 @@ pub mod server;
 pub mod settings;
 pub mod signed;
 pub mod telemetry;
+pub mod thumbnails;
 pub mod virtual_host;
 pub mod watchers;
 pub mod web;
@@ -49,6 +50,7 @@ pub struct Gateway {
     pub unproven: Arc<Semaphore>,
     pub behaviour: Arc<Behaviour>,
     pub cors: cors::Remembered,
+    pub thumbnails: thumbnails::Thumbnails,
     pub watchers: Arc<watchers::Watchers>,
 }
 

@@ -42,6 +42,7 @@ use crate::content::DOCUMENTS_BYTES;
 use crate::cors::Remembered;
 use crate::publishing::Publisher;
 use crate::s3::error::S3Error;
+use crate::thumbnails::Thumbnails;
 use crate::watchers::Watchers;
 use crate::web::ipfs::{self, Ipfs};
 use crate::{Behaviour, Gateway, s3, telemetry, web};
@@ -106,6 +107,7 @@ pub struct Setup {
 pub struct Server {
     s3: SocketAddr,
     web: SocketAddr,
+    console: Option<SocketAddr>,
     health: Health,
     serving: JoinSet<()>,
     workers: Workers,
@@ -145,6 +147,7 @@ impl Server {
             unproven: Arc::new(Semaphore::new(MAX_UNPROVEN_REQUESTS)),
             behaviour: Arc::new(setup.behaviour),
             cors: Remembered::default(),
+            thumbnails: Thumbnails::default(),
             watchers: Watchers::new(shutdown.clone()),
         };
 
@@ -180,10 +183,11 @@ impl Server {
         let s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
-        let mut ports = Vec::new();
+        let (mut ports, mut console_address) = (Vec::new(), None);
         if let Some(console) = setup.console {
             let tls = tls.as_ref().filter(|_| console.site != ConsoleSite::Loopback);
             let listener = bind(&console.listen, tls, console_files).await?;
+            console_address = Some(listener.local_addr());
             tracing::info!(console = %listener.local_addr(), tls = tls.is_some(), "the web console is on");
             let scheme = if setup.plain_http { "http" } else { "https" };
             let web_url = web_url.unwrap_or_else(|| format!("{scheme}://{web}"));
@@ -221,7 +225,7 @@ impl Server {
             );
         }
         tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
-        Ok(Self { s3, web, health, serving, workers, probe, access_log })
+        Ok(Self { s3, web, console: console_address, health, serving, workers, probe, access_log })
     }
 
     /// The address for S3, with the port the system picked.
@@ -232,6 +236,11 @@ impl Server {
     /// The address for HTTP.
     pub fn web_address(&self) -> SocketAddr {
         self.web
+    }
+
+    /// The address of the web console, if it is on.
+    pub fn console_address(&self) -> Option<SocketAddr> {
+        self.console
     }
 
     pub fn health(&self) -> &Health {

@@ -1,7 +1,12 @@
 //! Every metric of a gateway, by name, in one place. Bytes and seconds; counters end in `_total`. Labels are names of
 //! operations and never a path or anything else that a caller chooses.
 
+use std::time::Duration;
+
+use std::sync::LazyLock;
+
 use axum::response::Response;
+use dfs_proto::traffic::TrafficMeter;
 use metrics::{SharedString, counter, histogram};
 use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
 use server_kit::metrics::Metric;
@@ -13,7 +18,7 @@ pub const METRICS: &[Metric] = &[
         "fs_cache_hits_total",
         Counter,
         &["cache"],
-        "Look-ups that the cache could answer; `chunks` are those of files that were read lately",
+        "Look-ups that the cache could answer; `chunks` are those of files that were read lately, and `thumbnails` those of images",
     ),
     Metric::new("fs_cache_misses_total", Counter, &["cache"], "Look-ups that the cache could not answer"),
     Metric::new(
@@ -54,12 +59,24 @@ pub const METRICS: &[Metric] = &[
         "Chunks that were sent before they were full, because the client was slow or there was no memory",
     ),
     Metric::new(
+        "fs_gateway_thumbnail_duration_seconds",
+        Histogram,
+        &["result"],
+        "Time to fetch and scale an image whose thumbnail was not cached: `made`, `too_large` or `unreadable`",
+    ),
+    Metric::new(
         "gateway_requests_total",
         Counter,
         &["kind"],
         "Requests for published files, under the name that IPFS gateways use: a `file`, the list of a `folder`, one block (`raw`), a `car` or `tar`, a `redirect`, who has something (`routing`), or `refused`",
     ),
 ];
+
+/// For the cluster's history. Heartbeats carry its totals.
+pub static TRAFFIC: LazyLock<TrafficMeter> = LazyLock::new(TrafficMeter::default);
+/// Operations of load balancers and monitoring, which are not in the history.
+const PROBES: [&str; 6] =
+    ["Health", "GET /health", "HEAD /health", "GET /ready", "HEAD /ready", "GET /metrics"];
 
 /// What a request to S3 was about, such as `PutObject`. An answer carries it as an extension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,6 +95,11 @@ impl Timer {
             Some(Operation(name)) => SharedString::const_str(name),
             None => name,
         };
+        let label: &str = &operation;
+        // Only up to the head of the response, because downloads and event streams last as long as their callers like.
+        if !PROBES.contains(&label) {
+            TRAFFIC.request(answer.status().as_u16(), begun.elapsed());
+        }
         let status = server_kit::metrics::status_label(answer.status());
         counter!("fs_gateway_requests_total", "operation" => operation.clone(), "status" => status)
             .increment(1);
@@ -95,11 +117,13 @@ impl Drop for Timer {
 
 /// Content that came in and is durable.
 pub fn came_in(bytes: u64) {
+    TRAFFIC.received(bytes);
     counter!("fs_gateway_bytes_total", "direction" => "in").increment(bytes);
 }
 
 /// Content that was handed to a connection.
 pub fn went_out(bytes: u64) {
+    TRAFFIC.sent(bytes);
     counter!("fs_gateway_bytes_total", "direction" => "out").increment(bytes);
 }
 
@@ -109,8 +133,21 @@ pub fn local_nodes(count: usize) {
 
 /// Whether a chunk that a read needs was in memory.
 pub fn looked_up(hit: bool) {
+    count_lookup("chunks", hit);
+}
+
+pub fn thumbnail_looked_up(hit: bool) {
+    count_lookup("thumbnails", hit);
+}
+
+fn count_lookup(cache: &'static str, hit: bool) {
     let metric = if hit { "fs_cache_hits_total" } else { "fs_cache_misses_total" };
-    counter!(metric, "cache" => "chunks").increment(1);
+    counter!(metric, "cache" => cache).increment(1);
+}
+
+/// `result`: `made`, `too_large` or `unreadable`.
+pub fn thumbnail_job(result: &'static str, took: Duration) {
+    histogram!("fs_gateway_thumbnail_duration_seconds", "result" => result).record(took.as_secs_f64());
 }
 
 /// `kind`: `file` or `zip`.
