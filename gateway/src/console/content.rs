@@ -1,6 +1,6 @@
-//! Uploads and downloads. The path is in the query, because browsers would resolve `..` in a key.
+//! Uploads, downloads and thumbnails. The path is in the query, because browsers would resolve `..` in a key.
 //!
-//! What users have stored never becomes a document, script or style sheet of this origin: every response is an attachment in a
+//! What users have stored never becomes a document, script or style sheet of this origin: every file is an attachment in a
 //! sandbox, and its type is `image/svg+xml` or `application/octet-stream`.
 //!
 //! Downloads come from this origin so that the cookie authorizes them: no URL holds a secret, and previews work where the
@@ -12,14 +12,14 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::ChosenPart;
 use dfs_client::{Client, PutOptions, UploadId};
-use dfs_types::path::split_path;
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
+    VARY,
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
@@ -33,7 +33,7 @@ use crate::content::{headers, read};
 use crate::fault::Fault;
 use crate::percent;
 use crate::signed::Incoming;
-use crate::web::links::zip::{self, Folder};
+use crate::thumbnails::Size;
 use crate::web::{at_version, query};
 
 pub async fn download(State(console): State<Arc<Console>>, head: Parts) -> Result<Response, Problem> {
@@ -62,16 +62,19 @@ fn inert(path: &str, stored: &HeaderMap) -> HeaderMap {
     headers
 }
 
-pub async fn zip(State(console): State<Arc<Console>>, head: Parts) -> Result<Response, Problem> {
+pub async fn thumbnail(State(console): State<Arc<Console>>, head: Parts) -> Result<Response, Problem> {
     let (client, _) = console.caller(&head).await?;
-    let [path] = query(&head, ["path"])?;
-    let path = path
-        .filter(|path| path.ends_with('/'))
-        .ok_or_else(|| Fault::malformed("path must end with a slash"))?;
-    let (bucket, prefix) = split_path(&path)?;
-    let name = path.rsplit('/').nth(1).unwrap_or_default().to_owned();
-    let folder = Folder { client, bucket: bucket.as_str().to_owned(), prefix: prefix.to_owned(), name };
-    Ok(zip::respond(folder, &console.zip_memory, &head.method, None).await.into_response())
+    let [path, version, size] = query(&head, ["path", "version", "size"])?;
+    let (size, is_immutable) = (Size::parse(size.as_deref())?, version.is_some());
+    let file = at_version(path.unwrap_or_default().into(), version)?;
+    let mut response = console.gateway.thumbnails.respond(&client, file, size, &head).await?;
+    let headers = response.headers_mut();
+    if is_immutable {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, max-age=900, immutable"));
+    }
+    // The next user of this browser must not get it from the cache.
+    headers.insert(VARY, HeaderValue::from_static("cookie"));
+    Ok(response)
 }
 
 /// A whole file, or with `upload` and `part` a part. A file replaces only `if_version`; 0 means that the name is free.

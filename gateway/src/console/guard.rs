@@ -43,7 +43,8 @@ pub async fn own_host(State(site): State<ConsoleSite>, request: Request, next: N
 
 /// Middleware around all routes but the page itself. Only here does the cookie become a credential.
 pub async fn same_origin(State(site): State<ConsoleSite>, mut request: Request, next: Next) -> Response {
-    if !site.origin(request.headers()).is_some_and(|own| is_from(&own, request.method(), request.headers())) {
+    let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
+    if !site.origin(headers).is_some_and(|own| is_from(&own, method, path, headers)) {
         let detail = "only the console's own page may call this: programs use the REST API or S3";
         return Problem::new(ErrorCode::PermissionDenied, detail).into_response();
     }
@@ -60,9 +61,12 @@ pub async fn same_origin(State(site): State<ConsoleSite>, mut request: Request, 
     next.run(request).await
 }
 
-fn is_from(own: &str, method: &Method, headers: &HeaderMap) -> bool {
+fn is_from(own: &str, method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
-    if !method.is_safe() {
+    if method == Method::POST && path == "/zip" {
+        // A form cannot add a header. This one changes nothing.
+        has("origin", own) && has("sec-fetch-site", "same-origin")
+    } else if !method.is_safe() {
         has("origin", own) && has("x-dfs-console", "1")
     } else if headers.contains_key(UPGRADE) {
         has("origin", own)
@@ -94,7 +98,23 @@ mod tests {
         ] {
             let map =
                 headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
-            assert_eq!(is_from(own.1, &method, &map), allowed, "{method} {headers:?}");
+            assert_eq!(is_from(own.1, &method, "/content", &map), allowed, "{method} {headers:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_zip_can_be_asked_for_with_a_form() {
+        let own = "http://localhost:1";
+        for (path, origin, site, allowed) in [
+            ("/zip", own, "same-origin", true),
+            ("/zip", "null", "same-origin", false),
+            ("/zip", "http://localhost:2", "same-site", false),
+            ("/api/Delete", own, "same-origin", false),
+        ] {
+            let headers = [("origin", origin), ("sec-fetch-site", site)];
+            let map =
+                headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+            assert_eq!(is_from(own, &Method::POST, path, &map), allowed, "{path} {origin}");
         }
     }
 }

@@ -4,7 +4,7 @@
 //! - [`site`]: under which name it is reached. [`guard`]: refuses requests of other pages.
 //! - [`assets`]: the page. [`session`], [`cookies`], [`codes`]: logins.
 //! - [`api`]: `POST /api/METHOD`, which is either [`relay`] or one of [`sharing`].
-//! - [`content`]: uploads and downloads. `GET /events/BUCKET` is that of the web port.
+//! - [`content`]: uploads, downloads and thumbnails. [`zip`]: several files at once. `GET /events/BUCKET` is that of the web port.
 
 mod api;
 mod assets;
@@ -16,6 +16,7 @@ mod relay;
 mod session;
 mod sharing;
 mod site;
+mod zip;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -74,7 +75,8 @@ pub fn router(
         .route("/session/{action}", post(session::handle))
         .route("/api/{method}", post(api::handle))
         .route("/content", get(content::download).put(content::upload))
-        .route("/zip", get(content::zip))
+        .route("/thumbnail", get(content::thumbnail))
+        .route("/zip", get(zip::folder).post(zip::selection))
         .with_state(Arc::new(console))
         .merge(crate::web::events_router(gateway.clone()))
         .route_layer(from_fn_with_state(site.clone(), guard::same_origin))

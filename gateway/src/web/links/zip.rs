@@ -1,13 +1,12 @@
-//! All files of a folder as one zip, which is made while it is sent. Only one file is open at a time, and only the list of files
-//! that stands at the end is in memory. So the files are counted first, and a folder with too many is refused before anything
-//! was sent.
+//! A folder, or a selection in it, as one zip that is made while it is sent. Only one file is open at a time, and only the list of
+//! files that stands at the end is in memory. So the files are counted first, and a folder with too many is refused before
+//! anything was sent.
 
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::{Client, DfsError, ErrorCode, ReadRange};
+use dfs_client::{Client, DfsError, ErrorCode, Listing, ReadRange, ReadStream};
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MIB};
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_TYPE};
@@ -34,6 +33,8 @@ pub struct Folder {
     pub bucket: String,
     pub prefix: String,
     pub name: String,
+    /// Sorted names of files, and of subfolders with their slash. None: all.
+    pub selection: Option<Vec<String>>,
 }
 
 /// Answers with the zip. `prefix` is the key of the folder.
@@ -51,6 +52,7 @@ pub async fn answer(
         bucket: visitor.bucket.clone(),
         prefix: prefix.to_owned(),
         name: visitor.name_of(prefix).to_owned(),
+        selection: None,
     };
     respond(folder, memory, method, Some(visitor)).await
 }
@@ -72,7 +74,8 @@ pub async fn respond(
         if wanted > MOST {
             return Err(ErrorPage::too_many_files());
         }
-        let permit = memory.content.try_take(wanted).or_else(|| memory.reserve.try_take(wanted));
+        let held = wanted + folder.selection_bytes();
+        let permit = memory.content.try_take(held).or_else(|| memory.reserve.try_take(held));
         let permit = permit.ok_or_else(|| {
             telemetry::refused("memory");
             ErrorPage::busy()
@@ -95,46 +98,90 @@ pub async fn respond(
     Ok(response)
 }
 
+/// The files of a zip in the order of their keys, a page at a time.
+struct Walk<'f> {
+    folder: &'f Folder,
+    selected: std::slice::Iter<'f, String>,
+    listed: Option<Listed>,
+}
+
+impl Walk<'_> {
+    /// Paths below the folder. None at the end.
+    async fn next(&mut self) -> Result<Option<Vec<String>>, DfsError> {
+        let folder = self.folder;
+        loop {
+            if let Some(listed) = &mut self.listed {
+                let entries = listed.next().await?;
+                if !entries.is_empty() {
+                    return Ok(Some(entries.iter().filter_map(|entry| folder.path_of(entry)).collect()));
+                }
+                self.listed = None;
+            }
+            match self.selected.next() {
+                Some(name) if name.ends_with('/') => self.listed = Some(folder.listed(name)),
+                Some(name) => return Ok(Some(vec![name.clone()])),
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
 impl Folder {
-    fn all(&self) -> Listed {
-        Listed::all(&self.client, &self.bucket, &self.prefix)
+    fn walk(&self) -> Walk<'_> {
+        let selected = self.selection.as_deref().unwrap_or_default().iter();
+        Walk { folder: self, selected, listed: self.selection.is_none().then(|| self.listed("")) }
     }
 
-    /// How a file is called in the zip. None: it is the mark of an empty folder, as some S3 tools make it.
-    fn name_of(&self, names: &mut Names, info: &FileInfo) -> Option<String> {
+    fn listed(&self, subfolder: &str) -> Listed {
+        Listed::all(&self.client, &self.bucket, &format!("{}{subfolder}", self.prefix))
+    }
+
+    /// The path of a file below the folder. None: it is the mark of an empty folder, as some S3 tools make it.
+    fn path_of(&self, entry: &Kind) -> Option<String> {
+        let Kind::File(info) = entry else { return None };
         let path = key_of(&info.path).strip_prefix(self.prefix.as_str())?;
         let is_mark = info.size == 0 && (path.is_empty() || path.ends_with('/'));
-        (!is_mark).then(|| names.next(path))
+        (!is_mark).then(|| path.to_owned())
+    }
+
+    fn selection_bytes(&self) -> u64 {
+        self.selection.iter().flatten().map(|name| (size_of::<String>() + name.len()) as u64).sum()
     }
 
     /// What the list at the end will need. Stops counting when that is too much.
     async fn list_bytes(&self) -> Result<u64, DfsError> {
-        let (mut listed, mut names, mut bytes) = (self.all(), Names::of(&self.name), 0);
+        let (mut walk, mut names, mut bytes) = (self.walk(), Names::of(&self.name), 0);
         while bytes <= MOST {
-            let entries = listed.next().await?;
-            if entries.is_empty() {
-                break;
-            }
-            let found = files(entries).filter_map(|info| self.name_of(&mut names, &info));
-            bytes += found.map(|name| Archive::bytes_in_list(&name)).sum::<u64>();
+            let Some(paths) = walk.next().await? else { break };
+            bytes += paths.iter().map(|path| Archive::bytes_in_list(&names.next(path))).sum::<u64>();
         }
         Ok(bytes)
     }
 
     async fn write(&self, most: u64, out: &mpsc::Sender<Bytes>) -> Result<(), DfsError> {
-        let (mut listed, mut names, mut archive) = (self.all(), Names::of(&self.name), Archive::default());
-        loop {
-            let entries = listed.next().await?;
-            if entries.is_empty() {
-                break;
-            }
-            for info in files(entries) {
-                let Some(name) = self.name_of(&mut names, &info) else { continue };
+        let (mut walk, mut names, mut archive) = (self.walk(), Names::of(&self.name), Archive::default());
+        let mut last_read = None;
+        while let Some(paths) = walk.next().await? {
+            for path in paths {
+                let name = names.next(&path);
                 if archive.list_bytes() + Archive::bytes_in_list(&name) > most {
                     let message = "too many files came into the folder meanwhile";
                     return Err(DfsError::new(ErrorCode::LimitExceeded, message));
                 }
-                self.write_file(&info.path, name, &mut archive, out).await?;
+                let path = format!("/{}/{}{path}", self.bucket, self.prefix);
+                match self.client.open_read(&path, ReadRange::default()).await {
+                    Ok(content) => {
+                        write_file(content, name, &mut archive, out).await?;
+                        last_read = Some(path);
+                    }
+                    // It was deleted after it was listed, or a policy keeps it from the caller.
+                    Err(error)
+                        if [ErrorCode::NotFound, ErrorCode::PermissionDenied].contains(&error.code) =>
+                    {
+                        self.require_access(last_read.as_deref()).await?;
+                    }
+                    Err(error) => return Err(error),
+                }
             }
         }
         let mut list = archive.finish();
@@ -145,36 +192,31 @@ impl Folder {
         Ok(())
     }
 
-    async fn write_file(
-        &self,
-        path: &str,
-        name: String,
-        archive: &mut Archive,
-        out: &mpsc::Sender<Bytes>,
-    ) -> Result<(), DfsError> {
-        let mut content = match self.client.open_read(path, ReadRange::default()).await {
-            Ok(content) => content,
-            // It was deleted after it was listed, or a policy keeps it from the user who made the link.
-            Err(error) if [ErrorCode::NotFound, ErrorCode::PermissionDenied].contains(&error.code) => {
-                return Ok(());
-            }
-            Err(error) => return Err(error),
-        };
-        let (mut entry, head) = archive.begin(name, content.info.size, content.info.last_modified_ms());
-        written::send(out, head).await?;
-        while let Some(bytes) = content.next().await {
-            for block in entry.blocks(bytes?) {
-                written::send(out, block).await?;
-            }
+    /// Fails if the caller has lost the right to list the folder, or to read what it could read before. Otherwise all further files
+    /// would be skipped, and the zip would look complete.
+    async fn require_access(&self, last_read: Option<&str>) -> Result<(), DfsError> {
+        self.client.list(Listing { limit: 1, ..Listing::under(&self.bucket, &self.prefix) }).await?;
+        let Some(path) = last_read else { return Ok(()) };
+        match self.client.pin_file(path).await {
+            Err(error) if error.code != ErrorCode::NotFound => Err(error),
+            _ => Ok(()),
         }
-        let cut = || DfsError::new(ErrorCode::Integrity, "a file is shorter than it was");
-        written::send(out, archive.end(entry).ok_or_else(cut)?).await
     }
 }
 
-fn files(entries: Vec<Kind>) -> impl Iterator<Item = FileInfo> {
-    entries.into_iter().filter_map(|kind| match kind {
-        Kind::File(info) => Some(info),
-        Kind::CommonPrefix(_) => None,
-    })
+async fn write_file(
+    mut content: ReadStream,
+    name: String,
+    archive: &mut Archive,
+    out: &mpsc::Sender<Bytes>,
+) -> Result<(), DfsError> {
+    let (mut entry, head) = archive.begin(name, content.info.size, content.info.last_modified_ms());
+    written::send(out, head).await?;
+    while let Some(bytes) = content.next().await {
+        for block in entry.blocks(bytes?) {
+            written::send(out, block).await?;
+        }
+    }
+    let cut = || DfsError::new(ErrorCode::Integrity, "a file is shorter than it was");
+    written::send(out, archive.end(entry).ok_or_else(cut)?).await
 }
