@@ -1,5 +1,7 @@
 //! One thing that needs an operator.
 
+use dfs_proto::v1;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// `dfsctl cluster check` exits with 1.
@@ -25,5 +27,12 @@ impl Finding {
 
     pub fn warning(code: &'static str, message: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self { code, severity: Severity::Warning, message: message.into(), remedy: remedy.into() }
+    }
+}
+
+impl From<Finding> for v1::HealthFinding {
+    fn from(finding: Finding) -> Self {
+        let Finding { code, severity, message, remedy } = finding;
+        Self { code: code.to_owned(), warning: severity == Severity::Warning, message, remedy }
     }
 }

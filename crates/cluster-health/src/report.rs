@@ -3,7 +3,8 @@
 use dfs_proto::v1;
 
 use crate::{
-    Finding, HostNames, Severity, backups, certificates, cluster, maintenance, servers, survival, versions,
+    Finding, HostNames, RepairActivity, backups, certificates, cluster, maintenance, repair, servers,
+    survival, versions,
 };
 
 /// What findings need beside the status. Only administrators may see the last four.
@@ -12,6 +13,7 @@ pub struct HealthFacts {
     /// Why a rotation of the master key cannot go on; empty if it can, or none runs.
     pub rotation_trouble: String,
     pub host_names: HostNames,
+    pub repair: RepairActivity,
     pub certificates: Vec<v1::CertificateInfo>,
     pub enrollment: v1::EnrollmentStatus,
     pub workers: Vec<v1::ServerWorkers>,
@@ -55,7 +57,8 @@ pub fn evaluate(
     found.extend(versions::findings(status));
     found.sort_by_key(|finding| finding.severity);
     v1::HealthReport {
-        findings: found.into_iter().map(message).collect(),
+        findings: found.into_iter().map(v1::HealthFinding::from).collect(),
+        repair: repair::reasons(status, facts.repair).into_iter().map(v1::HealthFinding::from).collect(),
         failures_survived: survival::failures_survived(status, &facts.host_names),
     }
 }
@@ -65,7 +68,7 @@ pub fn report_of(status: &v1::ClusterStatusResponse) -> v1::HealthReport {
     status.health.clone().unwrap_or_else(|| {
         let mut report = evaluate(status, &HealthFacts::default(), Audience::Observer, 0);
         let text = "the leader runs an older release, which does not check certificates, keys and workers";
-        report.findings.push(message(Finding::warning(
+        report.findings.push(v1::HealthFinding::from(Finding::warning(
             "check_incomplete",
             text,
             "run `dfsctl cluster check` as an administrator",
@@ -81,11 +84,6 @@ fn concealed(finding: Finding) -> Finding {
         remedy: "run `dfsctl cluster check` as an administrator".to_owned(),
         ..finding
     }
-}
-
-fn message(finding: Finding) -> v1::HealthFinding {
-    let Finding { code, severity, message, remedy } = finding;
-    v1::HealthFinding { code: code.to_owned(), warning: severity == Severity::Warning, message, remedy }
 }
 
 #[cfg(test)]

@@ -2,10 +2,11 @@
 
 use std::sync::{MutexGuard, PoisonError};
 
-use cluster_health::{Audience, HealthFacts, HostNames};
+use cluster_health::{Audience, HealthFacts, HostNames, RepairActivity};
 use dfs_proto::v1;
 use dfs_types::{DfsError, NodeId};
 use metadata_core::query;
+use replica_manager::RepairEvent;
 
 use crate::pipeline::session::Session;
 use crate::pipeline::{Method, Operations};
@@ -52,6 +53,12 @@ impl Session {
                 host_names: notes.member_hosts.clone(),
                 ..Default::default()
             }
+        };
+        facts.repair = RepairActivity {
+            has_copied: self.replicas().repair_has_met(RepairEvent::Copied),
+            has_failed: self.replicas().repair_has_met(RepairEvent::CopyFailed),
+            has_unplaced: self.replicas().repair_has_met(RepairEvent::Unplaced),
+            has_delayed: self.replicas().repair_has_met(RepairEvent::Delayed),
         };
         facts.host_names.extend(status.nodes.iter().filter_map(|node| {
             let life = self.parts().registry.life(&NodeId::new(node.node_id.as_str()).ok()?)?;

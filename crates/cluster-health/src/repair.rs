@@ -1,0 +1,100 @@
+//! Why chunks are in the repair queue. These are no findings of the check, because the cluster mostly mends them by itself.
+
+use dfs_proto::v1;
+
+use crate::{Finding, text};
+
+/// What the leader's repair worker has met in the last seconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RepairActivity {
+    pub has_copied: bool,
+    pub has_failed: bool,
+    /// A chunk had no source or no target.
+    pub has_unplaced: bool,
+    /// A chunk waited for a node that may come back.
+    pub has_delayed: bool,
+}
+
+/// At least one while chunks lack copies. What needs an operator comes first.
+pub(crate) fn reasons(status: &v1::ClusterStatusResponse, activity: RepairActivity) -> Vec<Finding> {
+    if status.deficits == 0 {
+        return Vec::new();
+    }
+    if status.paused_workers.iter().any(|pause| pause.name == "repair") {
+        let remedy = "`dfsctl cluster workers resume repair`";
+        return vec![Finding::problem("repair_paused", "repair is paused", remedy)];
+    }
+    let mut found = Vec::new();
+    if status.lacking.iter().any(|count| count.present == 0) {
+        let remedy = "start the chunk servers that are down; `dfsctl cluster fsck` names the files";
+        found.push(Finding::problem("repair_no_source", "some chunks have no copy to repair from", remedy));
+    }
+    if activity.has_unplaced && status.lacking.iter().any(|count| count.present > 0) {
+        found.push(no_target(status));
+    }
+    if activity.has_failed {
+        let remedy = "they are retried; if it goes on, the leader's log has the cause under \"copy failed\"";
+        found.push(Finding::warning("repair_failing", "some copies have failed", remedy));
+    }
+    if activity.has_delayed {
+        found.push(delayed(status));
+    }
+    if activity.has_copied {
+        found.push(Finding::warning("repair_running", "missing copies are being made", ""));
+    }
+    if found.is_empty() {
+        let remedy = "if it stays so, `dfsctl cluster workers` shows the last error of the worker repair";
+        found.push(Finding::warning("repair_pending", "no copy was finished in the last seconds", remedy));
+    }
+    found
+}
+
+fn no_target(status: &v1::ClusterStatusResponse) -> Finding {
+    let takes_chunks = |node: &&v1::NodeInfo| {
+        let is_stuck = matches!(node.disk_state(), v1::DiskState::Full | v1::DiskState::ReadOnly);
+        node.state() == v1::NodeState::Up && !is_stuck
+    };
+    let message = format!(
+        "no chunk server can take some of the missing copies: {} of {} take chunks, and each holds at most one copy or shard \
+         of a chunk",
+        status.nodes.iter().filter(takes_chunks).count(),
+        status.nodes.len()
+    );
+    let remedy = "start the chunk servers that are down, or add a disk with `dfsctl disk add DIR`";
+    Finding::problem("repair_no_target", message, remedy)
+}
+
+fn delayed(status: &v1::ClusterStatusResponse) -> Finding {
+    let down = || status.nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
+    let names: Vec<&str> = down().map(|node| node.node_id.as_str()).collect();
+    let remedy = if down().any(|node| node.maintenance_until_unix_ms > 0) {
+        "start them, or end the maintenance"
+    } else {
+        "start them. Otherwise repair begins after repair_delay_ms, or for shards once less than a third of the chunk servers \
+         are down"
+    };
+    let message = format!("repair waits for chunk servers that may come back: {}", text::names(&names));
+    Finding::warning("repair_waits", message, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn chunks_in_the_queue_always_have_a_reason() {
+        let codes = |deficits, present, activity| {
+            let lacking = vec![v1::CopiesCount { present, wanted: 2, chunks: deficits }];
+            let status = v1::ClusterStatusResponse { deficits, lacking, ..Default::default() };
+            reasons(&status, activity).iter().map(|reason| reason.code).collect::<Vec<_>>()
+        };
+        let idle = RepairActivity::default();
+        let unplaced = RepairActivity { has_unplaced: true, ..idle };
+        assert_eq!(codes(0, 1, unplaced), [""; 0]);
+        assert_eq!(codes(48, 1, idle), ["repair_pending"]);
+        assert_eq!(codes(48, 1, unplaced), ["repair_no_target"]);
+        assert_eq!(codes(48, 0, unplaced), ["repair_no_source"]);
+        let busy = RepairActivity { has_copied: true, has_failed: true, has_delayed: true, ..idle };
+        assert_eq!(codes(48, 1, busy), ["repair_failing", "repair_waits", "repair_running"]);
+    }
+}
