@@ -69,6 +69,7 @@ impl Operations {
             quick_build: heartbeat.quick_build,
             program_replaced: heartbeat.program_replaced,
         };
+        self.note_traffic(v1::TrafficSource::Gateway, heartbeat.traffic.as_deref());
         // A gateway that moves chunks calls the leader.
         if self.leads() {
             self.parts.registry.gateway_observed(&info.name, &heartbeat.transfers, self.now());

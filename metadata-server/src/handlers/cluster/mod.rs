@@ -1,6 +1,7 @@
 //! The cluster as a whole: members, keys, certificates, recovery, workers and the audit log.
 
 pub mod audit;
+pub mod history;
 pub mod needed_keys;
 pub mod recovery;
 
@@ -9,9 +10,11 @@ pub(crate) mod content_backup;
 pub(crate) mod restarts;
 pub(crate) mod workers;
 
+mod audit_operations;
 mod backup_status;
 mod gateways;
 mod health;
+mod machines;
 mod master_key;
 mod member_questions;
 mod open_recovery;
@@ -31,6 +34,7 @@ pub struct AdminParts {
     certificates: ShownCertificates,
     gateways: Mutex<gateways::SeenGateways>,
     health: Mutex<health::HealthNotes>,
+    history: history::History,
     restart_lease: Mutex<restarts::RestartLease>,
     /// Any server may ask for that status, and it is costly, so one is made at a time.
     restart_status_turn: std::sync::Arc<tokio::sync::Mutex<()>>,
