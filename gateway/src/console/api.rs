@@ -19,6 +19,8 @@ use crate::signed::Incoming;
 
 /// Parsed JSON takes many times its length. Only a list of parts is longer, and that is parsed into a struct.
 const MAX_CONSOLE_CALL_BYTES: usize = 16 * 1024;
+/// A policy, or all rules of a bucket, as JSON.
+const MAX_CONSOLE_RULES_BYTES: usize = 64 * 1024;
 
 pub async fn handle(
     State(console): State<Arc<Console>>,
@@ -29,10 +31,14 @@ pub async fn handle(
     let (client, user) = console.caller(&head).await?;
     let document = document(user, &mut Incoming::plain(&head.headers, body)?).await?;
     let json = &document.bytes;
+    let max_bytes = match method.as_str() {
+        "SetBucketAccess" | "SetBucketTags" | "SetCors" | "SetLifecycle" => MAX_CONSOLE_RULES_BYTES,
+        _ => MAX_CONSOLE_CALL_BYTES,
+    };
     let response = match method.as_str() {
         "FinishUpload" => content::finish_upload(&client, parse(json)?).await?,
-        _ if json.len() > MAX_CONSOLE_CALL_BYTES => {
-            return Err(Fault::TooLarge(MAX_CONSOLE_CALL_BYTES as u64).into());
+        _ if json.len() > max_bytes => {
+            return Err(Fault::TooLarge(max_bytes as u64).into());
         }
         "BeginUpload" => content::begin_upload(&client, parse(json)?).await?,
         "NewLink" => sharing::new_link(&client, parse(json)?).await?,

@@ -75,6 +75,20 @@ mod tests {
         })
     }
 
+    /// A stolen session must not let a machine in, change the quorum, get a key, or take a step that has no way back.
+    #[test]
+    fn trust_and_recovery_stay_out_of_the_browser() {
+        let names = "AcceptCertificate AddMember AllowNode ApproveJoin ConfirmLoss CreateJoinToken EndRecovery \
+                     GetBackupKey LinkIdentity OpenImport PutChunkLocation RaiseFeatureLevel RemoveMember \
+                     RevokeCertificate RotateMasterKey SetBackupLease SetIssuer";
+        for name in names.split_whitespace() {
+            assert!(
+                METHODS["Stat"].descriptor.parent_service().methods().any(|method| method.name() == name)
+            );
+            assert!(RelayedMethod::find(name).is_err(), "{name}");
+        }
+    }
+
     #[test]
     fn no_relayed_method_returns_a_chunk_secret() {
         for (name, method) in METHODS.iter() {

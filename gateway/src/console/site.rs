@@ -1,5 +1,7 @@
 //! Under which name browsers reach the console. Every other `Host` is refused, which defeats DNS rebinding.
 
+use std::net::SocketAddr;
+
 use dfs_types::{DfsError, ErrorCode};
 use http::header::HOST;
 use http::uri::Authority;
@@ -31,6 +33,19 @@ impl ConsoleSite {
         Ok(Self::Public(authority.as_str().trim_end_matches(":443").to_owned()))
     }
 
+    /// Where users of the console reach the S3 port if `s3_url` does not say: on the console's host.
+    pub fn default_s3_url(&self, scheme: &str, listen: SocketAddr) -> String {
+        let own = match self {
+            Self::Public(own) => own.parse::<Authority>().ok(),
+            Self::Loopback => None,
+        };
+        match own {
+            Some(own) => format!("{scheme}://{}:{}", own.host(), listen.port()),
+            None if listen.ip().is_unspecified() => format!("{scheme}://localhost:{}", listen.port()),
+            None => format!("{scheme}://{listen}"),
+        }
+    }
+
     /// The origin of the console's page. None: the request is for another host.
     pub(super) fn origin(&self, headers: &HeaderMap) -> Option<String> {
         let asked = host(headers)?;
@@ -54,6 +69,18 @@ pub(super) fn host(headers: &HeaderMap) -> Option<Authority> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_s3_port_is_on_the_consoles_host() {
+        let public = ConsoleSite::public("https://c.example:9002", &[]).unwrap();
+        for (site, listen, url) in [
+            (&public, "0.0.0.0:9000", "https://c.example:9000"),
+            (&ConsoleSite::Loopback, "[::]:9000", "https://localhost:9000"),
+            (&ConsoleSite::Loopback, "127.0.0.1:7", "https://127.0.0.1:7"),
+        ] {
+            assert_eq!(site.default_s3_url("https", listen.parse().unwrap()), url);
+        }
+    }
 
     #[test]
     fn only_the_consoles_own_host_has_an_origin() {
