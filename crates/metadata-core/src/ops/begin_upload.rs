@@ -15,7 +15,7 @@ use crate::rows::principals::Principals;
 use crate::rows::uploads::{Uploads, UploadsByActivity};
 use crate::rules::features::{RELEASE_0_2, RELEASE_0_4};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets, locks, tags, uploads, usage, versions};
+use crate::rules::{access_lists, buckets, locks, tags, upload_links, uploads, usage, versions};
 
 pub(super) fn check(c: &v1::BeginUpload) -> Check {
     forms::id(&c.upload_id, "upload id")?;
@@ -57,6 +57,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginUpload) -> OpResult {
     } else {
         buckets::for_key(ctx, &c.bucket_id, &c.key, S3Action::PutObject)?
     };
+    upload_links::check_begin(ctx, c)?;
     // A caller who asks for an access list that the file cannot have learns it before the content is sent.
     let access_list = if is_part { None } else { access_lists::asked(ctx, &bucket, &c.key)? };
     if is_part {

@@ -10,8 +10,10 @@ use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rules::forms::{self, Check};
 use crate::rules::manifests::change_versions;
-use crate::rules::versions::{Target, install_with_origin, policy_for};
-use crate::rules::{access_lists, buckets, features, imports, locks, tags, uploads, versioning};
+use crate::rules::versions::{Target, policy_for};
+use crate::rules::{
+    access_lists, buckets, features, imports, locks, tags, upload_links, uploads, versioning,
+};
 
 pub(super) fn check(c: &v1::CommitUpload) -> Check {
     forms::id(&c.upload_id, "upload id")?;
@@ -79,7 +81,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         spare_id: FileId(id.0),
         if_version: c.if_version,
     };
-    let file_id = install_with_origin(ctx, &target, &row, c.origin.clone())?;
+    let file_id = upload_links::install(ctx, &target, &row, c.origin.clone())?;
     let wanted = policy.unwrap_or_default().target;
     if !empty {
         let mut manifest = v1::ManifestRow {

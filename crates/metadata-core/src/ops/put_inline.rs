@@ -12,8 +12,8 @@ use crate::rows::manifests::Manifests;
 use crate::rows::pages::Entry;
 use crate::rows::uploads::Uploads;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::versions::{Target, install_with_origin};
-use crate::rules::{access_lists, buckets, features, imports, locks, tags, versioning};
+use crate::rules::versions::Target;
+use crate::rules::{access_lists, buckets, features, imports, locks, tags, upload_links, versioning};
 
 /// Room for one secret, nonce and tag.
 const MAX_SEALED_PAGE: usize = 128;
@@ -89,7 +89,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
         spare_id: FileId(id.0),
         if_version: c.if_version,
     };
-    let file_id = install_with_origin(ctx, &target, &row, c.origin.clone())?;
+    let file_id = upload_links::install(ctx, &target, &row, c.origin.clone())?;
     if !empty {
         let manifest = v1::ManifestRow {
             refs: 1,

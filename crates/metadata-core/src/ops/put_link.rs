@@ -38,6 +38,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
     } else {
         must_read(ctx, c)?;
     }
+    create(ctx, c, None)
+}
+
+/// Writes the link of a caller who has the rights that it passes on.
+pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutLink, upload: Option<v1::LinkUploads>) -> OpResult {
     let (owner, id) = (ctx.caller, CredentialId::from_slice(&c.link_id)?);
     credentials::must_be_free(ctx, id)?;
     if links::is_taken(ctx, id)? {
@@ -67,6 +72,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutLink) -> OpResult {
         position: ctx.position,
         password_hash: c.password_hash.clone(),
         max_uses: c.max_uses,
+        upload,
         login_id: login.map(|id| id.to_vec().into()).unwrap_or_default(),
         credential_id: ctx.credential().map(|id| id.to_vec().into()).unwrap_or_default(),
         ..Default::default()

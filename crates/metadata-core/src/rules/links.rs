@@ -21,11 +21,15 @@ pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
     has_expired(&v1::CredentialRow { expires_ms, expires_unix_ms, ..Default::default() }, clock)
 }
 
+/// The credential with which a link ends.
+pub(crate) fn bound_to(row: &v1::LinkRow) -> Option<CredentialId> {
+    CredentialId::from_slice(if row.login_id.is_empty() { &row.credential_id } else { &row.login_id }).ok()
+}
+
 /// Whether the credential to which the link is bound is gone. Somebody who has stolen a key could otherwise leave links
 /// behind, and a key is revoked to end everything that it has opened.
 pub(crate) fn is_revoked(kv: &dyn KvRead, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
-    let bound_to = if row.login_id.is_empty() { &row.credential_id } else { &row.login_id };
-    let Ok(id) = CredentialId::from_slice(bound_to) else { return Ok(true) };
+    let Some(id) = bound_to(row) else { return Ok(true) };
     // The id of a user stands for the user's first API key.
     if id.0 == owner.0 {
         return Ok(rows::get::<Principals>(kv, &owner)?.is_none_or(|user| user.key_hash.is_empty()));
@@ -39,9 +43,11 @@ pub(crate) fn login_of_caller(ctx: &mut Ctx<'_>) -> Result<Option<CredentialId>,
         return Ok(None);
     }
     let live = credentials::live(ctx, ctx.caller)?;
-    let logs_in =
-        |row: &v1::CredentialRow| row.kind() == v1::CredentialKind::Password || identities::is_person(row);
     Ok(live.into_iter().find(|(_, row)| logs_in(row)).map(|(id, _)| id))
+}
+
+pub(crate) fn logs_in(row: &v1::CredentialRow) -> bool {
+    row.kind() == v1::CredentialKind::Password || identities::is_person(row)
 }
 
 /// Binds the `selected` links that were made in sessions to another login credential. None: each ends with its session.
@@ -71,7 +77,10 @@ pub(crate) fn end_with(ctx: &mut Ctx<'_>, owner: PrincipalId, session: Credentia
 
 /// Whether the link has a limit that is reached.
 pub fn is_used_up(row: &v1::LinkRow) -> bool {
-    row.max_uses != 0 && row.uses >= row.max_uses
+    match row.upload {
+        Some(upload) => upload.files >= upload.max_files || upload.bytes >= upload.max_bytes,
+        None => row.max_uses != 0 && row.uses >= row.max_uses,
+    }
 }
 
 pub(crate) fn put(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId, row: &v1::LinkRow) {

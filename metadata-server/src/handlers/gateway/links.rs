@@ -19,6 +19,7 @@ use zeroize::Zeroizing;
 
 use super::tickets;
 use crate::audit::refusals::{Refusal, address_bytes, address_of};
+use crate::handlers::sharing::links::expiry;
 use crate::handlers::users::login::attempts::Subject;
 use crate::pipeline::Operations;
 use crate::raft::StateView;
@@ -54,6 +55,10 @@ impl Operations {
             return unknown;
         };
         let Some(row) = query::link(view, id)? else { return unknown };
+        // A gateway of release 0.9 would take it for a link to read the folder.
+        if row.upload.is_some() && !request.knows_upload_links {
+            return unknown;
+        }
         let maker = PrincipalId::from_slice(&row.principal_id)?;
         // This also finds out whether the link has ended.
         let facts = v1::RequestFacts {
@@ -92,6 +97,12 @@ impl Operations {
         if query::link_is_used_up(&row) {
             return Ok(Err(LinkRefusal::UsedUp));
         }
+        let expires_unix_ms = expiry(&row, &query::clock(view)?);
+        let upload = row.upload.map(|upload| v1::UploadAllowance {
+            bytes_left: upload.max_bytes.saturating_sub(upload.bytes),
+            files_left: upload.max_files.saturating_sub(upload.files),
+            expires_unix_ms,
+        });
         let claims = v1::TicketClaims {
             principal_id: row.principal_id,
             credential_id: id.to_vec().into(),
@@ -106,6 +117,7 @@ impl Operations {
             key: row.key,
             folder: row.file_id.is_empty(),
             limited: row.max_uses != 0,
+            upload,
             ..Default::default()
         }))
     }

@@ -11,7 +11,7 @@ use crate::pipeline::session::{Session, cluster_row};
 pub(super) struct NewRealm {
     pub id: RealmId,
     pub kind: v1::RealmKind,
-    /// Only in a bucket without shared chunks, where each upload has a realm of its own.
+    /// Only if the upload has a realm of its own.
     pub wrapped_secret: Vec<u8>,
 }
 
@@ -23,7 +23,9 @@ impl Session {
         bucket: &v1::BucketRow,
         upload: UploadId,
     ) -> Result<NewRealm, DfsError> {
-        let (id, kind, wrapped_secret) = match bucket.realm() {
+        // Deduplication would tell the visitor of an upload link which content is stored already.
+        let kind = if self.viewer()?.has_link() { v1::RealmKind::None } else { bucket.realm() };
+        let (id, kind, wrapped_secret) = match kind {
             v1::RealmKind::Unspecified | v1::RealmKind::Private => {
                 let own = RealmId::from_slice(&self.principal()?.realm_id)?;
                 (own, v1::RealmKind::Private, Vec::new())

@@ -14,7 +14,7 @@ use dfs_types::limits::{
     MAX_VERSION_BYTES, chunk_bytes_at,
 };
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, UploadId};
-use metadata_core::authz::{Action, Authorized};
+use metadata_core::authz::{Action, Authorized, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query::UploadView;
 use metadata_core::rows::{self, pages::Pages};
@@ -235,7 +235,7 @@ impl Session {
         };
         Ok(v1::InitUploadResponse {
             upload_id: upload.to_vec().into(),
-            file_id: file_written_to(&target.view, &target.row)?,
+            file_id: file_written_to(&target.view, self.viewer()?, &target.row)?,
             realm_id: target.row.realm_id.clone(),
             policy: target.row.policy,
             position,
@@ -268,7 +268,7 @@ impl Session {
         };
         Ok(v1::UploadInfo {
             upload_id: id.to_vec().into(),
-            file_id: file_written_to(&view, &row)?,
+            file_id: file_written_to(&view, self.viewer()?, &row)?,
             realm_id: row.realm_id.clone(),
             path: format!("/{}/{}", bucket.name, row.key),
             policy: row.policy,
@@ -462,11 +462,16 @@ impl Session {
 }
 
 /// The file that got a new version with the upload's commit, or that would get it if the commit came now.
-fn file_written_to(kv: &dyn KvRead, row: &Authorized<UploadView>) -> Result<bytes::Bytes, DfsError> {
+fn file_written_to(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    row: &Authorized<UploadView>,
+) -> Result<bytes::Bytes, DfsError> {
     if let Some(result) = &row.result {
         return Ok(result.file_id.clone());
     }
-    let head = query::upload_head(kv, row)?;
+    // An upload link always makes a new file.
+    let head = query::upload_head(kv, row)?.filter(|_| !viewer.has_link());
     Ok(head.map_or_else(|| row.file_id.clone(), |head| head.file_id))
 }
 
