@@ -9,7 +9,7 @@ use dfs_types::{ErrorCode, OsEntropy};
 use serde_json::json;
 use transport::Role;
 
-use crate::support::uploads::by_path;
+use crate::support::uploads::{begin, by_path};
 use crate::support::{Bearer, Client, TestCluster, TestServer, code, eventually, mutation};
 
 async fn put(client: &mut Client, path: &str) {
@@ -51,6 +51,7 @@ async fn open(server: &TestServer, secret: &LinkSecret, password: &str) -> v1::O
         secret: secret.expose().to_vec().into(),
         password: password.into(),
         client_address: vec![10, 0, 0, 7].into(),
+        knows_upload_links: true,
         ..Default::default()
     };
     // Right after the beginning of a cluster, its key for tickets is still being made.
@@ -221,5 +222,44 @@ async fn rest_makes_lists_and_removes_links() {
     assert_eq!(server.rest("DELETE", &format!("/links/{id}"), key, "").await.status, 200);
     assert_eq!(server.rest("DELETE", &format!("/links/{id}"), key, "").await.status, 404);
     assert_eq!(open(&server, &secret, "").await.refusal(), LinkRefusal::Unknown);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_link_takes_files_and_shows_none() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let secret = LinkSecret::draw(&OsEntropy);
+    let request = v1::CreateUploadLinkRequest {
+        mutation: mutation(),
+        link_id: secret.id().to_vec().into(),
+        path: "/photos/sub/".into(),
+        upload: Some(v1::UploadLimits { max_bytes: 10, max_files: 2 }),
+        ..Default::default()
+    };
+    ann.create_upload_link(request).await.unwrap();
+    let mut visitor = visitor(&server, &secret).await;
+    assert_eq!(stat(&mut visitor, "/photos/sub/b").await, Err(ErrorCode::PermissionDenied));
+    assert_eq!(code(visitor.list(names("sub/")).await), ErrorCode::PermissionDenied);
+
+    let of_released_gateway =
+        v1::OpenLinkRequest { secret: secret.expose().to_vec().into(), ..Default::default() };
+    let mut gateway = GatewayClient::new(server.channel(server.tls(Role::Gateway, "g1")));
+    let refused = gateway.open_link(of_released_gateway).await.unwrap().into_inner();
+    assert_eq!((refused.refusal(), refused.ticket.as_str()), (LinkRefusal::Unknown, ""));
+
+    let (theirs, own) = (begin(&mut visitor, "/photos/sub/b").await, begin(&mut ann, "/photos/sub/b").await);
+    assert_eq!(theirs.realm_id, theirs.upload_id, "nothing is deduplicated");
+    assert_ne!(theirs.file_id, own.file_id);
+
+    put(&mut visitor, "/photos/sub/b").await;
+    assert_eq!(stat(&mut ann, "/photos/sub/b (2)").await, Ok(()));
+    let left = v1::UploadAllowance { bytes_left: 8, files_left: 1, expires_unix_ms: 0 };
+    assert_eq!(open(&server, &secret, "").await.upload, Some(left));
+    put(&mut visitor, "/photos/sub/c").await;
+    assert_eq!(open(&server, &secret, "").await.refusal(), LinkRefusal::UsedUp);
+    let listed = ann.list_links(v1::ListLinksRequest::default()).await.unwrap().into_inner().links.remove(0);
+    let uploads = v1::LinkUploads { max_bytes: 10, max_files: 2, bytes: 4, files: 2 };
+    assert_eq!((listed.upload, listed.ended), (Some(uploads), true));
     server.stop().await;
 }

@@ -32,7 +32,7 @@ fn end(link_id: &Bytes) -> Kind {
 }
 
 fn found(case: &Case, who: PrincipalId, folder: &str) -> Result<Vec<String>, ErrorCode> {
-    let page = query::folder_links(&case.world.kv, &case.viewer(who), "photos", folder, None);
+    let page = query::folder_links(&case.world.kv, &case.viewer(who), "photos", folder, false, None);
     let mut keys: Vec<_> =
         page.map_err(|error| error.code)?.links.into_iter().map(|(_, row)| row.key).collect();
     keys.sort();
@@ -106,7 +106,7 @@ fn pages_are_bounded_and_miss_no_link() {
     }
     let (mut after, mut lengths) = (None, Vec::new());
     while lengths.is_empty() || after.is_some() {
-        let page = query::folder_links(&kv, &case.viewer(case.ann), "photos", "sub/", after).unwrap();
+        let page = query::folder_links(&kv, &case.viewer(case.ann), "photos", "sub/", false, after).unwrap();
         lengths.push(page.links.len());
         after = page.next;
     }

@@ -12,6 +12,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_PASSWORD_BYTES};
 use dfs_types::path::split_path;
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, PrincipalId};
+use metadata_core::apply::{RELEASE_0_10, require_level};
 use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -87,12 +88,14 @@ fn info(
         used_unix_ms: row.used_unix_ms,
         ended: query::link_has_ended(kv, id, row)?,
         position,
+        upload: row.upload,
+        ends_with: query::link_binding(kv, row)?.into(),
     })
 }
 
 /// When a link expires, for people to read; 0: never. One that was made in the first second of a cluster knows only the cluster
 /// time of that, because the wall clocks were not known yet.
-fn expiry(row: &v1::LinkRow, clock: &v1::ClockRow) -> u64 {
+pub(crate) fn expiry(row: &v1::LinkRow, clock: &v1::ClockRow) -> u64 {
     if row.expires_unix_ms != 0 || row.expires_ms == 0 {
         return row.expires_unix_ms;
     }
@@ -107,9 +110,25 @@ fn path_of(kv: &dyn KvRead, row: &v1::LinkRow) -> Result<String, DfsError> {
 }
 
 impl Session {
-    pub(crate) async fn create_link(
+    pub(crate) async fn create_link(&self, request: v1::CreateLinkRequest) -> Result<v1::LinkInfo, DfsError> {
+        self.make_link(request, None).await
+    }
+
+    pub(crate) async fn create_upload_link(
+        &self,
+        request: v1::CreateUploadLinkRequest,
+    ) -> Result<v1::LinkInfo, DfsError> {
+        require_level(&self.local()?, RELEASE_0_10)?;
+        let v1::CreateUploadLinkRequest { mutation, link_id, path, lifetime_ms, password, upload } = request;
+        let request = v1::CreateLinkRequest { mutation, link_id, path, lifetime_ms, password, max_uses: 0 };
+        self.make_link(request, Some(upload.unwrap_or_default())).await
+    }
+
+    /// With `limits` it is an upload link.
+    async fn make_link(
         &self,
         mut request: v1::CreateLinkRequest,
+        limits: Option<v1::UploadLimits>,
     ) -> Result<v1::LinkInfo, DfsError> {
         let password = Zeroizing::new(std::mem::take(&mut request.password));
         if password.len() > MAX_PASSWORD_BYTES {
@@ -121,12 +140,22 @@ impl Session {
             return Err(DfsError::new(ErrorCode::InvalidArgument, "the password has only blank lines"));
         }
         let id = CredentialId::from_slice(&request.link_id)?;
-        let ((bucket, file_id), view) = self.look_to_write(|view| self.to_share(view, &request.path)).await?;
+        let find = |view: &StateView| -> Result<(v1::BucketRow, Bytes), DfsError> {
+            if limits.is_none() {
+                return self.to_share(view, &request.path);
+            }
+            let (bucket, key) = split_path(&request.path)?;
+            Ok((
+                query::bucket_for_key(view, self.viewer()?, bucket.as_str(), key, S3Action::PutObject)?,
+                Bytes::new(),
+            ))
+        };
+        let ((bucket, file_id), view) = self.look_to_write(find).await?;
         let password_hash = match password.is_empty() {
             true => Bytes::new(),
             false => password_hash(&self.operations.pepper(&view)?, &id, &password).to_vec().into(),
         };
-        let kind = Kind::PutLink(v1::PutLink {
+        let link = v1::PutLink {
             link_id: request.link_id,
             bucket_id: bucket.bucket_id,
             key: split_path(&request.path)?.1.to_owned(),
@@ -134,7 +163,11 @@ impl Session {
             lifetime_ms: request.lifetime_ms,
             password_hash,
             max_uses: request.max_uses,
-        });
+        };
+        let kind = match limits {
+            Some(_) => Kind::PutUploadLink(v1::PutUploadLink { link: Some(link), limits }),
+            None => Kind::PutLink(link),
+        };
         let result = self.propose(&request.mutation, kind).await?;
         let view = self.local()?;
         // An id that was used below feature level 9 gets its first answer, whatever the request is now. So the link can be
@@ -170,7 +203,12 @@ impl Session {
             let owner = session.credentials_owner(&view, &request.user)?;
             let rows = query::links_of(&view, PrincipalId::from_slice(&owner.principal_id)?)?;
             let links = rows.iter().map(|(id, row)| info(&view, *id, row, position));
-            Ok(v1::ListLinksResponse { links: links.collect::<Result<_, _>>()?, position })
+            let longest = query::longest_link(&view, session.viewer()?)?;
+            let new_links = Some(v1::NewLinkTerms {
+                ends_with: query::link_binding(&view, &longest)?.into(),
+                latest_expiry_unix_ms: expiry(&longest, &query::clock(&view)?),
+            });
+            Ok(v1::ListLinksResponse { links: links.collect::<Result<_, _>>()?, position, new_links })
         })
         .await
     }
@@ -191,10 +229,14 @@ impl Session {
         let view = self.view().await?;
         self.scan(move |session| {
             let position = view.position().0;
-            let (bucket, folder) = split_path(&request.path)?;
             let after = (!request.cursor.is_empty()).then(|| CredentialId::from_slice(&request.cursor));
-            let page =
-                query::folder_links(&view, session.viewer()?, bucket.as_str(), folder, after.transpose()?)?;
+            let (viewer, after) = (session.viewer()?, after.transpose()?);
+            let page = if request.everywhere && request.path.is_empty() {
+                query::visible_links(&view, viewer, request.with_files, after)?
+            } else {
+                let (bucket, folder) = split_path(&request.path)?;
+                query::folder_links(&view, viewer, bucket.as_str(), folder, request.with_files, after)?
+            };
             let links = page.links.iter().map(|(id, row)| info(&view, *id, row, position));
             Ok(v1::ListFolderLinksResponse {
                 links: links.collect::<Result<_, _>>()?,

@@ -1,0 +1,31 @@
+//! Tells those who manage a bucket which of its files anonymous callers can read.
+
+use std::sync::Arc;
+
+use dfs_proto::v1;
+use dfs_types::DfsError;
+use dfs_types::path::split_path;
+use metadata_core::query;
+
+use crate::pipeline::session::Session;
+
+impl Session {
+    pub(crate) async fn list_public_files(
+        &self,
+        request: v1::ListPublicFilesRequest,
+    ) -> Result<v1::ListPublicFilesResponse, DfsError> {
+        let view = self.view().await?;
+        self.scan(move |session| {
+            let (bucket, folder) = split_path(&request.path)?;
+            let (viewer, tags) = (session.viewer()?, Arc::clone(&session.operations.parts));
+            let folder = (bucket.as_str(), folder);
+            let page = query::public_files(&view, viewer, tags, folder, request.recursive, &request.cursor)?;
+            Ok(v1::ListPublicFilesResponse {
+                paths: page.keys.iter().map(|key| format!("/{bucket}/{key}")).collect(),
+                next_cursor: page.next_cursor,
+                position: view.position().0,
+            })
+        })
+        .await
+    }
+}
