@@ -1,4 +1,4 @@
-//! `dfsctl share`: links with which people without an account read a file or a folder.
+//! `dfsctl share`: links with which people without an account read a file or a folder, or upload to a folder.
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use chunk_format::link::{LinkSecret, URL_PATH};
 use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
+use dfs_types::limits::GIB;
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
@@ -14,11 +15,14 @@ use crate::file::not_found::{explained, is_directory};
 use crate::machine::client_config;
 use crate::{CliError, Context, format, password, table};
 
-/// Make a link with which people without an account can read a file or a folder
+const DEFAULT_UPLOAD_BYTES: u64 = GIB;
+const DEFAULT_UPLOAD_FILES: u64 = 100;
+
+/// Make a link with which people without an account can read a file or a folder, or upload to a folder
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv -r` moves its folder."
+    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n  dfsctl share dfs://docs/inbox/ --upload --max-bytes 5GiB --max-files 20\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv -r` moves its folder. A new password for your account ends the links of your logins.\n\nThe visitors of an upload link add files with a browser or `curl -T FILE URL/`. They cannot list, read or\noverwrite: a name that is taken gets a number."
 )]
 pub(crate) struct ShareArgs {
     #[command(subcommand)]
@@ -38,6 +42,15 @@ pub(crate) struct ShareArgs {
     /// How many downloads the link allows. Each of them gets a file as a whole and cannot be continued
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     downloads: Option<u64>,
+    /// Make an upload link: its visitors add files to the folder PATH, and see nothing in it
+    #[arg(long, conflicts_with = "downloads")]
+    upload: bool,
+    /// With --upload: how much all visitors may add together [default: 1GiB]
+    #[arg(long, value_name = "SIZE", requires = "upload", value_parser = format::parse_size)]
+    max_bytes: Option<u64>,
+    /// With --upload: how many files all visitors may add together [default: 100]
+    #[arg(long, value_name = "N", requires = "upload", value_parser = clap::value_parser!(u64).range(1..))]
+    max_files: Option<u64>,
     /// The address at which people reach a gateway [default: `web_url` in dfsctl.toml]
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
@@ -167,6 +180,10 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
     let mut options = LinkOptions {
         lifetime_ms: args.expires,
         max_uses: args.downloads.unwrap_or(0),
+        upload: args.upload.then_some(v1::UploadLimits {
+            max_bytes: args.max_bytes.unwrap_or(DEFAULT_UPLOAD_BYTES),
+            max_files: args.max_files.unwrap_or(DEFAULT_UPLOAD_FILES),
+        }),
         ..Default::default()
     };
     if args.password || args.password_file.is_some() {
@@ -182,6 +199,12 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
         0 => "until you remove it".to_owned(),
         end => format!("until {}", format::time(end)),
     };
+    if let Some(upload) = made.info.upload {
+        let (files, bytes) = (upload.max_files, format::size(upload.max_bytes));
+        context
+            .output
+            .note(format!("visitors can add up to {files} files and {bytes}: `curl -T FILE LINK/`"));
+    }
     let id = format::id(&made.info.link_id);
     context.output.note(format!("the link is good {until}; `dfsctl share rm {id}` removes it"));
     Ok(())
@@ -200,6 +223,9 @@ fn gateway(client: &Client, given: Option<String>) -> Result<String, CliError> {
 
 /// Makes the link. In the cluster the path of a folder ends with a slash, which people may leave out.
 async fn make(client: &Client, address: &Address, options: &LinkOptions) -> Result<NewLink, CliError> {
+    if options.upload.is_some() {
+        return Ok(client.create_link(&address.folder(), options).await?);
+    }
     let path = format!("/{}/{}", address.bucket, address.key);
     let made = client.create_link(&path, options).await;
     let is_missing = made.as_ref().is_err_and(|error| error.code == ErrorCode::NotFound);
@@ -234,6 +260,13 @@ fn end(link: &v1::LinkInfo) -> String {
 }
 
 fn uses(link: &v1::LinkInfo) -> String {
+    if let Some(v1::LinkUploads { max_bytes, max_files, bytes, files }) = link.upload {
+        return format!(
+            "{files} of {max_files} uploads, {} of {}",
+            format::size(bytes),
+            format::size(max_bytes)
+        );
+    }
     match link.max_uses {
         0 => link.uses.to_string(),
         most => format!("{} of {most}", link.uses),
@@ -261,6 +294,10 @@ fn link_json(link: &v1::LinkInfo) -> Value {
         "downloads": link.uses,
         "last_used_at": time(link.used_unix_ms),
         "ended": link.ended,
+        "max_upload_bytes": link.upload.map(|upload| upload.max_bytes),
+        "max_upload_files": link.upload.map(|upload| upload.max_files),
+        "uploaded_bytes": link.upload.map(|upload| upload.bytes),
+        "uploaded_files": link.upload.map(|upload| upload.files),
     })
 }
 

@@ -1,8 +1,8 @@
-//! Share links, with which people without an account read a file or a folder.
+//! Share links, with which people without an account read a file or a folder, or add files to a folder.
 
 use chunk_format::link::LinkSecret;
 use dfs_proto::v1;
-use dfs_types::OsEntropy;
+use dfs_types::{DfsError, ErrorCode, OsEntropy};
 use zeroize::Zeroizing;
 
 use crate::options::LinkOptions;
@@ -18,19 +18,39 @@ pub struct NewLink {
 
 impl Client {
     /// Makes a link for a file, or for all files of a folder. The path of a folder has a slash at its end. Everybody
-    /// who has the link can read that, as long as the caller may.
+    /// who has the link can read that, as long as the caller may. With [`LinkOptions::upload`] they can add files to the folder
+    /// instead, and read nothing.
     pub async fn create_link(&self, path: &str, options: &LinkOptions) -> Result<NewLink> {
         let secret = LinkSecret::draw(&OsEntropy);
         let id = secret.id();
-        let build = |mutation| v1::CreateLinkRequest {
-            mutation: Some(mutation),
-            link_id: id.to_vec().into(),
-            path: path.to_owned(),
-            lifetime_ms: options.lifetime_ms,
-            password: options.password.to_string(),
-            max_uses: options.max_uses,
+        let info = match options.upload {
+            None => {
+                let build = |mutation| v1::CreateLinkRequest {
+                    mutation: Some(mutation),
+                    link_id: id.to_vec().into(),
+                    path: path.to_owned(),
+                    lifetime_ms: options.lifetime_ms,
+                    password: options.password.to_string(),
+                    max_uses: options.max_uses,
+                };
+                self.change(build).await?
+            }
+            Some(_) if options.max_uses != 0 => {
+                let message = "an upload link has no downloads to limit: limit its files";
+                return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+            }
+            upload => {
+                let build = |mutation| v1::CreateUploadLinkRequest {
+                    mutation: Some(mutation),
+                    link_id: id.to_vec().into(),
+                    path: path.to_owned(),
+                    lifetime_ms: options.lifetime_ms,
+                    password: options.password.to_string(),
+                    upload,
+                };
+                self.change(build).await?
+            }
         };
-        let info = self.change(build).await?;
         Ok(NewLink { url_path: secret.url_path(), info })
     }
 

@@ -1,7 +1,7 @@
 //! Share links and publications. The SDK computes a part of each, so they cannot be relayed.
 
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo};
+use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo, UploadLimits};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
 use dfs_types::limits::{GIB, PUBLISHING_BYTES};
 use dfs_types::path::split_path;
@@ -22,6 +22,14 @@ pub struct LinkForm {
     lifetime_ms: u64,
     password: String,
     max_uses: u64,
+    upload: Option<UploadForm>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct UploadForm {
+    max_bytes: u64,
+    max_files: u64,
 }
 
 /// The path of a folder ends with a slash.
@@ -32,10 +40,11 @@ pub struct PathForm {
 }
 
 pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
-    let LinkForm { path, lifetime_ms, password, max_uses } = form;
-    let link =
-        client.create_link(&path, &LinkOptions { lifetime_ms, password: password.into(), max_uses }).await?;
-    Ok(json!({ "urlPath": link.url_path.as_str() }))
+    let LinkForm { path, lifetime_ms, password, max_uses, upload } = form;
+    let upload = upload.map(|UploadForm { max_bytes, max_files }| UploadLimits { max_bytes, max_files });
+    let options = LinkOptions { lifetime_ms, password: password.into(), max_uses, upload };
+    let link = client.create_link(&path, &options).await?;
+    Ok(json!({ "urlPath": link.url_path.as_str(), "expiresUnixMs": link.info.expires_unix_ms }))
 }
 
 pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> Result<Value> {

@@ -1,0 +1,65 @@
+//! Files that come through an upload link. The link's rules are tested in metadata-core.
+
+use dfs_client::v1::UploadAllowance;
+use fake_cluster::metadata::Link;
+
+use crate::bench::{Bench, data};
+
+const URL: &str = "/s/abababababababababababababababab";
+const BYTES_LEFT: usize = 5 << 20;
+
+/// With a link for the folder `in/`.
+async fn bench(takes_uploads: bool) -> Bench {
+    let bench = Bench::start().await;
+    {
+        let mut world = bench.cluster.world.lock();
+        world.metadata.links.insert(vec![0xab; 16].into(), Link { key: "in/".into(), ..Default::default() });
+        let allowance = UploadAllowance { bytes_left: BYTES_LEFT as u64, files_left: 9, expires_unix_ms: 0 };
+        world.metadata.link_allowance = takes_uploads.then_some(allowance);
+    }
+    bench
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_name_and_the_content_are_kept() {
+    let bench = bench(true).await;
+    for length in [0, 3, BYTES_LEFT] {
+        let content = data(length, 1);
+        let headers =
+            format!("content-type: text/html\r\ncontent-language: fi\r\ncontent-length: {length}\r\n");
+        let put = bench.ask_raw(&format!("PUT {URL}/a%20{length}"), &headers, &content).await;
+        assert!(put.status == 201 && put.body.is_empty() && put.header("etag").is_none(), "{put:?}");
+        let got = bench.ask(&format!("GET /b/bucket/in/a%20{length}"), "", b"").await;
+        assert!(got.status == 200 && got.body == content, "{length} bytes: {}", got.status);
+        assert!(got.header("content-type") != Some("text/html") && got.header("content-language").is_none());
+    }
+    bench.stop().await;
+}
+
+/// No request here has sent its body when the response comes.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_cannot_be_stored_is_refused_before_its_body() {
+    let bench = bench(true).await;
+    let too_large = format!("content-length: {}\r\n", BYTES_LEFT + 1);
+    for (name, headers, status) in [
+        ("a", too_large.as_str(), 413),
+        ("a", "transfer-encoding: chunked\r\n", 411),
+        ("a", "content-length: 3\r\ncontent-range: bytes 3-5/6\r\n", 400),
+        ("sub%2Fa", "content-length: 3\r\n", 400),
+        (".profile", "content-length: 3\r\n", 400),
+    ] {
+        let headers = format!("{headers}expect: 100-continue\r\n");
+        let put = bench.ask_raw(&format!("PUT {URL}/{name}"), &headers, b"").await;
+        assert_eq!(put.status, status, "{name}: {headers}");
+    }
+    assert_eq!(bench.ask("GET /b/bucket/in/a", "", b"").await.status, 404);
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_that_reads_takes_no_file() {
+    let bench = bench(false).await;
+    assert_eq!(bench.ask_raw(&format!("PUT {URL}/a"), "content-length: 0\r\n", b"").await.status, 404);
+    assert_eq!(bench.ask("GET /b/bucket/in/a", "", b"").await.status, 404);
+    bench.stop().await;
+}
