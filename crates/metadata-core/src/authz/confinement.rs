@@ -31,6 +31,7 @@ fn by_prefix(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
         AccessRequest::Operation(_)
         | AccessRequest::SeeBucket(_)
         | AccessRequest::Permission(..)
+        | AccessRequest::PermissionAt(..)
         | AccessRequest::ChangeHistory(..)
         | AccessRequest::Scope(_) => return None,
     };

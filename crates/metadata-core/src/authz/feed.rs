@@ -7,7 +7,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
 
 use super::lookup::{Listing, listing};
 use super::policies::DELIMITER;
-use super::{AccessRequest, Authorized, S3Action, Target, Viewer, authorize, denied};
+use super::{AccessRequest, Authorized, S3Action, Target, Viewer, authorize, denied, folders};
 use crate::kv::KvRead;
 use crate::query;
 use crate::rows;
@@ -44,7 +44,7 @@ pub fn change_feed(
     let listed = listing(kv, &viewer, bucket, prefix, S3Action::ListBucket)?;
     require_level(kv, RELEASE_0_9)?;
     let sees_history = may_see_history(kv, &viewer, &listed)?;
-    let visible_after = if sees_history { 0 } else { rights_since(kv, &viewer, listed.bucket_id)? };
+    let visible_after = if sees_history { 0 } else { rights_since(kv, &viewer, &listed)? };
     Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after, sees_history }))
 }
 
@@ -53,7 +53,8 @@ fn may_see_history(kv: &dyn KvRead, viewer: &Viewer, listed: &Listing) -> Result
     Ok(authorize(kv, viewer, AccessRequest::Target(target, S3Action::ListBucketVersions))?.is_allowed())
 }
 
-fn rights_since(kv: &dyn KvRead, viewer: &Viewer, bucket: BucketId) -> Result<u64, DfsError> {
+fn rights_since(kv: &dyn KvRead, viewer: &Viewer, listed: &Listing) -> Result<u64, DfsError> {
+    let bucket = listed.bucket_id;
     let mut since = viewer.row().position.max(query::system::feed(kv, bucket)?.access_changed);
     if viewer.restriction.is_some() {
         since = since.max(query::credential(kv, viewer.credential())?.map_or(0, |row| row.position));
@@ -61,7 +62,10 @@ fn rights_since(kv: &dyn KvRead, viewer: &Viewer, bucket: BucketId) -> Result<u6
     for subject in viewer.subjects() {
         since = since.max(rows::get::<Permissions>(kv, &(bucket, subject))?.map_or(0, |row| row.position));
     }
-    Ok(since)
+    Ok(folders::covering(kv, viewer, bucket, &listed.prefix)?
+        .iter()
+        .map(|row| row.position)
+        .fold(since, u64::max))
 }
 
 /// The feed from which notifications are sent, while their author may list the bucket. Also gives that user.

@@ -8,7 +8,7 @@ use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, UploadId};
 
 use super::{
     AccessRequest, Action, Authorized, BucketChange, Decision, S3Action, ScopeRequest, Target, Viewer,
-    authorize, denied, require, scope,
+    authorize, denied, folders, require, scope,
 };
 use crate::kv::KvRead;
 use crate::query::system::{bucket_by_id, bucket_by_name, head, upload};
@@ -87,6 +87,20 @@ pub fn bucket_to_go_on(
     key: &str,
 ) -> Result<v1::BucketRow, DfsError> {
     Ok(find_key(kv, viewer, name, key, S3Action::PutObject, true)?.into_inner())
+}
+
+/// The bucket, if the viewer may set a grant of this folder to these actions.
+pub fn bucket_for_grant(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    name: &str,
+    prefix: &str,
+    actions: u32,
+) -> Result<v1::BucketRow, DfsError> {
+    let bucket = bucket_by_name(kv, name)?.ok_or_else(|| not_seen(viewer, name, false))?;
+    folders::may_set(|request| authorize(kv, viewer, request), &bucket, prefix, actions)?
+        .or_hidden(|| not_seen(viewer, name, true))?;
+    Ok(bucket)
 }
 
 /// The bucket, if the viewer may do anything in it. Errors: `bucket_not_found`, and `permission_denied` for viewers with a
@@ -246,7 +260,7 @@ fn authorize_file(
         }
         (true, None) => Decision::ALLOW,
     };
-    if let Decision::OutOfScope(_) = before {
+    if let Decision::OutOfScope(_) | Decision::OutsideFolders(_) = before {
         return Err(missing());
     }
     let mut decision = Decision::Allow(before.or_hidden(hidden)?);
@@ -258,7 +272,7 @@ fn authorize_file(
         let deletes = matches!(called, S3Action::DeleteObject | S3Action::DeleteObjectVersion);
         let is_seen = file.row.is_some()
             || deletes
-            || ask(AccessRequest::Permission(bucket, Action::History))?.is_allowed();
+            || ask(AccessRequest::PermissionAt(target, Action::History))?.is_allowed();
         if !is_seen
             || !ask(AccessRequest::Scope(ScopeRequest::Version(file.file_id, file.version)))?.is_allowed()
         {
@@ -268,6 +282,9 @@ fn authorize_file(
     let with_version = Target { version: found.as_ref().ok().and_then(|file| file.row.as_ref()), ..target };
     if bucket.has_access_row {
         decision = ask(AccessRequest::Target(with_version, called))?;
+    }
+    if let Decision::OutsideFolders(_) = decision {
+        return Err(missing());
     }
     if decision.is_allowed() && found.as_ref().is_ok_and(|file| !file.current) {
         decision = ask(AccessRequest::Target(with_version, S3Action::GetObjectVersion))?;
@@ -350,7 +367,8 @@ fn authorize_upload(
         }
         // The row of a committed upload has no key any more, and only says what the commit answered.
         Some(bucket) if !bucket.has_access_row => {
-            authorize(kv, viewer, AccessRequest::Permission(bucket, Action::Write))?
+            let target = Target { goes_on: true, ..Target::of(bucket) };
+            authorize(kv, viewer, AccessRequest::PermissionAt(target, Action::Write))?
         }
         _ => Decision::ALLOW,
     };

@@ -7,8 +7,8 @@
 //! 2. The role (`rights.rs`) and the restriction of the credential are upper bounds. So is an open import (`confinement.rs`).
 //! 3. What the policy of a bucket forbids, no caller may do.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
-//! 5. Others need a permission: their own, one of a group of theirs, or one of all users (`permissions.rs`). Or an ACL or
-//!    the policy lets them in (`rules.rs`).
+//! 5. Others need a permission: their own, one of a group of theirs, or one of all users (`permissions.rs`), for the
+//!    bucket or for a folder that holds the key (`folders.rs`). Or an ACL or the policy lets them in (`rules.rs`).
 //! 6. The request must be within the scope of the caller's ticket or link (`scope.rs`). A command does not carry the
 //!    ticket, so only the leader checks that one.
 //!
@@ -18,6 +18,7 @@
 pub(crate) mod begun_read;
 mod confinement;
 pub(crate) mod feed;
+pub(crate) mod folders;
 pub(crate) mod given;
 pub(crate) mod lists;
 pub(crate) mod lookup;
@@ -28,6 +29,7 @@ pub mod rights;
 mod rules;
 mod s3_action;
 mod scope;
+pub(crate) mod summary;
 mod tags;
 mod viewer;
 
@@ -67,6 +69,10 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
         AccessRequest::Bucket(bucket, action) | AccessRequest::Permission(bucket, action) => {
             let called = permissions::of_bucket(action);
             permissions::act(kv, viewer, &Target::of(bucket), RequiredRight::of(action, called), called)?
+        }
+        AccessRequest::PermissionAt(target, action) => {
+            let called = permissions::of_bucket(action);
+            permissions::act(kv, viewer, &target, RequiredRight::of(action, called), called)?
         }
         AccessRequest::ChangeHistory(target, called) => {
             permissions::act(kv, viewer, &target, RequiredRight::Action(Action::History), called)?
@@ -110,6 +116,8 @@ pub enum AccessRequest<'a> {
     /// Whether the caller has this permission in the bucket, for whichever key. It qualifies a request that is authorized by
     /// itself: for example, those who may see the history are told that a file was deleted.
     Permission(&'a v1::BucketRow, Action),
+    /// The same for one key, so that a folder grant counts too.
+    PermissionAt(Target<'a>, Action),
     /// Whether the caller has all of [`Action::History`], and not only [`Actions::VERSIONS`]. It qualifies a request in the same
     /// way. A policy can allow it too, by the name that is given.
     ChangeHistory(Target<'a>, Option<S3Action>),
@@ -151,6 +159,8 @@ pub enum Decision {
     Deny(DfsError),
     /// The principal may do this, but the ticket or link is for something else.
     OutOfScope(DfsError),
+    /// The caller knows the bucket only by folder grants, and none of them covers this. No file exists there for the caller.
+    OutsideFolders(DfsError),
     /// The caller gets the same response as if the thing did not exist.
     Hidden,
 }
@@ -166,7 +176,7 @@ impl Decision {
     pub fn or_hidden(self, hidden: impl FnOnce() -> DfsError) -> Result<Authorized<()>, DfsError> {
         match self {
             Self::Allow(proof) => Ok(proof),
-            Self::Deny(error) | Self::OutOfScope(error) => Err(error),
+            Self::Deny(error) | Self::OutOfScope(error) | Self::OutsideFolders(error) => Err(error),
             Self::Hidden => Err(hidden()),
         }
     }

@@ -10,7 +10,7 @@ use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
 use dfs_types::{Action, Actions, BucketId, DfsError};
 
 use super::rights::{self, Operation};
-use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied};
+use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied, folders};
 use crate::kv::KvRead;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
@@ -62,12 +62,18 @@ pub(super) fn act(
     called: Option<S3Action>,
 ) -> Result<Decision, RowError> {
     let bucket = target.bucket;
-    let allowed = usually_allowed(kv, viewer, bucket)?;
+    let mut allowed = usually_allowed(kv, viewer, bucket)?;
+    let mut in_folder = Actions::NONE;
+    if !needed.is_in(allowed) && viewer.most(bucket) != Actions::NONE {
+        in_folder = folders::granted(kv, viewer, target)?;
+        allowed = allowed.or(viewer.most(bucket).and(in_folder));
+    }
+    let refused = || refusal(kv, viewer, bucket, needed, in_folder);
     let is_given =
         |called| viewer.given.as_ref().is_some_and(|given| given.allows(bucket, target.key, called));
     let is_published = called.is_some_and(is_given);
     let mut is_allowed = needed.is_in(allowed) || is_published;
-    let mut is_known = allowed != Actions::NONE || is_published;
+    let mut is_known = allowed.or(in_folder) != Actions::NONE || is_published;
     if let (Some(rules), Some(called)) = (Rules::of(kv, bucket)?, called) {
         let most = viewer.most(bucket);
         is_allowed |= needed.is_in(most) && rules.allow(viewer, target, called);
@@ -76,19 +82,22 @@ pub(super) fn act(
             return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, called))));
         }
         if !is_allowed && is_known {
-            return Ok(Decision::Deny(rules.explain(viewer, refusal(kv, viewer, bucket, needed)?)));
+            return Ok(Decision::Deny(rules.explain(viewer, refused()?)));
         }
     }
     Ok(match (is_allowed, is_known) {
         (true, _) => Decision::ALLOW,
-        (false, true) => Decision::Deny(refusal(kv, viewer, bucket, needed)?),
-        (false, false) => Decision::Hidden,
+        (false, true) => Decision::Deny(refused()?),
+        (false, false) => folders::outside(kv, viewer, bucket)?,
     })
 }
 
 /// Whether the caller may know that a bucket exists. All who may do anything in it may know that.
 pub(super) fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Decision, RowError> {
-    let allowed = usually_allowed(kv, viewer, bucket)?;
+    let mut allowed = usually_allowed(kv, viewer, bucket)?;
+    if allowed == Actions::NONE {
+        allowed = viewer.most(bucket).and(folders::granted_anywhere(kv, viewer, bucket)?);
+    }
     let Some(rules) = Rules::of(kv, bucket)? else {
         return Ok(if allowed == Actions::NONE { Decision::Hidden } else { Decision::ALLOW });
     };
@@ -125,7 +134,8 @@ pub(super) fn setting(
     let most = viewer.without_ticket(bucket);
     let allowed = if viewer.acts_as(&bucket.owner) { most } else { most.and(permitted(kv, viewer, bucket)?) };
     let mut is_allowed = allowed.has(Action::Manage);
-    let mut is_known = allowed != Actions::NONE;
+    let mut is_known =
+        allowed != Actions::NONE || most.and(folders::granted(kv, viewer, target)?) != Actions::NONE;
     match Rules::of(kv, bucket)? {
         // Nobody has set an access list, so the lists only name the owner. Everybody who knows the bucket may see that.
         None => is_allowed |= matches!(called, S3Action::GetBucketAcl | S3Action::GetObjectAcl) && is_known,
@@ -145,8 +155,10 @@ pub(super) fn setting(
     }
     Ok(match (is_allowed, is_known) {
         (true, _) => Decision::ALLOW,
-        (false, true) => Decision::Deny(refusal(kv, viewer, bucket, RequiredRight::Action(Action::Manage))?),
-        (false, false) => Decision::Hidden,
+        (false, true) => {
+            Decision::Deny(refusal(kv, viewer, bucket, RequiredRight::Action(Action::Manage), Actions::NONE)?)
+        }
+        (false, false) => folders::outside(kv, viewer, bucket)?,
     })
 }
 
@@ -223,11 +235,13 @@ pub(crate) fn shared_buckets(kv: &dyn KvRead, viewer: &Viewer) -> Result<BTreeSe
     Ok(found)
 }
 
+/// `in_folder`: what the caller's folder grants allow there.
 fn refusal(
     kv: &dyn KvRead,
     viewer: &Viewer,
     bucket: &v1::BucketRow,
     needed: RequiredRight,
+    in_folder: Actions,
 ) -> Result<DfsError, RowError> {
     let (doing, share) = match needed {
         RequiredRight::Action(Action::Read) => ("read files", "read"),
@@ -245,6 +259,8 @@ fn refusal(
     };
     let why = if !needed.is_in(viewer.most(bucket)) {
         "the role or the credential does not allow it".to_owned()
+    } else if in_folder != Actions::NONE {
+        format!("this folder is shared only to {}: ask the bucket's owner", in_folder.name())
     } else {
         let with = if viewer.is_stranger() { EVERYONE_NAME } else { &viewer.row().name };
         format!("its owner can allow it with `dfsctl bucket share {} {with} --{share}`", bucket.name)

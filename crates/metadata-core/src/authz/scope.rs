@@ -80,6 +80,7 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<&'s
         AccessRequest::Operation(_)
         | AccessRequest::SeeBucket(_)
         | AccessRequest::Permission(..)
+        | AccessRequest::PermissionAt(..)
         | AccessRequest::ChangeHistory(..)
         | AccessRequest::Publication(..) => None,
         AccessRequest::Bucket(bucket, action) => key(&bucket.name, "", action),

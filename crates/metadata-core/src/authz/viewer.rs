@@ -242,7 +242,7 @@ impl Viewer {
     }
 
     /// Those whose permissions this caller has.
-    pub(super) fn subjects(&self) -> impl Iterator<Item = PrincipalId> + '_ {
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = PrincipalId> + '_ {
         let groups = self.principal.groups.iter().filter_map(|id| PrincipalId::from_slice(id).ok());
         let user = (!self.is_stranger()).then_some([self.id, ALL_USERS]);
         user.into_iter().flatten().chain(groups)

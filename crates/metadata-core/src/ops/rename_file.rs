@@ -66,13 +66,22 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
         if let Some(list) = &row.access_list {
             access_lists::given(ctx, Wanted::file(&bucket, &c.to), list, &row.owner)?;
         }
+    } else if gains(ctx, &bucket, c, S3Action::GetObject)? {
+        return refuse(
+            ErrorCode::PermissionDenied,
+            "you may not read this file, so you may not move it to where you could",
+        );
     }
     check_version(Some(&head), c.if_version)?;
     let target = versions::head(ctx, bucket_id, &c.to)?;
     check_version(target.as_ref(), c.if_to_version)?;
-    // Older versions would go along, and a policy can allow more under the new name. Who may not see them leaves them behind.
+    // Older versions would go along, and a policy or a folder grant can allow more under the new name. Who may not see them leaves
+    // them behind.
     let history = AccessRequest::Target(Wanted::file(&bucket, &c.from), S3Action::GetObjectVersion);
-    let leaves_history = bucket.has_access_row && !ctx.authorize(history)?.is_allowed();
+    let leaves_history = match bucket.has_access_row {
+        true => !ctx.authorize(history)?.is_allowed(),
+        false => gains(ctx, &bucket, c, S3Action::GetObjectVersion)?,
+    };
     let is_guarded = is_guarded(ctx, &bucket, &c.from)?;
     let stays = leaves_history || is_guarded || published::has_many(ctx, file_of(&head)?)?;
     let writes_over = versioning::has_versions(&bucket) || target.is_some() || stays;
@@ -115,6 +124,12 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
         ctx.put::<Heads>(&(bucket_id, Tail(c.to.clone())), &head);
     }
     Ok(v1::CommandResult { file_id: id, version, ..Default::default() })
+}
+
+/// Whether the caller may do this under the new name and not under the old one, which a folder grant can cause.
+fn gains(ctx: &Ctx<'_>, bucket: &v1::BucketRow, c: &v1::RenameFile, called: S3Action) -> Result<bool, Fault> {
+    let ask = |key: &str| ctx.authorize(AccessRequest::Target(Wanted::file(bucket, key), called));
+    Ok(!ask(&c.from)?.is_allowed() && ask(&c.to)?.is_allowed())
 }
 
 /// Whether the versions must stay under this name. They must if the policy has a condition about tags, because the tags of

@@ -1,21 +1,22 @@
 //! RenamePrefix: renames all files of a folder in one command, each as `rename_file.rs` does. If one cannot move, none does.
 //!
 //! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
-//! Files in the trash stay under their old names.
+//! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along.
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_RENAMED_FILES, MAX_RENAMED_KEY_BYTES};
-use dfs_types::{BucketId, DfsError, ErrorCode};
+use dfs_types::{Action, Actions, BucketId, DfsError, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::rename_file::{self, compares_tags};
-use crate::authz::S3Action;
+use crate::authz::{AccessRequest, S3Action, Target};
 use crate::rights::Operation;
+use crate::rows::folder_grants::FolderGrants;
 use crate::rows::heads::Heads;
 use crate::rows::published::PublicationsByKey;
-use crate::rows::{self, Tail};
+use crate::rows::{self, Pair, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets};
+use crate::rules::{access_lists, buckets, folder_grants};
 
 const HEADS_PER_SCAN: usize = 256;
 
@@ -53,7 +54,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
     }
     let rename = |(from, _): (String, v1::HeadRow)| v1::RenameFile {
         bucket_id: c.bucket_id.clone(),
-        to: format!("{}{}", c.to, &from[c.from.len()..]),
+        to: new_name(c, &from),
         from,
         ..Default::default()
     };
@@ -61,7 +62,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
     if renames.iter().map(|one| one.from.len() + one.to.len()).sum::<usize>() > MAX_RENAMED_KEY_BYTES {
         return too_large(format!("the old and new keys have more than {MAX_RENAMED_KEY_BYTES} bytes"));
     }
-    if let Some(why) = obstacle(ctx, c, bucket_id, &bucket)? {
+    let grants = folder_grants::below(ctx.kv(), bucket_id, &c.from)?;
+    if let Some(why) = obstacle(ctx, c, bucket_id, &bucket, &grants)? {
         return refuse(
             ErrorCode::FailedPrecondition,
             format!("{why}, so the folder cannot move in one step"),
@@ -80,7 +82,17 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
             fatal => fatal,
         })?;
     }
+    // Only now, because the caller may have needed them for the files.
+    for grant in grants {
+        let ((_, _, Tail(folder)), _) = &grant;
+        let prefix = new_name(c, folder);
+        folder_grants::rename(ctx, grant, prefix)?;
+    }
     Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
+}
+
+fn new_name(c: &v1::RenamePrefix, key: &str) -> String {
+    format!("{}{}", c.to, &key[c.from.len()..])
 }
 
 /// The first `most` files below a prefix that are not deleted. `examined` counts the heads of the whole command.
@@ -122,7 +134,19 @@ fn obstacle(
     c: &v1::RenamePrefix,
     bucket_id: BucketId,
     bucket: &v1::BucketRow,
+    grants: &[Pair<FolderGrants>],
 ) -> Result<Option<&'static str>, Fault> {
+    for ((_, _, Tail(folder)), row) in grants {
+        let folder = new_name(c, folder);
+        if forms::folder(&folder).is_err() {
+            return Ok(Some("the new name of a shared folder in it would be too long"));
+        }
+        if !may_carry(ctx, bucket_id, Target::file(bucket, &folder), Actions::known(row.actions))? {
+            return Ok(Some(
+                "a grant of the folder would give more under the new name than you may do there",
+            ));
+        }
+    }
     // The queue of versions to publish has one row for each position.
     if bucket.publish != 0 {
         return Ok(Some("the bucket publishes its files"));
@@ -136,6 +160,20 @@ fn obstacle(
     // Only the leader can open tags, and a command carries its verdict on one file.
     let policy = access_lists::rules(ctx, bucket)?.policy;
     Ok(policy.as_ref().is_some_and(compares_tags).then_some("the bucket's policy has a condition on tags"))
+}
+
+/// Whether the caller may bring a grant to this folder. Otherwise a holder who writes in the whole bucket could take a grant to
+/// any free name, and see what was deleted there.
+fn may_carry(ctx: &Ctx<'_>, bucket: BucketId, folder: Target<'_>, actions: Actions) -> Result<bool, Fault> {
+    let has_trash = || rows::first::<Heads>(ctx.kv(), &(bucket, Tail(folder.key.to_owned())));
+    let history = (actions.sees_versions() && has_trash()?.is_some()).then_some(Action::History);
+    let others = [Action::Read, Action::Write, Action::Delete].into_iter().filter(|one| actions.has(*one));
+    for action in others.chain(history) {
+        if !ctx.authorize(AccessRequest::Target(folder, action.into()))?.is_allowed() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn too_large<T>(why: String) -> Result<T, Fault> {

@@ -78,7 +78,9 @@ pub(crate) fn may(ctx: &Ctx<'_>, target: Target<'_>, called: S3Action) -> Result
 pub(crate) fn allows(ctx: &Ctx<'_>, request: AccessRequest<'_>) -> Result<bool, Fault> {
     match ctx.authorize(request)? {
         Decision::Allow(_) => Ok(true),
-        Decision::Deny(error) | Decision::OutOfScope(error) => Err(error.into()),
+        Decision::Deny(error) | Decision::OutOfScope(error) | Decision::OutsideFolders(error) => {
+            Err(error.into())
+        }
         Decision::Hidden => Ok(false),
     }
 }

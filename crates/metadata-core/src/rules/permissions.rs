@@ -4,6 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_PERMISSIONS;
 use dfs_types::{BucketId, PrincipalId};
 
+use super::folder_grants;
 use crate::ops::ctx::Ctx;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
@@ -23,18 +24,18 @@ pub(crate) fn delete(ctx: &mut Ctx<'_>, bucket: BucketId, subject: PrincipalId) 
     Ok(true)
 }
 
-/// All permissions of a bucket that goes.
+/// All permissions and folder grants of a bucket that goes.
 pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {
     for ((_, subject), _) in rows::scan::<Permissions>(ctx.kv(), &bucket, None, MAX_PERMISSIONS)? {
         delete(ctx, bucket, subject)?;
     }
-    Ok(())
+    folder_grants::drop_bucket(ctx, bucket)
 }
 
-/// All permissions of a user or group that goes.
+/// All permissions and folder grants of a user or group that goes.
 pub(crate) fn drop_subject(ctx: &mut Ctx<'_>, subject: PrincipalId) -> Result<(), RowError> {
     for ((_, bucket), ()) in rows::scan::<PermissionsBySubject>(ctx.kv(), &subject, None, MAX_PERMISSIONS)? {
         delete(ctx, bucket, subject)?;
     }
-    Ok(())
+    folder_grants::drop_subject(ctx, subject)
 }

@@ -1,0 +1,39 @@
+//! What a caller may do in a folder, for programs that offer only that. It allows nothing: each request is authorized by itself.
+
+use dfs_proto::v1;
+use dfs_types::DfsError;
+
+use super::rights::Operation;
+use super::{AccessRequest, Action, S3Action, Target, Viewer, authorize};
+use crate::kv::KvRead;
+use crate::query::publishing_refusal;
+use crate::rules::features::{self, RELEASE_0_6, RELEASE_0_10};
+
+/// The viewer's rights below a prefix.
+pub fn rights_in(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+    prefix: &str,
+) -> Result<v1::Rights, DfsError> {
+    let may = |operation: Operation, request: AccessRequest<'_>| -> Result<bool, DfsError> {
+        Ok(authorize(kv, viewer, AccessRequest::Operation(operation))?.is_allowed()
+            && authorize(kv, viewer, request)?.is_allowed())
+    };
+    let here = |called| AccessRequest::Target(Target::file(bucket, prefix), called);
+    let level = features::level(kv)?;
+    let manage = may(Operation::SetBucket, AccessRequest::Bucket(bucket, Action::Manage))?;
+    Ok(v1::Rights {
+        read: may(Operation::OpenRead, here(S3Action::GetObject))?,
+        write: may(Operation::PutInline, here(S3Action::PutObject))?,
+        delete: may(Operation::Delete, here(S3Action::DeleteObject))?,
+        versions: may(Operation::ListVersions, here(S3Action::ListBucketVersions))?,
+        purge: may(Operation::Delete, here(S3Action::DeleteObjectVersion))?,
+        share: manage && (prefix.is_empty() || level >= RELEASE_0_10),
+        link: may(Operation::CreateLink, here(S3Action::GetObject))?,
+        publish: level >= RELEASE_0_6
+            && may(Operation::Publish, here(S3Action::PutObjectAcl))?
+            && publishing_refusal(kv, viewer, bucket)?.is_none(),
+        manage,
+    })
+}
