@@ -198,6 +198,12 @@ cases! {
     share_bucket: ShareBucketRequest, Manage, |t| {
         mutation: mutation(), bucket: t.bucket.clone(), with: "bob".into(), actions: 3
     };
+    share_folder: ShareFolderRequest, Manage, |t| {
+        mutation: mutation(), path: format!("/{}/folder/", t.bucket), with: "bob".into(), actions: 3
+    };
+    list_folder_grants: ListFolderGrantsRequest, List, |t| { path: format!("/{}/", t.bucket) };
+    list_shared_folders: ListSharedFoldersRequest, Anything, |t| {};
+    list_grantees: ListGranteesRequest, Manage, |t| { bucket: t.bucket.clone() };
     // A user who has any right in the bucket sees whose it is.
     get_bucket_access: GetBucketAccessRequest, See, |t| {
         name: t.bucket.clone(), setting: v1::AccessSetting::List.into()

@@ -6,14 +6,14 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_ERASE_POSTPONEMENT_MS, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
 use metadata_core::authz::{
-    ALL_USERS, ALL_USERS_NAME, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer,
+    AccessRequest, Action, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer, authorize,
 };
 use metadata_core::coding_obstacles::RecodeDemand;
 use metadata_core::kv::KvRead;
 use metadata_core::{policy, query};
 
 use super::access::{check_level, is_public};
-use crate::handlers::users::principals::{name_of, named};
+use crate::handlers::users::principals::{grantee, name_of, named};
 use crate::keyring::FIRST_KEK_GENERATION;
 use crate::pipeline::session::{Session, cluster_row};
 
@@ -29,8 +29,13 @@ fn message(
     row: &v1::BucketRow,
     position: u64,
 ) -> Result<v1::Bucket, DfsError> {
-    let conversion = query::conversion(kv, BucketId::from_slice(&row.bucket_id)?)?;
     let managed = query::as_manager(kv, viewer, row)?;
+    let mut conversion = query::conversion(kv, BucketId::from_slice(&row.bucket_id)?)?;
+    // It counts the files of the whole bucket, which the holder of a folder grant must not learn.
+    let lists = AccessRequest::Permission(row, Action::List);
+    if conversion.is_some() && managed.is_none() && !authorize(kv, viewer, lists)?.is_allowed() {
+        conversion = None;
+    }
     Ok(v1::Bucket {
         bucket_id: row.bucket_id.clone(),
         name: row.name.clone(),
@@ -246,17 +251,13 @@ impl Session {
     pub(crate) async fn share_bucket(&self, request: v1::ShareBucketRequest) -> Result<v1::Bucket, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (_, view) = self.bucket_to_change(&name, &[BucketChange::Native]).await?;
-        let subject = match request.with.as_str() {
-            ALL_USERS_NAME => ALL_USERS.to_vec().into(),
-            EVERYONE_NAME => {
-                check_level(&view)?;
-                EVERYONE.to_vec().into()
-            }
-            with => named(&view, with)?.principal_id,
-        };
+        let subject = grantee(&view, &request.with)?;
+        if subject == EVERYONE {
+            check_level(&view)?;
+        }
         let kind = Kind::SetPermission(v1::SetPermission {
             bucket: name.to_string(),
-            subject_id: subject,
+            subject_id: subject.to_vec().into(),
             actions: request.actions,
         });
         let result = self.propose(&request.mutation, kind).await?;

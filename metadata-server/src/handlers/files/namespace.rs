@@ -111,7 +111,11 @@ impl Session {
         }
         let earlier = request.restore_point.map(|point| self.earlier_versions(view, point, &entries));
         let earlier = earlier.transpose()?.unwrap_or_default();
-        Ok(v1::ListResponse { entries, earlier, next_cursor: page.next_cursor, position })
+        let rights = match is_stranger || self.viewer()?.has_ticket() {
+            true => None,
+            false => Some(query::rights_in(view, self.viewer()?, bucket, &request.prefix)?),
+        };
+        Ok(v1::ListResponse { entries, earlier, next_cursor: page.next_cursor, position, rights })
     }
 
     pub(crate) async fn list_versions(

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, RequestId};
-use metadata_core::authz::{ALL_USERS, ALL_USERS_NAME, EVERYONE, STRANGER_NAME, Viewer};
+use metadata_core::authz::{ALL_USERS, ALL_USERS_NAME, EVERYONE, EVERYONE_NAME, STRANGER_NAME, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::{ApiKey, equal};
@@ -75,6 +75,22 @@ pub(crate) fn named(kv: &dyn KvRead, name: &str) -> Result<v1::PrincipalRow, Dfs
     query::principal_by_name(kv, name)?.ok_or_else(|| {
         DfsError::new(ErrorCode::PrincipalNotFound, format!("there is no user or group {name:?}"))
     })
+}
+
+/// With whom something is shared. Names have no capitals, so `Jonas` can only mean `jonas`. But `Everyone` may be meant as a group,
+/// and would make a bucket public.
+pub(crate) fn grantee(kv: &dyn KvRead, typed: &str) -> Result<PrincipalId, DfsError> {
+    let name = typed.trim().to_ascii_lowercase();
+    let (many, meaning) = match name.as_str() {
+        ALL_USERS_NAME => (ALL_USERS, "all users of the cluster"),
+        EVERYONE_NAME => (EVERYONE, "anybody, also without a credential"),
+        _ => return PrincipalId::from_slice(&named(kv, &name)?.principal_id),
+    };
+    if name != typed {
+        let message = format!("no user or group is called {typed:?}: write {name:?} if you mean {meaning}");
+        return Err(DfsError::new(ErrorCode::PrincipalNotFound, message));
+    }
+    Ok(many)
 }
 
 impl Session {

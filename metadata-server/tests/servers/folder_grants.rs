@@ -1,0 +1,144 @@
+//! Folder grants through the service: a holder who tries everything outside the folder, S3, rights in lists, and names.
+
+use dfs_proto::v1;
+use dfs_types::ErrorCode;
+use test_requests::{Need, Things, is_refusal};
+
+use crate::gateway::{new_key, signed};
+use crate::matrix::{OPERATIONS, try_one};
+use crate::support::{Client, TestServer, code, mutation};
+
+const READ: u32 = 3;
+const EDIT: u32 = 79;
+
+fn share(path: &str, with: &str, actions: u32) -> v1::ShareFolderRequest {
+    v1::ShareFolderRequest { mutation: mutation(), path: path.into(), with: with.into(), actions }
+}
+
+fn put(key: &str) -> v1::PutInlineRequest {
+    let path = format!("/photos/{key}");
+    v1::PutInlineRequest { mutation: mutation(), path, content: "one".into(), ..Default::default() }
+}
+
+fn list(prefix: &str) -> v1::ListRequest {
+    v1::ListRequest { bucket: "photos".into(), prefix: prefix.into(), ..Default::default() }
+}
+
+/// Ann, and Jonas, who may edit `mine/` of her bucket.
+async fn with_holder(server: &TestServer) -> (Client, Client, Things) {
+    let mut ann = server.client_with(Some(&server.principal("ann", v1::Role::User).await));
+    let jonas = server.client_with(Some(&server.principal("jonas", v1::Role::User).await));
+    server.principal("bob", v1::Role::User).await;
+    let things = Things::make(&mut server.admin(), &mut ann, "photos", &[]).await.unwrap();
+    ann.share_folder(share("/photos/mine/", "jonas", EDIT)).await.unwrap();
+    (ann, jonas, things)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_is_refused_every_operation_outside_the_folder() {
+    let server = TestServer::start().await;
+    let (mut ann, mut jonas, things) = with_holder(&server).await;
+    for (operation, need) in OPERATIONS {
+        if *operation != "GetBucket" && ![Need::Anything, Need::Whole, Need::User].contains(&need(&things)) {
+            let answer = try_one(&mut jonas, &things, operation).await;
+            assert!(answer.is_some_and(is_refusal), "{operation}: {answer:?}");
+        }
+    }
+
+    // No program takes it for a grant of the bucket.
+    let get = || v1::GetBucketRequest { name: "photos".into() };
+    assert_eq!(ann.get_bucket(get()).await.unwrap().into_inner().permissions, []);
+    assert_eq!(jonas.get_bucket(get()).await.unwrap().into_inner().usage, None);
+    assert_eq!(jonas.list_buckets(v1::ListBucketsRequest::default()).await.unwrap().into_inner().buckets, []);
+
+    // A rename into the folder does not tell the old name, and no cursor leaves the folder.
+    let (from, to) = ("/photos/x".into(), "/photos/mine/y".into());
+    let rename = v1::RenameRequest { mutation: mutation(), from, to, ..Default::default() };
+    let after = Some(ann.rename(rename).await.unwrap().into_inner().position - 1);
+    let feed = v1::ListChangesRequest {
+        bucket: "photos".into(),
+        prefix: "mine/".into(),
+        after,
+        ..Default::default()
+    };
+    let changes = jonas.list_changes(feed).await.unwrap().into_inner().changes;
+    assert_eq!(Vec::from_iter(changes.iter().map(|change| change.key.as_str())), ["mine/y"]);
+    let trash = v1::ListRequest { include_deleted: true, start_after: "a".into(), ..list("mine/") };
+    assert_eq!(jonas.list(trash).await.unwrap().into_inner().entries.len(), 1);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_uploads_links_and_uses_s3_in_the_folder() {
+    let server = TestServer::start().await;
+    let (mut ann, mut jonas, _) = with_holder(&server).await;
+    let begin =
+        v1::InitUploadRequest { mutation: mutation(), path: "/photos/mine/big".into(), ..Default::default() };
+    let upload_id = jonas.init_upload(begin).await.unwrap().into_inner().upload_id;
+    jonas
+        .abort_upload(v1::AbortUploadRequest { mutation: mutation(), upload_id, ..Default::default() })
+        .await
+        .unwrap();
+    let (link_id, path) = (vec![7; 16].into(), "/photos/mine/".into());
+    let link = v1::CreateLinkRequest { mutation: mutation(), link_id, path, ..Default::default() };
+    jonas.create_link(link).await.unwrap();
+
+    let key = new_key(&mut jonas).await;
+    let by_s3 = async |method: &str, path: &str| {
+        server.gateway_with(&server.admit(signed(&key, method, path)).await.ticket)
+    };
+    by_s3("PUT", "/photos/mine/a").await.put_inline(put("mine/a")).await.unwrap();
+    assert_eq!(code(by_s3("PUT", "/photos/a").await.put_inline(put("a")).await), ErrorCode::PermissionDenied);
+    let mut lister = by_s3("GET", "/photos").await;
+    assert_eq!(lister.list(list("mine/")).await.unwrap().into_inner().entries.len(), 1);
+    for prefix in ["", "mine", "folder/"] {
+        assert_eq!(code(lister.list(list(prefix)).await), ErrorCode::PermissionDenied, "{prefix}");
+    }
+    assert!(ann.share_folder(share("/photos/mine/", "jonas", 0)).await.unwrap().into_inner().changed);
+    assert_eq!(code(lister.list(list("mine/")).await), ErrorCode::PermissionDenied);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_has_the_rights_of_its_caller() {
+    let server = TestServer::start().await;
+    let (mut ann, mut jonas, _) = with_holder(&server).await;
+    ann.share_folder(share("/photos/folder/", "authenticated", READ)).await.unwrap();
+    let reader = v1::Rights { read: true, link: true, ..Default::default() };
+    let editor = v1::Rights { write: true, delete: true, versions: true, ..reader };
+    let owner = v1::Rights { purge: true, share: true, publish: true, manage: true, ..editor };
+    assert_eq!(ann.list(list("")).await.unwrap().into_inner().rights, Some(owner));
+    assert_eq!(jonas.list(list("mine/")).await.unwrap().into_inner().rights, Some(editor));
+    let shared =
+        jonas.list_shared_folders(v1::ListSharedFoldersRequest::default()).await.unwrap().into_inner();
+    assert_eq!(
+        Vec::from_iter(shared.folders.iter().map(|folder| (folder.path.as_str(), folder.rights))),
+        [("/photos/folder/", Some(reader)), ("/photos/mine/", Some(editor))]
+    );
+    for (path, with, actions) in [
+        ("/photos/", "bob", READ),
+        ("/photos/mine", "bob", READ),
+        ("/photos/mine/", "bob", 63),
+        ("/photos/mine/", "everyone", READ),
+    ] {
+        let refused = ann.share_folder(share(path, with, actions)).await;
+        assert_eq!(code(refused), ErrorCode::InvalidArgument, "{path} {with} {actions}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_administrators_are_offered_names_that_they_do_not_know() {
+    let server = TestServer::start().await;
+    let (ann, ..) = with_holder(&server).await;
+    let offered = async |mut client: Client, prefix: &str| {
+        let request = v1::ListGranteesRequest { bucket: "photos".into(), prefix: prefix.into() };
+        let found = client.list_grantees(request).await.unwrap().into_inner().grantees;
+        Vec::from_iter(found.into_iter().map(|grantee| grantee.name))
+    };
+    assert_eq!(offered(ann.clone(), "").await, ["jonas"]);
+    assert!(offered(ann.clone(), "bo").await.is_empty());
+    assert_eq!(offered(ann, "Bob").await, ["bob"]);
+    assert_eq!(offered(server.admin(), "bo").await, ["bob"]);
+    server.stop().await;
+}
