@@ -1,5 +1,5 @@
-//! The share links of a folder that is moved or deleted. Such a link names a prefix, so it would give the files of a later folder
-//! with that name.
+//! The share links and grants of a folder that is moved or deleted. They name a prefix, so they would give the files of a later
+//! folder with that name.
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
@@ -17,6 +17,8 @@ pub struct FolderLinks {
     pub links: Vec<v1::LinkInfo>,
     /// Why only the caller's own links could be searched, if even those. None: `links` has those of all users.
     pub incomplete: Option<DfsError>,
+    /// As [`Client::folder_grants`] finds them.
+    pub grants: Vec<v1::FolderGrant>,
 }
 
 /// The result of [`Client::end_folder_links`]. It leaves out links that had ended before.
@@ -28,14 +30,17 @@ pub struct EndedLinks {
     pub kept: Vec<(v1::LinkInfo, DfsError)>,
     /// As in [`FolderLinks`].
     pub incomplete: Option<DfsError>,
+    pub ended_grants: Vec<v1::FolderGrant>,
+    /// Grants that still hold, each with the reason.
+    pub kept_grants: Vec<(v1::FolderGrant, DfsError)>,
 }
 
 impl Client {
-    /// The links of all users to a folder and to the folders below it, for a caller who may delete the files there. `folder` is
-    /// `/bucket/key/`, with a slash at its end.
+    /// The links of all users to a folder and to the folders below it, and the grants of these, for a caller who may delete the
+    /// files there. `folder` is `/bucket/key/`, with a slash at its end.
     pub async fn folder_links(&self, folder: &str) -> Result<FolderLinks> {
         let mut found = match self.links_of_all_users(folder).await {
-            Ok(links) => FolderLinks { links, incomplete: None },
+            Ok(links) => FolderLinks { links, ..Default::default() },
             Err(error) if error.code == ErrorCode::Unimplemented => {
                 let why = "a metadata server is older than release 0.10";
                 self.own_folder_links(folder, DfsError::new(error.code, why)).await?
@@ -47,13 +52,20 @@ impl Client {
             Err(error) => return Err(error),
         };
         found.links.sort_by(|a, b| (&a.path, &a.user).cmp(&(&b.path, &b.user)));
+        found.grants = match self.folder_grants(folder).await {
+            // The links were refused too, which `incomplete` says.
+            Err(error) if error.code == ErrorCode::PermissionDenied && found.incomplete.is_some() => {
+                Vec::new()
+            }
+            grants => grants?,
+        };
         Ok(found)
     }
 
-    /// Removes the links that [`folder_links`](Self::folder_links) finds. Call it when you move or delete a folder. Below feature
-    /// level 10 it removes only what [`remove_link`](Self::remove_link) can.
+    /// Removes the links and grants that [`folder_links`](Self::folder_links) finds. Call it when you move or delete a folder.
+    /// Below feature level 10 it removes only what [`remove_link`](Self::remove_link) can.
     pub async fn end_folder_links(&self, folder: &str) -> Result<EndedLinks> {
-        let FolderLinks { links, incomplete } = self.folder_links(folder).await?;
+        let FolderLinks { links, incomplete, grants } = self.folder_links(folder).await?;
         let mut result = EndedLinks { incomplete, ..Default::default() };
         let mut removals = futures::stream::iter(links)
             .map(|link| async move { (self.end_folder_link(&link).await, link) })
@@ -63,6 +75,18 @@ impl Client {
                 _ if link.ended => {}
                 Ok(()) => result.ended.push(v1::LinkInfo { ended: true, ..link }),
                 Err(error) => result.kept.push((link, error)),
+            }
+        }
+        let mut revocations = futures::stream::iter(grants)
+            .map(|grant| async move { (self.share_folder(&grant.path, &grant.name, 0).await, grant) })
+            .buffered(CONCURRENT_REMOVALS);
+        while let Some((outcome, grant)) = revocations.next().await {
+            match outcome {
+                // A grant ends with its user or group.
+                Err(error) if error.code != ErrorCode::PrincipalNotFound => {
+                    result.kept_grants.push((grant, error))
+                }
+                _ => result.ended_grants.push(grant),
             }
         }
         Ok(result)
@@ -92,7 +116,7 @@ impl Client {
         // A server that would refuse another path may not have been asked.
         let is_folder = folder.ends_with('/');
         links.retain(|link| is_folder && link.path.ends_with('/') && link.path.starts_with(folder));
-        Ok(FolderLinks { links, incomplete: Some(why) })
+        Ok(FolderLinks { links, incomplete: Some(why), grants: Vec::new() })
     }
 
     async fn end_folder_link(&self, link: &v1::LinkInfo) -> Result<()> {

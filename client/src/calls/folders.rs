@@ -17,7 +17,7 @@ pub enum RenamedPrefix {
 impl Client {
     /// Renames all files of a folder atomically, each as [`rename`](Self::rename) does. `from` and `to` are paths in one bucket,
     /// with or without a closing slash. `to` may hold nothing but its own empty marker. Then call
-    /// [`end_folder_links`](Self::end_folder_links) with the old name.
+    /// [`end_folder_links`](Self::end_folder_links) with the old name. Folder grants move along.
     ///
     /// One step takes up to 1,024 files. It needs feature level 10, and is not possible with publications or a bucket policy on
     /// tags.

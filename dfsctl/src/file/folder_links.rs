@@ -1,11 +1,12 @@
-//! What commands do and say about the share links of a folder that goes. Such a link names a prefix, so it would give the files of
-//! a later folder with that name.
+//! What commands do and say about the share links and grants of a folder that goes. They name a prefix, so they would give the
+//! files of a later folder with that name.
 
 use dfs_client::{Client, DfsError, v1};
 use serde_json::{Value, json};
 
 use super::address::Address;
 use super::interrupted::quoted;
+use crate::folder_grant::{self, grants_json, revoking_command};
 use crate::link::links_json;
 use crate::{CliError, Output, format};
 
@@ -14,6 +15,8 @@ pub(crate) struct LinkReport {
     pub ended: Vec<v1::LinkInfo>,
     /// Links that still work.
     kept: Vec<v1::LinkInfo>,
+    pub ended_grants: Vec<v1::FolderGrant>,
+    kept_grants: Vec<v1::FolderGrant>,
     /// Some links could not be searched.
     incomplete: bool,
     /// One for each of those that work, and for each folder whose links are not all known.
@@ -23,11 +26,11 @@ pub(crate) struct LinkReport {
 }
 
 impl LinkReport {
-    /// Ends the links to this folder and to the folders below it.
+    /// Ends the links and grants of this folder and of the folders below it.
     pub async fn end(client: &Client, folder: &Address) -> Self {
         let failure = |message| {
             let hint = format!(
-                "a link gives whatever is put under its name later. Its maker or an administrator can end it with `{}`",
+                "a link or grant gives whatever is put under its name later. Its maker or an administrator can end it with `{}`",
                 ending_command(folder)
             );
             Some(CliError::failed(message).with_hint(hint))
@@ -35,16 +38,32 @@ impl LinkReport {
         let links = match client.end_folder_links(&folder.folder()).await {
             Ok(links) => links,
             Err(error) => {
-                let message = format!("the share links to {folder} were not ended: {}", error.message);
+                let message =
+                    format!("the share links to {folder} were not ended, nor its grants: {}", error.message);
                 return Self { failure: failure(message), incomplete: true, ..Default::default() };
             }
         };
-        let mut report =
-            Self { ended: links.ended, incomplete: links.incomplete.is_some(), ..Default::default() };
+        let mut report = Self {
+            ended: links.ended,
+            ended_grants: links.ended_grants,
+            incomplete: links.incomplete.is_some(),
+            ..Default::default()
+        };
         report.warnings.extend(links.incomplete.map(|why| incomplete(folder, &why)));
         for (link, why) in links.kept {
             report.warnings.push(format!("{} could not be ended: {}", describe(&link), why.message));
             report.kept.push(link);
+        }
+        for (grant, why) in links.kept_grants {
+            report.warnings.push(format!(
+                "{} could not be ended: {}",
+                folder_grant::describe(&grant),
+                why.message
+            ));
+            report.kept_grants.push(grant);
+        }
+        if !report.kept_grants.is_empty() {
+            report.failure = failure(format!("not all grants of {folder} were ended"));
         }
         if !report.kept.is_empty() {
             report.failure = failure(format!("not all share links to {folder} were ended"));
@@ -52,13 +71,13 @@ impl LinkReport {
         report
     }
 
-    /// Finds the links to these folders and to those below them, and leaves them.
+    /// Finds the links and grants of these folders and of those below them, and leaves them.
     pub async fn find(client: &Client, folders: &[&Address]) -> Self {
         let mut report = Self::default();
         for folder in folders {
-            let (links, why) = match client.folder_links(&folder.folder()).await {
-                Ok(found) => (found.links, found.incomplete),
-                Err(error) => (Vec::new(), Some(error)),
+            let (links, grants, why) = match client.folder_links(&folder.folder()).await {
+                Ok(found) => (found.links, found.grants, found.incomplete),
+                Err(error) => (Vec::new(), Vec::new(), Some(error)),
             };
             report.incomplete |= why.is_some();
             report.warnings.extend(why.map(|why| incomplete(folder, &why)));
@@ -73,6 +92,16 @@ impl LinkReport {
                 ));
                 report.kept.push(link);
             }
+            for grant in grants {
+                if !report.kept_grants.contains(&grant) {
+                    report.warnings.push(format!(
+                        "{} stays, and gives whatever is put there later: `{}` ends it",
+                        folder_grant::describe(&grant),
+                        revoking_command(&grant)
+                    ));
+                    report.kept_grants.push(grant);
+                }
+            }
         }
         report
     }
@@ -84,16 +113,23 @@ impl LinkReport {
     pub fn ended_and_kept_json(&self) -> Value {
         let mut value = self.kept_json();
         value["ended_links"] = links_json(&self.ended).into();
+        value["ended_grants"] = grants_json(&self.ended_grants).into();
         value
     }
 
     pub fn kept_json(&self) -> Value {
-        json!({ "kept_links": links_json(&self.kept), "links_incomplete": self.incomplete })
+        json!({
+            "kept_links": links_json(&self.kept),
+            "kept_grants": grants_json(&self.kept_grants),
+            "links_incomplete": self.incomplete,
+        })
     }
 
-    /// One line for each link that was ended.
+    /// One line for each link and grant that was ended.
     pub fn ended_lines(&self) -> Vec<String> {
-        self.ended.iter().map(|link| format::printable(&format!("ended {}", describe(link)))).collect()
+        let ended =
+            self.ended.iter().map(describe).chain(self.ended_grants.iter().map(folder_grant::describe));
+        ended.map(|what| format::printable(&format!("ended {what}"))).collect()
     }
 
     /// Prints the warnings. Fails if a link that had to end still works.

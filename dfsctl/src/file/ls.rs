@@ -7,9 +7,10 @@ use futures::TryStreamExt;
 use serde_json::{Value, json};
 
 use super::address::{Address, is_folder_marker};
-use crate::{CliError, Context, Exit, format};
+use crate::folder_grant::access_name;
+use crate::{CliError, Context, Exit, bucket, format, table};
 
-/// List buckets, or files
+/// List buckets and the folders that are shared with you, or files
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  dfsctl ls                          the buckets; with -l also how much is in them\n  dfsctl ls dfs://docs/2026/         one level, as a directory\n  dfsctl ls -r -l dfs://docs/        everything, with size, time and version\n  dfsctl ls -r -0 dfs://docs/ | xargs -0 -n1 echo\n  dfsctl ls --output json -r dfs://docs | jq -r '.entries[].path'"
@@ -43,7 +44,7 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> Result<(), CliError>
         return Err(CliError::usage("-0 is for the names of files: name a bucket"));
     }
     if addresses.is_empty() {
-        return crate::bucket::list(&client, args.long, context).await;
+        return list_top(&client, args.long, context).await;
     }
     let mut printer = Printer::new(context, &args);
     let (mut missing, mut any_there) = (None, false);
@@ -55,6 +56,9 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> Result<(), CliError>
                     context.output.error(&earlier);
                 }
             }
+            Err(error) if error.exit == Exit::Denied => {
+                return Err(with_shared(error, &client, address).await);
+            }
             listed => {
                 listed?;
                 any_there = true;
@@ -65,6 +69,51 @@ pub(crate) async fn run(args: LsArgs, context: &Context) -> Result<(), CliError>
         printer.finish()?;
     }
     missing.map_or(Ok(()), Err)
+}
+
+/// The buckets, and then the folders that are shared with the caller.
+async fn list_top(client: &Client, long: bool, context: &Context) -> Result<(), CliError> {
+    let (buckets, folders) = (client.buckets().await?, client.shared_folders().await?);
+    let address = |folder: &v1::SharedFolder| format!("dfs:/{}", folder.path);
+    let mut value = bucket::list_json(&buckets);
+    let json = |folder: &v1::SharedFolder| json!({ "prefix": address(folder), "owner_name": folder.owner_name, "access": access_name(folder) });
+    value["shared_folders"] = folders.iter().map(json).collect();
+    context.output.result(&value, || {
+        let mut parts = Vec::new();
+        if !buckets.is_empty() || folders.is_empty() {
+            parts.push(bucket::list_text(&buckets, long, context));
+        }
+        if long && !folders.is_empty() {
+            let row = |folder: &v1::SharedFolder| {
+                [
+                    format::printable(&address(folder)),
+                    access_name(folder).to_owned(),
+                    folder.owner_name.clone(),
+                ]
+            };
+            parts.push(table::table(
+                ["SHARED FOLDER", "ACCESS", "OWNER"],
+                &["OWNER"],
+                folders.iter().map(row),
+            ));
+            return parts.join("\n\n");
+        }
+        parts.extend(folders.iter().map(|folder| format::printable(&address(folder))));
+        parts.join("\n")
+    })
+}
+
+/// Names a folder of this bucket that the caller can list.
+async fn with_shared(error: CliError, client: &Client, address: &Address) -> CliError {
+    let root = format!("/{}/", address.bucket);
+    let shared = client.shared_folders().await.unwrap_or_default();
+    match shared.iter().find(|folder| folder.path.starts_with(&root)) {
+        Some(folder) => error.with_hint(format::printable(&format!(
+            "`dfsctl ls` lists the folders that are shared with you, such as dfs:/{}",
+            folder.path
+        ))),
+        None => error,
+    }
 }
 
 async fn list(

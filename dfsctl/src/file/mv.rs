@@ -23,7 +23,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along in one step, and end otherwise."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -114,7 +114,7 @@ async fn move_tree(
     let interrupted =
         format!("interrupted; each file has its old or its new name. Run {again} to move the rest");
     context.set_interrupt_message(format!(
-        "{interrupted}. If none is left, `{}` ends the share links to the old name",
+        "{interrupted}. If none is left, `{}` ends the share links to the old name, and its grants",
         format::printable(&ending_command(from))
     ));
     // Links end as soon as one file has moved: a move that is refused leaves them, and one that stops halfway does not.
