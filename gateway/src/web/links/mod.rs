@@ -11,9 +11,12 @@
 //! pass them on.
 
 mod archive;
+mod asked;
+mod files;
 mod listed;
 mod names;
 mod pages;
+mod password;
 mod visitor;
 pub(crate) mod zip;
 
@@ -23,22 +26,17 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use dfs_client::Client;
 use dfs_client::v1::list_entry::Kind;
-use dfs_types::ids::from_hex;
-use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE,
-    IF_UNMODIFIED_SINCE, RANGE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
-};
+use http::HeaderValue;
+use http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode};
 use server_kit::problem;
 
+use self::asked::Asked;
 use self::listed::Listed;
 use self::pages::ErrorPage;
 use self::visitor::Visitor;
-use super::foreign;
 use super::html::Line;
 use super::strangers::SharedMemory;
-use crate::content::read;
 use crate::fault::Fault;
 use crate::s3::list::key_of;
 use crate::{Gateway, percent};
@@ -80,41 +78,6 @@ fn kept_private(mut response: Response) -> Response {
     response
 }
 
-/// What a request with a link asks for.
-struct Asked {
-    /// The path of the link itself: `/s/SECRET`.
-    link: String,
-    secret: [u8; 16],
-    /// The rest of the path, without the first slash.
-    path: String,
-    zip: bool,
-    /// Where this page of a folder begins.
-    place: String,
-}
-
-impl Asked {
-    /// None: no link looks like this. Other parameters are ignored, because programs that pass links on add their own.
-    fn read(head: &Parts) -> Option<Self> {
-        let rest = head.uri.path().strip_prefix("/s/")?;
-        let (secret, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let query = percent::query(head.uri.query().unwrap_or_default()).unwrap_or_default();
-        let value =
-            |name: &str| query.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
-        Some(Self {
-            link: format!("/s/{secret}"),
-            secret: from_hex(secret)?,
-            path: percent::decode(path)?,
-            zip: value("zip").is_some(),
-            place: value("page").unwrap_or_default(),
-        })
-    }
-
-    /// The URL of a file or folder in the same link.
-    fn href(&self, path: &str) -> String {
-        format!("{}/{}", self.link, percent::encode(path, false))
-    }
-}
-
 impl Links {
     async fn answer(&self, head: Parts) -> Answer {
         let asked = Asked::read(&head).ok_or_else(ErrorPage::nothing)?;
@@ -125,7 +88,7 @@ impl Links {
             return match (wants_folder, asked.zip) {
                 (true, true) => zip::answer(&visitor, &self.memory, &head.method, &key).await,
                 (true, false) => folder(&visitor, &asked, &key).await,
-                (false, _) => content(&visitor, head, &key).await,
+                (false, _) => files::download(&visitor, head, &key).await,
             };
         }
         let name = visitor.name_of(&visitor.key);
@@ -139,42 +102,7 @@ impl Links {
         if asked.path != name {
             return Err(ErrorPage::nothing());
         }
-        content(&visitor, head, &visitor.key).await
-    }
-}
-
-/// The content of a file. It counts as a download if it begins with the first byte.
-async fn content(visitor: &Visitor, mut head: Parts, key: &str) -> Answer {
-    if visitor.is_limited {
-        // Otherwise a program that fetches a file in parts would use up all downloads for one file.
-        for name in [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE] {
-            head.headers.remove(name);
-        }
-    }
-    let path = format!("/{}/{key}", visitor.bucket);
-    let (info, mut response) = read::answer(&visitor.client, path.into(), &head, None).await?;
-    let headers = response.headers_mut();
-    foreign::guard(&info, headers);
-    // The file can have a header of its own that lets caches keep it. Then it could be read after the link has ended.
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
-    if visitor.is_limited {
-        headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
-    }
-    if head.method == Method::GET && begins(&response) {
-        visitor.count("file").await?;
-    } else if head.method == Method::GET && response.status() == StatusCode::PARTIAL_CONTENT {
-        visitor.note_later_part().await?;
-    }
-    Ok(response)
-}
-
-/// Whether the answer has the first byte of the file, or all of an empty one.
-fn begins(response: &Response) -> bool {
-    let range = response.headers().get(CONTENT_RANGE);
-    match response.status() {
-        StatusCode::OK => true,
-        StatusCode::PARTIAL_CONTENT => range.is_some_and(|range| range.as_bytes().starts_with(b"bytes 0-")),
-        _ => false,
+        files::download(&visitor, head, &visitor.key).await
     }
 }
 
@@ -197,27 +125,4 @@ async fn folder(visitor: &Visitor, asked: &Asked, key: &str) -> Answer {
     let more = (!listed.place().is_empty()).then_some(more.as_str());
     let lines: Vec<_> = lines.collect();
     Ok(pages::folder(visitor.name_of(key), &format!("{here}?zip"), &lines, more))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(target: &str) -> Option<Asked> {
-        let (head, ()) = http::Request::get(target).body(()).unwrap().into_parts();
-        Asked::read(&head)
-    }
-
-    #[test]
-    fn a_link_has_a_secret_and_perhaps_a_path() {
-        let link = format!("/s/{}", "ab".repeat(16));
-        let asked = read(&format!("{link}?utm_source=mail&x=%zz")).unwrap();
-        assert_eq!((asked.secret, asked.path.as_str(), asked.zip), ([0xab; 16], "", false));
-        let asked = read(&format!("{link}/a%20b/c?zip&page=x")).unwrap();
-        assert_eq!((asked.path.as_str(), asked.zip, asked.place.as_str()), ("a b/c", true, "x"));
-        assert_eq!(asked.href("a b/"), format!("{link}/a%20b/"));
-        for bad in ["/s/ab", &link[..link.len() - 1], &format!("{link}/%ff"), "/x/"] {
-            assert!(read(bad).is_none(), "{bad}");
-        }
-    }
 }

@@ -5,16 +5,13 @@
 
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::{LinkRefusal, OpenLinkRequest};
 use dfs_client::{Client, ErrorCode};
 use dfs_types::PrincipalId;
-use http::HeaderMap;
-use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use super::pages::ErrorPage;
+use super::password;
 use crate::signed::client_address;
 use crate::web::strangers::network;
 use crate::{plain_http, telemetry};
@@ -45,7 +42,7 @@ impl Visitor {
     pub async fn open(client: &Client, head: &Parts, secret: [u8; 16]) -> Result<Self, ErrorPage> {
         let request = OpenLinkRequest {
             secret: secret.to_vec().into(),
-            password: password(&head.headers),
+            password: password::of(&head.headers),
             client_address: client_address(head),
             plain_http: plain_http::is_plain(head),
         };
@@ -98,33 +95,5 @@ impl Visitor {
     pub async fn note_later_part(&self) -> Result<(), ErrorPage> {
         self.client.use_link(true).await?;
         Ok(())
-    }
-}
-
-/// The password of the request. Browsers also ask for a user name, which does not matter here.
-fn password(headers: &HeaderMap) -> String {
-    let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-    let basic = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
-    let text = basic.and_then(|(_, text)| String::from_utf8(STANDARD.decode(text.trim()).ok()?).ok());
-    text.and_then(|text| Some(text.split_once(':')?.1.to_owned())).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_password_comes_as_browsers_send_it() {
-        let read = |value: &str| password(&HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]));
-        for (given, want) in [
-            ("Basic OnNlc2FtZQ==", "sesame"),
-            ("basic YW5uOnNlOnNhbWU=", "se:same"),
-            ("Basic YW5u", ""),
-            ("Basic ?", ""),
-            ("Bearer dfs_00", ""),
-            ("", ""),
-        ] {
-            assert_eq!(read(given), want, "{given}");
-        }
     }
 }
