@@ -12,7 +12,7 @@
 //! - Pins, for content that has to stay here, also if nobody else has it any more: `GET|POST /pins` ([`pins`]).
 //!
 //! [`caller`]: who calls. [`foreign`]: how browsers have to treat what users have uploaded. [`cors`]: web pages of other sites
-//! that use files. [`shapes`]: the JSON.
+//! that use files. [`sandbox`]: what may run on this port's origin. [`shapes`]: the JSON.
 
 pub(crate) mod caller;
 mod cors;
@@ -24,6 +24,7 @@ pub mod links;
 mod peers;
 pub mod pins;
 mod posted;
+pub(crate) mod sandbox;
 mod shapes;
 pub mod strangers;
 mod websocket;
