@@ -10,9 +10,9 @@ use crate::bench::{Answer, Bench, data};
 const MIB: usize = 1 << 20;
 /// The secret of all links here, as bytes and in a URL.
 const SECRET: [u8; 16] = [0xab; 16];
-const URL: &str = "/s/abababababababababababababababab";
+pub const URL: &str = "/s/abababababababababababababababab";
 
-async fn bench(link: Link, files: &[(&str, &[u8])]) -> Bench {
+pub async fn bench(link: Link, files: &[(&str, &[u8])]) -> Bench {
     let bench = Bench::start().await;
     for (path, content) in files {
         let put = bench.ask(&format!("PUT /b/bucket/{path}"), "content-type: text/html\r\n", content).await;
@@ -23,7 +23,7 @@ async fn bench(link: Link, files: &[(&str, &[u8])]) -> Bench {
 }
 
 /// Asks without any credential.
-async fn visit(bench: &Bench, method: &str, behind: &str, headers: &str) -> Answer {
+pub async fn visit(bench: &Bench, method: &str, behind: &str, headers: &str) -> Answer {
     let answer = bench.ask_raw(&format!("{method} {URL}{behind}"), headers, b"").await;
     assert_eq!(answer.header("referrer-policy"), Some("no-referrer"), "{answer:?}");
     assert_eq!(answer.header("x-content-type-options"), Some("nosniff"), "{answer:?}");
@@ -37,7 +37,7 @@ async fn page(bench: &Bench, behind: &str) -> String {
     String::from_utf8(answer.body).unwrap()
 }
 
-fn used(bench: &Bench) -> u32 {
+pub fn used(bench: &Bench) -> u32 {
     bench.cluster.world.lock().metadata.links_used
 }
 

@@ -1,44 +1,55 @@
-//! Share links: people without an account read one file, or the files of one folder. `dfsctl share` makes the links.
+//! Share links: people without an account read one file or the files of one folder, or send files to a folder. `dfsctl share`
+//! makes the links.
 //!
-//! - `GET /s/SECRET`: a page about the file, or with what is in the folder.
-//! - `GET /s/SECRET/NAME`: the content. Behind the link for a folder stands the path of a file in it.
+//! - `GET /s/SECRET`: a page about the file, or with what is in the folder. `?json`: the same as JSON.
+//! - `GET /s/SECRET/NAME`: the content, or its `?preview` or `?thumbnail`. Behind the link for a folder stands the path of a file
+//!   in it.
 //! - `GET /s/SECRET/FOLDER/?zip`: all files below, as one zip.
+//! - `GET /s/SECRET?unlock`: a cookie for the password.
+//! - `PUT /s/SECRET/NAME`: a file for an upload link ([`upload`]).
 //!
-//! [`visitor`]: who comes, and what the link gives. [`pages`]: the HTML. [`listed`]: what is in a folder. [`zip`]: all of it in one
-//! file, whose bytes are in `archive` and whose names in `names`.
+//! [`asked`]: the request. [`visitor`], [`password`]: who comes, and what the link gives. [`shell`], [`facts`]: the page for
+//! browsers, and its JSON. [`pages`]: HTML without scripts, and errors. [`files`]: content. [`listed`]: what is in a folder.
+//! [`zip`]: all of it in one file, whose bytes are in `archive` and whose names in `names`.
 //!
 //! The secret stands in the URL. So no log, metric or trace may have the URLs of this port, and a header asks browsers not to
 //! pass them on.
 
 mod archive;
 mod asked;
+mod facts;
 mod files;
 mod listed;
 mod names;
 mod pages;
 mod password;
+mod shell;
+mod upload;
 mod visitor;
 pub(crate) mod zip;
 
-use axum::Router;
-use axum::extract::{Request, State};
+use axum::body::Body;
+use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use axum::{Json, Router};
 use dfs_client::Client;
 use dfs_client::v1::list_entry::Kind;
-use http::HeaderValue;
-use http::header::{REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use http::header::{CACHE_CONTROL, COOKIE, ORIGIN, REFERRER_POLICY, SET_COOKIE, X_CONTENT_TYPE_OPTIONS};
 use http::request::Parts;
+use http::{HeaderValue, StatusCode};
 use server_kit::problem;
 
-use self::asked::Asked;
+use self::asked::{Asked, View};
+use self::facts::LinkFacts;
 use self::listed::Listed;
 use self::pages::ErrorPage;
+use self::upload::Uploads;
 use self::visitor::Visitor;
 use super::html::Line;
 use super::strangers::SharedMemory;
 use crate::fault::Fault;
-use crate::s3::list::key_of;
+use crate::thumbnails::Thumbnails;
 use crate::{Gateway, percent};
 
 type Answer = Result<Response, ErrorPage>;
@@ -47,14 +58,22 @@ type Answer = Result<Response, ErrorPage>;
 struct Links {
     client: Client,
     memory: SharedMemory,
+    thumbnails: Thumbnails,
+    uploads: Uploads,
 }
 
 pub fn router(gateway: &Gateway, memory: &SharedMemory) -> Router {
-    let links = Links { client: gateway.client.with_shared_memory(&memory.content), memory: memory.clone() };
+    let links = Links {
+        client: gateway.client.with_shared_memory(&memory.content),
+        memory: memory.clone(),
+        thumbnails: gateway.thumbnails.clone(),
+        uploads: Uploads::new(gateway, memory),
+    };
     Router::new()
+        .route("/s/assets/{*path}", get(shell::asset))
         .route("/s/{secret}", get(open))
         .route("/s/{secret}/", get(open))
-        .route("/s/{secret}/{*path}", get(open))
+        .route("/s/{secret}/{*path}", get(open).put(receive))
         .method_not_allowed_fallback(problem::method_not_allowed)
         .with_state(links)
 }
@@ -64,9 +83,20 @@ pub fn refuse(fault: Fault) -> Response {
     kept_private(ErrorPage::from(fault).into_response())
 }
 
-async fn open(State(links): State<Links>, request: Request) -> Response {
-    let (head, _) = request.into_parts();
-    kept_private(links.answer(head).await.unwrap_or_else(ErrorPage::into_response))
+async fn open(State(links): State<Links>, head: Parts) -> Response {
+    let view = View::of(&head);
+    kept_private(links.answer(head, &view).await.unwrap_or_else(|error| view.refuse(error)))
+}
+
+async fn receive(State(links): State<Links>, head: Parts, body: Body) -> Response {
+    kept_private(match links.visit(&head).await {
+        Ok((asked, visitor)) => {
+            upload::receive(&links.uploads, &visitor, &asked.path, &head.headers, body).await
+        }
+        // It comes from the page, which has a form for the password.
+        Err(error) if head.headers.contains_key(ORIGIN) => error.as_text(),
+        Err(error) => pages::with_challenge(error.as_text()),
+    })
 }
 
 /// Anybody who learns the URL can use the link. Browsers do not tell it to others, and search engines do not list it.
@@ -79,46 +109,93 @@ fn kept_private(mut response: Response) -> Response {
 }
 
 impl Links {
-    async fn answer(&self, head: Parts) -> Answer {
-        let asked = Asked::read(&head).ok_or_else(ErrorPage::nothing)?;
-        let visitor = Visitor::open(&self.client, &head, asked.secret).await?;
-        let wants_folder = asked.path.is_empty() || asked.path.ends_with('/');
-        if visitor.is_folder {
-            let key = format!("{}{}", visitor.key, asked.path);
-            return match (wants_folder, asked.zip) {
-                (true, true) => zip::answer(&visitor, &self.memory, &head.method, &key).await,
-                (true, false) => folder(&visitor, &asked, &key).await,
-                (false, _) => files::download(&visitor, head, &key).await,
+    async fn visit(&self, head: &Parts) -> Result<(Asked, Visitor), ErrorPage> {
+        let asked = Asked::read(head).ok_or_else(ErrorPage::nothing)?;
+        let visitor = Visitor::open(&self.client, head, asked.secret).await?;
+        Ok((asked, visitor))
+    }
+
+    async fn answer(&self, head: Parts, view: &View) -> Answer {
+        if head.headers.contains_key("service-worker") {
+            // A shared script would answer in place of the page.
+            return Err(Fault::malformed("a link cannot have a service worker").into());
+        }
+        if *view == View::Unlock {
+            return self.unlock(head).await;
+        }
+        let (asked, visitor) = self.visit(&head).await?;
+        if let Some(allowance) = &visitor.upload {
+            return match view {
+                _ if !asked.path.is_empty() || asked.zip => Err(ErrorPage::nothing()),
+                View::Page => Ok(shell::page()),
+                View::Json => Ok(json(LinkFacts::upload(allowance))),
+                _ => Ok(pages::upload(allowance)),
             };
         }
-        let name = visitor.name_of(&visitor.key);
-        if wants_folder {
-            let info = visitor.client.stat(format!("/{}/{}", visitor.bucket, visitor.key)).await?;
-            if info.deleted {
-                return Err(ErrorPage::nothing());
-            }
-            return Ok(pages::file(name, info.size, &asked.href(name)));
+        let key = match visitor.is_folder {
+            true => format!("{}{}", visitor.key, asked.path),
+            false => visitor.key.clone(),
+        };
+        if asked.path.is_empty() || asked.path.ends_with('/') {
+            return match view {
+                _ if !visitor.is_folder => about_file(&visitor, &asked, view).await,
+                _ if asked.zip => zip::answer(&visitor, &self.memory, &head.method, &key).await,
+                View::Page => Ok(shell::page()),
+                View::Json => LinkFacts::folder(&visitor, &asked.path, &asked.place).await.map(json),
+                _ => folder(&visitor, &asked, &key).await,
+            };
         }
-        if asked.path != name {
+        if !visitor.is_folder && asked.path != visitor.name_of(&key) {
             return Err(ErrorPage::nothing());
         }
-        files::download(&visitor, head, &visitor.key).await
+        match view {
+            View::Preview => files::preview(&visitor, &head, &key).await,
+            View::Thumbnail(size) => files::thumbnail(&self.thumbnails, &visitor, &head, &key, size).await,
+            _ => files::download(&visitor, head, &key).await,
+        }
+    }
+
+    async fn unlock(&self, mut head: Parts) -> Answer {
+        // The password that was typed is to be checked, and not an earlier one.
+        head.headers.remove(COOKIE);
+        let (asked, _) = self.visit(&head).await?;
+        let mut response = (StatusCode::NO_CONTENT, [(CACHE_CONTROL, "no-store")]).into_response();
+        if let Some(cookie) = password::cookie(&head, &asked.link, &asked.secret) {
+            response.headers_mut().insert(SET_COOKIE, cookie);
+        }
+        Ok(response)
     }
 }
 
-/// A page with the files and folders right in a folder.
+fn json(facts: LinkFacts) -> Response {
+    ([(CACHE_CONTROL, "no-store")], Json(facts)).into_response()
+}
+
+/// The page of a link to one file.
+async fn about_file(visitor: &Visitor, asked: &Asked, view: &View) -> Answer {
+    let info = visitor.client.stat(visitor.file(&visitor.key)).await?;
+    if info.deleted {
+        return Err(ErrorPage::nothing());
+    }
+    let name = visitor.name_of(&visitor.key);
+    Ok(match view {
+        View::Page => shell::page(),
+        View::Json => json(LinkFacts::file(visitor, &info)),
+        _ => pages::file(name, info.size, &asked.href(name)),
+    })
+}
+
+/// A page without scripts, with the files and folders right in a folder.
 async fn folder(visitor: &Visitor, asked: &Asked, key: &str) -> Answer {
     let mut listed = Listed::one_level(&visitor.client, &visitor.bucket, key, asked.place.clone());
     let entries = listed.next().await?;
-    let lines = entries.into_iter().filter_map(|entry| {
-        let (full, size) = match &entry {
-            Kind::File(info) => (key_of(&info.path), Some(info.size)),
-            Kind::CommonPrefix(prefix) => (prefix.as_str(), None),
+    let lines = entries.iter().filter_map(|entry| {
+        let name = facts::name_in(key, entry)?;
+        let size = match entry {
+            Kind::File(info) => Some(info.size),
+            Kind::CommonPrefix(_) => None,
         };
-        // Some tools keep an empty file for the folder itself.
-        let name = full.strip_prefix(key).filter(|name| !name.is_empty())?;
-        let href = asked.href(&format!("{}{name}", asked.path));
-        Some(Line { name: name.to_owned(), href, size })
+        Some(Line { name: name.to_owned(), href: asked.href(&format!("{}{name}", asked.path)), size })
     });
     let here = asked.href(&asked.path);
     let more = format!("{here}?page={}", percent::encode(listed.place(), true));

@@ -1,10 +1,13 @@
-//! The pages that people with a link see, and what they read if there is nothing for them.
+//! The pages of a link without scripts, for curl, wget and text browsers, and the errors that all visitors read.
 
+use axum::Json;
 use axum::response::{IntoResponse, Response};
 use dfs_client::DfsError;
-use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
+use dfs_client::v1::UploadAllowance;
+use http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use quick_xml::escape::escape;
+use serde_json::{Value, json};
 use server_kit::Problem;
 
 use crate::fault::Fault;
@@ -29,47 +32,94 @@ pub fn folder(name: &str, zip: &str, lines: &[Line], more: Option<&str>) -> Resp
     page(name, &body)
 }
 
-/// A page that says why somebody gets nothing.
+/// The page of an upload link.
+pub fn upload(allowance: &UploadAllowance) -> Response {
+    let (files, size) = (allowance.files_left, size_of(allowance.bytes_left));
+    let body = format!(
+        "<p>Files left: {files}. Space left: {size}.</p>\n\
+         <p>Open this link in a browser with JavaScript, or run <code>curl -T FILE LINK/</code></p>"
+    );
+    page("Send files", &body)
+}
+
+/// Why somebody gets nothing. Its texts are fixed, so they tell strangers nothing about the cluster.
 #[derive(Debug)]
 pub struct ErrorPage {
     status: StatusCode,
+    /// For the recipient's page.
+    code: &'static str,
     title: &'static str,
     text: &'static str,
 }
 
 impl ErrorPage {
-    fn new(status: StatusCode, title: &'static str, text: &'static str) -> Self {
-        Self { status, title, text }
+    fn new(status: StatusCode, code: &'static str, title: &'static str, text: &'static str) -> Self {
+        Self { status, code, title, text }
     }
 
     /// The same page if a link never existed, has ended, or gives something else. Strangers should not learn which.
     pub fn nothing() -> Self {
         let text =
             "The link may have expired, or somebody has removed it. Ask the person who gave it to you.";
-        Self::new(StatusCode::NOT_FOUND, "There is nothing here", text)
+        Self::new(StatusCode::NOT_FOUND, "not_found", "There is nothing here", text)
     }
 
     /// `again`: a password was given, and it is wrong.
     pub fn password(again: bool) -> Self {
-        let title = if again { "This password is wrong" } else { "This link needs a password" };
-        let text = "Load the page again to type it. A user name is not needed.";
-        Self::new(StatusCode::UNAUTHORIZED, title, text)
+        let (code, title) = match again {
+            true => ("wrong_password", "This password is wrong"),
+            false => ("needs_password", "This link needs a password"),
+        };
+        Self::new(StatusCode::UNAUTHORIZED, code, title, "The person who gave you the link knows it.")
     }
 
     pub fn used_up() -> Self {
         let text =
             "It could be used a certain number of times. Ask the person who gave it to you for another one.";
-        Self::new(StatusCode::GONE, "This link was used up", text)
+        Self::new(StatusCode::GONE, "used_up", "This link was used up", text)
     }
 
     pub fn too_many_files() -> Self {
         let text = "Open one of its folders and download that, or download single files.";
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "This folder has too many files for one zip", text)
+        Self::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "too_many_files",
+            "This folder has too many files for one zip",
+            text,
+        )
     }
 
     pub fn busy() -> Self {
         let text = "Others are using their links now, or somebody has tried wrong passwords. Load the page again in a moment.";
-        Self::new(StatusCode::TOO_MANY_REQUESTS, "Please wait a moment", text)
+        Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", "Please wait a moment", text)
+    }
+
+    pub fn no_previews() -> Self {
+        let text = "It allows a limited number of downloads. Download the file to open it.";
+        Self::new(StatusCode::FORBIDDEN, "no_previews", "This link has no previews", text)
+    }
+
+    pub fn document(&self) -> Value {
+        json!({ "code": self.code, "title": self.title, "detail": self.text })
+    }
+
+    pub fn as_json(&self) -> Response {
+        self.with_status(Json(self.document()).into_response())
+    }
+
+    pub fn as_text(&self) -> Response {
+        self.with_status(format!("{}. {}\n", self.title, self.text).into_response())
+    }
+
+    /// Gives a response the status and the headers of this error.
+    pub fn with_status(&self, mut response: Response) -> Response {
+        *response.status_mut() = self.status;
+        let headers = response.headers_mut();
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
+            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        response
     }
 }
 
@@ -81,10 +131,13 @@ impl From<Fault> for ErrorPage {
             StatusCode::TOO_MANY_REQUESTS => Self::busy(),
             status if status.is_client_error() => Self::new(
                 status,
+                "invalid_request",
                 "This request cannot be answered",
                 "Open the link again as you have got it.",
             ),
-            status => Self::new(status, "This does not work now", "Load the page again in a moment."),
+            status => {
+                Self::new(status, "unavailable", "This does not work now", "Load the page again in a moment.")
+            }
         }
     }
 }
@@ -97,18 +150,21 @@ impl From<DfsError> for ErrorPage {
 
 impl IntoResponse for ErrorPage {
     fn into_response(self) -> Response {
-        let mut response = page(self.title, &format!("<p>{}</p>", self.text));
-        *response.status_mut() = self.status;
-        let headers = response.headers_mut();
-        if self.status == StatusCode::UNAUTHORIZED {
-            let ask = HeaderValue::from_static("Basic realm=\"share link\", charset=\"UTF-8\"");
-            headers.insert(WWW_AUTHENTICATE, ask);
-        }
-        if matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
-            headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        response
+        let hint = match self.status {
+            StatusCode::UNAUTHORIZED => " Load the page again to type it. A user name is not needed.",
+            _ => "",
+        };
+        with_challenge(self.with_status(page(self.title, &format!("<p>{}{hint}</p>", self.text))))
     }
+}
+
+/// Makes a 401 ask for HTTP Basic, at which a browser opens its own prompt.
+pub fn with_challenge(mut response: Response) -> Response {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        let ask = HeaderValue::from_static("Basic realm=\"share link\", charset=\"UTF-8\"");
+        response.headers_mut().insert(WWW_AUTHENTICATE, ask);
+    }
+    response
 }
 
 #[cfg(test)]

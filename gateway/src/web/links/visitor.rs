@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use dfs_client::v1::{LinkRefusal, OpenLinkRequest};
-use dfs_client::{Client, ErrorCode};
+use dfs_client::v1::{LinkRefusal, OpenLinkRequest, UploadAllowance};
+use dfs_client::{Client, ErrorCode, FileRef};
 use dfs_types::PrincipalId;
 use http::request::Parts;
 
@@ -32,6 +32,8 @@ pub struct Visitor {
     pub is_folder: bool,
     /// The link has a limit of downloads.
     pub is_limited: bool,
+    /// Of an upload link, whose client can read nothing.
+    pub upload: Option<UploadAllowance>,
 }
 
 impl Visitor {
@@ -42,9 +44,10 @@ impl Visitor {
     pub async fn open(client: &Client, head: &Parts, secret: [u8; 16]) -> Result<Self, ErrorPage> {
         let request = OpenLinkRequest {
             secret: secret.to_vec().into(),
-            password: password::of(&head.headers),
+            password: password::of(&head.headers, &secret),
             client_address: client_address(head),
             plain_http: plain_http::is_plain(head),
+            knows_upload_links: true,
         };
         let mut answer = client.open_link(request.clone()).await?;
         if answer.refusal() == LinkRefusal::Unknown {
@@ -67,7 +70,12 @@ impl Visitor {
             key: answer.key,
             is_folder: answer.folder,
             is_limited: answer.limited,
+            upload: answer.upload,
         })
+    }
+
+    pub fn file(&self, key: &str) -> FileRef {
+        format!("/{}/{key}", self.bucket).into()
     }
 
     /// The name that people see: the last part of the key. If a whole bucket is shared, it is the bucket's name.
@@ -91,7 +99,7 @@ impl Visitor {
         }
     }
 
-    /// Tells the cluster of a download that does not begin with the first byte, so that the audit log has it.
+    /// Tells the cluster of content that does not count as a download, such as a later part, so that the audit log has it.
     pub async fn note_later_part(&self) -> Result<(), ErrorPage> {
         self.client.use_link(true).await?;
         Ok(())
