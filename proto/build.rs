@@ -15,6 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "backup",
         "backup_status",
         "changes",
+        "folder_grants",
         "link",
         "import",
         "published",

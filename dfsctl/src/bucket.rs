@@ -336,19 +336,24 @@ async fn what_is_left(client: &Client, name: &str) -> String {
     format!("{left}. `dfsctl rm -r --purge dfs://{name}/` deletes everything in it for good")
 }
 
-pub(crate) async fn list(client: &Client, long: bool, context: &Context) -> Result<(), CliError> {
+async fn list(client: &Client, long: bool, context: &Context) -> Result<(), CliError> {
     let buckets = client.buckets().await?;
-    let value = json!({ "buckets": buckets.iter().map(bucket_json).collect::<Vec<_>>() });
-    context.output.result(&value, || {
-        if buckets.is_empty() {
-            context.output.note("there is no bucket yet: dfsctl bucket create NAME");
-            return String::new();
-        }
-        if long {
-            return long_list(&buckets);
-        }
-        buckets.iter().map(|bucket| format!("dfs://{}/", bucket.name)).collect::<Vec<_>>().join("\n")
-    })
+    context.output.result(&list_json(&buckets), || list_text(&buckets, long, context))
+}
+
+pub(crate) fn list_json(buckets: &[v1::Bucket]) -> Value {
+    json!({ "buckets": buckets.iter().map(bucket_json).collect::<Vec<_>>() })
+}
+
+pub(crate) fn list_text(buckets: &[v1::Bucket], long: bool, context: &Context) -> String {
+    if buckets.is_empty() {
+        context.output.note("there is no bucket yet: dfsctl bucket create NAME");
+        return String::new();
+    }
+    if long {
+        return long_list(buckets);
+    }
+    buckets.iter().map(|bucket| format!("dfs://{}/", bucket.name)).collect::<Vec<_>>().join("\n")
 }
 
 fn long_list(buckets: &[v1::Bucket]) -> String {

@@ -12,13 +12,15 @@ use serde_json::{Value, json};
 use crate::file::address::Address;
 use crate::file::folder_links::{LinkReport, describe};
 use crate::file::not_found::{explained, is_directory};
+use crate::folder_grant::{self, GrantCommand, grants_json};
 use crate::machine::client_config;
 use crate::{CliError, Context, format, password, table};
 
 const DEFAULT_UPLOAD_BYTES: u64 = GIB;
 const DEFAULT_UPLOAD_FILES: u64 = 100;
 
-/// Make a link with which people without an account can read a file or a folder, or upload to a folder
+/// Make a link with which people without an account can read a file or a folder, or upload to a folder. `grant` shares
+/// a folder with users
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -68,17 +70,19 @@ enum ShareCommand {
     Rm {
         /// The link, its id, or a path. A path means all links for it
         link: String,
-        /// LINK is a folder: remove the links of all users to it and to the folders below it. You must be allowed to delete
-        /// the files there
+        /// LINK is a folder: remove the links of all users to it and to the folders below it, and the grants of these
+        /// folders. You must be allowed to delete the files there
         #[arg(long, short, conflicts_with = "user")]
         recursive: bool,
-        /// With -r: do not ask before links of other users are removed
+        /// With -r: do not ask before grants, or links of other users, are removed
         #[arg(long, short, requires = "recursive")]
         force: bool,
         /// Whose links, if not yours (administrators only)
         #[arg(long)]
         user: Option<String>,
     },
+    #[command(flatten)]
+    Grant(GrantCommand),
 }
 
 /// Milliseconds until the link ends. 0: it does not end.
@@ -96,6 +100,7 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
     let client = context.client().await?;
     match args.command {
         None => share(args, &client, context).await,
+        Some(ShareCommand::Grant(command)) => folder_grant::run(command, &client, context).await,
         Some(ShareCommand::Ls { user }) => {
             let links = client.links(user.as_deref().unwrap_or_default()).await?;
             context.output.result(&list_json(&links), || {
@@ -143,13 +148,14 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
 
 async fn confirm_others(client: &Client, folder: &Address) -> Result<(), CliError> {
     let caller = client.who_am_i().await?.name;
-    let mut others = client.folder_links(&folder.folder()).await?.links;
-    others.retain(|link| !link.ended && link.user != caller);
+    let found = client.folder_links(&folder.folder()).await?;
+    let links = found.links.iter().filter(|link| !link.ended && link.user != caller).map(describe);
+    let others: Vec<_> = links.chain(found.grants.iter().map(folder_grant::describe)).collect();
     if others.is_empty() {
         return Ok(());
     }
-    others.iter().for_each(|link| eprintln!("{}", format::printable(&describe(link))));
-    let question = "Remove these links of other users too? This cannot be undone [y/N]";
+    others.iter().for_each(|other| eprintln!("{}", format::printable(other)));
+    let question = "Remove these too? This cannot be undone [y/N]";
     match password::ask(question, "--force does not ask").await?.to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(CliError::failed("no link was removed")),
@@ -159,12 +165,14 @@ async fn confirm_others(client: &Client, folder: &Address) -> Result<(), CliErro
 async fn remove_below(client: &Client, folder: &Address, context: &Context) -> Result<(), CliError> {
     let links = LinkReport::end(client, folder).await;
     let is_complete = links.is_complete();
-    if is_complete && links.ended.is_empty() {
+    if is_complete && links.ended.is_empty() && links.ended_grants.is_empty() {
         let message = format!("there is no link to the folder {folder} or to a folder below it");
         return Err(CliError::from(DfsError::new(ErrorCode::NotFound, message))
             .with_hint("without -r this removes a link to a file"));
     }
-    context.output.result(&list_json(&links.ended), || links.ended_lines().join("\n"))?;
+    let mut value = list_json(&links.ended);
+    value["grants"] = grants_json(&links.ended_grants).into();
+    context.output.result(&value, || links.ended_lines().join("\n"))?;
     links.outcome(context.output)?;
     if is_complete { Ok(()) } else { Err(CliError::failed("the links of other users were not searched")) }
 }

@@ -20,6 +20,7 @@ mod examples;
 mod explain;
 mod file;
 mod flag_values;
+mod folder_grant;
 mod import;
 mod ipfs;
 mod join_token;

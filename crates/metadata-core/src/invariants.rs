@@ -2,6 +2,7 @@
 //! of stopped servers. It reads the whole state, so a server at work must not call it.
 
 mod feed;
+mod folder_grants;
 mod identities;
 mod published;
 mod stripes;
@@ -69,6 +70,7 @@ type Found = Result<(), String>;
 pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     let counters = query::counters(kv).map_err(|error| error.to_string())?;
     identities(kv, &counters)?;
+    folder_grants::check(kv)?;
     names(kv, &counters)?;
     published::published(kv)?;
     references(kv, &counters)?;

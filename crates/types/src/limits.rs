@@ -22,6 +22,8 @@ pub const MAX_CREDENTIALS: usize = 100;
 pub const MAX_GROUPS: usize = 16;
 /// Buckets that are shared with one user or group, and users and groups with whom one bucket is shared.
 pub const MAX_PERMISSIONS: usize = 1000;
+/// Folder grants of one bucket, and those that one user or group holds.
+pub const MAX_FOLDER_GRANTS: usize = 1000;
 /// Buckets that a restricted credential names.
 pub const MAX_RESTRICTION_BUCKETS: usize = 16;
 /// The longest life of a credential that ends: a hundred years.

@@ -53,8 +53,14 @@ pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> R
         .kept
         .iter()
         .map(|(link, why)| json!({ "path": link.path, "user": link.user, "why": why.message }));
+    let kept_grants = links
+        .kept_grants
+        .iter()
+        .map(|(grant, why)| json!({ "path": grant.path, "name": grant.name, "why": why.message }));
     Ok(json!({
         "ended": links.ended.len(),
+        "endedGrants": links.ended_grants.len(),
+        "keptGrants": kept_grants.collect::<Vec<_>>(),
         "kept": kept.collect::<Vec<_>>(),
         "incomplete": links.incomplete.map(|why| why.message),
     }))

@@ -76,7 +76,7 @@ impl TestServer {
     }
 
     /// A gateway that has this ticket.
-    fn gateway_with(&self, ticket: &str) -> Client {
+    pub(crate) fn gateway_with(&self, ticket: &str) -> Client {
         let channel = self.channel(self.tls(Role::Gateway, "g1"));
         MetadataClient::with_interceptor(channel, Bearer(Some(ticket.to_owned())))
     }

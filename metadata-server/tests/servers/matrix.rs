@@ -90,7 +90,7 @@ macro_rules! tried {
         }
 
         /// Tries one operation.
-        async fn try_one(client: &mut Client, things: &Things, name: &str) -> Option<ErrorCode> {
+        pub(crate) async fn try_one(client: &mut Client, things: &Things, name: &str) -> Option<ErrorCode> {
             $(if name == stringify!($name) {
                 let answer = client.$function(requests::$function(things).1).await;
                 return answer.is_err().then(|| code(answer.map(drop)));
@@ -98,7 +98,7 @@ macro_rules! tried {
             panic!("there is no operation {name}")
         }
 
-        const OPERATIONS: &[(&str, fn(&Things) -> Need)] =
+        pub(crate) const OPERATIONS: &[(&str, fn(&Things) -> Need)] =
             &[$((stringify!($name), |things| requests::$function(things).0),)*];
     };
 }

@@ -133,7 +133,8 @@ impl Store for Cluster {
         if let Some(error) = links.incomplete {
             tracing::debug!(?prefix, error = ?error.message, "the links of other users were not searched");
         }
-        links.kept.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+        let of_grants = links.kept_grants.into_iter().map(|(_, error)| error);
+        links.kept.into_iter().map(|(_, error)| error).chain(of_grants).next().map_or(Ok(()), Err)
     }
 
     /// Only those who manage the bucket see its usage. The others get zeros.

@@ -148,7 +148,7 @@ impl Shared {
         rest.truncate(7);
         let next_cursor = if more { format!("@{}", rest[6].0) } else { String::new() };
         let entries = rest.into_iter().map(|(_, entry)| entry).collect();
-        Ok(Response::new(ListResponse { earlier: Vec::new(), entries, next_cursor, position }))
+        Ok(Response::new(ListResponse { entries, next_cursor, position, ..Default::default() }))
     }
 
     pub async fn delete(&self, request: Request<DeleteRequest>) -> Result<Response<DeleteResponse>, Status> {

@@ -17,10 +17,11 @@ use crate::rows::bucket_access::BucketAccess;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rows::cors::Cors;
 use crate::rows::feed::Notifications;
+use crate::rows::folder_grants::FolderGrants;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rows::permissions::Permissions;
 use crate::rows::versions::{Newest, Versions};
-use crate::rows::{self, Row};
+use crate::rows::{self, Row, Tail};
 use crate::rules::versioning::has_versions;
 
 type AddsData = Result<bool, DfsError>;
@@ -122,6 +123,12 @@ pub(super) fn if_new_grantee(proposal: &Proposal<'_>, c: &v1::SetPermission) -> 
         return Ok(proposal.setting::<BucketAccess>(&c.bucket)?.everyone == 0);
     }
     Ok(!rows::exists::<Permissions>(proposal.kv, &(BucketId::from_slice(&bucket.bucket_id)?, subject))?)
+}
+
+pub(super) fn if_new_folder_grant(proposal: &Proposal<'_>, c: &v1::SetFolderGrant) -> AddsData {
+    let (bucket, subject) = (BucketId::from_slice(&c.bucket_id)?, PrincipalId::from_slice(&c.subject_id)?);
+    let key = (bucket, subject, Tail(c.prefix.clone()));
+    Ok(c.actions != 0 && !rows::exists::<FolderGrants>(proposal.kv, &key)?)
 }
 
 pub(super) fn if_more_tags(proposal: &Proposal<'_>, c: &v1::SetTags) -> AddsData {

@@ -93,6 +93,7 @@ mod set_bucket_access;
 mod set_bucket_tags;
 mod set_cors;
 mod set_file_access;
+mod set_folder_grant;
 mod set_lifecycle;
 mod set_lock;
 mod set_maintenance;
@@ -132,6 +133,8 @@ mod erasure_model;
 mod erasure_tests;
 #[cfg(test)]
 mod feed_tests;
+#[cfg(test)]
+mod folder_grant_tests;
 #[cfg(test)]
 mod folder_link_tests;
 #[cfg(test)]
@@ -325,6 +328,7 @@ operations! {
     RecordBackup => record_backup: never,
     RecordKit => record_kit: never,
     RenamePrefix => rename_prefix: if_folder_versioned,
+    SetFolderGrant => set_folder_grant: if_new_folder_grant,
     SetMaintenance => set_maintenance: never,
   }
 }

@@ -23,6 +23,7 @@ pub mod enrollment;
 pub mod expiry;
 pub mod feed;
 pub mod files;
+pub mod folder_grants;
 pub mod heads;
 pub mod incarnations;
 pub mod inconsistencies;
@@ -86,6 +87,8 @@ kinds! {
     Permission = 0x15,
     PermissionBySubject = 0x16,
     SigningKey = 0x17,
+    FolderGrant = 0x18,
+    FolderGrantBySubject = 0x19,
     Bucket = 0x20,
     BucketByName = 0x21,
     Head = 0x30,

@@ -13,6 +13,7 @@ pub(crate) mod enrollment;
 pub(crate) mod features;
 pub(crate) mod feed;
 mod feed_events;
+pub(crate) mod folder_grants;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
 pub(crate) mod identities;

@@ -5,6 +5,7 @@ pub(crate) mod manage;
 pub(crate) mod quotas;
 
 mod cors;
+mod folder_grants;
 mod import;
 mod lifecycle;
 mod policy_document;

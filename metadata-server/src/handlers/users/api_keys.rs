@@ -5,7 +5,6 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{BucketId, BucketName, CredentialId, DfsError, ErrorCode, PrincipalId, RequestId};
-use metadata_core::authz::Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::{ApiKey, equal};
@@ -124,8 +123,7 @@ impl Session {
         let mut buckets = Vec::with_capacity(names.len());
         for name in names {
             let name = BucketName::new(name.as_str())?;
-            let bucket = query::bucket_for(kv, self.viewer()?, name.as_str(), Action::List)?;
-            buckets.push(bucket.into_inner().bucket_id);
+            buckets.push(query::bucket_seen(kv, self.viewer()?, name.as_str())?.bucket_id);
         }
         let restricted = !buckets.is_empty() || actions != 0;
         Ok(restricted.then_some(v1::Restriction { actions, buckets, ..Default::default() }))
