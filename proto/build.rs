@@ -100,6 +100,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "dfs.v1.ReadBatchResponse",
             "dfs.v1.BatchedOutcome",
             "dfs.v1.CreateLinkRequest",
+            "dfs.v1.CreateUploadLinkRequest",
             "dfs.v1.OpenLinkRequest",
             "dfs.v1.OpenLinkResponse",
             "dfs.v1.ForwardRequest",

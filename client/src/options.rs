@@ -177,6 +177,8 @@ pub struct LinkOptions {
     pub password: Zeroizing<String>,
     /// How often content may be fetched with it; 0: no limit.
     pub max_uses: u64,
+    /// Makes an upload link for a folder, whose visitors add files up to these limits and read nothing. Feature level 10.
+    pub upload: Option<v1::UploadLimits>,
 }
 
 /// How to put a file.

@@ -77,6 +77,8 @@ pub struct State {
     pub forbidden: String,
     /// Share links by their secrets.
     pub links: BTreeMap<Bytes, Link>,
+    /// Makes all of them upload links.
+    pub link_allowance: Option<UploadAllowance>,
     pub published: Vec<Published>,
     /// A file that nobody may publish.
     pub stays_private: String,

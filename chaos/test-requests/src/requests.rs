@@ -176,6 +176,13 @@ cases! {
     create_link: CreateLinkRequest, Share, |t| {
         mutation: mutation(), link_id: new_link_id(), path: format!("/{}/x", t.bucket)
     };
+    create_upload_link: CreateUploadLinkRequest, Write, |t| {
+        mutation: mutation(),
+        link_id: new_link_id(),
+        path: format!("/{}/", t.bucket),
+        upload: Some(v1::UploadLimits { max_bytes: 1, max_files: 1 }),
+    };
+    list_public_files: ListPublicFilesRequest, Manage, |t| { path: format!("/{}/", t.bucket) };
     list_links: ListLinksRequest, Self_, |t| { user: "ann".into() };
     remove_link: RemoveLinkRequest, Self_, |t| { mutation: mutation(), link_id: t.link_id.clone() };
     list_folder_links: ListFolderLinksRequest, Delete, |t| { path: format!("/{}/", t.bucket) };

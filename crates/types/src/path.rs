@@ -103,6 +103,23 @@ impl DfsPath {
     }
 }
 
+/// The longest name that common file systems store.
+pub const MAX_FILE_NAME_BYTES: usize = 255;
+/// What [`check_file_name`] asks for, in words for people.
+pub const FILE_NAME_RULE: &str =
+    "a name has 1 to 255 bytes, no dot at its beginning, and no slash, backslash or control character";
+
+/// For a name that an untrusted visitor chooses. It may reach the disks of users through a sync, where a hidden file can configure
+/// programs, and a bidirectional override can disguise the extension.
+pub fn check_file_name(name: &str) -> Result<(), DfsError> {
+    let is_refused =
+        |c: char| c.is_control() || matches!(c, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    if !(1..=MAX_FILE_NAME_BYTES).contains(&name.len()) || name.starts_with('.') || name.contains(is_refused) {
+        return Err(DfsError::new(ErrorCode::InvalidName, FILE_NAME_RULE));
+    }
+    Ok(())
+}
+
 /// Cuts `/bucket/rest` or `dfs://bucket/rest` into bucket and rest, which may be empty.
 pub fn split_path(text: &str) -> Result<(BucketName, &str), DfsError> {
     let inner = text.strip_prefix("dfs://").or_else(|| text.strip_prefix('/')).ok_or_else(|| {
@@ -132,6 +149,16 @@ impl fmt::Display for DfsPath {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn file_names_of_visitors() {
+        for good in ["a", "my report (2).pdf", "a\u{200c}b", &"a".repeat(255)] {
+            assert!(check_file_name(good).is_ok(), "{good}");
+        }
+        for bad in ["", "..", ".envrc", "a/b", "a\\b", "a\n", "\u{202e}gpj.exe", &"a".repeat(256)] {
+            assert!(check_file_name(bad).is_err(), "{bad:?}");
+        }
+    }
 
     #[test]
     fn bucket_names() {

@@ -3,7 +3,16 @@ declare namespace dfs {
   interface Methods {
     BeginUpload: [{ path: string; contentType: string }, { uploadId: string }];
     FinishUpload: [{ uploadId: string; ifVersion: string; digests: string }, { version: string }];
-    NewLink: [{ path: string; lifetimeMs: number; password: string; maxUses: number }, { urlPath: string }];
+    NewLink: [
+      {
+        path: string;
+        lifetimeMs: number;
+        password: string;
+        maxUses: number;
+        upload?: { maxBytes: number; maxFiles: number };
+      },
+      { urlPath: string; expiresUnixMs: number },
+    ];
     EndFolderLinks: [
       { path: string },
       { ended: number; kept: { path: string; user: string; why: string }[]; incomplete: string | null },

@@ -8,3 +8,4 @@ mod ipfs;
 mod links;
 mod pins;
 mod s3;
+mod upload_links;

@@ -109,6 +109,7 @@ impl Gateway for Service {
             key: link.key.clone(),
             folder: link.key.is_empty() || link.key.ends_with('/'),
             limited: link.limit.is_some(),
+            upload: world.metadata.link_allowance.filter(|_| request.knows_upload_links),
             ..Default::default()
         }))
     }

@@ -2,6 +2,7 @@
 //!
 //! - A **share link** gives what its row says, as long as its maker may read that. So a caller with a link is the maker of the
 //!   link, who can do no more than [`Given`] allows.
+//!   An **upload link** allows only to write files right in its folder (`rules/upload_links.rs`).
 //! - A **publication** gives one version to everybody. So its caller is a stranger, who can do what [`Given`] allows although no
 //!   owner of a bucket has allowed anything. What a policy forbids is forbidden here too.
 //! - A version that is **to be published** is given to a gateway, which reads and publishes it in the name of the bucket's
@@ -70,6 +71,8 @@ enum What {
     File,
     /// By a link: the files of a folder.
     Folder,
+    /// By a link: new files in a folder.
+    Uploads,
     /// To everybody: this version of a file.
     Published(FileId, u64),
     /// To everybody: the names in a folder.
@@ -125,7 +128,11 @@ impl Given {
                 && file.is_some_and(|file| file.since <= row.position);
             lapsed = !is_same;
         }
-        let what = if is_folder { What::Folder } else { What::File };
+        let what = match (row.upload, is_folder) {
+            (Some(_), _) => What::Uploads,
+            (None, true) => What::Folder,
+            (None, false) => What::File,
+        };
         Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed }))
     }
 
@@ -165,6 +172,9 @@ impl Given {
     /// same version, which is an older one then. So reading includes old versions. But gateways do not let people with a link
     /// choose a version.
     fn actions(&self) -> Actions {
+        if self.what == What::Uploads {
+            return Actions::NONE.with(Action::Write);
+        }
         let reads = Actions::READ.with(Action::History);
         // Publishing is to decide who may read something.
         if matches!(self.what, What::ToPublish(..)) { reads.with(Action::Manage) } else { reads }
@@ -178,6 +188,7 @@ impl Given {
     pub(super) fn is_for(&self, operation: Operation) -> bool {
         match self.what {
             What::File | What::Folder => operation.is_for_links(),
+            What::Uploads => operation.is_for_upload_links(),
             What::Published(..) | What::PublishedNames => operation.is_for_readers_of_published(),
             What::ToPublish(..) => {
                 use Operation::{AddPublished, ListPublications, Publish};
@@ -194,7 +205,7 @@ impl Given {
                 key == self.key && matches!(called, S3Action::GetObject | S3Action::GetObjectVersion)
             }
             What::PublishedNames => key.starts_with(&self.key) && called == S3Action::ListBucket,
-            What::File | What::Folder | What::ToPublish(..) => false,
+            What::File | What::Folder | What::Uploads | What::ToPublish(..) => false,
         };
         is_given && bucket.bucket_id == self.bucket_id
     }
@@ -202,6 +213,9 @@ impl Given {
     pub(super) fn covers(&self, bucket: &str, key: &str, action: Action) -> bool {
         let is_inside = match self.what {
             What::Folder => key.starts_with(&self.key),
+            // The row of a committed upload has no key any more, and only answers a repeated commit.
+            What::Uploads if key.is_empty() => true,
+            What::Uploads => key.strip_prefix(&self.key).is_some_and(|name| !name.contains('/')),
             What::File | What::Published(..) | What::ToPublish(..) => key == self.key,
             What::PublishedNames => false,
         };
@@ -212,6 +226,7 @@ impl Given {
     pub(super) fn covers_version(&self, file: FileId, version: u64) -> bool {
         match self.what {
             What::File | What::Folder => true,
+            What::Uploads => false,
             What::Published(..) | What::PublishedNames | What::ToPublish(..) => {
                 [What::Published(file, version), What::ToPublish(file, version)].contains(&self.what)
             }

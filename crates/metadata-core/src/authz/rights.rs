@@ -150,6 +150,7 @@ operations! {
     GetFileAccess: Read,
     SetFileAccess: Write,
     ForbidStrangers: Administer,
+    ListPublicFiles: Read,
     SetQuota: Administer,
     SetPassword: Account,
     BeginSession: Account,
@@ -158,6 +159,7 @@ operations! {
     ReadAudit: Administer,
     VerifyAudit: Administer,
     CreateLink: Account,
+    CreateUploadLink: Account,
     ListLinks: Account,
     RemoveLink: Account,
     ListFolderLinks: Write,
@@ -252,6 +254,12 @@ impl Operation {
     pub fn is_for_links(self) -> bool {
         use Operation::*;
         matches!(self, Stat | OpenRead | List | ReportReplica | UseLink)
+    }
+
+    /// Whether the visitors of an upload link need this. None of it tells what is stored.
+    pub fn is_for_upload_links(self) -> bool {
+        use Operation::*;
+        matches!(self, InitUpload | PlanChunks | AppendPage | CommitUpload | AbortUpload | PutInline)
     }
 
     /// Whether a gateway needs this to read a published file.

@@ -159,6 +159,11 @@ impl<'a> Ctx<'a> {
         self.viewer.as_ref().map(|viewer| viewer.facts().clone()).unwrap_or_default()
     }
 
+    /// See [`Viewer::has_link`].
+    pub fn has_link(&self) -> bool {
+        self.viewer.as_ref().is_some_and(Viewer::has_link)
+    }
+
     /// Whether the caller has shown no credential.
     pub fn is_stranger(&self) -> bool {
         self.caller == EVERYONE

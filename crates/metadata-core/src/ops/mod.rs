@@ -67,6 +67,7 @@ mod put_part;
 mod put_principal;
 mod put_s3_key;
 mod put_signing_key;
+mod put_upload_link;
 mod queue_node_deficits;
 mod raise_epoch_floor;
 mod raise_feature_level;
@@ -132,6 +133,8 @@ mod erasure_model;
 #[cfg(test)]
 mod erasure_tests;
 #[cfg(test)]
+mod exposure_tests;
+#[cfg(test)]
 mod feed_tests;
 #[cfg(test)]
 mod folder_grant_tests;
@@ -159,6 +162,8 @@ mod rename_prefix_tests;
 mod session_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upload_link_tests;
 #[cfg(test)]
 mod version_time_tests;
 #[cfg(test)]
@@ -325,6 +330,7 @@ operations! {
   }
   level 10 {
     EndFolderLink => end_folder_link: never,
+    PutUploadLink => put_upload_link: always,
     RecordBackup => record_backup: never,
     RecordKit => record_kit: never,
     RenamePrefix => rename_prefix: if_folder_versioned,

@@ -29,6 +29,7 @@ mod listings;
 mod master_key;
 mod nodes;
 mod principals;
+mod public_files;
 mod published;
 mod read;
 mod sessions;
@@ -101,7 +102,10 @@ pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, incons
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
 };
-pub use links::{FolderLinkPage, folder_links, link, link_gives, link_has_ended, links_of};
+pub use links::{
+    FolderLinkPage, folder_links, link, link_binding, link_gives, link_has_ended, links_of, longest_link,
+    visible_links,
+};
 pub use list::{ListPage, ListParams, Listed};
 pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
@@ -115,6 +119,7 @@ pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
     principals_page,
 };
+pub use public_files::{PublicPage, public_files};
 pub use published::{
     Numbered, PlaceOfRoot, PublishedBlock, WaitingPage, can_publish, find_published, has_name, is_current,
     is_to_publish, publication, publication_gives, publications_below, publications_of_file,

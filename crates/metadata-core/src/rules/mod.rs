@@ -39,6 +39,7 @@ pub(crate) mod roster;
 pub(crate) mod signing_keys;
 pub(crate) mod stripes;
 pub(crate) mod tags;
+pub(crate) mod upload_links;
 pub(crate) mod uploads;
 pub(crate) mod usage;
 pub(crate) mod version_times;

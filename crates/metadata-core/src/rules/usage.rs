@@ -402,7 +402,9 @@ fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64)
         }
         let (stored, protected) = (Part::Stored.of(&row), Part::Protected.of(&row));
         let stays = ctx.get::<Buckets>(&bucket)?.is_some_and(|bucket| versioning::gives_ids(&bucket));
-        let replaced = versions::head(ctx, bucket, key)?.filter(|head| !head.deleted && !stays);
+        // An upload link replaces nothing.
+        let replaced =
+            versions::head(ctx, bucket, key)?.filter(|head| !head.deleted && !stays && !ctx.has_link());
         let (old_bytes, old_files) = replaced.map_or((0, 0), |head| (head.size, 1));
         let then = v1::Amount {
             bytes: stored.bytes.saturating_add(bytes).saturating_sub(old_bytes),

@@ -2,6 +2,7 @@
 
 pub mod handed_out;
 pub mod links;
+mod public_files;
 
 pub(crate) mod published;
 

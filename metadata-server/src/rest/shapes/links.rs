@@ -28,6 +28,11 @@ pub struct Link {
     pub last_used_at: Option<String>,
     /// It has expired or was used up, or what it was for is not there any more.
     pub ended: bool,
+    /// Null unless it is an upload link, whose visitors add files and read nothing. So are the next three.
+    pub max_upload_bytes: Option<u64>,
+    pub max_upload_files: Option<u64>,
+    pub uploaded_bytes: Option<u64>,
+    pub uploaded_files: Option<u64>,
 }
 
 impl From<v1::LinkInfo> for Link {
@@ -45,6 +50,10 @@ impl From<v1::LinkInfo> for Link {
             downloads: link.uses,
             last_used_at: time(link.used_unix_ms),
             ended: link.ended,
+            max_upload_bytes: link.upload.map(|upload| upload.max_bytes),
+            max_upload_files: link.upload.map(|upload| upload.max_files),
+            uploaded_bytes: link.upload.map(|upload| upload.bytes),
+            uploaded_files: link.upload.map(|upload| upload.files),
         }
     }
 }
