@@ -63,6 +63,7 @@ mod signed;
 mod watch;
 
 pub use allocator::keep_freed_memory;
+pub use calls::InvitationOptions;
 pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf, RenamedPrefix};
 pub use chunk_format::buffers::keep_buffers;
 pub use chunk_format::customer_key::{self, CustomerKey};

@@ -51,6 +51,11 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["cluster", "certificates", "accept"], "dfsctl cluster certificates accept secrets/n2/cert.pem"),
     (&["chunk", "locations"], "dfsctl chunk locations 5f7a...e1 --file dfs://photos/film.mkv"),
     (&["user", "add"], "dfsctl user add ann\n  dfsctl user add backup --role readonly --key-file backup.key"),
+    (
+        &["user", "invite"],
+        "dfsctl user invite ann --new --home-bucket --console https://console.example.com\n  dfsctl user invite ann --reset --expires 1d --console https://console.example.com",
+    ),
+    (&["user", "uninvite"], "dfsctl user uninvite ann"),
     (&["user", "ls"], "dfsctl user ls"),
     (&["user", "show"], "dfsctl user show ann"),
     (&["user", "set"], "dfsctl user set ann --role readonly"),

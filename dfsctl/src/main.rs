@@ -22,6 +22,7 @@ mod file;
 mod flag_values;
 mod folder_grant;
 mod import;
+mod invitation;
 mod ipfs;
 mod join_token;
 mod key;

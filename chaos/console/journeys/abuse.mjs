@@ -78,6 +78,7 @@ const METHODS = {
   FinishUpload: { uploadId, ifVersion: "0", digests: uploadId },
   GetBalance: null,
   GetBucket: { name: bucket },
+  InviteUser: { user, reset: true },
   List: { bucket },
   ListApiKeys: { user },
   ListBuckets: null,

@@ -83,6 +83,8 @@ const SHOWN: &[(&str, &str)] = &[
     ("chunk locations", "chunk locations # --file dfs://photos/a"),
     ("user add", "user add ann --key-file @/ann.key"),
     ("user ls", "user ls"),
+    ("user invite", "user invite bea --new --console http://localhost:9002"),
+    ("user uninvite", "user uninvite bea"),
     ("user show", "user show ann"),
     ("user set", "user set ann --role readonly"),
     ("quota set", "quota set --user ann --bytes 1G --files 9"),

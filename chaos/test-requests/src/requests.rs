@@ -145,6 +145,7 @@ cases! {
     create_principal: CreatePrincipalRequest, Admin, |t| {
         mutation: mutation(), name: format!("{}-more", t.user), role: v1::Role::Admin.into()
     };
+    invite_user: InviteUserRequest, Admin, |t| { mutation: mutation(), user: "bob".into(), reset: true };
     list_principals: ListPrincipalsRequest, Admin, |t| {};
     who_am_i: WhoAmIRequest, Anything, |t| {};
     get_principal: GetPrincipalRequest, Self_, |t| { name: "ann".into() };

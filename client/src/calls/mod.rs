@@ -30,6 +30,7 @@ pub use folder_links::{EndedLinks, FolderLinks};
 pub use folders::RenamedPrefix;
 pub use links::NewLink;
 pub use quotas::QuotaOf;
+pub use users::InvitationOptions;
 
 use dfs_proto::{Question, v1};
 

@@ -28,6 +28,10 @@ pub const MAX_FOLDER_GRANTS: usize = 1000;
 pub const MAX_RESTRICTION_BUCKETS: usize = 16;
 /// The longest life of a credential that ends: a hundred years.
 pub const MAX_CREDENTIAL_LIFETIME_MS: u64 = 100 * 365 * 86_400_000;
+/// How long an invitation is good, unless the administrator chooses a time.
+pub const DEFAULT_INVITATION_MS: u64 = 7 * 86_400_000;
+/// Its link stays in mailboxes, so it cannot last for ever.
+pub const MAX_INVITATION_MS: u64 = 90 * 86_400_000;
 // Logins.
 /// The life of an access token. A session gets a new one before it ends.
 pub const ACCESS_TOKEN_MS: u64 = 15 * 60_000;

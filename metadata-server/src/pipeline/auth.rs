@@ -107,7 +107,7 @@ pub fn require_here(operations: &Operations, call: &Call, operation: Operation) 
 }
 
 /// Asks the leader to whom a credential belongs that is not known here. Few such questions run at once.
-async fn ask_for_owner(
+pub(crate) async fn ask_for_owner(
     operations: &Operations,
     call: &Call,
     proof: Bytes,
@@ -148,8 +148,10 @@ fn owner(kv: &dyn KvRead, id: CredentialId, hash: &[u8; 32]) -> Result<Option<Pr
     if first.is_some_and(|row| equal(&row.key_hash, hash)) {
         return Ok(Some(PrincipalId(id.0)));
     }
+    // The hash of an invitation has another context, so nothing that is shown as an API key has it.
+    let kinds = [v1::CredentialKind::ApiKey, v1::CredentialKind::Invitation];
     match query::credential(kv, id)? {
-        Some(row) if row.kind() == v1::CredentialKind::ApiKey && equal(&row.verifier, hash) => {
+        Some(row) if kinds.contains(&row.kind()) && equal(&row.verifier, hash) => {
             Ok(Some(PrincipalId::from_slice(&row.principal_id)?))
         }
         _ => Ok(None),

@@ -78,7 +78,7 @@ impl Noted {
         let noted = Self::of(call, method.as_str(), about);
         match method {
             // No disk may have the id from which an API key is computed, or with which one gets the secret of an S3 key.
-            Method::CreatePrincipal | Method::CreateApiKey | Method::CreateS3Key => {
+            Method::CreatePrincipal | Method::CreateApiKey | Method::CreateS3Key | Method::InviteUser => {
                 Self { request_id: hide_request_text(&noted.request_id), ..noted }
             }
             _ => noted,

@@ -72,6 +72,7 @@ pub async fn log_in(
         user: wanted.user,
         password: wanted.password,
         label: wanted.label.unwrap_or_default(),
+        ..Default::default()
     };
     let tokens = stranger.operations.login(request, stranger.from, None).await?;
     stranger.admit();

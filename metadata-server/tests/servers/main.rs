@@ -23,6 +23,7 @@ mod grantee_names;
 mod health;
 mod heartbeats;
 mod inconsistent;
+mod invitations;
 mod links;
 mod listed_copies;
 mod login;

@@ -195,6 +195,9 @@ pub(super) fn operation(viewer: &Viewer, operation: Operation) -> Decision {
     if viewer.given.as_ref().is_some_and(|given| !given.is_for(operation)) {
         return Decision::Deny(denied("a link is good for reading and nothing else"));
     }
+    if viewer.credential_kind() == CredentialKind::Invitation && operation != Operation::SetPassword {
+        return Decision::Deny(denied("an invitation sets a password and does nothing else: log in first"));
+    }
     // A password begins sessions and does nothing else. Nothing else begins one.
     if (viewer.credential_kind() == CredentialKind::Password) != (operation == Operation::BeginSession) {
         let message = "a session begins with a password, and a password does nothing else: log in first";

@@ -128,6 +128,7 @@ operations! {
     PlanChunkRestore: Administer,
     CommitChunkRestore: Administer,
     CreatePrincipal: Administer,
+    InviteUser: Administer,
     ListPrincipals: Administer,
     GetPrincipal: Account,
     SetPrincipal: Administer,

@@ -264,7 +264,7 @@ impl Viewer {
             return by_role.and(given.most(bucket));
         }
         match &self.restriction {
-            _ if self.kind == CredentialKind::Password => Actions::NONE,
+            _ if matches!(self.kind, CredentialKind::Password | CredentialKind::Invitation) => Actions::NONE,
             _ if self.is_stranger() => Actions::WRITE,
             None => by_role,
             Some(only) if !only.buckets.is_empty() && !only.buckets.contains(&bucket.bucket_id) => {

@@ -1,6 +1,6 @@
 //! LinkIdentity: an administrator says with which identity a user logs in, or that the user is a local one again.
 //!
-//! The user's password, sessions and former identities end, so the provider alone decides who logs in. Keys stay.
+//! The user's password, invitation, sessions and former identities end, so the provider alone decides who logs in. Keys stay.
 
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
@@ -48,8 +48,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::LinkIdentity) -> OpResult {
         if row.kind() == CredentialKind::Password {
             links::rebind(ctx, id, Some(identity_id), |link| link.login_id == row.credential_id)?;
         }
-        if matches!(row.kind(), CredentialKind::Password | CredentialKind::Session | CredentialKind::Identity)
-        {
+        if matches!(
+            row.kind(),
+            CredentialKind::Password
+                | CredentialKind::Invitation
+                | CredentialKind::Session
+                | CredentialKind::Identity
+        ) {
             identities::delete(ctx, &row)?;
         }
     }

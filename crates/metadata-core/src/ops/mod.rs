@@ -60,6 +60,7 @@ mod put_bucket;
 mod put_credential;
 mod put_group;
 mod put_inline;
+mod put_invitation;
 mod put_issuer;
 mod put_join_token;
 mod put_link;
@@ -140,6 +141,8 @@ mod feed_tests;
 mod folder_grant_tests;
 #[cfg(test)]
 mod folder_link_tests;
+#[cfg(test)]
+mod invitation_tests;
 #[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
@@ -330,6 +333,7 @@ operations! {
   }
   level 10 {
     EndFolderLink => end_folder_link: never,
+    PutInvitation => put_invitation: always,
     PutUploadLink => put_upload_link: always,
     RecordBackup => record_backup: never,
     RecordKit => record_kit: never,

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_KEEP_MS;
-use dfs_types::{BucketId, ErrorCode};
+use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
@@ -36,6 +36,10 @@ pub(super) fn known_versioning(kind: i32) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
     ctx.require(Operation::CreateBucket)?;
+    create(ctx, c, ctx.caller)
+}
+
+pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -> OpResult {
     features::permit_policy(ctx, c.policy)?;
     let id = BucketId::from_slice(&c.bucket_id)?;
     let name = Tail(c.name.clone());
@@ -52,7 +56,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
         policy: c.policy,
         keep_ms: c.keep_ms,
         realm: c.realm,
-        owner: ctx.caller.to_vec().into(),
+        owner: owner.to_vec().into(),
         created_unix_ms: ctx.unix_ms,
         wrapped_kek: c.wrapped_kek.clone(),
         kek_generation: c.kek_generation,

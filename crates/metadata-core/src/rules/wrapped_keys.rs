@@ -105,6 +105,8 @@ fn given(kind: &Kind) -> Option<&Bytes> {
     match kind {
         Kind::PutPrincipal(c) => Some(&c.wrapped_realm_secret),
         Kind::PutBucket(c) => Some(&c.wrapped_kek),
+        // The home bucket's key is wrapped after the realm's, so it is no older.
+        Kind::PutInvitation(c) => c.new_user.as_ref().map(|user| &user.wrapped_realm_secret),
         Kind::BeginUpload(c) => Some(&c.wrapped_realm_secret),
         Kind::BeginDeferred(c) => c.begin.as_ref().map(|begin| &begin.wrapped_realm_secret),
         Kind::RegisterNode(c) => Some(&c.wrapped_secret),

@@ -10,6 +10,7 @@ use metadata_core::query;
 use server_kit::credentials::{ApiKey, equal};
 
 use super::api_keys::hide_request;
+use super::login::with_login_state;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::buckets::quotas::usage_of;
 use crate::pipeline::auth::key_hash;
@@ -159,7 +160,8 @@ impl Session {
                 .iter()
                 .map(|row| {
                     let (groups, usage) = (group_names(&view, row)?, usage_of(&view, row)?);
-                    Ok(v1::PrincipalInfo { groups, usage, ..info_with_identity(&view, row, position)? })
+                    let user = with_login_state(&view, info_with_identity(&view, row, position)?)?;
+                    Ok(v1::PrincipalInfo { groups, usage, ..user })
                 })
                 .collect::<Result<_, DfsError>>()?,
             next_cursor,
@@ -211,7 +213,7 @@ impl Session {
     ) -> Result<v1::PrincipalInfo, DfsError> {
         let row = named(kv, name)?;
         let (groups, usage) = (group_names(kv, &row)?, usage_of(kv, &row)?);
-        Ok(v1::PrincipalInfo { groups, usage, ..info_with_identity(kv, &row, position)? })
+        with_login_state(kv, v1::PrincipalInfo { groups, usage, ..info_with_identity(kv, &row, position)? })
     }
 
     pub(crate) async fn set_principal(
