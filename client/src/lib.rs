@@ -55,6 +55,8 @@ mod progress;
 mod put;
 mod read_batch;
 mod relay;
+#[doc(hidden)]
+pub mod restore;
 mod retry;
 mod rpc;
 mod servers;

@@ -7,7 +7,7 @@ use clap::Command;
 const GROUPS: &[(&str, &[&str])] = &[
     (
         "File commands",
-        &["put", "get", "cat", "ls", "stat", "du", "cp", "mv", "rm", "restore", "sync", "share"],
+        &["put", "get", "cat", "ls", "find", "stat", "du", "cp", "mv", "rm", "restore", "sync", "share"],
     ),
     ("Mount commands", &["mount", "spool"]),
     ("Bucket and object commands", &["bucket", "quota", "tag", "lock", "upload", "watch", "prove"]),

@@ -70,7 +70,7 @@ use tracing_subscriber::{EnvFilter, Registry};
 
 use context::Context;
 use error::{CliError, Exit};
-use file::{cat, cp, du, get, lock, ls, mv, prove, put, restore, rm, stat, sync, tag, watch};
+use file::{cat, cp, du, find, get, lock, ls, mv, prove, put, restore, rm, stat, sync, tag, watch};
 use ipfs::{add, peers, pin, publications, publish, pubsub, status};
 use output::{Colour, Format, Output};
 
@@ -139,6 +139,7 @@ enum Command {
     Spool(mount::spool::SpoolArgs),
     Cat(cat::CatArgs),
     Ls(ls::LsArgs),
+    Find(find::FindArgs),
     Du(du::DuArgs),
     Watch(watch::WatchArgs),
     Stat(stat::StatArgs),
@@ -294,6 +295,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Spool(args) => mount::spool::run(args, &context).await,
         Command::Cat(args) => cat::run(args, &context).await,
         Command::Ls(args) => ls::run(args, &context).await,
+        Command::Find(args) => find::run(args, &context).await,
         Command::Du(args) => du::run(args, &context).await,
         Command::Watch(args) => watch::run(args, &context).await,
         Command::Stat(args) => stat::run(args, &context).await,

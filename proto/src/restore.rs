@@ -25,7 +25,8 @@ impl RestorePoint {
             _ => (0, 0),
         };
         let same_as_current = version == head.version;
-        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, same_as_current, evidence: 0 })
+        let size = selected.map_or(0, |found| found.size);
+        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, size, same_as_current, evidence: 0 })
     }
 
     /// Whether the history shows that the selected version was still current at the restore point. `next_unix_ms` is the time of

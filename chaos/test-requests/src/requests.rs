@@ -56,6 +56,7 @@ cases! {
     stat: StatRequest, Read, |t| { file: t.x() };
     open_read: OpenReadRequest, History, |t| { file: t.old() };
     list: ListRequest, List, |t| { bucket: t.bucket.clone() };
+    find_names: FindNamesRequest, List, |t| { bucket: t.bucket.clone(), text: "x".into() };
     list_changes: ListChangesRequest, List, |t| { bucket: t.bucket.clone() };
     list_versions: ListVersionsRequest, History, |t| { file: t.x() };
     list_bucket_versions: ListBucketVersionsRequest, List, |t| { bucket: t.bucket.clone() };

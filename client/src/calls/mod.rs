@@ -8,6 +8,7 @@ mod cluster;
 mod cors;
 mod enrollment;
 mod files;
+mod find;
 mod folder_grants;
 mod folder_links;
 mod folders;

@@ -5,6 +5,7 @@ pub(crate) mod batch;
 pub(crate) mod cat;
 pub(crate) mod cp;
 pub(crate) mod du;
+pub(crate) mod find;
 pub(crate) mod folder_links;
 pub(crate) mod get;
 pub(crate) mod interrupted;

@@ -1,5 +1,13 @@
 // Methods that the gateway implements itself. `scripts/lint-console.sh` generates the others from the .proto files.
 declare namespace dfs {
+  type FileFailure = { path: string; code: string; message: string };
+  type EarlierFile = { path: string; version: string; size: number; unixMs: number; now: "same" | "changed" | "deleted" };
+  type DeletedBy = { user?: string; firstVersion: string; lastVersion: string };
+  type Deletion = Required<DeletedBy> & { files: number; firstUnixMs: number; lastUnixMs: number };
+  type NodeProof = Record<"proven" | "wrong" | "absent" | "unanswered" | "moved", number> & {
+    node: string;
+    failures: { index: number; shard: number | null; outcome: string; reason: string }[];
+  };
   interface Methods {
     BeginUpload: [{ path: string; contentType: string }, { uploadId: string }];
     FinishUpload: [{ uploadId: string; ifVersion: string; digests: string }, { version: string }];
@@ -18,6 +26,48 @@ declare namespace dfs {
       { ended: number; kept: { path: string; user: string; why: string }[]; incomplete: string | null },
     ];
     PublishPath: [{ path: string }, { cid: string }];
+    BrowseAsOf: [
+      { path: string; asOfUnixMs: number; cursor?: string },
+      { folders: string[]; files: EarlierFile[]; failed: FileFailure[]; partial: boolean; nextCursor: string },
+    ];
+    RestorePath: [
+      {
+        path: string;
+        asOfUnixMs?: number;
+        deletion?: DeletedBy;
+        deleteNewer?: boolean;
+        dryRun?: boolean;
+        cursor?: string;
+      },
+      {
+        restored: number;
+        deleted: number;
+        newer: number;
+        renamed: number;
+        failed: FileFailure[];
+        partial: boolean;
+        nextCursor: string;
+      },
+    ];
+    ListDeletions: [
+      { path: string; cursor?: string; deletions?: Deletion[] },
+      { deletions: Deletion[]; nextCursor: string },
+    ];
+    PurgeTrash: [
+      { path: string; position: string; cursor?: string },
+      { purged: number; newer: number; failed: FileFailure[]; nextCursor: string },
+    ];
+    ProveFile: [
+      { path: string; version?: string; offset?: number },
+      {
+        version: string;
+        size: number;
+        ok: boolean;
+        fewestCopies: number | null;
+        nodes: NodeProof[];
+        nextOffset: number | null;
+      },
+    ];
     FindCid: [{ path: string }, { cid: string | null; current: boolean }];
   }
 }

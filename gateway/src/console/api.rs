@@ -44,6 +44,11 @@ pub async fn handle(
         "NewLink" => sharing::new_link(&client, parse(json)?).await?,
         "EndFolderLinks" => sharing::end_folder_links(&client, parse(json)?).await?,
         "PublishPath" => sharing::publish(&console.publishing, &client, parse(json)?).await?,
+        "BrowseAsOf" => super::restore::browse(&client, parse(json)?).await?,
+        "RestorePath" => super::restore::restore(&client, parse(json)?).await?,
+        "ListDeletions" => super::trash::list_deletions(&client, parse(json)?).await?,
+        "PurgeTrash" => super::trash::purge(&client, parse(json)?).await?,
+        "ProveFile" => super::prove::prove(&client, parse(json)?).await?,
         "FindCid" => sharing::find_cid(&client, parse(json)?).await?,
         name => {
             let response = RelayedMethod::find(name)?.call(&client, json).await?;

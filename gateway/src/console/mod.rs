@@ -4,6 +4,7 @@
 //! - [`site`]: under which name it is reached. [`guard`]: refuses requests of other pages.
 //! - [`assets`]: the page. [`session`], [`cookies`], [`codes`]: logins.
 //! - [`api`]: `POST /api/METHOD`, which is either [`relay`] or one of [`sharing`].
+//! - [`restore`], [`trash`], [`prove`]: methods that do one page of what a command of dfsctl does.
 //! - [`content`]: uploads, downloads and thumbnails. [`zip`]: several files at once. `GET /events/BUCKET` is that of the web port.
 
 mod api;
@@ -12,10 +13,14 @@ mod codes;
 mod content;
 mod cookies;
 mod guard;
+mod prove;
 mod relay;
+mod restore;
 mod session;
 mod sharing;
 mod site;
+mod trash;
+mod wire;
 mod zip;
 
 use std::net::IpAddr;

@@ -17,6 +17,7 @@ mod disks;
 mod enrollment;
 mod erasure;
 mod folder_grants;
+mod find;
 mod follower_reads;
 mod gateway;
 mod grantee_names;

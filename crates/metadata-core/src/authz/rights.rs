@@ -62,6 +62,7 @@ operations! {
     Stat: Read,
     OpenRead: Read,
     List: Read,
+    FindNames: Read,
     ListChanges: Read,
     ListVersions: Read,
     ListBucketVersions: Read,

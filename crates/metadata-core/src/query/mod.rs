@@ -19,6 +19,7 @@ mod enrollment;
 mod feed;
 mod feed_retention;
 mod files;
+mod find;
 mod folder_grants;
 mod grantees;
 mod inconsistencies;
@@ -98,6 +99,7 @@ pub(crate) use files::file_view;
 pub use files::{FileFacts, FileView, history, version_id};
 pub use folder_grants::{FolderGrant, SharedFolder, folder_grants_below, shared_folders};
 pub use grantees::grantees;
+pub use find::{FindCursor, FindPage};
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,

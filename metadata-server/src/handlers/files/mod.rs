@@ -6,6 +6,8 @@ pub(crate) mod read;
 pub(crate) mod tags;
 
 mod earlier_versions;
+mod find;
+mod list_entries;
 mod listed_metadata;
 mod locks;
 mod read_token;

@@ -11,7 +11,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
 use metadata_core::authz::{Action, Authorized, S3Action, ScopeRequest};
-use metadata_core::query::{self, FileView, ListParams, Listed};
+use metadata_core::query::{self, FileView, ListParams};
 
 use super::labels::{Etags, seal_etag};
 use super::listed_metadata::page_limit;
@@ -75,37 +75,7 @@ impl Session {
         };
         let page = listing.files(view, params)?;
         let position = view.position().0;
-        let mut entries = Vec::with_capacity(page.entries.len());
-        // Strangers do not learn who the users of the cluster are.
-        let is_stranger = self.viewer()?.is_stranger() || self.viewer()?.has_link();
-        let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, bucket));
-        for listed in page.entries {
-            let kind = match listed {
-                Listed::CommonPrefix(prefix) => v1::list_entry::Kind::CommonPrefix(prefix),
-                Listed::File { key, head } => v1::list_entry::Kind::File(v1::FileInfo {
-                    path: format!("/{name}/{key}"),
-                    owner_name: if is_stranger { String::new() } else { names.of(&head.owner)? },
-                    etag: etags.open(&head.sealed_etag)?,
-                    version_id: match head.deleted && !head.marker {
-                        true => String::new(),
-                        false => query::version_id(bucket, head.own_id, head.version),
-                    },
-                    file_id: head.file_id,
-                    version: head.version,
-                    size: head.size,
-                    created_unix_ms: head.created_unix_ms,
-                    updated_unix_ms: head.unix_ms,
-                    origin: head.origin,
-                    owner: head.owner,
-                    chunks: head.chunks,
-                    inline: head.inline,
-                    deleted: head.deleted,
-                    position,
-                    ..Default::default()
-                }),
-            };
-            entries.push(v1::ListEntry { kind: Some(kind) });
-        }
+        let mut entries = self.list_entries(view, bucket, page.entries)?;
         if request.with_metadata {
             self.add_metadata(view, &listing, &mut entries, false)?;
         }
