@@ -96,6 +96,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             "dfs.v1.S3KeyInfo",
             "dfs.v1.ListS3KeysResponse",
             "dfs.v1.AdmitResponse",
+            "dfs.v1.IssueReadTicketRequest",
+            "dfs.v1.IssueReadTicketResponse",
             "dfs.v1.ReadBatchRequest",
             "dfs.v1.BatchedRead",
             "dfs.v1.ReadBatchResponse",

@@ -132,6 +132,18 @@ impl Client {
         ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request).await
     }
 
+    /// Exchanges an access token or API key for a ticket that can list and read this bucket for six hours, unless the session or
+    /// key ends before. Only for gateways.
+    ///
+    /// # Errors
+    /// `unauthenticated` if the credential is not good; `unimplemented` from a member of an older release.
+    pub async fn issue_read_ticket(&self, credential: &str, bucket: &str) -> Result<String> {
+        let deadline = self.inner.awake.deadline(self.operation());
+        let (credential, bucket) = (credential.to_owned(), bucket.to_owned());
+        let request = v1::IssueReadTicketRequest { credential, bucket };
+        Ok(ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request).await?.ticket)
+    }
+
     /// Asks whether these pieces of a body were signed by this key. Only for gateways.
     ///
     /// # Errors

@@ -55,7 +55,10 @@ pub fn shown(name: &str) -> String {
 
 /// Whether nobody sees this character, or it makes the text around it look different.
 pub fn is_hidden(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
+    // Not the joiners U+200C and U+200D, with which Persian, Sinhala and emoji are written.
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}')
+        || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
 }
 
 /// `1.4 MB`

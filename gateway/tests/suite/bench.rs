@@ -10,6 +10,7 @@ use dfs_types::NodeId;
 use dfs_types::limits::{GATEWAY_CACHE_BYTES, MIB};
 use fake_cluster::Cluster;
 use gateway::Behaviour;
+use gateway::console::{ConsoleOptions, ConsoleSite};
 use gateway::server::{Server, Setup, TrustedProxies};
 use gateway::web::ipfs;
 use server_kit::Shutdown;
@@ -48,6 +49,7 @@ pub struct Bench {
     pub cluster: Cluster,
     pub address: SocketAddr,
     pub s3_address: SocketAddr,
+    pub console_address: Option<SocketAddr>,
     pub shutdown: Shutdown,
     server: JoinHandle<Result<(), DfsError>>,
 }
@@ -59,19 +61,29 @@ impl Bench {
 
     /// A gateway that believes these proxies.
     pub async fn behind(trusted_proxies: TrustedProxies) -> Self {
-        Self::start_with(trusted_proxies, None).await
+        Self::start_with(trusted_proxies, None, None).await
     }
 
     /// A gateway that does not give out what is in this file.
     pub async fn with_denylist(file: PathBuf) -> Self {
-        Self::start_with(TrustedProxies::default(), Some(file)).await
+        Self::start_with(TrustedProxies::default(), Some(file), None).await
     }
 
-    async fn start_with(trusted_proxies: TrustedProxies, denylist: Option<PathBuf>) -> Self {
+    pub async fn with_console() -> Self {
+        let (listen, site) = ("127.0.0.1:0".to_owned(), ConsoleSite::Loopback);
+        let console = ConsoleOptions { listen, site, providers: Vec::new(), login_codes: None };
+        Self::start_with(TrustedProxies::default(), None, Some(console)).await
+    }
+
+    async fn start_with(
+        trusted_proxies: TrustedProxies,
+        denylist: Option<PathBuf>,
+        console: Option<ConsoleOptions>,
+    ) -> Self {
         server_kit::hardening::raise_open_files();
         let cluster = Cluster::start(3).await;
         let setup = Setup {
-            console: None,
+            console,
             follower_reads: false,
             id: NodeId::new("g1").unwrap(),
             s3_listen: "127.0.0.1:0".to_owned(),
@@ -91,7 +103,8 @@ impl Bench {
         let (tls, shutdown) = (cluster.tls(Role::Gateway, "g1"), Shutdown::manual());
         let server = Server::start(setup, tls, shutdown.clone()).await.unwrap();
         let (address, s3_address) = (server.web_address(), server.s3_address());
-        Self { cluster, address, s3_address, shutdown, server: tokio::spawn(server.finished()) }
+        let (console_address, server) = (server.console_address(), tokio::spawn(server.finished()));
+        Self { cluster, address, s3_address, console_address, shutdown, server }
     }
 
     pub async fn stop(self) {

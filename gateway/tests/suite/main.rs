@@ -3,6 +3,7 @@
 mod bad_clients;
 mod bench;
 mod browsers;
+mod console;
 mod files;
 mod ipfs;
 mod links;

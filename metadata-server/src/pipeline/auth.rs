@@ -62,7 +62,7 @@ pub async fn authenticate(
     Ok(call)
 }
 
-async fn by_credential(
+pub(crate) async fn by_credential(
     operations: &Operations,
     shown: &str,
     limit: Option<Duration>,

@@ -58,6 +58,50 @@ fn tokens(answer: &Answer) -> (String, String) {
     (text("access_token"), text("refresh_token"))
 }
 
+/// The console's zips ran on the access token, and broke when that expired.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_ticket_reads_one_bucket_until_its_session_ends() {
+    let server = TestServer::start().await;
+    let (access, _) = server.ann().await;
+    let mut ann = server.client_with(Some(&access));
+    let put = |bucket: &str| v1::PutInlineRequest {
+        mutation: mutation(),
+        path: format!("/{bucket}/a"),
+        content: "hi".into(),
+        ..Default::default()
+    };
+    for name in ["photos", "letters"] {
+        let bucket =
+            v1::CreateBucketRequest { mutation: mutation(), name: name.into(), ..Default::default() };
+        ann.create_bucket(bucket).await.unwrap();
+        ann.put_inline(put(name)).await.unwrap();
+    }
+    let channel = server.channel(server.tls(transport::Role::Gateway, "g1"));
+    let mut gateway = v1::gateway_client::GatewayClient::new(channel.clone());
+    let request = |credential: &str, bucket: &str| v1::IssueReadTicketRequest {
+        credential: credential.into(),
+        bucket: bucket.into(),
+    };
+    let ticket = gateway.issue_read_ticket(request(&access, "photos")).await.unwrap().into_inner().ticket;
+    assert_eq!(code(gateway.issue_read_ticket(request(&ticket, "photos")).await), ErrorCode::Unauthenticated);
+    assert!(gateway.issue_read_ticket(request(&access, "")).await.is_err());
+
+    let bearer = crate::support::Bearer(Some(ticket));
+    let mut zip = v1::metadata_client::MetadataClient::with_interceptor(channel, bearer);
+    let read = |path: &str| v1::OpenReadRequest {
+        file: crate::support::uploads::by_path(path),
+        ..Default::default()
+    };
+    let list = v1::ListRequest { bucket: "photos".into(), ..Default::default() };
+    assert_eq!(zip.list(list).await.unwrap().into_inner().entries.len(), 1);
+    assert!(zip.open_read(read("/photos/a")).await.is_ok());
+    assert!(zip.open_read(read("/letters/a")).await.is_err());
+    assert_eq!(code(zip.put_inline(put("photos")).await), ErrorCode::PermissionDenied);
+
+    ann.logout(v1::LogoutRequest { mutation: mutation(), everywhere: false }).await.unwrap();
+    assert_eq!(code(zip.open_read(read("/photos/a")).await), ErrorCode::Unauthenticated);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_from_its_beginning_to_its_end() {
     let server = TestServer::start().await;

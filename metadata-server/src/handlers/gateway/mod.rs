@@ -4,6 +4,7 @@
 //! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
 //!   signature is good, and what a request may do.
 //! - `links`: the same for somebody who has opened a share link.
+//! - `read_tickets`: the same for a download that outlasts an access token.
 //! - `temporary`: what credentials from STS need beside a signature.
 //! - `published`: published files, which everybody can read.
 //! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
@@ -15,6 +16,7 @@ pub mod decide;
 mod facts;
 mod links;
 mod published;
+mod read_tickets;
 mod temporary;
 pub mod tickets;
 
@@ -102,6 +104,15 @@ impl Gateway for GatewayService {
     ) -> Result<Response<v1::OpenLinkResponse>, Status> {
         let answer = self.0.open_link(request.into_inner());
         answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn issue_read_ticket(
+        &self,
+        request: Request<v1::IssueReadTicketRequest>,
+    ) -> Result<Response<v1::IssueReadTicketResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.issue_read_ticket(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&self.0.hand_over(error)))
     }
 
     async fn find_published(
