@@ -144,6 +144,7 @@ services:
       DFS_CONSOLE_LISTEN: 0.0.0.0:9002
       DFS_CONSOLE_URL: https://localhost:${DFS_CONSOLE_PORT:-9002}
       DFS_WEB_URL: https://localhost:${DFS_WEB_PORT:-9001}
+      DFS_S3_URL: https://localhost:${DFS_S3_PORT:-9000}
       # b1:9002 if the bridge runs, else nothing.
       DFS_BRIDGE: ${DFS_BRIDGE:-}
     volumes: ["g1-credentials:/etc/dfs:ro"]

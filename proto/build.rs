@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "gateway_status",
         "transfers",
         "health",
+        "history",
         "machines",
         "chunk",
         "cluster",
@@ -51,6 +52,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("arguments.rs"), arguments(&descriptors)?)?;
     tonic_prost_build::configure()
         .bytes(".")
+        // Every `AdmitRequest` has room for a heartbeat.
+        .boxed(".dfs.v1.GatewayHeartbeat.traffic")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.
         .client_mod_attribute(".", r#"#[cfg(feature = "grpc")]"#)

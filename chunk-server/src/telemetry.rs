@@ -1,7 +1,9 @@
 //! Every metric of a chunk server, by name, in one place. Bytes and seconds; counters end in `_total`.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use dfs_proto::traffic::TrafficMeter;
 use dfs_proto::v1::Redundancy;
 use dfs_types::{DfsError, ErrorCode};
 use metrics::{counter, gauge, histogram};
@@ -160,6 +162,9 @@ impl Call {
     }
 }
 
+/// Puts and gets, for the cluster's history. Heartbeats carry its totals.
+pub static TRAFFIC: LazyLock<TrafficMeter> = LazyLock::new(TrafficMeter::default);
+
 /// Counts one call when it ends, with its outcome: `ok` or the error's code.
 pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<ErrorCode>) {
     let outcome = error.map_or("ok", ErrorCode::as_str);
@@ -168,6 +173,14 @@ pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<Err
         counter!("fs_chunk_bytes_total", "call" => call.as_str()).increment(bytes);
     }
     let took = started.elapsed();
+    if matches!(call, Call::Put | Call::Get) {
+        TRAFFIC.request(error.map_or(200, ErrorCode::http_status), took);
+    }
+    match (call, error) {
+        (Call::Put, None) => TRAFFIC.received(bytes),
+        (Call::Get, None) => TRAFFIC.sent(bytes),
+        _ => {}
+    }
     match call {
         Call::Put => histogram!("fs_upload_duration_seconds").record(took),
         Call::Get => histogram!("fs_download_duration_seconds").record(took),

@@ -190,6 +190,8 @@ impl Server {
             console_address = Some(listener.local_addr());
             tracing::info!(console = %listener.local_addr(), tls = tls.is_some(), "the web console is on");
             let scheme = if setup.plain_http { "http" } else { "https" };
+            let s3_url = console.s3_url.clone().or_else(|| Some(console.site.default_s3_url(scheme, s3)));
+            let console = ConsoleOptions { s3_url, ..console };
             let web_url = web_url.unwrap_or_else(|| format!("{scheme}://{web}"));
             let routes = console::router(&gateway, console, web_url, &strangers);
             ports.push((listener, observed(routes, web_requests.clone()), tls.is_some()));
@@ -337,8 +339,16 @@ impl ReadinessProbe {
         let (s3_listen, quick_build) = (self.s3.to_string(), dfs_types::build::IS_QUICK);
         let program_replaced = server_kit::program_file::is_replaced();
         let transfers = self.client.take_observed_transfers();
-        let heartbeat =
-            Some(GatewayHeartbeat { s3_listen, version, stopping, quick_build, program_replaced, transfers });
+        let traffic = Some(Box::new(telemetry::TRAFFIC.totals()));
+        let heartbeat = Some(GatewayHeartbeat {
+            s3_listen,
+            version,
+            stopping,
+            quick_build,
+            program_replaced,
+            transfers,
+            traffic,
+        });
         self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
     }
 }

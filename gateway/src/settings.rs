@@ -85,6 +85,9 @@ pub struct Settings {
     /// Address of the port for HTTP as others reach it, such as https://files.example.com [default: as each caller names it]
     #[arg(long)]
     pub web_url: Option<String>,
+    /// Address of the port for S3 as others reach it, which the console shows with a new key [default: the console's host with the port of s3_listen]
+    #[arg(long)]
+    pub s3_url: Option<String>,
     /// Published content that is not given out, in the compact denylist format of IPFS; reread at SIGHUP.
     #[arg(long)]
     pub ipfs_denylist: Option<PathBuf>,
@@ -131,6 +134,7 @@ impl Default for Settings {
             s3_hosts: Vec::new(),
             ipfs_hosts: Vec::new(),
             web_url: None,
+            s3_url: None,
             ipfs_denylist: None,
             bridge: None,
             ipfs_fetch: false,
@@ -181,6 +185,10 @@ impl Settings {
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-.".contains(&byte);
         if let Some(host) = self.ipfs_hosts.iter().find(|host| host.is_empty() || !host.bytes().all(fits)) {
             let message = format!("ipfs_hosts: {host:?} is not the name of a host, such as example.com");
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+        }
+        if let Some(url) = self.s3_url.as_ref().filter(|url| !is_web_url(url)) {
+            let message = format!("s3_url: {url:?} is not an address such as https://s3.example.com");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
         if let Some(url) = self.web_url.as_ref().filter(|url| !is_web_url(url)) {
@@ -243,6 +251,7 @@ impl Settings {
             site,
             providers: self.console_providers.iter().map(|name| name.trim().to_owned()).collect(),
             login_codes: self.console_login_codes.clone(),
+            s3_url: self.s3_url.as_ref().map(|url| url.trim_end_matches('/').to_owned()),
         }))
     }
 
@@ -348,6 +357,7 @@ mod tests {
             ("--id g1 --metadata m1:1 --ipfs-fetch", "bridge"),
             ("--id g1 --metadata m1:1 --ipfs-hosts example.com,https://example.org", "ipfs_hosts"),
             ("--id g1 --metadata m1:1 --web-url files.example.com", "web_url"),
+            ("--id g1 --metadata m1:1 --s3-url s3.example.com", "s3_url"),
             ("--id g1 --metadata m1:1 --plain-http", "plain_http_anywhere"),
             ("--id g1 --metadata m1:1 --trusted-proxies 10.1.0.1,0.0.0.0/0", "trusted_proxies"),
             ("--id g1 --metadata m1:1 --plain-http --s3-listen 127.0.0.1:0", "web_listen"),

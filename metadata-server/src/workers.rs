@@ -58,7 +58,7 @@ pub const LEADER: WorkerSet = WorkerSet {
 };
 /// Of every metadata server, also of the leader.
 pub const MEMBER: WorkerSet =
-    WorkerSet { pausable: &[], essential: &["audit-sync", "key-reload", "metrics"] };
+    WorkerSet { pausable: &[], essential: &["audit-sync", "history", "key-reload", "metrics"] };
 pub const CHUNK_SERVER: WorkerSet =
     WorkerSet { pausable: &["compaction", "scrub"], essential: &["heartbeat", "metrics"] };
 

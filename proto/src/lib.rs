@@ -39,6 +39,7 @@ pub mod signed;
 pub mod status;
 #[cfg(feature = "grpc")]
 pub mod take;
+pub mod traffic;
 pub mod transfers;
 
 use prost::Message;

@@ -174,6 +174,9 @@ cases! {
         mutation: mutation(), bucket: t.bucket.clone(), limits: Some(v1::Quota { bytes: None, files: Some(9) })
     };
     read_audit: ReadAuditRequest, Admin, |t| {};
+    list_audit_operations: ListAuditOperationsRequest, Admin, |t| {};
+    get_history: GetHistoryRequest, Admin, |t| {};
+    list_machines: ListMachinesRequest, Whole, |t| {};
     verify_audit: VerifyAuditRequest, Admin, |t| { member: "m1".into() };
     create_link: CreateLinkRequest, Share, |t| {
         mutation: mutation(), link_id: new_link_id(), path: format!("/{}/x", t.bucket)

@@ -306,6 +306,7 @@ impl Heartbeats {
             refusals: refusals.clone(),
             transfers: peers.transfers().take(),
             answers_probes: true,
+            traffic: Some(telemetry::TRAFFIC.totals()),
             program_replaced: server_kit::program_file::is_replaced(),
             zone: self.membership.zone.clone(),
             address: advertise.clone(),

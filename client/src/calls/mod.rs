@@ -12,6 +12,7 @@ mod find;
 mod folder_grants;
 mod folder_links;
 mod folders;
+mod history;
 mod import;
 mod lifecycle;
 mod links;

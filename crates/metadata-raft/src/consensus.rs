@@ -2,7 +2,7 @@
 //!
 //! More of what it can do stands in `for_operators.rs` and `ending.rs`. `start.rs` makes it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use dfs_proto::v1;
@@ -232,6 +232,11 @@ impl Consensus {
     /// Whether a server of this name is a member, or becomes one now.
     pub fn has_member(&self, name: &str) -> bool {
         self.metrics().membership_config.nodes().any(|(_, node)| node.name == name)
+    }
+
+    /// Of voters and learners, as far as this server knows. It asks none of them.
+    pub fn member_names(&self) -> BTreeSet<String> {
+        self.metrics().membership_config.nodes().map(|(_, node)| node.name.clone()).collect()
     }
 
     /// host:port of all members, as far as this server knows.

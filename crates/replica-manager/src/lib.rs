@@ -7,7 +7,7 @@
 //! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`: how it addresses nodes,
 //!   and checks what they say. Puts and reads use these too.
 //! - `workers`: the background work of one leadership.
-//! - `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`: what it tells operators.
+//! - `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`, `repair_events`: what it tells operators.
 
 pub mod node_registry;
 
@@ -25,6 +25,7 @@ mod probe;
 mod rebalancing;
 mod recovery;
 mod registration;
+mod repair_events;
 mod seam;
 mod settings;
 mod shard_receipts;
@@ -38,6 +39,7 @@ pub use node_control::{NodeControl, NodeTarget, RangeResponse};
 pub use node_registry::heartbeats::LivenessTimes;
 pub use node_table::{NodeAt, NodeTable};
 pub use rebalancing::RebalanceRun;
+pub use repair_events::RepairEvent;
 pub use seam::{GroupStatus, Membership, MetadataLog, NodeSecrets, ScanMode, Seam, StateCheck, View};
 pub use settings::{AUTO_DRAIN_MS, CHALLENGE_INTERVAL_MS, Settings, Timing};
 pub use shard_receipts::ReceiptScope;

@@ -20,6 +20,7 @@ use crate::node_registry::stray_shards::StrayShards;
 use crate::node_registry::unclaimed::UnclaimedByNode;
 use crate::node_registry::waiting::WaitingServers;
 use crate::node_rows::NodeRowCache;
+use crate::repair_events::RepairEvents;
 use crate::{
     LivenessTimes, MetadataLog, NodeControl, NodeSecrets, RebalanceRun, ScanMode, Seam, Settings, Timing,
     View,
@@ -46,6 +47,7 @@ pub struct ReplicaManager {
     pub waiting: WaitingServers,
     pub(crate) strays: StrayShards,
     pub(crate) recode_failure: RecodeFailure,
+    pub(crate) repair_events: RepairEvents,
     pub(crate) keys: NodeKeyCache,
     pub(crate) node_rows: NodeRowCache,
     pub(crate) rebalance_run: Mutex<RebalanceRun>,
@@ -72,6 +74,7 @@ impl ReplicaManager {
             waiting: WaitingServers::default(),
             strays: StrayShards::default(),
             recode_failure: RecodeFailure::default(),
+            repair_events: RepairEvents::default(),
             keys: NodeKeyCache::default(),
             node_rows: NodeRowCache::default(),
             rebalance_run: Mutex::new(RebalanceRun::new(0, Schedule::new(timing.rebalance_delay_ms))),

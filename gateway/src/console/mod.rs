@@ -5,6 +5,7 @@
 //! - [`assets`]: the page. [`session`], [`cookies`], [`codes`]: logins.
 //! - [`api`]: `POST /api/METHOD`, which is either [`relay`] or one of [`sharing`].
 //! - [`restore`], [`trash`], [`prove`]: methods that do one page of what a command of dfsctl does.
+//! - [`outage`]: the error while no metadata server leads.
 //! - [`content`]: uploads, downloads and thumbnails. [`zip`]: several files at once. `GET /events/BUCKET` is that of the web port.
 
 mod api;
@@ -14,6 +15,7 @@ mod content;
 mod cookies;
 mod guard;
 mod prove;
+mod outage;
 mod relay;
 mod restore;
 mod session;
@@ -49,6 +51,8 @@ pub struct ConsoleOptions {
     /// OpenID Connect providers that get a button.
     pub providers: Vec<String>,
     pub login_codes: Option<PathBuf>,
+    /// For the settings of S3 clients that the page shows. None: [`ConsoleSite::default_s3_url`].
+    pub s3_url: Option<String>,
 }
 
 struct Console {
@@ -87,6 +91,7 @@ pub fn router(
         .route_layer(from_fn_with_state(site.clone(), guard::same_origin))
         .merge(assets::router())
         .method_not_allowed_fallback(problem::method_not_allowed)
+        .layer(axum::middleware::from_fn(outage::explain))
         .layer(from_fn_with_state(site, guard::own_host))
 }
 

@@ -54,6 +54,8 @@ pub async fn handle(
     let tokens = match action.as_str() {
         "options" => {
             response = json!({ "providers": console.options.providers, "webUrl": console.web_url });
+            response["s3Url"] = json!(console.options.s3_url);
+            response["s3Region"] = json!(console.gateway.behaviour.region);
             None
         }
         "password" => {

@@ -71,7 +71,7 @@ impl Bench {
 
     pub async fn with_console() -> Self {
         let (listen, site) = ("127.0.0.1:0".to_owned(), ConsoleSite::Loopback);
-        let console = ConsoleOptions { listen, site, providers: Vec::new(), login_codes: None };
+        let console = ConsoleOptions { listen, site, providers: Vec::new(), login_codes: None, s3_url: None };
         Self::start_with(TrustedProxies::default(), None, Some(console)).await
     }
 

@@ -19,6 +19,9 @@ DFS_DRAIN_SECONDS: "45"
 {{- with include "dfs.webUrl" . }}
 DFS_WEB_URL: {{ quote . }}
 {{- end }}
+{{- if and .Values.ingress.enabled .Values.ingress.hosts.s3 }}
+DFS_S3_URL: {{ printf "https://%s" .Values.ingress.hosts.s3 | quote }}
+{{- end }}
 {{- if include "dfs.consoleUrl" . }}
 {{- if not (include "dfs.webUrl" .) }}
 {{- fail "the console's share links need an address: set ingress.hosts.web or gateway.webUrl" }}

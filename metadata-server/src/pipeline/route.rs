@@ -87,6 +87,7 @@ impl Operations {
             let mut lost = false;
             let answer = self.call_inner(call, request, &mut lost).await;
             let answer = answer.map_err(|error| if lost { after_lost_answer(method, error) } else { error });
+            self.count_call(method, request.bytes(), started, &answer);
             finished(method, started, answer)
         })
     }
@@ -110,7 +111,9 @@ impl Operations {
         if answer.as_ref().is_err_and(|error| is_for_leader(error.code)) {
             return None;
         }
-        Some(finished(method, started, self.recorded(call, method, &noted, answer).await))
+        let answer = self.recorded(call, method, &noted, answer).await;
+        self.count_call(method, request.bytes(), started, &answer);
+        Some(finished(method, started, answer))
     }
 
     /// Says in `lost` whether an earlier try was passed on and got no answer.

@@ -37,6 +37,7 @@ use crate::bootstrap;
 use crate::config::Setup;
 use crate::handlers::changes::{ChangeParts, waiting};
 use crate::handlers::cluster::audit::AuditSync;
+use crate::handlers::cluster::history::HistorySampler;
 use crate::handlers::cluster::needed_keys;
 use crate::handlers::nodes::node_control::RemoteNodes;
 use crate::handlers::nodes::seam::RaftLog;
@@ -201,6 +202,7 @@ impl Server {
         tasks.spawn(space::watch(space, shutdown.clone()));
         let workers = operations.parts.workers.member.clone();
         workers.start("audit-sync", AuditSync(operations.clone()));
+        workers.start("history", HistorySampler(operations.clone()));
         workers.start("key-reload", MasterKeyReload(operations.clone()));
         workers.start("metrics", MetricsUpkeep);
         tasks.spawn(workers.supervise(WORKERS_GRACE));

@@ -23,6 +23,7 @@ mod gateway;
 mod grantee_names;
 mod health;
 mod heartbeats;
+mod history;
 mod inconsistent;
 mod invitations;
 mod links;

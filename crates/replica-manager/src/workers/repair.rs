@@ -28,7 +28,7 @@ use super::copying::{Failures, Pace, copy, limits, live_nodes, nodes_to_ask};
 use super::resting::Resting;
 use crate::node_registry::registry::NodeRegistry;
 use crate::probe::{ProbeOutcome, location_change};
-use crate::{NodeAt, NodeTable, ReplicaManager, Timing, View};
+use crate::{NodeAt, NodeTable, RepairEvent, ReplicaManager, Timing, View};
 
 /// Deficits looked at in one plan: at least, for each node, and at most.
 const LEAST_ROUND: usize = MAX_PLAN_CHUNKS;
@@ -108,6 +108,9 @@ impl Repair {
             self.after = None;
         }
         let waits = |deficit: &Deficit| waits(deficit, table, now, self.timing.repair_delay_ms);
+        if page.iter().any(waits) {
+            self.manager.note_repair(RepairEvent::Delayed);
+        }
         page.retain(|deficit| self.may_try(&deficit.chunk.key) && !waits(deficit));
         Ok((page, self.after.is_some()))
     }
@@ -137,6 +140,9 @@ impl Repair {
             self.use_distrusted_nodes(&mut plan, due, nodes, &table, &avoid, room);
         }
         // There is no source or no place now. A node may join at any moment.
+        if !plan.hopeless.is_empty() {
+            self.manager.note_repair(RepairEvent::Unplaced);
+        }
         for key in &plan.hopeless {
             self.resting.shortly(*key, self.manager.now());
         }
@@ -259,6 +265,7 @@ impl Repair {
                 Done::Copied { order, began, copied: Ok(change) } => {
                     self.resting.forget(&order.owner());
                     crate::telemetry::copy_made();
+                    self.manager.note_repair(RepairEvent::Copied);
                     changes.push(change);
                     ordered.push(began);
                 }
@@ -266,6 +273,7 @@ impl Repair {
                     let (chunk, target) = (order.chunk.chunk, &order.target);
                     tracing::info!(%chunk, node = %target, code = %error.code, %error, "copy failed");
                     crate::telemetry::copy_failed();
+                    self.manager.note_repair(RepairEvent::CopyFailed);
                     self.failures.note(&order, &error, now);
                     self.resting.tried(order.owner(), began.elapsed().as_millis() as u64, now);
                 }

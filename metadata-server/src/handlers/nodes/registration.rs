@@ -32,6 +32,7 @@ impl Session {
         let node = NodeId::new(request.node_id.as_str())?;
         if !response.register_again {
             self.parts().audit.refused_at(&node, &request.refusals);
+            self.operations.note_traffic(v1::TrafficSource::ChunkServer, request.traffic.as_ref());
         }
         let view = self.local()?;
         Ok(v1::HeartbeatResponse {
