@@ -200,6 +200,7 @@ impl Server {
         let web_routes =
             web::router(gateway, ipfs.bridge().cloned()).merge(pin_routes).merge(health.routes());
         let web_routes = observed(web_routes, web_requests).merge(link_routes).merge(ipfs_routes);
+        let web_routes = web_routes.layer(axum::middleware::map_response(web::sandbox::by_default));
         let web_routes = by_host(&ipfs, observed(ipfs::own_sites(&ipfs), ipfs_requests), web_routes);
         let mut serving = JoinSet::new();
         if let Some(listen) = &setup.metrics_listen {

@@ -46,7 +46,7 @@ pub async fn download(State(console): State<Arc<Console>>, head: Parts) -> Resul
 }
 
 /// Drops all headers that the writer of the file has chosen. `guard.rs` adds the sandbox.
-fn inert(path: &str, stored: &HeaderMap) -> HeaderMap {
+pub fn inert(path: &str, stored: &HeaderMap) -> HeaderMap {
     let kept = [ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG].into_iter();
     let mut headers: HeaderMap =
         kept.filter_map(|name| Some((name.clone(), stored.get(name)?.clone()))).collect();

@@ -38,6 +38,7 @@ use http::request::Parts;
 use server_kit::problem;
 use tokio::sync::Semaphore;
 
+pub(crate) use self::content::inert;
 pub use self::site::ConsoleSite;
 use crate::Gateway;
 use crate::fault::Fault;

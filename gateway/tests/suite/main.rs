@@ -8,5 +8,6 @@ mod files;
 mod ipfs;
 mod links;
 mod pins;
+mod recipient;
 mod s3;
 mod upload_links;
