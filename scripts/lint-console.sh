@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Checks the page of the web console: its vendored libraries against chaos/console/package-lock.json, format and lints with Biome,
-# and types with tsc. With --write it copies the libraries and formats the code. The Ethereum example gets the same checks.
+# scripts/lint-console.sh [--write] [PATH...]: checks the page of the web console: its vendored libraries against
+# chaos/console/package-lock.json, format and lints with Biome, types with tsc, and its unit tests. With --write it copies the
+# libraries and formats the code. Biome takes only the PATHs, if there are any. The Ethereum example gets the same checks.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -11,16 +12,18 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export TMPDIR=$work
 
-mkdir "$work/vendor"
-cp "$modules/preact/dist/preact.mjs" "$work/vendor/preact.js"
-cp "$modules/preact/hooks/dist/hooks.mjs" "$work/vendor/hooks.js"
-cp "$modules/htm/dist/htm.mjs" "$work/vendor/htm.js"
-cp "$modules/diff/dist/diff.min.js" "$work/vendor/diff.js"
-(cd "$modules" && tail -n +1 {preact,htm,diff}/LICENSE) > "$work/vendor/licenses.txt"
-if [ "${1:-}" = --write ]; then cp "$work"/vendor/* gateway/console/vendor/; fi
+write=()
+if [ "${1:-}" = --write ]; then write=(--write) && shift; fi
+if [ $# = 0 ]; then set -- gateway/console chaos/console examples/ethereum chaos/ethereum; fi
+
+node chaos/console/vendor.mjs "$modules" "$work/vendor"
+if [ ${#write[@]} = 1 ] && ! diff -rq "$work/vendor" gateway/console/vendor; then
+  rm -r gateway/console/vendor
+  cp -r "$work/vendor" gateway/console/
+fi
 diff -rq "$work/vendor" gateway/console/vendor || die "the vendored files are not those of the lock file: $0 --write"
 
-biome check --error-on-warnings "$@" gateway/console chaos/console examples/ethereum chaos/ethereum
+biome check --error-on-warnings "${write[@]}" "$@"
 
 mkdir "$work/ethereum"
 cp examples/ethereum/*.{js,json} "$work/ethereum/"
@@ -29,8 +32,11 @@ ln -s "$packages/node_modules" "$work/ethereum/"
 (cd "$work" && tsc -p ethereum) | sed 's|^ethereum/|examples/&|'
 
 ln -s "$modules" "$work/node_modules"
-cp -r gateway/console "$work/page"
-cp chaos/console/{tsconfig.json,generate-types.mjs} "$work/"
+cp -r --parents gateway/console chaos/console "$work/"
 cd "$work"
-node generate-types.mjs "$here" > generated.d.ts
-tsc | sed 's|^page/|gateway/console/|'
+cp chaos/console/package.json .
+# tsc takes these in place of the libraries' code.
+cp -r chaos/console/vendor-types/. gateway/console/vendor/
+node chaos/console/generate-types.mjs "$here" > chaos/console/generated.d.ts
+node --test --test-reporter=dot chaos/console/tests/*.test.mjs
+tsc -p chaos/console

@@ -274,6 +274,16 @@ await journey({
     assert.equal(await ann.locator("tbody tr").count(), 10);
   },
 
+  async "Back returns to where the folder was scrolled to"() {
+    await visit(ann, "files/team/many/");
+    await link(ann, "1000").waitFor();
+    await ann.evaluate("scrollTo(0, 2000)");
+    await visit(ann, "file/team/many/1050");
+    await link(ann, "Versions").waitFor();
+    await ann.goBack();
+    await ann.waitForFunction("scrollY === 2000");
+  },
+
   async "a viewer reads, also after his access token has gone"() {
     await api(ann, "ShareBucket", { bucket: "team", with: "bob", actions: 3 });
     await bob.context().clearCookies({ name: /access/ });

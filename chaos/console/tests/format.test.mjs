@@ -1,0 +1,41 @@
+// How names and errors are shown. scripts/lint-console.sh runs these.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ApiError, account } from "../../../gateway/console/lib/api.js";
+import { errorText, shown } from "../../../gateway/console/lib/format.js";
+
+function textFor(role, ...error) {
+  account.set({ role });
+  return errorText(new ApiError(...error));
+}
+
+test("joiners stay in names, and what reorders or hides text does not", () => {
+  for (const name of ["نامه\u200cها.txt", "ශ්\u200dරී", "👩\u200d💻.png"]) assert.equal(shown(name), name);
+  assert.equal(shown("a\u202eb\u200bc\u200fd\u061ce\nf"), "a\ufffdb\ufffdc\ufffdd\ufffde\ufffdf");
+});
+
+test("only administrators are told commands", () => {
+  for (const [message, text] of [
+    [
+      'bob may not write files in bucket "team": its owner can allow it with `dfsctl bucket share team bob --write`',
+      'Bob may not write files in bucket "team": ask its owner for access',
+    ],
+    ["too many uploads: end some (`dfsctl upload ls` lists them)", "Too many uploads: end some"],
+    ["it is too old: upgrade them all, then `dfsctl cluster raise`", "It is too old: ask an administrator"],
+    ["`dfsctl explain` says why", "This did not work: ask an administrator"],
+    ['there is no file "my dfsctl notes"', 'There is no file "my dfsctl notes"'],
+  ]) {
+    assert.equal(textFor("ROLE_USER", "failed_precondition", message), text);
+  }
+  assert.match(textFor("ROLE_ADMIN", "node_conflict", "empty it first: dfsctl node drain n1"), /dfsctl node drain n1/);
+});
+
+test("a server that is away is no os error", () => {
+  const error = ["unavailable", "node n1: tcp connect error: Connection refused (os error 111)"];
+  assert.doesNotMatch(textFor("ROLE_USER", ...error), /n1|tcp|os error/);
+  assert.match(textFor("ROLE_ADMIN", ...error), /^The storage .*n1.*refused\)$/);
+});
+
+test("a change that may have been made says so", () => {
+  assert.match(textFor("ROLE_USER", "unknown_outcome", "no answer in time"), /may or may not/);
+});
