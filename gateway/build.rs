@@ -1,10 +1,16 @@
-//! Lists the files of the web console for `src/console/assets.rs`. They are served as they are, so a build needs no Node.js.
+//! Lists the files of the web console for `src/console/assets.rs`, each also with gzip. They are served as they are, so a build
+//! needs no Node.js.
 
+use std::fs::File;
 use std::path::PathBuf;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=console");
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?).join("console");
+    let out = PathBuf::from(std::env::var("OUT_DIR")?);
     let (mut folders, mut rows) = (vec![root.clone()], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder)? {
@@ -20,10 +26,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 Some("svg") => "image/svg+xml",
                 _ => continue,
             };
-            rows.push(format!("({:?}, {kind:?}, include_bytes!({path:?})),\n", path.strip_prefix(&root)?));
+            let gzip = out.join(format!("{}.gz", rows.len()));
+            let mut encoder = GzEncoder::new(File::create(&gzip)?, Compression::default());
+            std::io::copy(&mut File::open(&path)?, &mut encoder)?;
+            encoder.finish()?;
+            let name = path.strip_prefix(&root)?;
+            rows.push(format!("({name:?}, {kind:?}, include_bytes!({path:?}), include_bytes!({gzip:?})),\n"));
         }
     }
     rows.sort();
-    let out = PathBuf::from(std::env::var("OUT_DIR")?).join("console_assets.rs");
-    Ok(std::fs::write(out, format!("&[\n{}]", rows.concat()))?)
+    Ok(std::fs::write(out.join("console_assets.rs"), format!("&[\n{}]", rows.concat()))?)
 }

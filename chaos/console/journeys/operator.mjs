@@ -32,7 +32,7 @@ await journey({
     const sizes = await admin.evaluate(() => performance.getEntries().map((entry) => entry.transferSize ?? 0));
     const total = sizes.reduce((sum, size) => sum + size);
     console.log(`         ${total} bytes`);
-    assert(total > 50_000 && total < 300_000, `${total} bytes`);
+    assert(total > 20_000 && total < 300_000, `${total} bytes`);
   },
 
   async "a user gets a group, a quota and a password"() {
