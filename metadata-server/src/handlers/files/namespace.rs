@@ -81,9 +81,10 @@ impl Session {
         }
         let earlier = request.restore_point.map(|point| self.earlier_versions(view, point, &entries));
         let earlier = earlier.transpose()?.unwrap_or_default();
-        let rights = match is_stranger || self.viewer()?.has_ticket() {
+        let viewer = self.viewer()?;
+        let rights = match viewer.is_stranger() || viewer.has_link() || viewer.has_ticket() {
             true => None,
-            false => Some(query::rights_in(view, self.viewer()?, bucket, &request.prefix)?),
+            false => Some(query::rights_in(view, viewer, bucket, &request.prefix)?),
         };
         Ok(v1::ListResponse { entries, earlier, next_cursor: page.next_cursor, position, rights })
     }
