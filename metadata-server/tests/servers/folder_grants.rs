@@ -1,13 +1,16 @@
 //! Folder grants through the service: a holder who tries everything outside the folder, S3, rights in lists, and names.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
+use dfs_types::{ErrorCode, RealmId};
 use test_requests::{Need, Things, is_refusal};
 
 use crate::gateway::{new_key, signed};
 use crate::matrix::{OPERATIONS, try_one};
+use crate::support::uploads::{begin, by_path, commit, page, plan, seal_chunk};
 use crate::support::{Client, TestServer, code, mutation};
 
+const NODES: [&str; 3] = ["n1", "n2", "n3"];
 const READ: u32 = 3;
 const EDIT: u32 = 79;
 
@@ -72,9 +75,7 @@ async fn a_holder_is_refused_every_operation_outside_the_folder() {
 async fn a_holder_uploads_links_and_uses_s3_in_the_folder() {
     let server = TestServer::start().await;
     let (mut ann, mut jonas, _) = with_holder(&server).await;
-    let begin =
-        v1::InitUploadRequest { mutation: mutation(), path: "/photos/mine/big".into(), ..Default::default() };
-    let upload_id = jonas.init_upload(begin).await.unwrap().into_inner().upload_id;
+    let upload_id = begin(&mut jonas, "/photos/mine/big").await.upload_id;
     jonas
         .abort_upload(v1::AbortUploadRequest { mutation: mutation(), upload_id, ..Default::default() })
         .await
@@ -96,6 +97,73 @@ async fn a_holder_uploads_links_and_uses_s3_in_the_folder() {
     }
     assert!(ann.share_folder(share("/photos/mine/", "jonas", 0)).await.unwrap().into_inner().changed);
     assert_eq!(code(lister.list(list("mine/")).await), ErrorCode::PermissionDenied);
+    server.stop().await;
+}
+
+/// Sends one chunk of a new upload, and returns the commit that would end it.
+async fn send_chunk(server: &TestServer, client: &mut Client, path: &str) -> v1::CommitUploadRequest {
+    let upload = begin(client, path).await;
+    let chunk = seal_chunk(client, &upload, path.as_bytes()).await;
+    let epoch = plan(client, &upload, &chunk).await.unwrap().position;
+    let realm = RealmId::from_slice(&upload.realm_id).unwrap();
+    let scope: [u8; 16] = upload.upload_id.as_ref().try_into().unwrap();
+    let length = chunk.bytes.len() as u64;
+    let receipts = NODES.map(|node| server.fleet.receipt(node, realm, scope, epoch, chunk.id, length));
+    client.append_page(page(&upload, &chunk, receipts.to_vec())).await.unwrap();
+    commit(&upload, path.len() as u64)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_commits_a_large_upload_only_while_the_grant_holds() {
+    let mut server = TestServer::start().await;
+    for node in NODES {
+        server.add_node(node, node).await;
+    }
+    let (mut ann, mut jonas, _) = with_holder(&server).await;
+    let request = send_chunk(&server, &mut jonas, "/photos/mine/big").await;
+    let first = jonas.commit_upload(request.clone()).await.unwrap().into_inner();
+    // The row of the upload has lost its key by now.
+    let again = v1::CommitUploadRequest { mutation: mutation(), ..request };
+    assert_eq!(jonas.commit_upload(again).await.unwrap().into_inner().version, first.version);
+    let read = v1::OpenReadRequest { file: by_path("/photos/mine/big"), ..Default::default() };
+    assert_eq!(jonas.open_read(read).await.unwrap().into_inner().chunks.len(), 1);
+
+    // A grant of another folder does not keep the upload alive.
+    let late = send_chunk(&server, &mut jonas, "/photos/mine/late").await;
+    ann.share_folder(share("/photos/other/", "jonas", EDIT)).await.unwrap();
+    ann.share_folder(share("/photos/mine/", "jonas", 0)).await.unwrap();
+    assert_eq!(code(jonas.commit_upload(late).await), ErrorCode::PermissionDenied);
+    server.stop().await;
+}
+
+/// A page that ended at its bound on rows had the last of them in its cursor, in hex, also if that was a deleted file.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cursor_of_a_list_does_not_name_a_deleted_file() {
+    const FILES: u32 = 500;
+    const RENAMES: u32 = MAX_LIST_ROWS_EXAMINED / FILES;
+    let server = TestServer::start().await;
+    let mut admin = server.admin();
+    let mut reader = server.client_with(Some(&server.principal("jonas", v1::Role::User).await));
+    let (name, versioning) = ("photos".into(), v1::Versioning::On.into());
+    let bucket = v1::CreateBucketRequest { mutation: mutation(), name, versioning, ..Default::default() };
+    admin.create_bucket(bucket).await.unwrap();
+    admin.share_folder(share("/photos/mine/", "jonas", READ)).await.unwrap();
+    for number in 0..FILES {
+        admin.put_inline(put(&format!("mine/00/dismissal {number}"))).await.unwrap();
+    }
+    // Each rename leaves a delete marker for each file.
+    for round in 0..RENAMES {
+        let [from, to] = [round, round + 1].map(|folder| format!("/photos/mine/{folder:02}/"));
+        let rename = v1::RenamePrefixRequest { mutation: mutation(), from, to, ..Default::default() };
+        admin.rename_prefix(rename).await.unwrap();
+    }
+    let first = reader.list(list("mine/")).await.unwrap().into_inner();
+    assert!(first.entries.is_empty() && !first.next_cursor.is_empty());
+    assert!(!first.next_cursor.contains(&dfs_types::ids::hex(b"dismissal")), "{}", first.next_cursor);
+    let next = |prefix: &str| v1::ListRequest { cursor: first.next_cursor.clone(), ..list(prefix) };
+    assert_eq!(reader.list(next("mine/")).await.unwrap().into_inner().entries.len(), FILES as usize);
+    // Otherwise the results under other prefixes would tell where it points.
+    assert_eq!(code(reader.list(next("mine/1")).await), ErrorCode::InvalidArgument);
     server.stop().await;
 }
 

@@ -112,6 +112,36 @@ fn a_rename_into_the_folder_shows_nothing_that_was_hidden() {
     case.world.ok(bob, rename_folder(&photos, "team/", "free/"));
 }
 
+/// The owner deleted a private folder and gave its name to a shared one. The editors of that one got the private trash.
+#[test]
+fn a_grant_to_edit_does_not_move_onto_the_trash_of_another_folder() {
+    let mut case = shared(Actions::EDIT);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    case.world.ok(ann, delete(&photos, "teams/z"));
+    case.world.fails(ann, rename_folder(&photos, "team/", "teams/"), ErrorCode::FailedPrecondition);
+    assert_eq!(case.reads(bob, "teams/z"), Err(ErrorCode::NotFound));
+
+    case.world.ok(ann, put_inline(&photos, "empty/", b""));
+    let Kind::RenamePrefix(c) = rename_folder(&photos, "team/", "empty/") else { unreachable!() };
+    case.world.ok(ann, Kind::RenamePrefix(v1::RenamePrefix { replace_empty: true, ..c }));
+    assert_eq!(held(&case, bob), ["/photos/empty/"]);
+}
+
+/// A holder moved the shared folder below another one of his, where he could end the grants of all other holders.
+#[test]
+fn a_holder_cannot_carry_away_the_grants_that_he_may_not_end() {
+    let mut case = shared(Actions::WRITE);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    let carl = case.world.user("carl");
+    case.world.ok(ann, grant(&photos, "home/", bob, Actions::WRITE));
+    for folder in ["team/", "team/sub/"] {
+        case.world.ok(ann, grant(&photos, folder, carl, Actions::READ));
+    }
+    case.world.fails(bob, rename_folder(&photos, "team/", "home/team/"), ErrorCode::FailedPrecondition);
+    case.world.ok(bob, rename_folder(&photos, "team/sub/", "team/other/"));
+    assert_eq!(held(&case, carl), ["/photos/team/", "/photos/team/other/"]);
+}
+
 #[test]
 fn grants_move_with_their_folder_and_hide_the_past_of_its_new_name() {
     let mut case = shared(Actions::WRITE);

@@ -171,3 +171,26 @@ impl Found<'_> {
         self.entries.push(ListedVersion::Version { key, file_id, version, row, current });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kv::{MemoryKv, Overlay};
+    use crate::rows::Tail;
+    use crate::rows::heads::Heads;
+
+    /// Only the cursors of short pages are sealed, so that of a full page must not name a deleted file.
+    #[test]
+    fn a_full_page_ends_at_its_last_entry() {
+        let (bucket, mut kv, base) = (BucketId([1; 16]), MemoryKv::new(), MemoryKv::new());
+        let mut tx = Overlay::new(&base);
+        for number in 0..=MAX_LIST_ROWS_EXAMINED {
+            let head = v1::HeadRow { deleted: number > 0, ..Default::default() };
+            rows::put::<Heads>(&mut tx, &(bucket, Tail(number.to_string())), &head);
+        }
+        kv.apply(tx.into_writes());
+        let page =
+            bucket_versions(&kv, bucket, &ListParams { limit: 1, ..Default::default() }, None).unwrap();
+        assert_eq!((page.entries.len(), page.next_cursor), (1, format!("0.{}", write_cursor(b"0"))));
+    }
+}
