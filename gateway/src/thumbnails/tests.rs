@@ -107,6 +107,34 @@ fn the_chunks_of_a_webp_cannot_claim_more_than_its_header() {
     assert!(webp::bytes_to_decode(&tables, 16, 16).unwrap() > MAX_THUMBNAIL_JOB_BYTES);
 }
 
+/// The decoder found chunks in a frame that the check had not, and allocated up to 4 GiB for them.
+#[test]
+fn a_frame_of_a_webp_hides_no_chunk() {
+    let chunk =
+        |kind: &[u8], payload: &[u8]| [kind, &(payload.len() as u32).to_le_bytes()[..], payload].concat();
+    let cost = |chunks: &[Vec<u8>]| {
+        let frame = chunk(b"ANMF", &[vec![0; 16], chunks.concat()].concat());
+        webp::bytes_to_decode(&[&b"RIFF\0\0\0\0WEBP"[..], &frame[..]].concat(), 16, 16)
+    };
+    let (small, huge) = (b"\0\0\0\x9d\x01\x2a\x10\0\x10\0", b"\0\0\0\x9d\x01\x2a\xff\x3f\xff\x3f");
+    assert!(cost(&[chunk(b"ALPH", &[0; 258]), chunk(b"VP8 ", small)]).is_ok());
+    assert_eq!(cost(&[chunk(b"ALPH", &[0; 258]), chunk(b"JUNK", huge)]), Err(Refusal::Damaged));
+    assert_eq!(cost(&[chunk(b"JUNK", b"EXIF\xff\xff\xff\xff")]), Err(Refusal::Damaged));
+}
+
+/// Its profile was copied twice beyond the budget, and could be as long as the file.
+#[test]
+fn the_metadata_of_a_gif_is_bounded() {
+    let with_profile = |blocks: usize| {
+        let start = b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff\x21\xff\x0bICCRGBG1012";
+        let end = b"\0\x2c\0\0\0\0\x01\0\x01\0\0\x02\x02\x44\x01\0\x3b";
+        let file = [&start[..], &vec![255; 256 * blocks][..], &end[..]].concat();
+        decode::budget(&file, file.len() as u64, Size::Grid)
+    };
+    assert!(with_profile(4).is_ok());
+    assert_eq!(with_profile(8192), Err(Refusal::Damaged));
+}
+
 #[test]
 fn other_files_have_no_thumbnail() {
     for file in [&b""[..], b"<svg onload='alert(1)'/>", b"BM a bitmap"] {
