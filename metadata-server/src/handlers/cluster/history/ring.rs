@@ -129,6 +129,13 @@ mod tests {
         assert_eq!(ring.read(request, 1_999 * MINUTE_MS).samples.len(), MAX_SAMPLES - 1);
     }
 
+    /// Each new sample was the oldest, and was evicted at once.
+    #[test]
+    fn samples_are_kept_after_a_day_with_a_clock_that_was_ahead() {
+        let ring = ring((1_000_000..1_002_000).chain([5, 6]));
+        assert_eq!(ring.read(v1::GetHistoryRequest::default(), 6 * MINUTE_MS).samples.len(), 2);
+    }
+
     #[test]
     fn of_two_members_the_one_counts_that_has_seen_more() {
         let mut own = ring([1, 2]);

@@ -122,6 +122,16 @@ mod tests {
         assert_eq!(round(all, 150, &[totals(1, 155, 9_001)]), Some((1, 10)));
     }
 
+    /// Each read of the history is a round. The rates sank while several admins had the page open.
+    #[test]
+    fn rounds_between_the_heartbeats_of_two_servers_cover_each_second_once() {
+        let all = &mut Baselines::default();
+        round(all, 0, &[totals(1, 5, 0), totals(2, 5, 0)]);
+        assert_eq!(round(all, 4, &[totals(1, 9, 4), totals(2, 5, 0)]), Some((4, 4)));
+        assert_eq!(round(all, 5, &[totals(1, 9, 4), totals(2, 10, 5)]), Some((5, 1)));
+        assert_eq!(round(all, 10, &[totals(1, 15, 10), totals(2, 15, 10)]), Some((11, 5)));
+    }
+
     #[test]
     fn heard_totals_are_bounded_and_expire() {
         let mut heard = HeardTotals::default();
