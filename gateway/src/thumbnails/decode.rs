@@ -10,6 +10,8 @@ use super::{MAX_THUMBNAIL_JOB_BYTES, MAX_THUMBNAIL_PIXELS, Refusal, Size, jpeg, 
 
 /// For a decoder's tables, rows, and the compressed text and profile of a PNG.
 const DECODER_BYTES: u64 = 4 << 20;
+/// All that comes before the first frame. The decoder keeps its metadata, and the profile is copied once more.
+const GIF_HEADER_BYTES: usize = DECODER_BYTES as usize / 4;
 /// For each pixel of the thumbnail, while it is scaled, rotated and encoded.
 const RENDER_BYTES_PER_PIXEL: u64 = 8;
 
@@ -31,6 +33,7 @@ pub fn budget(start: &[u8], length: u64, size: Size) -> Result<u64, Refusal> {
     let is_whole = start.len() as u64 == length;
     let cost = match format(start)? {
         ImageFormat::Jpeg => jpeg::cost(start, size),
+        ImageFormat::Gif => cost(&start[..start.len().min(GIF_HEADER_BYTES)], ImageFormat::Gif, is_whole),
         format => cost(start, format, is_whole),
     };
     let Cost { pixels, bytes } = match cost {

@@ -11,6 +11,7 @@ const ANIMATION_BYTES_PER_PIXEL: u64 = 15;
 const TABLE_BYTES_PER_LOSSLESS_BYTE: u64 = 1024;
 const RIFF_HEADER_BYTES: usize = 12;
 const FRAME_HEADER_BYTES: usize = 16;
+const DECODED_KINDS: [&[u8]; 6] = [b"VP8 ", b"VP8L", b"ALPH", b"ICCP", b"EXIF", b"XMP "];
 
 /// `width` and `height` are those of the image.
 pub fn bytes_to_decode(content: &[u8], width: u32, height: u32) -> Result<u64, Refusal> {
@@ -28,7 +29,7 @@ pub fn bytes_to_decode(content: &[u8], width: u32, height: u32) -> Result<u64, R
             return check(kind, payload);
         }
         per_pixel = ANIMATION_BYTES_PER_PIXEL;
-        each_chunk(payload, FRAME_HEADER_BYTES, &mut check)
+        each_chunk_of_frame(payload, &mut check)
     })?;
     // The profile and EXIF data are copied out of the file.
     let fixed = content.len() as u64 + lossless_bytes as u64 * TABLE_BYTES_PER_LOSSLESS_BYTE;
@@ -48,6 +49,20 @@ fn each_chunk(container: &[u8], header_bytes: usize, visit: &mut ChunkVisitor<'_
         rest = body.get(length.next_multiple_of(2)..).unwrap_or_default();
     }
     Ok(())
+}
+
+/// Refuses a frame in which the decoder would find other chunks. It reads a second header from the payload of the first chunk,
+/// and decodes whatever follows an alpha plane as a lossy frame.
+fn each_chunk_of_frame(frame: &[u8], visit: &mut ChunkVisitor<'_>) -> Result<(), Refusal> {
+    let first_payload = frame.get(FRAME_HEADER_BYTES + 8..).unwrap_or_default();
+    if DECODED_KINDS.iter().any(|kind| first_payload.starts_with(kind)) {
+        return Err(Refusal::Damaged);
+    }
+    let mut is_alpha = false;
+    each_chunk(frame, FRAME_HEADER_BYTES, &mut |kind, payload| {
+        let follows_alpha = std::mem::replace(&mut is_alpha, kind == b"ALPH");
+        if follows_alpha && kind != b"VP8 " { Err(Refusal::Damaged) } else { visit(kind, payload) }
+    })
 }
 
 /// RFC 6386, section 9.1: fourteen bits of width and of height follow the frame tag and the start code.
