@@ -151,7 +151,7 @@ impl Operations {
         let round = samples.baselines.advance(totals, self.now());
         samples.ring.add(&v1::HistorySample { unix_ms, capacity, ..round });
         for (name, copy) in copies {
-            samples.ring.fill_from(copy.samples);
+            samples.ring.fill_from(copy.samples, unix_ms);
             samples.copied.insert(name);
         }
     }

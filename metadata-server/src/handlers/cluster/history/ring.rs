@@ -16,11 +16,11 @@ impl SampleRing {
     /// Adds a round to its minute.
     pub fn add(&mut self, round: &HistorySample) {
         add_to_step(&mut self.0, round, MINUTE_MS);
-        self.evict();
+        self.evict(round.unix_ms);
     }
 
     /// Takes each part of a minute from another member if that one has seen more of it.
-    pub fn fill_from(&mut self, samples: Vec<HistorySample>) {
+    pub fn fill_from(&mut self, samples: Vec<HistorySample>, unix_ms: u64) {
         for sample in samples {
             let own = step_at(&mut self.0, sample.unix_ms);
             for (part, other) in parts(own, &sample) {
@@ -30,7 +30,7 @@ impl SampleRing {
             }
             own.capacity = own.capacity.or(sample.capacity);
         }
-        self.evict();
+        self.evict(unix_ms);
     }
 
     pub fn samples(&self) -> Vec<HistorySample> {
@@ -54,9 +54,14 @@ impl SampleRing {
         v1::GetHistoryResponse { samples: samples.collect(), step_ms, unix_ms }
     }
 
-    fn evict(&mut self) {
+    /// Samples from the future go first. They are of a clock that was ahead.
+    fn evict(&mut self, unix_ms: u64) {
         while self.0.len() > MAX_SAMPLES {
-            self.0.pop_first();
+            if self.0.last_key_value().is_some_and(|(last, _)| *last > unix_ms) {
+                self.0.pop_last();
+            } else {
+                self.0.pop_first();
+            }
         }
     }
 }
@@ -139,7 +144,7 @@ mod tests {
     #[test]
     fn of_two_members_the_one_counts_that_has_seen_more() {
         let mut own = ring([1, 2]);
-        own.fill_from(vec![round(0, 5), round(1, 60_000), round(2, 5)]);
+        own.fill_from(vec![round(0, 5), round(1, 60_000), round(2, 5)], 2 * MINUTE_MS);
         let covered = own.samples().into_iter().filter_map(|sample| covered_ms(sample.gateways.as_ref()));
         assert_eq!(covered.collect::<Vec<_>>(), [5, 60_000, 10_000]);
     }

@@ -46,6 +46,8 @@ pub(super) struct Baselines {
     runs: BTreeMap<(TrafficSource, u64), (TrafficTotals, MonotonicMillis)>,
     first_round: Option<MonotonicMillis>,
     last_round: MonotonicMillis,
+    /// The last round that had traffic of each source.
+    covered_until: BTreeMap<TrafficSource, MonotonicMillis>,
 }
 
 impl Baselines {
@@ -55,7 +57,7 @@ impl Baselines {
         let last_round = std::mem::replace(&mut self.last_round, now);
         self.runs.retain(|_, (_, at)| now.saturating_sub(*at) <= BASELINE_MS);
         reported.sort_by_key(|one| std::cmp::Reverse(one.totals.as_ref().map(|totals| totals.uptime_ms)));
-        let mut sample = HistorySample::default();
+        let (mut sample, covered_until) = (HistorySample::default(), self.covered_until.clone());
         for one in reported {
             let source = one.source();
             let sum = match source {
@@ -79,8 +81,10 @@ impl Baselines {
             {
                 let served = traffic.since(&known.traffic.unwrap_or_default());
                 // Servers work side by side, so their times do not add up.
+                let from = covered_until.get(&source).map_or(at, |until| at.max(*until));
+                self.covered_until.insert(source, now);
                 let covered_ms =
-                    now.saturating_sub(at).min(sum.as_ref().map_or(u64::MAX, |sum| sum.covered_ms));
+                    now.saturating_sub(from).min(sum.as_ref().map_or(u64::MAX, |sum| sum.covered_ms));
                 *sum = Some(Traffic { covered_ms, ..sum.take().unwrap_or_default().plus(&served) });
             }
             self.runs.insert(key, (totals, now));
