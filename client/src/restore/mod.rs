@@ -3,12 +3,14 @@
 mod copies;
 mod feed;
 mod history;
+mod outcome;
 mod page;
 
 pub use copies::copy_all;
 pub use feed::{FeedScope, NextChanges};
 pub use history::{Action, Candidate, Gap, shows_a_file_at};
-pub use page::{DeletedBy, Depth, PageRequest, RestorePage, read_page};
+pub use outcome::RestorePage;
+pub use page::{DeletedBy, Depth, PageRequest, read_page};
 
 use dfs_proto::v1::list_entry::Kind;
 use dfs_proto::v1::{FileInfo, ListRequest};

@@ -1,18 +1,20 @@
 //! What the files of a folder were at a restore point, a page at a time, for a caller that keeps nothing but a cursor.
 //!
 //! Each page reads the change feed again and keeps only the changes of its own keys. The cursor has the position at which the
-//! first page stopped reading, so what a restore itself changes does not make later pages slower.
+//! first page stopped reading, so what a restore itself changes does not make later pages slower, and what others change
+//! meanwhile is told apart.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use dfs_proto::v1::list_entry::Kind;
-use dfs_proto::v1::{EarlierVersion, FileChange, FileInfo, RestorePoint};
+use dfs_proto::v1::{FileChange, FileInfo, RestorePoint};
 use dfs_types::{DfsError, ErrorCode};
 use futures::{StreamExt as _, stream};
 
 use super::feed::FeedScope;
 use super::history::{Candidate, Gap, shows_a_file_at};
+use super::outcome::{Resolved, RestorePage};
 use crate::{Client, ListPage, Listing, Result};
 
 const MAX_FEED_PAGES: usize = 256;
@@ -44,26 +46,9 @@ pub struct PageRequest {
     pub point: RestorePoint,
     /// Of the deleted files only these.
     pub deleted_by: Option<DeletedBy>,
+    /// At which the user saw what a restore to a time would do.
+    pub position: Option<u64>,
     pub cursor: String,
-}
-
-/// Paths are `/BUCKET/KEY`.
-#[derive(Default, Debug)]
-pub struct RestorePage {
-    /// Those in which anything is kept or was then. Some may be newer than the restore point.
-    pub folders: BTreeSet<String>,
-    /// Files that exist, and that the restore does not concern.
-    pub unchanged: Vec<FileInfo>,
-    /// Each file as it is, and what it was.
-    pub changed: Vec<(FileInfo, EarlierVersion)>,
-    pub gaps: Vec<(String, Gap)>,
-    pub failed: Vec<(String, DfsError)>,
-    /// Files that had another name then.
-    pub renamed: usize,
-    /// The feed does not reach back so far, so names that are gone may be missing in `gaps`.
-    pub is_partial: bool,
-    /// Empty: the end.
-    pub next_cursor: String,
 }
 
 /// It covers at most 1,000 keys of the listing and as many of the feed.
@@ -82,7 +67,10 @@ pub async fn read_page(client: &Client, request: &PageRequest) -> Result<Restore
         ..Listing::under(&request.bucket, &request.prefix)
     };
     let listed = client.list_with_earlier(listing, Some(point)).await?;
-    let (mut page, candidates) = window.join(listed, read.until)?;
+    // Without a feed, only the listing has a position.
+    let until = point.as_of_unix_ms.map(|_| read.until.min(listed.position));
+    let (mut page, candidates) = window.join(listed, until.unwrap_or(u64::MAX))?;
+    page.position = until.map(|until| until.min(request.position.unwrap_or(u64::MAX)));
     page.is_partial = read.is_partial;
 
     let searching = stream::iter(candidates).map(|file| search(client, file, point));
@@ -94,21 +82,18 @@ pub async fn read_page(client: &Client, request: &PageRequest) -> Result<Restore
             Err(error) => page.failed.push((file.head.path, error)),
         }
     }
-    scope.add_last_changes(client, point, &mut files).await?;
+    let added = scope.add_last_changes(client, point, &mut files).await;
+    match added {
+        Err(error) if error.code == ErrorCode::LimitExceeded => page.fail_doubtful(&mut files),
+        added => added?,
+    }
     let resolving = stream::iter(files).map(|file| resolve(client, file, point));
     let resolved: Vec<_> = resolving.buffered(CONCURRENT_HISTORIES).collect().await;
     for (file, result) in resolved {
-        page.renamed += usize::from(file.was_moved_here());
-        match result {
-            Ok(Ok(earlier)) => page.changed.push((file.head, earlier)),
-            Ok(Err(gap)) => page.gaps.push((file.head.path, gap)),
-            Err(error) => page.failed.push((file.head.path, error)),
-        }
+        page.add(file, result, point);
     }
     Ok(page)
 }
-
-type Resolved = Result<std::result::Result<EarlierVersion, Gap>>;
 
 async fn search(client: &Client, mut file: Candidate, point: RestorePoint) -> (Candidate, Result<()>) {
     let result = file.search(client, point).await;
@@ -233,6 +218,8 @@ impl KeyWindow<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use dfs_proto::v1::{FileChangeKind, ListEntry};
 
     use super::*;
@@ -240,7 +227,7 @@ mod tests {
     fn request(prefix: &str, depth: Depth) -> PageRequest {
         let point = RestorePoint { as_of_unix_ms: Some(100), deleted_since_unix_ms: 0 };
         let (bucket, prefix) = ("b".to_owned(), prefix.to_owned());
-        PageRequest { bucket, prefix, depth, point, deleted_by: None, cursor: String::new() }
+        PageRequest { bucket, prefix, depth, point, deleted_by: None, position: None, cursor: String::new() }
     }
 
     fn file(key: &str, updated_unix_ms: u64) -> FileInfo {

@@ -28,6 +28,8 @@ pub struct RestoreForm {
     /// None: deleted files come back.
     as_of_unix_ms: Option<u64>,
     deletion: Option<DeletionForm>,
+    /// Of the dry run that the user has confirmed. None: that of the first page.
+    position: Option<Version>,
     #[serde(default)]
     delete_newer: bool,
     #[serde(default)]
@@ -95,6 +97,10 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
         // A file that is written meanwhile is left alone.
         let if_version = if head.deleted { 0 } else { head.version };
         match Action::of(&head, &earlier, form.delete_newer) {
+            Action::Restored | Action::Deleted if page.changed_meanwhile.contains(&head.path) => {
+                let message = "it changed after this restore began: restore it again to undo that too";
+                failed.push(FileFailure::new(head.path, DfsError::new(ErrorCode::VersionMismatch, message)));
+            }
             Action::Restored => copies.push(BatchedCopy {
                 from: head.path.clone(),
                 from_version: Some(earlier.version),
@@ -125,6 +131,7 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
         "deleted": deleted,
         "newer": newer,
         "renamed": page.renamed,
+        "position": page.position.map(Version),
         "failed": failed,
         "partial": page.is_partial,
         "nextCursor": page.next_cursor,
@@ -136,6 +143,7 @@ impl RestoreForm {
         match self.as_of_unix_ms {
             Some(_) if self.deletion.is_some() => return Err(invalid("give a time or a deletion, not both")),
             None if self.delete_newer => return Err(invalid("deleteNewer needs asOfUnixMs")),
+            None if self.position.is_some() => return Err(invalid("position needs asOfUnixMs")),
             _ => {}
         }
         let depth = if self.path.ends_with('/') { Depth::Tree } else { Depth::File };
@@ -145,6 +153,7 @@ impl RestoreForm {
         });
         Ok(PageRequest {
             deleted_by,
+            position: self.position.map(|position| position.0),
             ..page_request(&self.path, depth, self.as_of_unix_ms, self.cursor.clone())?
         })
     }
@@ -161,7 +170,7 @@ fn page_request(path: &str, depth: Depth, as_of_unix_ms: Option<u64>, cursor: St
     }
     let point = RestorePoint { as_of_unix_ms, deleted_since_unix_ms: 0 };
     let (bucket, prefix) = (bucket.as_str().to_owned(), key.to_owned());
-    Ok(PageRequest { bucket, prefix, depth, point, deleted_by: None, cursor })
+    Ok(PageRequest { bucket, prefix, depth, point, deleted_by: None, position: None, cursor })
 }
 
 fn failures(
@@ -196,6 +205,7 @@ mod tests {
             json!({ "path": "/docs/", "asOfUnixMs": 1, "deletion": deletion }),
             json!({ "path": "/docs/", "deleteNewer": true }),
             json!({ "path": "/docs/", "asOfUnixMs": 0, "deleteNewer": true }),
+            json!({ "path": "/docs/", "position": "5" }),
             json!({ "path": "/docs" }),
         ] {
             assert_eq!(request(form).unwrap_err().code, ErrorCode::InvalidArgument);
