@@ -9,7 +9,7 @@ use dfs_types::{Action, Actions, BucketId, DfsError, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::rename_file::{self, compares_tags};
-use crate::authz::{AccessRequest, S3Action, Target};
+use crate::authz::{AccessRequest, S3Action, Target, folders};
 use crate::rights::Operation;
 use crate::rows::folder_grants::FolderGrants;
 use crate::rows::heads::Heads;
@@ -136,15 +136,22 @@ fn obstacle(
     bucket: &v1::BucketRow,
     grants: &[Pair<FolderGrants>],
 ) -> Result<Option<&'static str>, Fault> {
-    for ((_, _, Tail(folder)), row) in grants {
-        let folder = new_name(c, folder);
-        if forms::folder(&folder).is_err() {
+    for ((_, _, Tail(old)), row) in grants {
+        // A grant that leaves a name ends there.
+        if !folders::may_set(|request| ctx.authorize(request), bucket, old, 0)?.is_allowed() {
+            return Ok(Some("you may not move the grants of the folder"));
+        }
+        let (new, actions) = (new_name(c, old), Actions::known(row.actions));
+        if forms::folder(&new).is_err() {
             return Ok(Some("the new name of a shared folder in it would be too long"));
         }
-        if !may_carry(ctx, bucket_id, Target::file(bucket, &folder), Actions::known(row.actions))? {
+        if !may_carry(ctx, Target::file(bucket, &new), actions)? {
             return Ok(Some(
                 "a grant of the folder would give more under the new name than you may do there",
             ));
+        }
+        if actions.sees_versions() && has_trash(ctx, bucket_id, &new)? {
+            return Ok(Some("a grant to edit would show the files that were deleted under the new name"));
         }
     }
     // The queue of versions to publish has one row for each position.
@@ -162,18 +169,20 @@ fn obstacle(
     Ok(policy.as_ref().is_some_and(compares_tags).then_some("the bucket's policy has a condition on tags"))
 }
 
-/// Whether the caller may bring a grant to this folder. Otherwise a holder who writes in the whole bucket could take a grant to
-/// any free name, and see what was deleted there.
-fn may_carry(ctx: &Ctx<'_>, bucket: BucketId, folder: Target<'_>, actions: Actions) -> Result<bool, Fault> {
-    let has_trash = || rows::first::<Heads>(ctx.kv(), &(bucket, Tail(folder.key.to_owned())));
-    let history = (actions.sees_versions() && has_trash()?.is_some()).then_some(Action::History);
-    let others = [Action::Read, Action::Write, Action::Delete].into_iter().filter(|one| actions.has(*one));
-    for action in others.chain(history) {
-        if !ctx.authorize(AccessRequest::Target(folder, action.into()))?.is_allowed() {
+/// Whether the caller may bring a grant to this folder. Otherwise a holder could gain rights by taking it there.
+fn may_carry(ctx: &Ctx<'_>, folder: Target<'_>, actions: Actions) -> Result<bool, Fault> {
+    for action in [Action::Read, Action::Write, Action::Delete] {
+        if actions.has(action) && !ctx.authorize(AccessRequest::Target(folder, action.into()))?.is_allowed() {
             return Ok(false);
         }
     }
     Ok(true)
+}
+
+/// Whether deleted files are kept in a folder that has no live ones, except perhaps its own empty marker.
+fn has_trash(ctx: &Ctx<'_>, bucket: BucketId, folder: &str) -> Result<bool, Fault> {
+    let heads = rows::scan::<Heads>(ctx.kv(), &(bucket, Tail(folder.to_owned())), None, 2)?;
+    Ok(heads.iter().any(|((_, Tail(key)), _)| key != folder))
 }
 
 fn too_large<T>(why: String) -> Result<T, Fault> {
