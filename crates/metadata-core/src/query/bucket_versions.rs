@@ -32,7 +32,8 @@ pub enum ListedVersion {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct VersionsPage {
     pub entries: Vec<ListedVersion>,
-    /// Empty: this is the last page. A page without entries can have a cursor.
+    /// Empty: this is the last page. A page without entries can have a cursor. That of a page that is not full can name a
+    /// deleted file.
     pub next_cursor: String,
 }
 
@@ -79,8 +80,12 @@ pub fn bucket_versions(
             }
         }
         cursor = page.next_cursor;
-        if found.entries.len() <= limit && (cursor.is_empty() || examined >= MAX_LIST_ROWS_EXAMINED) {
+        let (count, is_spent) = (found.entries.len(), examined >= MAX_LIST_ROWS_EXAMINED);
+        if (count <= limit && cursor.is_empty()) || (count < limit && is_spent) {
             return Ok(VersionsPage { entries: found.entries, next_cursor: cursor });
+        }
+        if is_spent {
+            break;
         }
     }
     found.entries.truncate(limit);

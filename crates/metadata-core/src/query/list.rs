@@ -42,7 +42,8 @@ pub enum Listed {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ListPage {
     pub entries: Vec<Listed>,
-    /// Empty: this is the last page. A page without entries can have a cursor.
+    /// Empty: this is the last page. A page without entries can have a cursor. That of a page that is not full can name a
+    /// deleted file.
     pub next_cursor: String,
     /// Rows looked at, for metrics and tests.
     pub examined: u32,

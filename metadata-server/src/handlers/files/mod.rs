@@ -5,6 +5,7 @@ pub(crate) mod namespace;
 pub(crate) mod read;
 pub(crate) mod tags;
 
+mod cursors;
 mod earlier_versions;
 mod find;
 mod list_entries;

@@ -64,9 +64,10 @@ impl Session {
         let action = if request.include_deleted { Action::History } else { Action::List };
         let listing = query::listing(view, self.viewer()?, name.as_str(), &request.prefix, action)?;
         let bucket = &listing.bucket;
+        let cursor = self.opened_cursor(&listing, &request.cursor)?;
         let params = ListParams {
             delimiter: &request.delimiter,
-            cursor: &request.cursor,
+            cursor: &cursor,
             limit: limit as u32,
             include_deleted: request.include_deleted,
             only_deleted: request.only_deleted,
@@ -74,6 +75,10 @@ impl Session {
             ..Default::default()
         };
         let page = listing.files(view, params)?;
+        let next_cursor = match request.include_deleted {
+            true => page.next_cursor,
+            false => self.list_cursor(view, &listing, page.next_cursor, page.entries.len() == limit)?,
+        };
         let position = view.position().0;
         let mut entries = self.list_entries(view, bucket, page.entries)?;
         if request.with_metadata {
@@ -86,7 +91,7 @@ impl Session {
             true => None,
             false => Some(query::rights_in(view, viewer, bucket, &request.prefix)?),
         };
-        Ok(v1::ListResponse { entries, earlier, next_cursor: page.next_cursor, position, rights })
+        Ok(v1::ListResponse { entries, earlier, next_cursor, position, rights })
     }
 
     pub(crate) async fn list_versions(

@@ -33,14 +33,16 @@ impl Session {
         if query::has_versions(&listing.bucket) {
             listing = authorized(Action::History)?;
         }
+        let cursor = self.opened_cursor(&listing, &request.cursor)?;
         let params = ListParams {
             delimiter: &request.delimiter,
-            cursor: &request.cursor,
+            cursor: &cursor,
             limit: limit as u32,
             start_after: &request.after_key,
             ..Default::default()
         };
         let page = listing.versions(view, params, request.after_version)?;
+        let next_cursor = self.list_cursor(view, &listing, page.next_cursor, page.entries.len() == limit)?;
         let position = view.position().0;
         let mut entries = Vec::with_capacity(page.entries.len());
         let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, &listing.bucket));
@@ -78,6 +80,6 @@ impl Session {
         if request.with_metadata {
             self.add_metadata(view, &listing, &mut entries, true)?;
         }
-        Ok(v1::ListBucketVersionsResponse { entries, next_cursor: page.next_cursor, position })
+        Ok(v1::ListBucketVersionsResponse { entries, next_cursor, position })
     }
 }
