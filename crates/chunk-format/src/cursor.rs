@@ -1,5 +1,5 @@
-//! The cursor of a search, sealed with the key of the bucket. A search can stop at a deleted file, whose name its caller may not
-//! know.
+//! The cursor of a search or a list, sealed with the key of the bucket. Both can stop at a deleted file, whose name their caller may
+//! not know.
 
 use dfs_types::{Entropy, Secret};
 
