@@ -36,6 +36,7 @@ declare namespace dfs {
         asOfUnixMs?: number;
         deletion?: DeletedBy;
         deleteNewer?: boolean;
+        position?: string;
         dryRun?: boolean;
         cursor?: string;
       },
@@ -44,6 +45,7 @@ declare namespace dfs {
         deleted: number;
         newer: number;
         renamed: number;
+        position: string | null;
         failed: FileFailure[];
         partial: boolean;
         nextCursor: string;
