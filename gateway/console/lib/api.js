@@ -4,12 +4,12 @@ import { Store } from "./state.js";
 /** Who is logged in. */
 export const account = new Store(/** @type {dfs.PrincipalInfo | null} */ (null));
 export const isAdmin = () => account.value?.role === "ROLE_ADMIN";
-export const options = { providers: /** @type {string[]} */ ([]), webUrl: "" };
+export const options = { providers: /** @type {string[]} */ ([]), webUrl: "", s3Url: "", s3Region: "" };
 
 export class ApiError extends Error {
-  /** @param {string} code @param {string} message */
-  constructor(code, message) {
-    super(message);
+  /** `cause` is "metadata_unavailable", "gateway_unreachable" or absent. @param {string} code @param {string} message @param {string} [cause] */
+  constructor(code, message, cause) {
+    super(message, { cause });
     this.code = code;
   }
 }
@@ -29,13 +29,17 @@ export const ignoring =
 async function send(url, init) {
   const response = await fetch(url, { ...init, headers: { ...init.headers, "x-dfs-console": "1" } }).catch(() => {
     init.signal?.throwIfAborted();
-    throw new ApiError("unavailable", "the gateway cannot be reached: check your connection");
+    throw new ApiError("unavailable", "the gateway cannot be reached: check your connection", "gateway_unreachable");
   });
   if (response.ok) return response;
   // A proxy's error is no problem document.
-  const { code, detail } = await response.json().catch(() => ({}));
+  const { code, detail, cause } = await response.json().catch(() => ({}));
   const fallback = response.status >= 500 ? "unavailable" : "invalid_argument";
-  throw new ApiError(code ?? fallback, detail ?? `the server answered ${response.status} ${response.statusText}`);
+  throw new ApiError(
+    code ?? fallback,
+    detail ?? `the server answered ${response.status} ${response.statusText}`,
+    cause,
+  );
 }
 
 /** @type {(body: object) => RequestInit} */

@@ -1,11 +1,17 @@
 // Values as people read and type them. 64-bit numbers come as strings.
+import { ApiError, isAdmin } from "./api.js";
+import { reworded } from "./errors.js";
 
 /** @typedef {string | number} Numeric */
 
 export const DAY_MS = 86_400_000;
 
-/** Without invisible characters, some of which make a program look like a picture. @param {string} name */
-export const shown = (name) => name.replace(/[\p{Cc}\u200b-\u200f\u2028-\u202e\u2060-\u206f]/gu, "\ufffd");
+/**
+ * Without invisible characters, some of which make a program look like a picture. The joiners U+200C and U+200D stay: Persian,
+ * Sinhala and emoji are spelled with them.
+ * @param {string} name
+ */
+export const shown = (name) => name.replace(/[\p{Cc}\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f]/gu, "\ufffd");
 
 /** @param {Numeric} value */
 export const count = (value) => Number(value).toLocaleString("en");
@@ -43,7 +49,11 @@ export const stateName = (value) =>
   );
 
 /** @param {unknown} error */
-export const errorText = (error) => capitalized(shown(error instanceof Error ? error.message : String(error)));
+export function errorText(error) {
+  const isFromServer = error instanceof ApiError && error.cause !== "gateway_unreachable";
+  if (isFromServer) return capitalized(shown(reworded(error, isAdmin())));
+  return capitalized(shown(error instanceof Error ? error.message : String(error)));
+}
 
 /** @param {dfs.Policy | undefined} policy */
 export const policyName = (policy) =>
