@@ -47,7 +47,10 @@ const icons = readFileSync(new URL("icons.txt", import.meta.url), "utf8")
     const [name, theirs = name] = line.split(" ");
     return `"${name}": ${JSON.stringify(shapes(read(`lucide-static/icons/${theirs}.svg`)))},\n`;
   });
-write("icons.js", `// Icons of Lucide, as chaos/console/icons.txt lists them.\nexport default {\n${icons.join("")}};\n`);
+write(
+  "icons.js",
+  `// Icons of Lucide, as chaos/console/icons.txt lists them.\nexport default {\n${icons.join("")}};\n`,
+);
 
 const LICENSES = [
   "preact/LICENSE",
