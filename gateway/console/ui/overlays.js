@@ -9,20 +9,53 @@ import { button, iconButton, notice } from "./widgets.js";
 /** @import { Children } from "../lib/html.js" */
 
 const TOAST_MS = 5000;
-const dialog = new Store(/** @type {{title: string, body: Children} | null} */ (null));
-const message = new Store(/** @type {{text: string, failed: boolean} | null} */ (null));
+/** Time to notice a mistake, and to reach the button. */
+const ACTION_MS = 20_000;
 
-/** @type {(title: string, body: Children) => void} */
-export const openDialog = (title, body) => dialog.set({ title, body });
+/** @typedef {{label: string, act: () => unknown}} ToastAction */
+
+const dialog = new Store(/** @type {{title: string, body: Children, wide: boolean} | null} */ (null));
+const message = new Store(/** @type {{text: string, failed: boolean, action?: ToastAction} | null} */ (null));
+
+/** @type {(title: string, body: Children, look?: {wide?: boolean}) => void} */
+export const openDialog = (title, body, { wide = false } = {}) => dialog.set({ title, body, wide });
 export const closeDialog = () => dialog.set(null);
 addEventListener("hashchange", closeDialog);
 
-/** A failure stays until it is dismissed. @param {string} text */
-export function toast(text, failed = false) {
-  const own = { text: shown(text), failed };
+/** A failure stays until it is dismissed. @param {string} text @param {ToastAction} [action] */
+export function toast(text, failed = false, action = undefined) {
+  const own = { text: shown(text), failed, action };
+  const expire = () => {
+    if (message.value !== own) return;
+    if (document.querySelector(".toast:hover, .toast:focus-within")) setTimeout(expire, TOAST_MS);
+    else message.set(null);
+  };
   message.set(own);
-  if (!failed) setTimeout(() => message.value === own && message.set(null), TOAST_MS);
+  if (!failed) setTimeout(expire, action ? ACTION_MS : TOAST_MS);
 }
+
+/** Ctrl+Z does it too, while the toast is shown. @type {(text: string, act: () => unknown) => void} */
+export const undoToast = (text, act) => toast(text, false, { label: "Undo", act });
+
+/** At most once for a toast. */
+async function runAction() {
+  const action = message.value?.action;
+  message.set(null);
+  try {
+    await action?.act();
+  } catch (error) {
+    toast(errorText(error), true);
+  }
+  reloadViews();
+}
+
+addEventListener("keydown", (event) => {
+  const isUndo = event.key === "z" && (event.ctrlKey || event.metaKey) && !event.shiftKey && !event.repeat;
+  const isTyping = document.activeElement?.matches("textarea, input:not([type=checkbox])");
+  if (!isUndo || isTyping || dialog.value || message.value?.action?.label !== "Undo") return;
+  event.preventDefault();
+  runAction();
+});
 
 /** Reports how a change without a form has ended. @param {Promise<unknown>} work @param {string} done */
 export async function report(work, done) {
@@ -72,10 +105,11 @@ export function Overlays() {
     if (open) element.current?.showModal();
   }, [open]);
   const dismiss = iconButton("close", "Dismiss", () => message.set(null));
+  const action = said?.action && button(said.action.label, runAction, { kind: "quiet" });
   // Nothing outside of a modal dialog can be read or clicked.
-  const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.failed ? "bad" : "ok", said.text, dismiss)}</div>`;
+  const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.failed ? "bad" : "ok", said.text, action, dismiss)}</div>`;
   return html`
-    <dialog ref=${element} aria-labelledby="dialog-title" onCancel=${closeDialog}>
+    <dialog ref=${element} class=${open?.wide ? "large" : undefined} aria-labelledby="dialog-title" onCancel=${closeDialog}>
       ${
         open &&
         html`

@@ -6,7 +6,7 @@ import { icon } from "./icons.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @import { IconName } from "./icons.js" */
-/** @typedef {"ok" | "warn" | "bad" | "plain"} Tone */
+/** @typedef {"ok" | "warn" | "bad" | "info" | "plain"} Tone */
 
 /** Text that a user has chosen. @param {string} text */
 export const userText = (text) => html`<bdi>${shown(text)}</bdi>`;
@@ -23,8 +23,13 @@ export const iconButton = (name, label, act) => html`
     ${icon(name)}
   </button>`;
 
-/** @type {(text: string, tone?: Tone) => Children} */
-export const badge = (text, tone = "plain") => html`<span class="badge ${tone}">${text}</span>`;
+/** @type {(text: string, tone?: Tone, name?: IconName) => Children} */
+export const badge = (text, tone = "plain", name = undefined) =>
+  html`<span class="badge ${tone}">${name && icon(name)}${text}</span>`;
+
+/** An icon that says something of a row, such as that it is shared. @type {(name: IconName, label: string, tone?: Tone) => Children} */
+export const mark = (name, label, tone = "info") =>
+  html`<span class="mark ${tone}" role="img" title=${shown(label)} aria-label=${shown(label)}>${icon(name)}</span>`;
 
 /** @type {(label: string, value: number, max: number) => Children} */
 export const meter = (label, value, max) => html`<progress aria-label=${label} value=${value} max=${max || 1} />`;
@@ -50,8 +55,10 @@ export const emptyState = (name, title, text, action) =>
 /** @type {(tone: Tone, text: Children, ...actions: Children[]) => Children} */
 export const notice = (tone, text, ...actions) => html`
   <div class="notice ${tone}" role=${tone === "bad" ? "alert" : "status"}>
-    ${icon(tone === "ok" ? "ok" : "alert")}<div>${text}</div>${actions}
+    ${icon(tone === "ok" || tone === "info" ? tone : "alert")}<div>${text}</div>${actions}
   </div>`;
+
+export const skeleton = () => html`<div class="skeleton" role="status" aria-label="Loading"><i /><i /><i /></div>`;
 
 /** @type {<T>(loaded: import("../lib/state.js").Loaded<T>, show: (data: T) => Children) => Children} */
 export const whenLoaded = ({ data, error }, show) => {
@@ -60,7 +67,7 @@ export const whenLoaded = ({ data, error }, show) => {
     return [error ? notice("warn", `Not up to date. ${errorText(error)}`, retry) : null, show(data)];
   if (error)
     return html`<div role="alert">${emptyState("alert", "This could not be loaded", errorText(error), retry)}</div>`;
-  return html`<div class="skeleton" role="status" aria-label="Loading"><i /><i /><i /></div>`;
+  return skeleton();
 };
 
 /**
