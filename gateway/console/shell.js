@@ -1,43 +1,70 @@
 // The navigation, and the view that the URL names.
 import { h } from "preact";
 import { useLayoutEffect } from "preact/hooks";
-import { Audit } from "./admin/audit.js";
-import { BucketSettings } from "./admin/bucket.js";
-import { Keys } from "./admin/keys.js";
 import { usageMeter } from "./admin/quota.js";
-import { Users } from "./admin/users.js";
-import { Cluster } from "./cluster/overview.js";
-import { Buckets } from "./files/buckets.js";
-import { FileView } from "./files/file.js";
-import { Folder } from "./files/folder.js";
-import { Links } from "./files/links.js";
-import { Trash } from "./files/trash.js";
-import { UploadTray } from "./files/tray.js";
 import { call, isAdmin } from "./lib/api.js";
-import { capitalized, shown } from "./lib/format.js";
+import { shown } from "./lib/format.js";
 import { html } from "./lib/html.js";
 import { href, nameOf, route } from "./lib/route.js";
+import { rememberScrolling, restoreScrolling } from "./lib/scroll.js";
 import { useLoad, useStore, useTitle } from "./lib/state.js";
 import { logOut } from "./login.js";
 import { icon } from "./ui/icons.js";
+import { lazy } from "./ui/lazy.js";
 import { Overlays, report } from "./ui/overlays.js";
 import { iconButton, pageHeader, userText } from "./ui/widgets.js";
 
-/** @type {Record<string, import("preact").FunctionComponent<import("./lib/route.js").Route>>} */
+/** @import { FunctionComponent } from "preact" */
+/** @import { Route } from "./lib/route.js" */
+
+/** @type {Record<string, FunctionComponent<Route> & {preload: () => void}>} */
 const VIEWS = {
-  buckets: Buckets,
-  files: Folder,
-  file: FileView,
-  trash: Trash,
-  settings: BucketSettings,
-  links: Links,
-  keys: Keys,
-  users: Users,
-  audit: Audit,
-  cluster: Cluster,
+  buckets: lazy(async () => (await import("./files/buckets.js")).Buckets),
+  files: lazy(async () => (await import("./files/folder.js")).Folder),
+  search: lazy(async () => (await import("./files/search.js")).Search),
+  file: lazy(async () => (await import("./files/file.js")).FileView),
+  trash: lazy(async () => (await import("./files/trash.js")).Trash),
+  history: lazy(async () => (await import("./files/history.js")).History),
+  activity: lazy(async () => (await import("./files/activity.js")).Activity),
+  settings: lazy(async () => (await import("./admin/bucket.js")).BucketSettings),
+  exposed: lazy(async () => (await import("./sharing/exposed.js")).Exposed),
+  keys: lazy(async () => (await import("./admin/keys.js")).Keys),
+  cluster: lazy(async () => (await import("./cluster/overview.js")).Cluster),
+  machines: lazy(async () => (await import("./cluster/machines.js")).Machines),
+  users: lazy(async () => (await import("./admin/users.js")).Users),
+  audit: lazy(async () => (await import("./admin/audit.js")).Audit),
 };
 
+/** @typedef {[view: string, icon: import("./ui/icons.js").IconName, label: string]} Section */
+
+/** The first one also has the views of a bucket. @type {Section[]} */
+const SECTIONS = [
+  ["buckets", "folder", "Files"],
+  ["exposed", "share", "Shared"],
+  ["keys", "key", "Keys"],
+];
+/** @type {Section[]} */
+const ADMINISTRATION = [
+  ["cluster", "chart", "Cluster"],
+  ["machines", "server", "Machines"],
+  ["users", "users", "Users"],
+  ["audit", "audit", "Audit"],
+];
+
+const quiet = { quiet: true };
+const HealthMark = lazy(async () => (await import("./cluster/mark.js")).HealthMark, quiet);
+const OperationTray = lazy(async () => (await import("./files/operations/tray.js")).OperationTray, quiet);
+const UploadTray = lazy(async () => (await import("./files/tray.js")).UploadTray, quiet);
+
 const Unknown = () => pageHeader("There is no such page", html`<a href="#/buckets">Go to your files</a>`);
+const Restricted = () => pageHeader("This page is for administrators", html`<a href="#/buckets">Go to your files</a>`);
+
+/** Bookmarks have the former name of `exposed`. @param {Route} route */
+const viewOf = ({ view }) => (view === "links" ? "exposed" : view);
+
+rememberScrolling();
+// While the login is checked.
+VIEWS[viewOf(route.value)]?.preload?.();
 
 function OwnUsage() {
   const usage = useLoad(() => call("WhoAmI", {}), []).data?.usage;
@@ -47,37 +74,32 @@ function OwnUsage() {
 /** @param {{user: dfs.PrincipalInfo}} props */
 export function Shell({ user }) {
   const current = useStore(route);
-  const { view, path } = current;
-  useTitle(path ? shown(nameOf(path)) : capitalized(view));
-  const place = JSON.stringify([view, path, current.query.cursor]);
+  const [view, { path }] = [viewOf(current), current];
+  const section = [...SECTIONS, ...ADMINISTRATION].find(([name]) => name === view) ?? SECTIONS[0];
+  useTitle(path ? shown(nameOf(path)) : section[2]);
   useLayoutEffect(() => {
     document.querySelector("main")?.focus({ preventScroll: true });
-    scrollTo(0, 0);
-  }, [place]);
-  /** @type {(target: string, name: import("./ui/icons.js").IconName, label: string) => unknown} */
-  const link = (target, name, label) =>
-    html`<a href=${href(target)} aria-current=${target === (path ? "buckets" : view) && "page"}>${icon(name)}${label}</a>`;
-  const administration = [
-    html`<p class="wide">Administration</p>`,
-    link("cluster", "cluster", "Cluster"),
-    link("users", "users", "Users"),
-    link("audit", "audit", "Audit"),
-  ];
+    return restoreScrolling();
+  }, [view, path, current.query.cursor]);
+  /** @param {Section} target */
+  const link = ([name, symbol, label]) =>
+    html`<a href=${href(name)} aria-current=${name === section[0] && "page"}>${icon(symbol)}${label}</a>`;
+  const known = Object.hasOwn(VIEWS, view) ? VIEWS[view] : Unknown;
+  const View = ADMINISTRATION.includes(section) && !isAdmin() ? Restricted : known;
   return html`
     <header class="sidebar">
-      <a class="brand" href="#/buckets"><img src="/assets/logo.svg" alt="" width="28" height="28" />Distribute</a>
+      <a class="brand" href="#/buckets"><img src="/assets/logo.svg" alt="" width="24" height="24" />Distribute</a>
       <nav aria-label="Main">
-        ${link("buckets", "folder", "Files")}${link("links", "link", "Links")}${link("keys", "key", "Keys")}
-        ${isAdmin() && administration}
+        ${SECTIONS.map(link)}${isAdmin() && [html`<p>Administration</p>`, ADMINISTRATION.map(link)]}
       </nav>
+      <div class="health-slot"><${HealthMark} /></div>
       <${OwnUsage} />
       <div class="account">
         <span class="avatar" aria-hidden="true">${user.name[0]}</span>${userText(user.name)}
         ${iconButton("logout", "Log out", () => report(logOut(), "Logged out"))}
       </div>
     </header>
-    <main class="view stack" tabindex="-1">
-      ${h(Object.hasOwn(VIEWS, view) ? VIEWS[view] : Unknown, { ...current, key: path })}
-    </main>
-    <${UploadTray} /><${Overlays} />`;
+    <main class="view stack" tabindex="-1">${h(View, { ...current, key: path })}</main>
+    <div class="trays"><${OperationTray} /><${UploadTray} /></div>
+    <${Overlays} />`;
 }

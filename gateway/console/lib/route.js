@@ -25,7 +25,7 @@ export function href(view, path = "", query = {}) {
 
 /** Without a new entry in the history. @param {string} hash */
 export function replaceRoute(hash) {
-  history.replaceState(null, "", `/${hash}`);
+  history.replaceState(history.state, "", `/${hash}`);
   route.set(parse());
 }
 
