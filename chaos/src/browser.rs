@@ -56,6 +56,12 @@ impl Browser {
         node.arg(format!("{name}.mjs")).args(arguments).current_dir(&folder).stdin(Stdio::null());
         node.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
         node.env("DFSCTL", dfsctl.get_program());
+        // The journey runs in another folder than the one in which these were typed.
+        for name in ["CONSOLE_PAGE", "CONSOLE_SCREENSHOTS"] {
+            if let Some(path) = std::env::var_os(name).filter(|path| !path.is_empty()) {
+                node.env(name, std::path::absolute(path)?);
+            }
+        }
         self.lend_to(&mut node, &folder);
         ensure!(node.status()?.success(), "the journey {name} has failed: see above");
         Ok(())

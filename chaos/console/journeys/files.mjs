@@ -8,7 +8,7 @@ import {
   administrator,
   api,
   button,
-  checkView,
+  check,
   dfsctl,
   gone,
   journey,
@@ -69,7 +69,7 @@ async function save(page, text) {
 
 await journey({
   async "a bucket is created by keyboard"() {
-    await checkView(ann);
+    await check(ann);
     await button(ann, "New bucket").press("Enter");
     await ann.getByRole("dialog").waitFor();
     await ann.keyboard.insertText(" team ");
@@ -108,7 +108,7 @@ await journey({
     assert.equal(sent.length, PARTS - third + 1);
     await dfsctl("get", "-r", "dfs://team/trip/", "back");
     execFileSync("diff", ["-r", "trip", "back"]);
-    await checkView(ann);
+    await check(ann);
     await button(ann, "Close uploads").click();
   },
 
@@ -117,7 +117,7 @@ await journey({
     await button(ann, "People").click();
     await submit(ann, "Add", { "User or group": "bob", Access: { label: "Can edit" } });
     await button(ann, "Remove bob").waitFor();
-    await checkView(ann);
+    await check(ann);
     await ann.keyboard.press("Escape");
     const [socket] = await Promise.all([bob.waitForEvent("websocket"), link(bob, "team").click()]);
     await link(bob, "trip").waitFor();
@@ -128,7 +128,7 @@ await journey({
       await input.send("Input.dispatchDragEvent", { type, x: 600, y: 400, data });
     await link(bob, "dropped").waitFor();
     assert(!socket.isClosed(), "it came by polling");
-    await checkView(bob);
+    await check(bob);
   },
 
   async "an upload asks before it replaces a file"() {
@@ -154,7 +154,7 @@ await journey({
     await editor(bob).fill("one\ntwo\nTHREE\n");
     await button(bob, "Save").click();
     await sees(bob, "+ ONE");
-    await checkView(bob);
+    await check(bob);
     await button(bob, "Merge into mine").click();
     await save(bob);
     assert.equal(await cat("trip/plan.txt"), "\ufeffONE\r\ntwo\r\nTHREE\r\n");
@@ -179,7 +179,7 @@ await journey({
     await button(ann, "Restore").last().click();
     await sees(ann, "Version restored");
     assert.equal(await cat("trip/plan.txt"), readFileSync("trip/plan.txt", "utf8"));
-    await checkView(ann);
+    await check(ann);
   },
 
   async "images, video and audio are shown"() {

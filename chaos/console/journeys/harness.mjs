@@ -1,14 +1,20 @@
 // What all journeys need: dfsctl, a browser for each person, and the checks that every view must pass.
+//
+// CONSOLE_PAGE=gateway/console   takes the page from this folder, so that a change of it needs no build.
+// CONSOLE_SCREENSHOTS=FOLDER     gets a picture of each view that is checked.
+// CHAOS_CASES="one,another"      runs only the steps whose names contain one of these, and those that begin with "setup".
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, writeFileSync } from "node:fs";
-import { dirname, resolve } from "node:path";
+import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { basename, dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
+import { servePageFrom } from "./page-from-disk.mjs";
 
 const PATIENCE_MS = 120_000;
 export const PASSWORD = "seven ripe quinces";
+export const DESKTOP = { width: 1360, height: 860 };
 export const PHONE = { width: 390, height: 800 };
 
 export async function dfsctl(...args) {
@@ -21,6 +27,20 @@ export function localFile(path, content) {
   writeFileSync(path, content);
   return resolve(path);
 }
+
+/** As the administrator. `folder` is like "/bucket/a/", and `files` has contents by relative path. */
+export async function putFiles(folder, files) {
+  const local = mkdtempSync("files-");
+  const paths = Object.entries(files).map(([path, content]) => {
+    localFile(join(local, path), content);
+    return join(local, path.split("/")[0]);
+  });
+  await dfsctl("put", "-q", "-r", ...new Set(paths), `dfs:/${folder}`);
+}
+
+/** Servers are called m1, g1, n1, n2 and so on. */
+export const kill = (...servers) => dfsctl("dev", "kill", ...servers);
+export const start = (...servers) => dfsctl("dev", "start", ...servers);
 
 export const loginUrl = (await json("dev", "console")).url;
 export const origin = new URL(loginUrl).origin;
@@ -36,10 +56,12 @@ const violations = [];
 
 /** A browser profile of its own. */
 export async function newPage(url, options = {}) {
-  const context = await browser.newContext({ viewport: { width: 1360, height: 860 }, locale: "en-GB", ...options });
+  const context = await browser.newContext({ viewport: DESKTOP, locale: "en-GB", ...options });
   context.setDefaultTimeout(PATIENCE_MS);
+  if (process.env.CONSOLE_PAGE) await servePageFrom(process.env.CONSOLE_PAGE, context, origin);
   const page = await context.newPage();
-  const violation = (text) => page.url().startsWith(origin) && violations.push(text);
+  const isOurs = () => page.url().startsWith(origin) || new URL(page.url()).pathname.startsWith("/s/");
+  const violation = (text) => isOurs() && violations.push(text);
   page.on("pageerror", (error) => violation(error.stack));
   page.on("console", (message) => /Content Security Policy|Trusted/.test(message.text()) && violation(message.text()));
   page.on("dialog", (dialog) => {
@@ -50,10 +72,15 @@ export async function newPage(url, options = {}) {
   return page;
 }
 
+/** Somebody without an account. The web port has a certificate of the cluster's own CA. */
+export const recipient = (url, options) => newPage(url, { ignoreHTTPSErrors: true, ...options });
+
 export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
 export const link = (scope, name) => scope.getByRole("link", { name, exact: true });
 export const row = (scope, text) => scope.getByRole("row").filter({ hasText: text });
 export const region = (scope, name) => scope.getByRole("region", { name, exact: true });
+export const menuItem = (page, name) => page.getByRole("menu").getByText(name, { exact: true });
+export const tab = (scope, name) => scope.getByRole("tab", { name, exact: true });
 export const sees = (scope, text) => scope.getByText(text).first().waitFor();
 export const gone = (locator) => locator.waitFor({ state: "hidden" });
 export const visit = (page, route) => page.goto(`${origin}/#/${route}`);
@@ -103,28 +130,89 @@ export async function newUser(admin, name, options) {
   return page;
 }
 
+/** A new bucket of Ann's, which Bob can edit and Carla can read. Once for a journey, like `administrator`. */
+export async function team(bucket = "team") {
+  const admin = await administrator();
+  const owner = await newUser(admin, "ann");
+  const editor = await newUser(admin, "bob");
+  const viewer = await newUser(admin, "carla");
+  await api(owner, "CreateBucket", { name: bucket });
+  await api(owner, "ShareBucket", { bucket, with: "bob", actions: 79 });
+  await api(owner, "ShareBucket", { bucket, with: "carla", actions: 3 });
+  return { admin, owner, editor, viewer };
+}
+
+/** The address of a new share link. */
+export async function shareLink(page, path, terms = {}) {
+  const { urlPath } = await api(page, "NewLink", { path, lifetimeMs: 0, password: "", maxUses: 0, ...terms });
+  const webUrl = await page.evaluate(async () => (await import("/assets/lib/api.js")).options.webUrl);
+  return webUrl.replace(/\/+$/, "") + urlPath;
+}
+
 export async function upload(page, label, files) {
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button(page, label).click()]);
   await chooser.setFiles(files);
 }
 
-/** No violation of axe's rules, and nothing wider than the screen. */
-export async function checkView(page) {
+/** Runs in the page. */
+function tooWide() {
+  const boxes = [...document.querySelectorAll("table, .card, .button, .menu")];
+  const box = boxes.find((box) => !box.closest(".scrolls *") && box.getBoundingClientRect().right > innerWidth);
+  return box?.outerHTML.slice(0, 200) ?? (document.documentElement.scrollWidth > innerWidth ? "the page" : null);
+}
+
+let checks = 0;
+
+/** No violation of axe's rules or of the Content Security Policy, and nothing wider than the screen. */
+export async function check(page, name = String(++checks)) {
   await gone(page.locator(".skeleton").first());
+  // First, so that a failure has its picture.
+  if (process.env.CONSOLE_SCREENSHOTS) {
+    const path = join(process.env.CONSOLE_SCREENSHOTS, `${basename(process.argv[1], ".mjs")}-${name}.png`);
+    // Hiding the caret would take an inline style.
+    await page.screenshot({ path, caret: "initial" });
+  }
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
   const found = await page.evaluate("axe.run({ resultTypes: ['violations'] }).then((result) => result.violations)");
   assert.deepEqual(
     found.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`),
     [],
   );
-  const overflows = (all) => all.some((element) => element.getBoundingClientRect().right > innerWidth);
-  assert.equal(await page.locator("table, .card, .button").evaluateAll(overflows), false, "wider than the screen");
+  assert.equal(await page.evaluate(tooWide), null);
+  assert.deepEqual(violations, []);
+}
+
+/** Checks a view at a desk in light colors, and on a phone in dark ones. A resize closes menus. */
+export async function checkBoth(page, name) {
+  const before = page.viewportSize();
+  for (const [suffix, viewport, colorScheme] of [
+    ["", DESKTOP, "light"],
+    ["-phone", PHONE, "dark"],
+  ]) {
+    await page.setViewportSize(viewport);
+    await page.emulateMedia({ colorScheme });
+    await page.evaluate("new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
+    await check(page, name + suffix);
+  }
+  await page.setViewportSize(before);
+  await page.emulateMedia({ colorScheme: "light" });
+}
+
+function chosen(steps) {
+  const all = Object.entries(steps);
+  const parts = (process.env.CHAOS_CASES ?? "").split(/\s*,\s*/).filter(Boolean);
+  for (const part of parts)
+    assert(
+      all.some(([name]) => name.includes(part)),
+      `no step has "${part}" in its name`,
+    );
+  return all.filter(([name]) => !parts.length || name.startsWith("setup") || parts.some((part) => name.includes(part)));
 }
 
 /** Runs the steps in order. A failure prints what each browser shows. */
 export async function journey(steps) {
   try {
-    for (const [name, step] of Object.entries(steps)) {
+    for (const [name, step] of chosen(steps)) {
       console.log(`  ${process.uptime().toFixed(0).padStart(3)} s  ${name}`);
       await step();
       assert.deepEqual(violations, []);

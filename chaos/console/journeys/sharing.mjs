@@ -6,7 +6,7 @@ import {
   administrator,
   api,
   button,
-  checkView,
+  check,
   dfsctl,
   journey,
   json,
@@ -113,7 +113,7 @@ await journey({
     await button(ann, "Share").click();
     await add("everyone", "Can read");
     await sees(ann, "without logging in");
-    await checkView(ann);
+    await check(ann);
     await submit(ann, "Use a link");
     await submit(ann, "Create link");
     assert(isOpen(`${new URL(await ann.getByLabel("Share link").inputValue()).pathname}/flyer.txt`));
@@ -181,6 +181,6 @@ await journey({
     await button(bob, "Delete renamed").click();
     await submit(bob, "Delete");
     await sees(bob, "A share link to /team/renamed/ may stay");
-    await checkView(bob);
+    await check(bob);
   },
 });

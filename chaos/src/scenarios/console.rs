@@ -18,14 +18,14 @@ pub const CONSOLE_SHARING: Scenario = Scenario {
     name: "console-sharing",
     about: "An editor restores versions and cannot purge them. Sharing one file asks before it opens the bucket. A folder that is \
             moved or deleted loses its share links.",
-    run: sharing,
+    run: |_| journey("sharing", &small_cluster().chunk_servers(1)),
 };
 
 pub const CONSOLE_OPERATOR: Scenario = Scenario {
     name: "console-operator",
     about: "An administrator manages users, keys, quotas and buckets in the browser, searches the audit log, and watches the \
             repair after a node is killed.",
-    run: operator,
+    run: |_| journey("operator", &watchful_cluster()),
 };
 
 pub const CONSOLE_ABUSE: Scenario = Scenario {
@@ -47,17 +47,75 @@ pub const CONSOLE_SCALE: Scenario = Scenario {
     run: scale,
 };
 
+pub const CONSOLE_FINDING: Scenario = Scenario {
+    name: "console-finding",
+    about: "Folders are sorted, searched and selected in, by mouse and by keyboard, also with thousands of entries.",
+    run: |_| journey("finding", &small_cluster().chunk_servers(1)),
+};
+
+pub const CONSOLE_VIEWING: Scenario = Scenario {
+    name: "console-viewing",
+    about: "Photos get thumbnails and a viewer. PDF, Markdown, CSV and text are shown, and hostile files run no script.",
+    run: |_| journey("viewing", &small_cluster().chunk_servers(1)),
+};
+
+pub const CONSOLE_MOVING: Scenario = Scenario {
+    name: "console-moving",
+    about: "Selections are moved, copied, deleted, restored and purged. An interrupted operation is finished or undone.",
+    run: |_| journey("moving", &small_cluster().chunk_servers(1)),
+};
+
+pub const CONSOLE_GRANTING: Scenario = Scenario {
+    name: "console-granting",
+    about: "Folders are shared with users and groups, who see nothing else and no button that they may not use.",
+    run: |_| journey("granting", &small_cluster().chunk_servers(1)),
+};
+
+pub const CONSOLE_RECIPIENT: Scenario = Scenario {
+    name: "console-recipient",
+    about: "Visitors without an account open share links, and send files through upload links.",
+    run: |_| journey("recipient", &small_cluster().chunk_servers(1)),
+};
+
+pub const CONSOLE_RUNNING: Scenario = Scenario {
+    name: "console-running",
+    about: "An administrator watches the cluster while chunk servers and the only metadata server die and return.",
+    run: |_| journey("running", &watchful_cluster()),
+};
+
+pub const CONSOLE_SETTINGS: Scenario = Scenario {
+    name: "console-settings",
+    about: "The rules of a bucket, invitations, keys and the audit log are managed in the browser.",
+    run: |_| journey("settings", &small_cluster()),
+};
+
+pub const CONSOLE_HISTORY: Scenario = Scenario {
+    name: "console-history",
+    about: "An erasure-coded file shows its copies and is proven. A folder is browsed and restored as of a moment.",
+    run: |_| journey("history", &watchful_cluster()),
+};
+
 fn small_cluster() -> ClusterOptions {
     ClusterOptions::default().metadata(1).gateways(1)
+}
+
+/// It notices a dead node within seconds, and has a spare one for three copies or erasure code 2+1.
+fn watchful_cluster() -> ClusterOptions {
+    small_cluster()
+        .chunk_servers(4)
+        .set("DFS_NODE_SUSPECT_MS", 3000)
+        .set("DFS_NODE_DOWN_MS", 5000)
+        .set("DFS_REPAIR_DELAY_MS", 500)
+        .set("DFS_SCRUB_IDLE_MS", 500)
+}
+
+fn journey(name: &str, options: &ClusterOptions) -> Result<()> {
+    Browser::install()?.journey(&Cluster::start(options)?, name, &[])
 }
 
 fn files(_: &Context) -> Result<()> {
     let parts = amount("CHAOS_CONSOLE_PARTS", 6, 64);
     Browser::install()?.journey(&Cluster::start(&small_cluster())?, "files", &[parts.to_string()])
-}
-
-fn sharing(_: &Context) -> Result<()> {
-    Browser::install()?.journey(&Cluster::start(&small_cluster().chunk_servers(1))?, "sharing", &[])
 }
 
 fn scale(_: &Context) -> Result<()> {
@@ -67,16 +125,6 @@ fn scale(_: &Context) -> Result<()> {
         "scale",
         &[keys.to_string()],
     )
-}
-
-fn operator(_: &Context) -> Result<()> {
-    let options = small_cluster()
-        .chunk_servers(4)
-        .set("DFS_NODE_SUSPECT_MS", 3000)
-        .set("DFS_NODE_DOWN_MS", 5000)
-        .set("DFS_REPAIR_DELAY_MS", 500)
-        .set("DFS_SCRUB_IDLE_MS", 500);
-    Browser::install()?.journey(&Cluster::start(&options)?, "operator", &[])
 }
 
 fn abuse(_: &Context) -> Result<()> {
