@@ -1,4 +1,4 @@
-//! What the console's page downloads: parts of files, thumbnails and zips.
+//! What the console's page downloads: parts of files, thumbnails and zips. And its login with an invitation.
 
 use std::io::Cursor;
 
@@ -121,5 +121,38 @@ async fn a_zip_has_no_end_if_the_right_to_read_is_revoked() {
     // The connection may be reset.
     let _ = wait(stream.read_to_end(&mut rest)).await;
     assert!(!rest[rest.len().saturating_sub(22)..].starts_with(END_OF_ZIP));
+    bench.stop().await;
+}
+
+/// The user read that a link may have expired, or that this does not work now.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_zip_names_its_cause() {
+    let bench = Bench::with_console().await;
+    // A zip lists each file under the name of its folder.
+    let folder = "d".repeat(250);
+    let names: Vec<_> = (0..19_000).map(|number| number.to_string()).collect();
+    let form = format!("names={}", percent::encode(&serde_json::to_string(&names).unwrap(), true));
+    let request = format!("POST /zip?path=/bucket/{folder}/");
+    let page = Answer::read(begin(&bench, &request, OWN_PAGE, &form).await).await;
+    assert_eq!((page.status, count(&page, b"select fewer")), (413, 1));
+    assert!(page.header("content-type").unwrap().starts_with("text/html"), "it is shown in a tab");
+    bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_invitation_goes_to_the_cluster_and_its_tokens_into_cookies() {
+    let bench = Bench::with_console().await;
+    let own_page = format!("{OWN_PAGE}x-dfs-console: 1\r\n");
+    let log_in = async |invitation: &str| {
+        let form = format!(r#"{{"user":"ann","password":"correct horse","invitation":"{invitation}"}}"#);
+        Answer::read(begin(&bench, "POST /session/password", &own_page, &form).await).await
+    };
+    for other in ["", "dfsi_used"] {
+        let refused = log_in(other).await;
+        assert_eq!((refused.status, refused.header("set-cookie")), (401, None), "{other}");
+    }
+    let accepted = log_in(fake_cluster::metadata::login::INVITATION).await;
+    assert_eq!((accepted.status, accepted.body.as_slice()), (200, &b"{}"[..]));
+    assert!(accepted.header("set-cookie").unwrap().starts_with("__Host-dfs-access-1=dfs_test_key;"));
     bench.stop().await;
 }

@@ -58,6 +58,8 @@ async fn a_browser_gets_the_page_and_programs_get_the_list() {
 
     let html = String::from_utf8(get(&bench, "", TAB).await.body).unwrap();
     let assets = html.split('"').filter(|text| text.starts_with("/s/assets/"));
+    let first_script = html.split("<script type=\"module\" src=\"").nth(1).unwrap();
+    assert!(first_script.starts_with("/s/assets/recipient/policy.js"), "`'self'` covers shared scripts too");
     // The journeys run the page's own script.
     for asset in assets.filter(|path| !path.ends_with("/main.js")) {
         assert_eq!(bench.ask_raw(&format!("HEAD {asset}"), "", b"").await.status, 200, "{asset}");
@@ -164,6 +166,8 @@ async fn a_password_becomes_a_cookie_that_every_gateway_takes() {
     let (pair, attributes) = unlocked.header("set-cookie").unwrap().split_once("; ").unwrap();
     assert_eq!((unlocked.status, attributes), (204, format!("Path={URL}; HttpOnly; SameSite=Lax").as_str()));
 
+    assert!(!pair.contains("c2VzYW1l"), "the password in base64");
+
     let cookie = format!("cookie: {pair}\r\n");
     for behind in ["", "?json", "?zip", "/a.gif", "/a.gif?preview", "/a.gif?thumbnail"] {
         let answer = get(&second, behind, &format!("{cookie}sec-fetch-site: same-origin\r\n")).await;
@@ -184,7 +188,7 @@ async fn a_password_becomes_a_cookie_that_every_gateway_takes() {
     }
     let (name, _) = pair.split_once('=').unwrap();
     let wrong = get(&second, "?json", &format!("cookie: {name}=d3Jvbmc\r\n")).await;
-    assert_eq!(wrong.json()["code"], "wrong_password");
+    assert_eq!(wrong.json()["code"], "needs_password", "as with one that has expired");
     second.cluster.world.lock().metadata.links.clear();
     assert_eq!(get(&second, "/a.gif", &cookie).await.status, 404, "the cookie ends with the link");
     tokio::join!(first.stop(), second.stop());

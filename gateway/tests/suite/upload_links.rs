@@ -2,8 +2,9 @@
 
 use dfs_client::v1::UploadAllowance;
 use fake_cluster::metadata::Link;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::bench::{Bench, data};
+use crate::bench::{Answer, Bench, data, wait};
 
 const URL: &str = "/s/abababababababababababababababab";
 const BYTES_LEFT: usize = 5 << 20;
@@ -61,5 +62,31 @@ async fn a_link_that_reads_takes_no_file() {
     let bench = bench(false).await;
     assert_eq!(bench.ask_raw(&format!("PUT {URL}/a"), "content-length: 0\r\n", b"").await.status, 404);
     assert_eq!(bench.ask("GET /b/bucket/in/a", "", b"").await.status, 404);
+    bench.stop().await;
+}
+
+/// Each request was compared with the limit by itself, so one visitor could have 256 times as much on the cluster's disks.
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_uploads_share_what_is_left() {
+    const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+    let bench = bench(true).await;
+    let headers = |length: usize| format!("content-length: {length}\r\nexpect: 100-continue\r\n");
+    let mut slow = bench.connect().await;
+    let head =
+        format!("PUT {URL}/a HTTP/1.1\r\nhost: x\r\nconnection: close\r\n{}\r\n", headers(BYTES_LEFT - 1));
+    slow.write_all(head.as_bytes()).await.unwrap();
+    let mut interim = vec![0; CONTINUE.len()];
+    wait(slow.read_exact(&mut interim)).await.unwrap();
+    assert_eq!(interim, CONTINUE);
+
+    let other = format!("PUT {URL}/b");
+    let refused = bench.ask_raw(&other, &headers(2), b"").await;
+    assert_eq!((refused.status, refused.header("retry-after")), (429, Some("1")));
+    assert_eq!(bench.ask_raw(&other, "content-length: 1\r\n", b"x").await.status, 201);
+
+    wait(slow.write_all(&data(BYTES_LEFT - 1, 1))).await.unwrap();
+    assert_eq!(Answer::read(slow).await.status, 201);
+    // The fake cluster counts nothing.
+    assert_eq!(bench.ask_raw(&other, "content-length: 2\r\n", b"xy").await.status, 201);
     bench.stop().await;
 }

@@ -263,3 +263,32 @@ async fn an_upload_link_takes_files_and_shows_none() {
     assert_eq!((listed.upload, listed.ended), (Some(uploads), true));
     server.stop().await;
 }
+
+/// A browser kept the password itself in its cookie, and each thumbnail was an attempt: somebody who guessed at the same address
+/// locked the visitor out, and had his failures forgiven.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unlock_token_stands_for_the_password_of_one_link() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let locked = || v1::CreateLinkRequest { password: "sesame".into(), ..of("/photos/") };
+    let ((secret, link), (other, _)) = (share(&mut ann, locked()).await, share(&mut ann, locked()).await);
+    let token = open(&server, &secret, "sesame").await.unlock_token;
+    let mut gateway = GatewayClient::new(server.channel(server.tls(Role::Gateway, "g1")));
+    let mut show = async |secret: &LinkSecret, token: &[u8], password: &str| {
+        let request = v1::OpenLinkRequest {
+            secret: secret.expose().to_vec().into(),
+            password: password.into(),
+            unlock_token: token.to_vec().into(),
+            ..Default::default()
+        };
+        gateway.open_link(request).await.map(tonic::Response::into_inner).ok()
+    };
+    assert_eq!(show(&other, &token, "").await.unwrap().refusal(), LinkRefusal::NeedsPassword);
+    while show(&secret, &[], "guess").await.is_some() {}
+    let opened = show(&secret, &token, "of another link").await.unwrap();
+    assert!(!opened.ticket.is_empty() && opened.unlock_token.is_empty(), "a token does not renew itself");
+
+    ann.remove_link(v1::RemoveLinkRequest { mutation: mutation(), link_id: link.link_id }).await.unwrap();
+    assert_eq!(show(&secret, &token, "").await.unwrap().refusal(), LinkRefusal::Unknown);
+    server.stop().await;
+}

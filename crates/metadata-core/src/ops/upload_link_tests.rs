@@ -179,6 +179,16 @@ fn concurrent_visitors_pass_no_limit_and_replace_nothing() {
     }
 }
 
+/// It took pages without end, which count for the bucket's quota, and only its commit was refused.
+#[test]
+fn an_open_upload_cannot_outgrow_the_link() {
+    let mut inbox = Inbox::new(u64::from(CHUNK_BYTES), 9);
+    let upload = inbox.send("in/b");
+    let at = [inbox.world.at("n1"), inbox.world.at("n2")];
+    assert_eq!(inbox.visit(page(&upload, 1, &[2], &at)), Err(ErrorCode::LimitExceeded));
+    inbox.visit(commit(&upload, 1)).unwrap();
+}
+
 #[test]
 fn a_quota_and_a_policy_refuse_taken_and_free_names_alike() {
     let mut inbox = Inbox::new(99, 9);
