@@ -26,7 +26,7 @@ use crate::rules::features::{RELEASE_0_3, RELEASE_0_4, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::purges::{Unfit, fit};
 use crate::rules::stripes::OfferedStripe;
-use crate::rules::{buckets, recovery, uploads, usage};
+use crate::rules::{buckets, recovery, upload_links, uploads, usage};
 
 /// Length of the sealed secrets: a nonce, 32 bytes for each chunk, and a tag.
 fn most_sealed(chunks: usize) -> usize {
@@ -121,6 +121,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AppendPage) -> OpResult {
     upload.chunks += entries.len() as u32;
     upload.bytes += size;
     upload.pages += 1;
+    upload_links::check_page(ctx, &upload)?;
     usage::grow_upload(ctx, bucket_id, &mut upload)?;
     ctx.put::<UploadsByActivity>(&(upload.active_ms, id), &());
     ctx.put::<Uploads>(&id, &upload);

@@ -27,6 +27,13 @@ pub(crate) fn check_begin(ctx: &Ctx<'_>, c: &v1::BeginUpload) -> Result<(), Faul
     admit(&link, &c.key, c.size.unwrap_or(c.expected_size), is_plain).map(drop)
 }
 
+/// The same for an open upload that has grown, or whose room another one has taken. Open uploads reserve nothing here: one whose
+/// gateway has crashed would block the link until it expires.
+pub(crate) fn check_page(ctx: &Ctx<'_>, upload: &v1::UploadRow) -> Result<(), Fault> {
+    let Some((_, link)) = of_caller(ctx)? else { return Ok(()) };
+    admit(&link, &upload.key, upload.bytes, true).map(drop)
+}
+
 /// [`versions::install_with_origin`] for new content, whose writer may have an upload link.
 pub(crate) fn install(
     ctx: &mut Ctx<'_>,

@@ -6,7 +6,7 @@
 //!   in it.
 //! - `GET /s/SECRET/FOLDER/?zip`: all files below, as one zip.
 //! - `GET /s/SECRET?unlock`: a cookie for the password.
-//! - `PUT /s/SECRET/NAME`: a file for an upload link ([`upload`]).
+//! - `PUT /s/SECRET/NAME`: a file for an upload link ([`upload`], [`reservations`]).
 //!
 //! [`asked`]: the request. [`visitor`], [`password`]: who comes, and what the link gives. [`shell`], [`facts`]: the page for
 //! browsers, and its JSON. [`pages`]: HTML without scripts, and errors. [`files`]: content. [`listed`]: what is in a folder.
@@ -23,6 +23,7 @@ mod listed;
 mod names;
 mod pages;
 mod password;
+mod reservations;
 mod shell;
 mod upload;
 mod visitor;
@@ -90,9 +91,7 @@ async fn open(State(links): State<Links>, head: Parts) -> Response {
 
 async fn receive(State(links): State<Links>, head: Parts, body: Body) -> Response {
     kept_private(match links.visit(&head).await {
-        Ok((asked, visitor)) => {
-            upload::receive(&links.uploads, &visitor, &asked.path, &head.headers, body).await
-        }
+        Ok((asked, visitor)) => upload::receive(&links.uploads, &visitor, &asked, &head.headers, body).await,
         // It comes from the page, which has a form for the password.
         Err(error) if head.headers.contains_key(ORIGIN) => error.as_text(),
         Err(error) => pages::with_challenge(error.as_text()),

@@ -11,6 +11,8 @@ use dfs_types::path::{FILE_NAME_RULE, check_file_name};
 use http::header::{CACHE_CONTROL, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
+use super::asked::Asked;
+use super::reservations::Reservations;
 use super::visitor::Visitor;
 use crate::Gateway;
 use crate::content::ranges;
@@ -19,13 +21,17 @@ use crate::fault::Fault;
 use crate::signed::Incoming;
 use crate::web::strangers::SharedMemory;
 
-/// A gateway that receives content into the memory of anonymous callers, so that they take none from users.
 #[derive(Clone)]
-pub struct Uploads(Gateway);
+pub struct Uploads {
+    /// Receives content into the memory of anonymous callers, so that they take none from users.
+    gateway: Gateway,
+    reservations: Reservations,
+}
 
 impl Uploads {
     pub fn new(gateway: &Gateway, memory: &SharedMemory) -> Self {
-        Self(Gateway { incoming: memory.content.clone(), ..gateway.clone() })
+        let gateway = Gateway { incoming: memory.content.clone(), ..gateway.clone() };
+        Self { gateway, reservations: Reservations::default() }
     }
 }
 
@@ -33,11 +39,11 @@ impl Uploads {
 pub async fn receive(
     uploads: &Uploads,
     visitor: &Visitor,
-    name: &str,
+    asked: &Asked,
     headers: &HeaderMap,
     body: Body,
 ) -> Response {
-    let (status, text) = match put(uploads, visitor, name, headers, body).await {
+    let (status, text) = match put(uploads, visitor, asked, headers, body).await {
         Ok(()) => return StatusCode::CREATED.into_response(),
         Err(fault) => refusal(&fault),
     };
@@ -49,14 +55,15 @@ pub async fn receive(
 }
 
 async fn put(
-    Uploads(gateway): &Uploads,
+    Uploads { gateway, reservations }: &Uploads,
     visitor: &Visitor,
-    name: &str,
+    asked: &Asked,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(), Fault> {
     let allowance =
         visitor.upload.ok_or_else(|| DfsError::new(ErrorCode::NotFound, "this link only reads"))?;
+    let name = &asked.path;
     check_file_name(name)?;
     let incoming = Incoming::plain(headers, body)?;
     let length = incoming.length().ok_or(Fault::NoLength)?;
@@ -65,6 +72,9 @@ async fn put(
     }
     // The rest of an interrupted upload must not be stored as if it were the file.
     ranges::check_whole(headers, Some(length))?;
+    let _reservation = reservations
+        .reserve(asked.secret, length, &allowance)
+        .ok_or_else(|| DfsError::new(ErrorCode::Overloaded, "other uploads may fill the link"))?;
     let path = format!("/{}/{}{name}", visitor.bucket, visitor.key);
     store::put(gateway, &visitor.client, &path, incoming, &Claims::default(), PutOptions::default()).await?;
     Ok(())
