@@ -155,11 +155,11 @@ impl Links {
     }
 
     async fn unlock(&self, mut head: Parts) -> Answer {
-        // The password that was typed is to be checked, and not an earlier one.
+        // The password that was typed is to be checked, whatever was unlocked before.
         head.headers.remove(COOKIE);
-        let (asked, _) = self.visit(&head).await?;
+        let (asked, visitor) = self.visit(&head).await?;
         let mut response = (StatusCode::NO_CONTENT, [(CACHE_CONTROL, "no-store")]).into_response();
-        if let Some(cookie) = password::cookie(&head, &asked.link, &asked.secret) {
+        if let Some(cookie) = password::cookie(&head, &asked.link, &asked.secret, &visitor.unlock_token) {
             response.headers_mut().insert(SET_COOKIE, cookie);
         }
         Ok(response)

@@ -1,9 +1,8 @@
 //! The password of a link. Programs send it with HTTP Basic. The recipient's page does that once and gets a cookie, because
 //! images and downloads cannot have a header.
 //!
-//! The cookie holds the password itself, as a browser's cache of Basic credentials does. So every gateway can use it without
-//! shared state or a key, and the metadata service checks and throttles it like any other attempt. Encrypting it with the link's
-//! secret would add nothing: that is in the cookie's path.
+//! The cookie holds an unlock token of the metadata service. That opens one link for a day through any gateway, and tells nothing
+//! about a password that people may use elsewhere too.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -14,16 +13,12 @@ use http::{HeaderMap, HeaderValue};
 
 use crate::plain_http;
 
-/// Empty if the request has none. The cookie comes first, because a browser that has prompted for the password of one link
-/// sends that to all of them.
-pub fn of(headers: &HeaderMap, secret: &[u8; 16]) -> String {
-    from_cookie(headers, secret).or_else(|| from_basic(headers)).unwrap_or_default()
-}
-
-/// The `Set-Cookie` for a request whose Basic password was accepted. It ends when the browser is closed. `link` is the path
-/// `/s/SECRET`.
-pub fn cookie(head: &Parts, link: &str, secret: &[u8; 16]) -> Option<HeaderValue> {
-    let (name, value) = (cookie_name(secret), URL_SAFE_NO_PAD.encode(from_basic(&head.headers)?));
+/// The `Set-Cookie` with an unlock token. It ends when the browser is closed. `link` is the path `/s/SECRET`.
+pub fn cookie(head: &Parts, link: &str, secret: &[u8; 16], token: &[u8]) -> Option<HeaderValue> {
+    if token.is_empty() {
+        return None;
+    }
+    let (name, value) = (cookie_name(secret), URL_SAFE_NO_PAD.encode(token));
     // Any proxy is believed: a caller who lies only gets a wrong cookie.
     let scheme = head.headers.get("x-forwarded-proto");
     let is_tls = scheme.map_or(!plain_http::is_plain(head), |scheme| scheme.as_bytes().starts_with(b"https"));
@@ -35,12 +30,13 @@ pub fn cookie(head: &Parts, link: &str, secret: &[u8; 16]) -> Option<HeaderValue
 }
 
 /// A published site on a subdomain can set cookies for this host. Without the link it cannot find this name, so it cannot make
-/// a visitor send wrong passwords.
+/// a visitor send a wrong token.
 fn cookie_name(secret: &[u8; 16]) -> String {
     format!("dfs-link-{}", hex(&blake3::derive_key("dfs link cookie v1", secret)[..8]))
 }
 
-fn from_cookie(headers: &HeaderMap, secret: &[u8; 16]) -> Option<String> {
+/// From the request's cookie.
+pub fn unlock_token(headers: &HeaderMap, secret: &[u8; 16]) -> Option<Vec<u8>> {
     // `SameSite` lets pages on other ports and subdomains embed the files. They may only navigate to them.
     let is_foreign =
         headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none");
@@ -51,11 +47,11 @@ fn from_cookie(headers: &HeaderMap, secret: &[u8; 16]) -> Option<String> {
     let mut pairs =
         headers.get_all(COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(start.as_bytes()))?;
-    String::from_utf8(URL_SAFE_NO_PAD.decode(value).ok()?).ok()
+    URL_SAFE_NO_PAD.decode(value).ok()
 }
 
 /// The user name does not matter.
-fn from_basic(headers: &HeaderMap) -> Option<String> {
+pub fn from_basic(headers: &HeaderMap) -> Option<String> {
     let given = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ');
     let (_, text) = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"))?;
     let text = String::from_utf8(STANDARD.decode(text.trim()).ok()?).ok()?;
@@ -70,8 +66,7 @@ mod tests {
 
     #[test]
     fn a_password_comes_as_browsers_send_it() {
-        let read =
-            |value: &str| of(&HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]), &SECRET);
+        let read = |value: &str| from_basic(&HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]));
         for (given, want) in [
             ("Basic OnNlc2FtZQ==", "sesame"),
             ("basic YW5uOnNlOnNhbWU=", "se:same"),
@@ -80,20 +75,20 @@ mod tests {
             ("Bearer dfs_00", ""),
             ("", ""),
         ] {
-            assert_eq!(read(given), want, "{given}");
+            assert_eq!(read(given).unwrap_or_default(), want, "{given}");
         }
     }
 
     #[test]
-    fn a_cookie_gives_any_password_back_for_its_own_link() {
-        let password = "ü; Path=/\r\n:\"";
-        let basic = format!("Basic {}", STANDARD.encode(format!(":{password}")));
-        let (head, ()) = http::Request::get("/").header(AUTHORIZATION, basic).body(()).unwrap().into_parts();
-        let line = cookie(&head, "/s/01", &SECRET).unwrap();
+    fn a_cookie_gives_its_token_back_for_its_own_link() {
+        let token = b"\xff; Path=/\r\n";
+        let (head, ()) = http::Request::get("/").body(()).unwrap().into_parts();
+        assert!(cookie(&head, "/s/01", &SECRET, b"").is_none());
+        let line = cookie(&head, "/s/01", &SECRET, token).unwrap();
         let (pair, attributes) = line.to_str().unwrap().split_once("; ").unwrap();
         assert_eq!(attributes, "Path=/s/01; HttpOnly; SameSite=Lax; Secure");
         let headers = HeaderMap::from_iter([(COOKIE, format!("a=b; {pair}; c=d").parse().unwrap())]);
-        assert_eq!(of(&headers, &SECRET), password);
-        assert_eq!(of(&headers, &[2; 16]), "");
+        assert_eq!(unlock_token(&headers, &SECRET), Some(token.to_vec()));
+        assert_eq!(unlock_token(&headers, &[2; 16]), None);
     }
 }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use dfs_client::v1::{LinkRefusal, OpenLinkRequest, UploadAllowance};
 use dfs_client::{Client, ErrorCode, FileRef};
 use dfs_types::PrincipalId;
@@ -34,6 +35,8 @@ pub struct Visitor {
     pub is_limited: bool,
     /// Of an upload link, whose client can read nothing.
     pub upload: Option<UploadAllowance>,
+    /// For the cookie. Empty unless a password was checked.
+    pub unlock_token: Bytes,
 }
 
 impl Visitor {
@@ -44,7 +47,8 @@ impl Visitor {
     pub async fn open(client: &Client, head: &Parts, secret: [u8; 16]) -> Result<Self, ErrorPage> {
         let request = OpenLinkRequest {
             secret: secret.to_vec().into(),
-            password: password::of(&head.headers, &secret),
+            password: password::from_basic(&head.headers).unwrap_or_default(),
+            unlock_token: password::unlock_token(&head.headers, &secret).unwrap_or_default().into(),
             client_address: client_address(head),
             plain_http: plain_http::is_plain(head),
             knows_upload_links: true,
@@ -71,6 +75,7 @@ impl Visitor {
             is_folder: answer.folder,
             is_limited: answer.limited,
             upload: answer.upload,
+            unlock_token: answer.unlock_token,
         })
     }
 

@@ -2,7 +2,7 @@
 //! the link again for each call that follows.
 //!
 //! Nobody can guess the secret of a link. Somebody who has a link and guesses its password must wait longer each time. Others
-//! who have the same link do not wait.
+//! who have the same link do not wait, and neither do those with an unlock token.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use metadata_core::query;
 use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
-use super::tickets;
+use super::{tickets, unlock_tokens};
 use crate::audit::refusals::{Refusal, address_bytes, address_of};
 use crate::handlers::sharing::links::expiry;
 use crate::handlers::users::login::attempts::Subject;
@@ -78,11 +78,15 @@ impl Operations {
             return unknown;
         }
         let address = address_of(&request.client_address);
-        if !row.password_hash.is_empty() {
+        let clock = query::clock(view)?;
+        let pepper = (!row.password_hash.is_empty()).then(|| self.pepper(view)).transpose()?;
+        let mut unlock_token = Bytes::new();
+        if let Some(pepper) = pepper
+            && !unlock_tokens::is_valid(&pepper, id, clock.unix_ms, &request.unlock_token)
+        {
             if password.is_empty() {
                 return Ok(Err(LinkRefusal::NeedsPassword));
             }
-            let pepper = self.pepper(view)?;
             let forms = crate::password_forms::candidates(password);
             let is_right =
                 forms.iter().any(|form| equal(&password_hash(&pepper, &id, form), &row.password_hash));
@@ -93,11 +97,12 @@ impl Operations {
                 return Ok(Err(LinkRefusal::WrongPassword));
             }
             self.parts.users.attempts.succeeded(&subjects);
+            unlock_token = unlock_tokens::issue(&pepper, id, clock.unix_ms).into();
         }
         if query::link_is_used_up(&row) {
             return Ok(Err(LinkRefusal::UsedUp));
         }
-        let expires_unix_ms = expiry(&row, &query::clock(view)?);
+        let expires_unix_ms = expiry(&row, &clock);
         let upload = row.upload.map(|upload| v1::UploadAllowance {
             bytes_left: upload.max_bytes.saturating_sub(upload.bytes),
             files_left: upload.max_files.saturating_sub(upload.files),
@@ -118,6 +123,7 @@ impl Operations {
             folder: row.file_id.is_empty(),
             limited: row.max_uses != 0,
             upload,
+            unlock_token,
             ..Default::default()
         }))
     }
