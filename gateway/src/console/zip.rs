@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use dfs_client::{Client, DfsError, ErrorCode};
 use dfs_types::path::split_path;
 use http::request::Parts;
+use quick_xml::escape::escape;
 use server_kit::{Problem, bearer};
 
 use super::Console;
@@ -19,7 +20,7 @@ use crate::fault::Fault;
 use crate::percent;
 use crate::signed::Incoming;
 use crate::web::links::zip::{self, Folder};
-use crate::web::query;
+use crate::web::{html, query};
 
 const MAX_ZIP_SELECTION: usize = 20_000;
 
@@ -55,7 +56,13 @@ async fn respond(
     let name = path.rsplit('/').nth(1).unwrap_or_default().to_owned();
     let folder =
         Folder { client, bucket: bucket.as_str().to_owned(), prefix: prefix.to_owned(), name, selection };
-    Ok(zip::respond(folder, &console.zip_memory, &head.method, None).await.into_response())
+    Ok(zip::respond(folder, &console.zip_memory, &head.method).await.unwrap_or_else(error_page))
+}
+
+/// HTML, because the browser shows it in a tab.
+fn error_page(error: DfsError) -> Response {
+    let text = format!("<p>{}</p>", escape(html::shown(&error.message)));
+    (Problem::from(error).status(), html::page("The zip cannot be made", &text)).into_response()
 }
 
 async fn outlasting_token(client: Client, head: &Parts, bucket: &str) -> Result<Client, DfsError> {

@@ -18,7 +18,7 @@ pub(crate) mod caller;
 mod cors;
 mod events;
 mod foreign;
-mod html;
+pub(crate) mod html;
 pub mod ipfs;
 pub mod links;
 mod peers;

@@ -89,7 +89,7 @@ impl ErrorPage {
         )
     }
 
-    pub fn busy() -> Self {
+    fn busy() -> Self {
         let text = "Others are using their links now, or somebody has tried wrong passwords. Load the page again in a moment.";
         Self::new(StatusCode::TOO_MANY_REQUESTS, "busy", "Please wait a moment", text)
     }

@@ -54,16 +54,21 @@ pub async fn answer(
         name: visitor.name_of(prefix).to_owned(),
         selection: None,
     };
-    respond(folder, memory, method, Some(visitor)).await
+    let response = respond(folder, memory, method).await.map_err(|error| match error.code {
+        ErrorCode::LimitExceeded => ErrorPage::too_many_files(),
+        _ => ErrorPage::from(error),
+    })?;
+    if method != Method::HEAD {
+        visitor.count("zip").await?;
+    }
+    Ok(response)
 }
 
-/// The same for any folder. The download of a visitor is counted.
-pub async fn respond(
-    folder: Folder,
-    memory: &SharedMemory,
-    method: &Method,
-    visitor: Option<&Visitor>,
-) -> Result<Response, ErrorPage> {
+/// The same for any folder. No content is read until the body is.
+///
+/// # Errors
+/// `limit_exceeded` if there are too many files, `overloaded` if there is no memory for their list.
+pub async fn respond(folder: Folder, memory: &SharedMemory, method: &Method) -> Result<Response, DfsError> {
     let disposition = format!("attachment; filename*=UTF-8''{}.zip", percent::encode(&folder.name, true));
     let body = if method == Method::HEAD {
         // An empty body would get the length 0, and nobody knows how long the zip is.
@@ -72,17 +77,15 @@ pub async fn respond(
         // Files may come in while the zip is sent.
         let wanted = folder.list_bytes().await? * 9 / 8 + GATEWAY_FREE_BYTES;
         if wanted > MOST {
-            return Err(ErrorPage::too_many_files());
+            let message = "too many files for one zip (about 40,000, fewer with long names): select fewer";
+            return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
         let held = wanted + folder.selection_bytes();
         let permit = memory.content.try_take(held).or_else(|| memory.reserve.try_take(held));
         let permit = permit.ok_or_else(|| {
             telemetry::refused("memory");
-            ErrorPage::busy()
+            DfsError::new(ErrorCode::Overloaded, "this gateway has no memory for another zip: retry later")
         })?;
-        if let Some(visitor) = visitor {
-            visitor.count("zip").await?;
-        }
         written::body("zip", move |out| async move {
             let _permit = permit;
             folder.write(wanted, &out).await
