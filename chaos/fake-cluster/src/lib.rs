@@ -141,6 +141,7 @@ impl Cluster {
         let mut servers = Vec::new();
         let routes = tonic::service::Routes::new(metadata::calls::service(world.clone()));
         let routes = routes.add_service(metadata::gateways::service(world.clone()));
+        let routes = routes.add_service(metadata::login::service());
         let (metadata, handle) = serve(&world, &authority, Role::MetadataServer, "m1", routes).await;
         servers.push(handle);
         for number in 1..=nodes {

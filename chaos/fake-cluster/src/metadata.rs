@@ -5,6 +5,7 @@ mod buckets;
 pub mod calls;
 mod files;
 pub mod gateways;
+pub mod login;
 mod members;
 mod uploads;
 

@@ -95,7 +95,9 @@ impl Gateway for Service {
         let Some(link) = world.metadata.links.get(&request.secret) else {
             return refused(LinkRefusal::Unknown);
         };
-        match (link.password.is_empty() || link.password == request.password, request.password.is_empty()) {
+        let token = [b"unlocks ".as_slice(), &request.secret[..]].concat();
+        let is_unlocked = link.password.is_empty() || request.unlock_token == token;
+        match (is_unlocked || link.password == request.password, request.password.is_empty()) {
             (true, _) => {}
             (false, true) => return refused(LinkRefusal::NeedsPassword),
             (false, false) => return refused(LinkRefusal::WrongPassword),
@@ -109,6 +111,7 @@ impl Gateway for Service {
             key: link.key.clone(),
             folder: link.key.is_empty() || link.key.ends_with('/'),
             limited: link.limit.is_some(),
+            unlock_token: if is_unlocked { Default::default() } else { token.into() },
             upload: world.metadata.link_allowance.filter(|_| request.knows_upload_links),
             ..Default::default()
         }))

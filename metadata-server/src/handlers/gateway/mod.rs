@@ -3,7 +3,7 @@
 //!
 //! - [`decide`]: the decision. It needs nothing but the state and what was shown. [`s3_protocol`] says whether a
 //!   signature is good, and what a request may do.
-//! - `links`: the same for somebody who has opened a share link.
+//! - `links`: the same for somebody who has opened a share link. `unlock_tokens`: what a browser keeps of its password.
 //! - `read_tickets`: the same for a download that outlasts an access token.
 //! - `temporary`: what credentials from STS need beside a signature.
 //! - `published`: published files, which everybody can read.
@@ -19,6 +19,7 @@ mod published;
 mod read_tickets;
 mod temporary;
 pub mod tickets;
+mod unlock_tokens;
 
 use std::time::Duration;
 
