@@ -9,13 +9,13 @@
 //! - [`content`]: uploads, downloads and thumbnails. [`zip`]: several files at once. `GET /events/BUCKET` is that of the web port.
 
 mod api;
-mod assets;
+pub(crate) mod assets;
 mod codes;
 mod content;
 mod cookies;
 mod guard;
-mod prove;
 mod outage;
+mod prove;
 mod relay;
 mod restore;
 mod session;
