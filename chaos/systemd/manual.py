@@ -10,8 +10,9 @@ TOP = Path(__file__).resolve().parents[2]
 
 def blocks(page, tree=TOP):
     text = (tree / "docs" / page).read_text()
-    for found in re.finditer(r"^ *```\w*\n(.*?)^ *```", text, re.S | re.M):
-        yield [re.sub(r"\s{2,}#.*", "", line).strip() for line in found[1].splitlines() if line.strip()]
+    for found in re.finditer(r"^ *```(\w*)\n(.*?)^ *```", text, re.S | re.M):
+        if found[1] != "mermaid":
+            yield [re.sub(r"\s{2,}#.*", "", line).strip() for line in found[2].splitlines() if line.strip()]
 
 
 def block(page, words, tree=TOP):
