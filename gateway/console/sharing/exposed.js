@@ -7,7 +7,7 @@ import { useLoad } from "../lib/state.js";
 import { icon } from "../ui/icons.js";
 import { formDialog } from "../ui/overlays.js";
 import { badge, button, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
-import { kindOf } from "./listing.js";
+import { kindOf } from "../files/listing.js";
 
 /** @param {dfs.LinkInfo} link */
 const remove = ({ linkId, path }) =>

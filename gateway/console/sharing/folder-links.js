@@ -3,7 +3,7 @@ import { call } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 
-/** @import { Entry } from "./listing.js" */
+/** @import { Entry } from "../files/listing.js" */
 
 /** For the dialog that asks. @param {Entry[]} entries */
 export const linksNote = (entries) =>
