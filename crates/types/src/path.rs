@@ -112,9 +112,11 @@ pub const FILE_NAME_RULE: &str =
 /// For a name that an untrusted visitor chooses. It may reach the disks of users through a sync, where a hidden file can configure
 /// programs, and a bidirectional override can disguise the extension.
 pub fn check_file_name(name: &str) -> Result<(), DfsError> {
-    let is_refused =
-        |c: char| c.is_control() || matches!(c, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    if !(1..=MAX_FILE_NAME_BYTES).contains(&name.len()) || name.starts_with('.') || name.contains(is_refused) {
+    let is_refused = |c: char| {
+        c.is_control() || matches!(c, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    if !(1..=MAX_FILE_NAME_BYTES).contains(&name.len()) || name.starts_with('.') || name.contains(is_refused)
+    {
         return Err(DfsError::new(ErrorCode::InvalidName, FILE_NAME_RULE));
     }
     Ok(())

@@ -106,7 +106,9 @@ pub fn link_binding(kv: &dyn KvRead, row: &v1::LinkRow) -> Result<LinkBinding, D
         CredentialKind::Session => LinkBinding::Session,
         CredentialKind::Password => LinkBinding::Password,
         CredentialKind::Identity => LinkBinding::Identity,
-        CredentialKind::S3Key | CredentialKind::Unspecified => LinkBinding::Unspecified,
+        CredentialKind::S3Key | CredentialKind::Invitation | CredentialKind::Unspecified => {
+            LinkBinding::Unspecified
+        }
     })
 }
 

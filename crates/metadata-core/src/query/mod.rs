@@ -46,9 +46,9 @@ pub use crate::authz::begun_read::{find_begun, follow_renames, is_in_place};
 pub use crate::authz::feed::{ChangeFeed, change_feed, notified_feed};
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
-    Listing, UploadView, as_manager, bucket_for, bucket_for_grant, bucket_for_key, bucket_for_setting, bucket_seen,
-    bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id, find_by_path, find_file, listing,
-    managed_bucket, upload_for,
+    Listing, UploadView, as_manager, bucket_for, bucket_for_grant, bucket_for_key, bucket_for_setting,
+    bucket_seen, bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id, find_by_path, find_file,
+    listing, managed_bucket, upload_for,
 };
 pub use crate::authz::summary::rights_in;
 pub use crate::rules::lifecycle::lifecycle_day_ms;
@@ -97,9 +97,9 @@ pub(crate) use feed_retention::FEED_RETENTION_MS;
 pub use feed_retention::{FeedRetention, MAX_FEED_BYTES};
 pub(crate) use files::file_view;
 pub use files::{FileFacts, FileView, history, version_id};
+pub use find::{FindCursor, FindPage};
 pub use folder_grants::{FolderGrant, SharedFolder, folder_grants_below, shared_folders};
 pub use grantees::grantees;
-pub use find::{FindCursor, FindPage};
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
