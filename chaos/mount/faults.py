@@ -4,6 +4,7 @@ import errno
 import itertools
 import os
 import random
+import re
 import signal
 import subprocess
 import sys
@@ -88,6 +89,43 @@ def kill_mount(case):
         closed += load.stop()
         mount.start()
     assert_intact(case, mount, closed)
+    for copy in Path("fetched").glob("*.conflict-*"):
+        own = copy.with_name(re.sub(r"\.conflict-[^.]*", "", copy.name))
+        assert copy.suffix != ".partial", f"{copy.name}: no other writer has replaced a version"
+        assert not own.exists() or own.read_bytes() != copy.read_bytes(), f"{copy.name} is a needless copy"
+
+
+def replaced_base(case):
+    """The spool has two appends to versions that this user cannot read: one is committed, and one has lost a race."""
+    mount = case.mount("mount", "--config", case.writer())
+    old, new = case.draw.randbytes(50_000), case.draw.randbytes(300_000)
+    names = ["own", "lost"]
+    for name in names:
+        (mount.path / name).write_bytes(old)
+    dfsctl("quota", "set", "--bucket", case.bucket, "--bytes", 200_000)
+    for name in names:
+        file = os.open(mount.path / name, os.O_WRONLY | os.O_APPEND)
+        assert os.write(file, new) == len(new)
+        with fails_with(errno.EDQUOT):
+            os.close(file)
+    [listed] = dfsctl("spool", "ls", mount.path)["mounts"]
+    mount.kill()
+    drafts = {path: path.read_bytes() for path in Path(listed["spool"]).glob("*.draft")}
+    assert len(drafts) == len(names), list(drafts)
+    dfsctl("quota", "clear", "--bucket", case.bucket)
+    mount.start()
+    until("the commits", lambda: not mount.pending())
+    (mount.path / "lost").write_bytes(b"theirs")
+    mount.stop()
+    # As if the mount had died between its commits and the removal of their drafts.
+    for path, content in drafts.items():
+        path.write_bytes(content)
+    mount.start()
+    until("an empty spool", lambda: not any(path.exists() for path in drafts))
+    mount.remount()
+    [copy] = set(os.listdir(mount.path)) - set(names)
+    assert re.fullmatch(r"lost\.conflict-.*\.partial", copy), copy
+    assert [case.stored(name) for name in [*names, copy]] == [old + new, b"theirs", bytes(len(old)) + new]
 
 
 def kill_under_load(case, victim):
@@ -190,4 +228,4 @@ def revoked_key(case):
 if __name__ == "__main__":
     if sys.argv[1:2] == ["--write"]:
         write_forever(*sys.argv[2:])
-    main(full_quota, revoked_key, kill_mount, kill_leader, kill_node, outage)
+    main(full_quota, revoked_key, replaced_base, kill_mount, kill_leader, kill_node, outage)

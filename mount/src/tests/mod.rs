@@ -7,6 +7,7 @@ mod links;
 mod model;
 mod names;
 mod random;
+mod superseded;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};

@@ -1,4 +1,4 @@
-//! A cluster in memory, with versions, chunks, conditions, a feed, faults and counters.
+//! A cluster in memory, with versions, chunks, conditions, a feed, faults and counters. Its user lacks the History right.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -27,6 +27,10 @@ pub struct State {
     pub versions: BTreeMap<u64, Vec<Bytes>>,
     feed: Vec<(String, u64, bool)>,
     position: u64,
+    /// A version is dropped when it is replaced or deleted.
+    pub lacks_trash: bool,
+    /// A pin reads its version only while that is current.
+    pub has_expired_tokens: bool,
     /// Each mutation fails with this.
     pub refusal: Option<ErrorCode>,
     /// The next mutation is applied, and its response is lost.
@@ -103,6 +107,10 @@ impl Model {
         }
         state.position += 1;
         let committed = Committed { position: state.position, ..change(&mut state)? };
+        if state.lacks_trash {
+            let State { current, versions, .. } = &mut *state;
+            versions.retain(|version, _| current.values().any(|object| object.version == *version));
+        }
         if std::mem::take(&mut state.loses_response) {
             if let Some(key) = state.put_meanwhile.take() {
                 state.position += 1;
@@ -133,8 +141,14 @@ impl State {
         }
     }
 
-    fn chunks(&self, version: u64) -> StoreResult<Vec<Bytes>> {
-        self.versions.get(&version).cloned().map_or(fail(ErrorCode::NotFound), Ok)
+    fn chunks(&self, version: u64, has_token: bool) -> StoreResult<Vec<Bytes>> {
+        let Some(chunks) = self.versions.get(&version) else { return fail(ErrorCode::NotFound) };
+        let is_current = self.current.values().any(|object| object.version == version);
+        if is_current || (has_token && !self.has_expired_tokens) {
+            Ok(chunks.clone())
+        } else {
+            fail(ErrorCode::PermissionDenied)
+        }
     }
 
     fn put(
@@ -174,7 +188,7 @@ impl State {
                 return self.put(key, vec![content.clone()], labels, if_version);
             }
             Mutation::Copy { from, key, labels, if_version } => {
-                let chunks = self.chunks(from.version)?;
+                let chunks = self.chunks(from.version, false)?;
                 return self.put(key, chunks, labels, Some(if_version));
             }
             Mutation::Delete { key, if_version } => {
@@ -240,10 +254,9 @@ impl Store for Model {
         Ok(object.map(|object| (object.clone(), self.pinned(object.version))))
     }
 
-    /// As for a user without the History right.
     async fn open_version(&self, object: &Object) -> StoreResult<Arc<dyn Content>> {
-        let is_current = self.state().current.values().any(|current| current.is(object));
-        if is_current { Ok(self.pinned(object.version)) } else { fail(ErrorCode::NotFound) }
+        self.state().chunks(object.version, false)?;
+        Ok(self.pinned(object.version))
     }
 
     async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
@@ -277,12 +290,12 @@ struct Pinned {
 #[async_trait]
 impl Content for Pinned {
     async fn read(&self, offset: u64, length: u64) -> StoreResult<Bytes> {
-        let all = Bytes::from(self.model.state().chunks(self.version)?.concat());
+        let all = Bytes::from(self.model.state().chunks(self.version, true)?.concat());
         Ok(all.slice(offset as usize..(offset + length) as usize))
     }
 
     async fn edit(&self, key: &str, _: u64) -> StoreResult<Option<Edit>> {
-        let old = self.model.state().chunks(self.version)?;
+        let old = self.model.state().chunks(self.version, true)?;
         let chunks = old.iter().map(|chunk| chunk.len() as u64).collect();
         Ok(Some(Edit { upload: self.model.begin(key, old), chunks }))
     }
