@@ -108,6 +108,11 @@ impl Journal {
         self.closed_in.as_deref().is_some_and(|boot| self.error.is_some() || is_this_boot(boot))
     }
 
+    /// Whether the file has bytes of `base`. One that was overwritten as a whole does not need it.
+    pub fn needs_base(&self) -> bool {
+        self.extents.unwritten(0, self.inherited).is_some()
+    }
+
     /// The version whose content the file has, unchanged.
     pub fn copy_of(&self) -> Option<&Object> {
         let is_untouched = self.extents.is_empty() && self.inherited == self.size;

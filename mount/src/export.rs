@@ -33,8 +33,7 @@ pub fn export_spool(spool_dir: &Path, to: &Path) -> io::Result<Vec<ExportedFile>
         if !journal.is_wanted() {
             continue;
         }
-        let is_whole =
-            journal.is_whole(&boot_id()) && journal.extents.unwritten(0, journal.inherited).is_none();
+        let is_whole = journal.is_whole(&boot_id()) && !journal.needs_base();
         let ending = if is_whole { "" } else { ".partial" };
         // A key can have several drafts, and with the ending its name can be too long.
         let (path, mut file) = create(to, &format!("{}{ending}", journal.key))

@@ -6,14 +6,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use dfs_client::ErrorCode;
 
+use super::calls::Failure;
 use super::commit::{Patience, version_of};
+use super::superseded::may_be_superseded;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::Node;
 use crate::error::{Errno, Result};
 use crate::inodes::ROOT;
 use crate::path;
-use crate::store::{Labels, Mutation};
+use crate::store::{Committed, Labels, Mutation, Object};
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct AttrChange {
@@ -34,6 +36,7 @@ impl FileSystem {
         }
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
+        self.recognize_commit(number, &mut state).await;
         check_not_interrupted()?;
         if let Some(size) = change.size {
             if handle == 0 && state.draft.is_none() {
@@ -87,11 +90,21 @@ impl FileSystem {
         let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
         let labels = attr.label(&base.labels);
         let copy = Mutation::Copy { from: &base, key, labels: &labels, if_version: base.version };
-        let committed = match self.mutate(copy).await?.map_err(|failure| failure.error) {
-            Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => {
-                return Err(self.stale(number, key));
+        let committed = match self.mutate(copy).await? {
+            Ok(committed) => committed,
+            Err(Failure { error, is_repeated }) => {
+                if error.code != ErrorCode::VersionMismatch && !may_be_superseded(&error) {
+                    return Err(error.into());
+                }
+                let is_own = |there: &Object| {
+                    is_repeated && there.size == base.size && there.labels.metadata == labels.metadata
+                };
+                match self.patiently(|| self.store.stat(key)).await? {
+                    Some(there) if there.is(&base) => return Err(error.into()),
+                    Some(there) if is_own(&there) => Committed::found(there),
+                    _ => return Err(self.stale(number, key)),
+                }
             }
-            outcome => outcome?,
         };
         let object = version_of(&committed, base.size, &labels);
         {

@@ -12,10 +12,11 @@ use dfs_client::conflict::conflict_key;
 use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use metrics::counter;
 
+use super::superseded::{may_be_superseded, superseded};
 use super::{BACKOFF, FileState, FileSystem, timed_out, within};
 use crate::attr::now_ns;
 use crate::cache::Node;
-use crate::draft::{Draft, Record};
+use crate::draft::{Draft, Journal, Record};
 use crate::error::{Errno, Result, is_transient, of_spool};
 use crate::layout;
 use crate::path;
@@ -43,17 +44,29 @@ pub(crate) struct Stream {
 
 /// One attempt of a commit.
 #[derive(Clone, Copy)]
-struct Attempt<'a> {
-    draft: &'a Draft,
-    pin: Option<&'a Arc<dyn Content>>,
+pub(super) struct Attempt<'a> {
+    pub draft: &'a Draft,
+    pub pin: Option<&'a Arc<dyn Content>>,
+    pub key: &'a str,
+    pub if_version: u64,
+    pub size: u64,
+    pub labels: &'a Labels,
     /// Sends all chunks, and keeps none.
-    rewrites: bool,
+    pub rewrites: bool,
     /// For each step.
-    limit: Duration,
+    pub limit: Duration,
+}
+
+impl<'a> Attempt<'a> {
+    /// All of the draft, to its own key.
+    pub fn of(draft: &'a Draft, pin: Option<&'a Arc<dyn Content>>, limit: Duration) -> Self {
+        let Journal { key, if_version, size, labels, .. } = &draft.journal;
+        Self { draft, pin, key, if_version: *if_version, size: *size, labels, rewrites: true, limit }
+    }
 }
 
 /// A new version, with its content if that is small.
-type Published = (Committed, Option<Bytes>);
+pub(super) type Published = (Committed, Option<Bytes>);
 
 impl FileState {
     /// The content from this offset on is about to change.
@@ -85,7 +98,7 @@ impl FileSystem {
         };
         counter!(COMMITS, "result" => if outcome.is_ok() { "ok" } else { "failed" }).increment(1);
         match outcome {
-            Ok(published) => self.finish(number, state, published),
+            Ok(published) => self.finish(number, state, published).await,
             Err(error) => {
                 self.postpone(number, state, &error);
                 Err(Errno::of(&error))
@@ -110,7 +123,7 @@ impl FileSystem {
                 None => within(limit, self.store.upload(&draft.journal.key, 0)).await,
             };
             // After a failure the commit sends everything, and reports what is wrong.
-            let attempt = Attempt { draft, pin: None, rewrites: true, limit };
+            let attempt = Attempt::of(draft, None, limit);
             if let Ok(mut upload) = upload
                 && self.push(&mut upload, attempt, sent, length).await.is_ok()
             {
@@ -123,6 +136,7 @@ impl FileSystem {
     /// Removes the draft.
     pub(super) fn discard(&self, number: u64, state: &mut FileState) {
         (state.stream, state.is_random, state.is_due) = (None, false, false);
+        (state.is_in_doubt, state.partial_key) = (false, None);
         if let Some(draft) = state.draft.take() {
             draft.remove();
         }
@@ -131,10 +145,14 @@ impl FileSystem {
 
     /// Sends the draft to a free name beside its own.
     pub(super) fn divert(&self, draft: &mut Draft) -> StoreResult<()> {
-        let lost = draft.journal.key.clone();
-        let beside = Some(conflict_key(&lost)).filter(|key| self.fits(key));
-        let key = beside.unwrap_or_else(|| conflict_key(path::split(&lost).1));
+        let key = self.beside(&draft.journal.key);
         draft.note(Record::Target { key, if_version: 0 }).map_err(of_spool)
+    }
+
+    /// A new conflict key.
+    pub(super) fn beside(&self, key: &str) -> String {
+        let beside = Some(conflict_key(key)).filter(|key| self.fits(key));
+        beside.unwrap_or_else(|| conflict_key(path::split(key).1))
     }
 
     async fn publish(
@@ -147,14 +165,21 @@ impl FileSystem {
         let (mut rewrites, mut retry) = (false, 0);
         loop {
             let (start, was_streamed) = (Instant::now(), state.stream.is_some());
-            let error = match self.attempt(number, state, rewrites, limit).await {
+            let outcome = match self.attempt(number, state, rewrites, limit).await {
+                Err(error) if error == superseded() => self.salvage(number, state, limit).await,
+                outcome => outcome,
+            };
+            let error = match outcome {
                 Ok(Some(published)) => return Ok(published),
                 Ok(None) => continue,
                 Err(error) => error,
             };
             let lacks_chunks = matches!(
                 error.code,
-                ErrorCode::ChunksMissing | ErrorCode::Integrity | ErrorCode::UploadNotFound
+                ErrorCode::ChunksMissing
+                    | ErrorCode::Integrity
+                    | ErrorCode::UploadNotFound
+                    | ErrorCode::NotFound
             );
             if is_transient(&error) && patience == Patience::Caller {
                 // What came before the SDK's last wait was progress, and no part of the outage.
@@ -182,13 +207,11 @@ impl FileSystem {
         limit: Duration,
     ) -> StoreResult<Option<Published>> {
         let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
-        // A file that was overwritten as a whole does not need its old version, which may be gone.
-        let (key, inherits) =
-            (journal.key.clone(), journal.extents.unwritten(0, journal.inherited).is_some());
-        let pin = if inherits { self.pin(&key, state).await? } else { None };
+        let (key, needs_base) = (journal.key.clone(), journal.needs_base());
+        let pin = if needs_base { self.pin(&key, state).await? } else { None };
         let stream = state.stream.take();
         let draft = state.draft.as_mut().expect("only drafts are committed");
-        let attempt = Attempt { draft: &*draft, pin: pin.as_ref(), rewrites, limit };
+        let attempt = Attempt { rewrites, ..Attempt::of(draft, pin.as_ref(), limit) };
         match self.send(attempt, stream).await {
             Err(error) if error.code == ErrorCode::VersionMismatch => {}
             outcome => return outcome.map(Some),
@@ -203,26 +226,28 @@ impl FileSystem {
             ?copy,
             "another writer has changed the file: this content is saved as a conflict copy"
         );
-        counter!(CONFLICTS).increment(1);
-        (state.lost_race, state.interim) = (state.writers > 0, None);
-        let mut tree = self.tree();
-        // The inode follows the draft, so that later writes go to the copy too.
-        tree.inodes.rename(number, &copy, 0);
-        tree.cache.doubt(&key, Instant::now());
-        tree.touch_parent(&copy);
-        self.invalidate(&tree, &key);
+        self.follow_copy(number, state, &key, &copy);
         Ok(None)
     }
 
-    async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
-        let Attempt { draft, pin, rewrites, limit } = attempt;
+    /// The inode follows its draft to a conflict key, so that later writes go to the copy too.
+    pub(super) fn follow_copy(&self, number: u64, state: &mut FileState, key: &str, copy: &str) {
+        counter!(CONFLICTS).increment(1);
+        (state.lost_race, state.interim) = (state.writers > 0, None);
+        let mut tree = self.tree();
+        tree.inodes.rename(number, copy, 0);
+        tree.cache.doubt(key, Instant::now());
+        tree.touch_parent(copy);
+        self.invalidate(&tree, key);
+    }
+
+    pub(super) async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
+        let Attempt { draft, pin, key, if_version, size, labels, rewrites, limit } = attempt;
         let journal = &draft.journal;
-        let (key, labels, if_version, size) =
-            (journal.key.as_str(), &journal.labels, journal.if_version, journal.size);
-        if let Some(from) = journal.copy_of() {
+        if let Some(from) = journal.copy_of().filter(|from| from.size == size) {
             match within(limit, self.store.mutate(Mutation::Copy { from, key, labels, if_version })).await {
                 // The source was replaced. The pin may still read it.
-                Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::PermissionDenied) => {}
+                Err(error) if may_be_superseded(&error) => {}
                 outcome => return Ok((outcome?, None)),
             }
         }
@@ -234,7 +259,11 @@ impl FileSystem {
             return Ok((committed, Some(content)));
         }
         let edit = match pin.filter(|_| !rewrites) {
-            Some(pin) => within(limit, pin.edit(key, size)).await?,
+            Some(pin) => match within(limit, pin.edit(key, size)).await {
+                // The upload or the reads below tell which of the two is refused.
+                Err(error) if may_be_superseded(&error) => None,
+                edit => edit?,
+            },
             None => None,
         };
         let (mut upload, old, sent) = match (edit, stream) {
@@ -267,26 +296,38 @@ impl FileSystem {
         within(attempt.limit, upload.push(chunk)).await
     }
 
-    /// The current version, if it is this draft byte for byte: an attempt whose response was lost has made it.
-    async fn find_own(&self, attempt: Attempt<'_>) -> StoreResult<Option<Object>> {
-        let (journal, step) = (&attempt.draft.journal, chunk_bytes_at(0));
-        let Some((object, content)) = self.patiently(|| self.store.open(&journal.key)).await? else {
+    /// The current version, if it is this draft byte for byte: an attempt whose response was lost has made it. Without a pin
+    /// the inherited bytes are not compared, but the size, the mtime in nanoseconds and all that was written still are.
+    pub(super) async fn find_own(&self, attempt: Attempt<'_>) -> StoreResult<Option<Object>> {
+        let Attempt { draft, pin, key, if_version, size, labels, .. } = attempt;
+        let (journal, step) = (&draft.journal, chunk_bytes_at(0));
+        let Some((object, content)) = self.patiently(|| self.store.open(key)).await? else {
             return Ok(None);
         };
-        if object.size != journal.size || object.labels.metadata != journal.labels.metadata {
+        if object.version == if_version || object.size != size || object.labels.metadata != labels.metadata {
             return Ok(None);
         }
         for offset in (0..object.size).step_by(step as usize) {
             let length = step.min(object.size - offset);
+            let is_inherited = offset + length <= journal.inherited
+                && journal.extents.within(offset, offset + length).next().is_none();
+            if is_inherited && pin.is_none() {
+                continue;
+            }
             let theirs = self.patiently(|| content.read(offset, length)).await?;
-            if self.fill(attempt.draft, attempt.pin, offset, length).await?[..] != theirs[..] {
+            if self.fill(draft, pin.or(Some(&content)), offset, length).await?[..] != theirs[..] {
                 return Ok(None);
             }
         }
         Ok(Some(object))
     }
 
-    fn finish(&self, number: u64, state: &mut FileState, (committed, content): Published) -> Result<()> {
+    pub(super) async fn finish(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        (committed, content): Published,
+    ) -> Result<()> {
         let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
         let (key, object) = (journal.key.clone(), version_of(&committed, journal.size, &journal.labels));
         let is_interim = state.writer != 0 && !committed.is_permanent;
@@ -303,6 +344,7 @@ impl FileSystem {
             tree.record(&key, Node::File(object), committed.position);
         }
         self.discard(number, state);
+        self.hold(number, state).await;
         Ok(())
     }
 

@@ -31,7 +31,11 @@ impl FileSystem {
     }
 
     pub async fn readlink(&self, number: u64) -> Result<Bytes> {
-        self.read_once(number, 0, MAX_TARGET_BYTES).await
+        match self.read_once(number, 0, MAX_TARGET_BYTES).await {
+            // The kernel looks the name up again, and must then get the new link.
+            Err(Errno(libc::ESTALE)) => Err(self.stale(number, &self.path(number)?)),
+            target => target,
+        }
     }
 
     pub async fn write(&self, number: u64, handle: u64, offset: u64, data: &[u8]) -> Result<()> {
@@ -73,8 +77,8 @@ impl FileSystem {
         let (source, pin) = {
             let mut state = self.state(from).await?;
             // A writer's next commit may drop the version.
-            let source =
-                state.base.clone().filter(|_| from != to && state.draft.is_none() && state.writers == 0);
+            let is_settled = state.draft.is_none() && state.writers == 0 && !state.is_partial;
+            let source = state.base.clone().filter(|_| from != to && is_settled);
             (source.ok_or(UNSUPPORTED)?, self.pin(&self.path(from)?, &mut state).await?)
         };
         let length = length.min(GIB).min(source.size.saturating_sub(offset));
@@ -164,7 +168,7 @@ impl FileSystem {
         let journal = &draft.journal;
         if let Some((from, to)) = journal.extents.unwritten(offset, journal.inherited.min(offset + length)) {
             let pin = pin.ok_or_else(|| DfsError::new(ErrorCode::Internal, "a draft lacks its version"))?;
-            let old = self.patiently(|| pin.read(from, to - from)).await?;
+            let old = self.read_pinned(&journal.key, journal.base.as_ref(), pin, (from, to - from)).await?;
             bytes[(from - offset) as usize..(to - offset) as usize].copy_from_slice(&old);
         }
         draft.overlay(offset, &mut bytes).map_err(of_spool)?;
@@ -173,18 +177,23 @@ impl FileSystem {
 
     async fn read_once(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
         let mut state = self.state(number).await?;
+        if state.is_partial {
+            return Err(Errno(libc::ESTALE));
+        }
         let length = length.min(self.attr(number)?.size.saturating_sub(offset));
         if length == 0 {
             return Ok(Bytes::new());
         }
-        let pin = self.pin(&self.path(number)?, &mut state).await?;
+        let path = self.path(number)?;
+        let pin = self.pin(&path, &mut state).await?;
         if let Some(draft) = &state.draft {
             return Ok(self.fill(draft, pin.as_ref(), offset, length).await?.freeze());
         }
+        let base = state.base.clone();
         // Reads of a committed version run side by side.
         drop(state);
         let pin = pin.ok_or(Errno(libc::EIO))?;
-        Ok(self.patiently(|| pin.read(offset, length)).await?)
+        Ok(self.read_pinned(&path, base.as_deref(), &pin, (offset, length)).await?)
     }
 
     fn begin_draft(&self, number: u64, state: &FileState) -> Result<Draft> {

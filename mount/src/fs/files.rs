@@ -37,6 +37,12 @@ pub(crate) struct FileState {
     pub(super) interim: Option<u64>,
     /// The content was saved as a conflict copy, and the writer does not know yet.
     pub(super) lost_race: bool,
+    /// A commit of the draft may have been applied without a response.
+    pub(super) is_in_doubt: bool,
+    /// Where the draft is being salvaged, so that a retry makes no second copy.
+    pub(super) partial_key: Option<String>,
+    /// `base` is a partial copy. Its zeros are not what the handles have opened, so they cannot read.
+    pub(super) is_partial: bool,
 }
 
 impl FileState {
@@ -75,6 +81,10 @@ impl FileSystem {
         let path = self.path(number)?;
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
+        if state.is_partial {
+            return Err(Errno(libc::ESTALE));
+        }
+        self.recognize_commit(number, &mut state).await;
         let (is_removed, opens) =
             self.tree().inodes.get(number).map(|inode| (inode.is_removed, inode.opens))?;
         // The name may have gone while this call waited. What it wrote would then be dropped, or land in another file.
@@ -121,7 +131,6 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
         self.commit(number, &mut state, Patience::Caller).await?;
-        self.hold(number, &mut state).await;
         report_race(&mut state)
     }
 
@@ -158,7 +167,11 @@ impl FileSystem {
         state: &mut FileState,
     ) -> StoreResult<Option<Arc<dyn Content>>> {
         let wanted = match &state.draft {
-            Some(draft) => draft.journal.base.as_ref().filter(|_| draft.journal.inherited > 0),
+            // `needs_base` walks all extents, which is too slow for each write.
+            Some(Draft { journal, .. }) if state.pin.is_some() => {
+                journal.base.as_ref().filter(|_| journal.inherited > 0)
+            }
+            Some(Draft { journal, .. }) => journal.base.as_ref().filter(|_| journal.needs_base()),
             None => state.base.as_deref().filter(|base| base.size > 0),
         };
         let Some(wanted) = wanted else { return Ok(None) };
@@ -198,13 +211,6 @@ impl FileSystem {
         tree.inodes.detach(number);
         tree.cache.doubt(path, Instant::now());
         Errno(libc::ESTALE)
-    }
-
-    async fn open_object(&self, path: &str, wanted: &Object) -> StoreResult<Arc<dyn Content>> {
-        match self.patiently(|| self.store.open(path)).await? {
-            Some((current, content)) if current.is(wanted) => Ok(content),
-            _ => self.patiently(|| self.store.open_version(wanted)).await,
-        }
     }
 
     pub(super) async fn pin_current(&self, number: u64, state: &mut FileState, thread: u32) -> Result<()> {

@@ -13,6 +13,7 @@ mod lookup;
 mod names;
 mod rename;
 mod retry;
+mod superseded;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

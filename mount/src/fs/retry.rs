@@ -11,6 +11,7 @@ use super::commit::Patience;
 use super::{FileState, FileSystem, Tree};
 use crate::attr::{Attr, Kind};
 use crate::draft::Draft;
+use crate::error::is_transient;
 use crate::inodes::Backlog;
 use crate::spool::PendingFile;
 use crate::store::{Object, StoreResult};
@@ -45,7 +46,7 @@ impl FileSystem {
                 Backlog { spool_bytes: draft.cost, retry_at: Some(Instant::now()), ..Backlog::default() };
             self.tree().inodes.dirty.insert(number, backlog);
             if let Ok(mut state) = self.state(number).await {
-                (state.draft, state.is_due) = (Some(draft), true);
+                (state.draft, state.is_due, state.is_in_doubt) = (Some(draft), true, true);
             }
         }
         Ok(())
@@ -99,6 +100,7 @@ impl FileSystem {
     /// After a commit that failed.
     pub(super) fn postpone(&self, number: u64, state: &mut FileState, error: &DfsError) {
         let Some(draft) = &mut state.draft else { return };
+        state.is_in_doubt |= is_transient(error);
         if let Err(error) = draft.park(&error.message) {
             tracing::error!(key = ?draft.journal.key, %error, "cannot sync the spool");
         }
