@@ -116,7 +116,7 @@ def replaced_base(case):
     mount.start()
     until("the commits", lambda: not mount.pending())
     (mount.path / "lost").write_bytes(b"theirs")
-    mount.stop()
+    mount.kill()
     # As if the mount had died between its commits and the removal of their drafts.
     for path, content in drafts.items():
         path.write_bytes(content)
@@ -142,6 +142,8 @@ def kill_under_load(case, victim):
             dfsctl("dev", "start", name)
     load.goes_on()
     assert_intact(case, mount, load.stop())
+    copies = [path.name for path in Path("fetched").glob("*.conflict-*")]
+    assert not copies, f"a repeated commit was taken for a conflict: {copies}"
 
 
 def kill_leader(case):
@@ -203,7 +205,8 @@ def full_quota(case):
     space = os.statvfs(mount.path)
     assert 150_000 < space.f_blocks * space.f_frsize < 250_000, space
     content = fail_at_close(case, new_file(mount), errno.EDQUOT)
-    assert "quota" in mount.pending()["t/file"] and 'key="file"' in mount.log.read_text()
+    # The word "quota" would prove nothing: the bucket's name has it.
+    assert "may have" in mount.pending()["t/file"] and 'key="file"' in mount.log.read_text()
     dfsctl("quota", "clear", "--bucket", case.bucket)
     until("the mount's own retry", lambda: not mount.pending())
     assert case.stored("file") == content

@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -80,9 +81,14 @@ def changes_appear(case):
     with (ours / "folder/file").open("rb") as old:
         (theirs / "folder/file").write_bytes(b"second")
         assert (ours / "folder/file").read_bytes() == b"second", "an open after a close got the old content"
+        if ROUNDS > 1:
+            # For 40 s the SDK reads by the plan of the open, and needs no read token.
+            time.sleep(45)
         assert old.read() == first, "an open file changed"
     (theirs / "folder").rename(theirs / "moved")
     until("a rename", lambda: os.listdir(ours) == ["moved"], FEED_PATIENCE)
+    # Only a cached listing needs the feed.
+    assert os.listdir(ours / "moved") == ["file"]
     dfsctl("rm", f"{case.source}/moved/file")
     until("a deletion", lambda: os.listdir(ours / "moved") == [], FEED_PATIENCE)
 
