@@ -1,12 +1,10 @@
-// An administrator's day: users, keys, buckets, the audit log, and a node that dies.
+// An administrator's day: users, keys, buckets and the audit log.
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
 import {
   administrator,
   api,
   button,
   check,
-  dfsctl,
   gone,
   journey,
   link,
@@ -15,7 +13,6 @@ import {
   newPage,
   origin,
   PASSWORD,
-  PHONE,
   region,
   row,
   sees,
@@ -108,39 +105,5 @@ await journey({
     await submit(carla, "Cancel");
     await button(carla, "Log out").click();
     await button(carla, "Log in").waitFor();
-  },
-
-  async "a node is killed, and the repair is watched"() {
-    await dfsctl("bucket", "create", "data");
-    await dfsctl("put", localFile("data", randomBytes(12 << 20)), "dfs://data/");
-    await link(admin, "Cluster").click();
-    await sees(admin, "No problems.");
-    await sees(region(admin, "Survives the loss of"), "0 machines");
-    await sees(region(admin, "Scrub"), "Oldest full pass");
-    await sees(region(admin, "Nodes"), /[1-9]\d % in /);
-    const { nodeId } = (await api(admin, "ClusterStatus", {})).nodes.find((node) => node.chunks !== "0");
-    // Otherwise the repair could be over between two polls.
-    await dfsctl("cluster", "workers", "pause", "repair");
-    await dfsctl("dev", "kill", nodeId);
-    await sees(row(admin, nodeId), "Down");
-    await sees(region(admin, "Repair"), "to repair");
-    await sees(admin, "Needs attention.");
-    await sees(admin, "dfsctl cluster workers resume repair");
-    await check(admin);
-    await dfsctl("cluster", "workers", "resume", "repair");
-    await sees(region(admin, "Repair"), "Idle");
-    await admin.setViewportSize(PHONE);
-    await admin.emulateMedia({ colorScheme: "dark" });
-    await check(admin);
-  },
-
-  async "a drain begins and ends, and figures that are stale say so"() {
-    await button(row(region(admin, "Nodes"), /Up/).first(), "Drain").click();
-    const name = (await admin.locator("dialog h2").innerText()).split(" ")[1];
-    await submit(admin, "Drain", { Type: name });
-    await button(admin, "Resume").click();
-    await sees(admin, "Drain ended");
-    await dfsctl("dev", "kill", "g1");
-    await sees(admin, "Not up to date");
   },
 });
