@@ -1,49 +1,41 @@
-// The tables of servers: nodes by zone and failure domain, members, and gateways.
-import { call } from "../lib/api.js";
-import { bytes, count, duration, plural, stateName, sum } from "../lib/format.js";
+// The table of a machine's servers. Each disk has a chunk server of its own.
+import { bytes, duration, plural, shown, stateName } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { confirmByName, report } from "../ui/overlays.js";
-import { badge, button, card, meter, table } from "../ui/widgets.js";
+import { icon } from "../ui/icons.js";
+import { badge, meter, table } from "../ui/widgets.js";
+import { withCommands } from "./findings.js";
 
-/** @param {dfs.NodeInfo} node */
-const hasDiskTrouble = ({ diskState }) => diskState === "DISK_STATE_FULL" || diskState === "DISK_STATE_READ_ONLY";
-
-/** Nodes on one file system share its free space. @param {dfs.NodeInfo[]} nodes */
-export function freeBytes(nodes) {
-  const up = nodes.filter(({ state }) => state === "NODE_STATE_UP");
-  const disks = [...Map.groupBy(up, (node) => node.fileSystem || node.nodeId).values()];
-  return sum(disks, (sharing) => Math.max(...sharing.map((node) => Number(node.free ?? 0))));
-}
-
-/** @param {{version: string, programReplaced: boolean}} server */
-const version = (server) => [server.version, server.programReplaced && badge("Replaced", "warn")];
-
-/** @param {dfs.NodeInfo} node */
-function nodeState(node) {
-  if (node.waitsFor) return badge("Waiting", "warn");
-  if (node.distrusted && node.state === "NODE_STATE_UP") return badge("Distrusted", "bad");
-  if (node.degraded && node.state === "NODE_STATE_UP" && !hasDiskTrouble(node)) return badge("Degraded", "warn");
-  const tone = node.state === "NODE_STATE_UP" ? "ok" : node.state === "NODE_STATE_DOWN" ? "bad" : "warn";
-  return [badge(stateName(node.state), tone), hasDiskTrouble(node) && badge(stateName(node.diskState), "bad")];
-}
-
-/** @param {dfs.NodeInfo} node */
-function drainButton({ nodeId, state }) {
-  if (state === "NODE_STATE_DRAINING")
-    return button("Resume", () => report(call("ResumeNode", { nodeId }), "Drain ended"), { kind: "quiet" });
-  const drain = () =>
-    confirmByName({
-      action: "Drain",
-      name: nodeId,
-      effect: "Its chunks move to other nodes, and it gets no new ones.",
-      command: `dfsctl node drain ${nodeId}`,
-      run: () => call("DrainNode", { nodeId }),
-    });
-  return button("Drain", drain, { kind: "quiet" });
-}
+/** @import { Children } from "../lib/html.js" */
+/** @typedef {{key: string, name: Children, state: Children, disk?: Children, scrub?: Children, version?: Children, actions?: Children}} ServerRow */
 
 /** @param {string | number} unixMs */
 export const age = (unixMs) => duration(Math.max(0, Date.now() - Number(unixMs)));
+
+/** @type {(symbol: import("../ui/icons.js").IconName, name: string, about: (string | false)[], note?: string) => Children} */
+const serverName = (symbol, name, about, note) => html`
+  <div class="entry">
+    ${icon(symbol)}
+    <div>${shown(name)}<small>${shown(about.filter(Boolean).join(" · "))}</small>${note && html`<small>${withCommands(note)}</small>`}</div>
+  </div>`;
+
+/** @param {{version: string, programReplaced: boolean}} server */
+const version = (server) => [shown(server.version), server.programReplaced && [" ", badge("Replaced", "warn")]];
+
+/** @type {(name: string, used: number, capacity: number) => Children} */
+const usage = (name, used, capacity) =>
+  html`<div class="usage">${bytes(used)} of ${bytes(capacity)}${meter(`Used on ${name}`, used, capacity)}</div>`;
+
+/** In the words of `dfsctl node ls`. @param {dfs.NodeInfo} node */
+function nodeState({ waitsFor, state, diskState, distrusted, degraded, isAlive }) {
+  if (waitsFor) return badge("Waiting", "warn");
+  if (state === "NODE_STATE_DOWN") return badge("Down", "bad");
+  if (state === "NODE_STATE_DRAINING") return [badge("Draining", "warn"), !isAlive && badge("Down", "bad")];
+  if (state !== "NODE_STATE_UP") return badge(stateName(state), "warn");
+  if (distrusted) return badge("Distrusted", "bad");
+  if (diskState === "DISK_STATE_FULL" || diskState === "DISK_STATE_READ_ONLY")
+    return badge(stateName(diskState), "bad");
+  return degraded ? badge("Degraded", "warn") : badge("Up", "ok");
+}
 
 /** @param {dfs.NodeInfo} node */
 function scrub({ nodeId, chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceUnixMs }) {
@@ -53,58 +45,70 @@ function scrub({ nodeId, chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceU
   return html`<div class="usage">${percent} % in ${age(scrubbingSinceUnixMs)}${meter(`Scrub of ${nodeId}`, percent, 100)}</div>`;
 }
 
-/** @param {dfs.NodeInfo} node */
-const disk = ({ nodeId, used, capacity }) =>
-  html`<div class="usage">${bytes(used)} of ${bytes(capacity)}${meter(`Used on ${nodeId}`, Number(used), Number(capacity))}</div>`;
-
-/** @param {dfs.NodeInfo[]} all */
-export function zoneCards(all) {
-  /** @param {dfs.NodeInfo} node */
-  const place = (node) => `${node.zone} ${node.domain} ${node.nodeId}`;
-  const sorted = all.toSorted((one, other) => place(one).localeCompare(place(other), "en", { numeric: true }));
-  return [...Map.groupBy(sorted, (node) => node.zone)].map(([zone, nodes]) => {
-    const rows = table(nodes, (node) => node.nodeId, [
-      ["Node", (node) => html`<strong>${node.nodeId}</strong><small>${node.waitsFor || node.address}</small>`, "grow"],
-      ["Failure domain", (node) => node.domain, "wide"],
-      ["State", nodeState],
-      ["Chunks", (node) => count(node.chunks), "number wide"],
-      ["Disk", disk, "number wide"],
-      ["Scrub", scrub, "wide"],
-      ["Version", version, "wide"],
-      ["Actions", drainButton, "actions"],
-    ]);
-    const domains = plural(new Set(nodes.map((node) => node.domain)).size, "failure domain");
-    return card(
-      zone ? `Zone ${zone}` : "Nodes",
-      rows,
-      html`<small>${domains} · ${bytes(freeBytes(nodes))} free</small>`,
-    );
-  });
+/** @param {dfs.NodeInfo} node @param {Children} [actions] @returns {ServerRow} */
+export function nodeRow(node, actions) {
+  const { nodeId, address, zone, domain, chunks } = node;
+  const about = [
+    "Chunk server",
+    address,
+    zone && `zone ${zone}`,
+    domain && `domain ${domain}`,
+    plural(chunks, "chunk"),
+  ];
+  return {
+    key: `node ${nodeId}`,
+    name: serverName("disk", nodeId, about, node.waitsFor),
+    state: nodeState(node),
+    disk: node.isAlive && usage(nodeId, Number(node.used), Number(node.capacity)),
+    scrub: node.isAlive && scrub(node),
+    version: version(node),
+    actions,
+  };
 }
 
-/** @param {{name: string, address: string}} server */
-const serverName = ({ name, address }) => html`<strong>${name}</strong><small>${address}</small>`;
+/** @param {dfs.Member} member @returns {ServerRow} */
+export function memberRow(member) {
+  const { name, address, leader, voter, disk } = member;
+  return {
+    key: `member ${member.raftId}`,
+    name: serverName("server", name, ["Metadata server", address, leader ? "leader" : voter ? "follower" : "learner"]),
+    state: member.reachable ? badge("Up", "ok") : badge("Unreachable", "bad"),
+    disk: disk && html`<div class="usage">${bytes(disk.free)} free</div>`,
+    version: version(member),
+  };
+}
 
-/** @param {dfs.Member[]} members */
-export const memberCard = (members) =>
-  card(
-    "Metadata servers",
-    table(members, (member) => member.raftId, [
-      ["Member", serverName, "grow"],
-      ["Role", ({ leader, voter }) => (leader ? "Leader" : voter ? "Follower" : "Learner")],
-      ["Version", version, "wide"],
-      ["Disk free", ({ disk }) => disk && bytes(disk.free), "number wide"],
-      ["State", ({ reachable }) => (reachable ? badge("Up", "ok") : badge("Unreachable", "bad"))],
-    ]),
-  );
+/** @param {dfs.GatewayInfo} gateway @returns {ServerRow} */
+export function gatewayRow(gateway) {
+  const { name, address, state } = gateway;
+  const tone = state === "GATEWAY_STATE_UP" ? "ok" : state === "GATEWAY_STATE_DOWN" ? "bad" : "plain";
+  return {
+    key: `gateway ${name} ${address}`,
+    name: serverName("globe", name, ["Gateway", address]),
+    state: badge(stateName(state), tone),
+    version: version(gateway),
+  };
+}
 
-/** @param {dfs.GatewayInfo[]} gateways */
-export const gatewayCard = (gateways) =>
-  card(
-    "Gateways",
-    table(gateways, ({ name, address }) => name + address, [
-      ["Gateway", serverName, "grow"],
-      ["Version", version, "wide"],
-      ["State", ({ state }) => badge(stateName(state), state === "GATEWAY_STATE_UP" ? "ok" : "warn")],
-    ]),
-  );
+/** For an outage: which servers there were, without a word on how they are. @param {dfs.MachineInfo} machine @returns {ServerRow[]} */
+export function unknownRows({ members, nodeIds, gateways }) {
+  /** @param {import("../ui/icons.js").IconName} symbol @param {string} role @param {string[]} names */
+  const rows = (symbol, role, names) =>
+    names.map((name) => ({ key: `${role} ${name}`, name: serverName(symbol, name, [role]), state: badge("Unknown") }));
+  return [
+    ...rows("server", "Metadata server", members),
+    ...rows("disk", "Chunk server", nodeIds),
+    ...rows("globe", "Gateway", gateways),
+  ];
+}
+
+/** @param {ServerRow[]} rows */
+export const serverTable = (rows) =>
+  table(rows, (row) => row.key, [
+    ["Server", (row) => row.name, "grow"],
+    ["State", (row) => row.state, "server-state"],
+    ["Disk", (row) => row.disk, "wide server-figure"],
+    ["Scrub", (row) => row.scrub, "wide server-figure"],
+    ["Version", (row) => row.version, "wide"],
+    ["Actions", (row) => row.actions, "actions"],
+  ]);

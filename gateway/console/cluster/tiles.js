@@ -1,0 +1,105 @@
+// The cluster's figures. Without a current status each one says "Unknown".
+import { bytes, capitalized, count, plural, stateName, sum } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { meter } from "../ui/widgets.js";
+import { timeLeft } from "./backlog.js";
+import { age } from "./servers.js";
+
+/** @import { Children } from "../lib/html.js" */
+/** @typedef {dfs.ClusterStatusResponse} Status */
+
+/** @type {(value: string, detail: string, below?: Children) => Children} */
+const figure = (value, detail, below) => html`<strong>${value}</strong><small>${detail}</small>${below}`;
+
+/** @param {Status} status */
+const nodesOf = ({ nodes }) => nodes.filter(({ state }) => state !== "NODE_STATE_REMOVED");
+
+/** Nodes on one file system share its free space. @param {dfs.NodeInfo[]} nodes */
+function freeBytes(nodes) {
+  const up = nodes.filter(({ state }) => state === "NODE_STATE_UP");
+  const disks = [...Map.groupBy(up, (node) => node.fileSystem || node.nodeId).values()];
+  return sum(disks, (sharing) => Math.max(...sharing.map((node) => Number(node.free ?? 0))));
+}
+
+/** @param {Status} status */
+function capacity(status) {
+  const [used, free] = [sum(nodesOf(status), (node) => node.used), freeBytes(status.nodes)];
+  const detail = `${bytes(used)} used by ${plural(status.files, "file")}`;
+  return figure(`${bytes(free)} free`, detail, meter("Capacity used", used, used + free));
+}
+
+/** @param {Status} status */
+function servers(status) {
+  const nodes = nodesOf(status);
+  const alive = nodes.filter(({ isAlive }) => isAlive).length;
+  const reachable = status.members.filter((member) => member.reachable).length;
+  const strip = nodes.map(({ nodeId, isAlive }) => html`<i class=${isAlive ? "ok" : "bad"} title=${nodeId} />`);
+  return figure(
+    `${alive} of ${nodes.length}`,
+    `and ${reachable} of ${plural(status.members.length, "metadata server")}`,
+    html`<div class="node-strip" aria-hidden="true">${strip}</div>`,
+  );
+}
+
+/** @param {Status} status */
+function tolerance({ health }) {
+  if (!health?.failuresSurvived) return figure("Unknown", "The chunks were not counted yet");
+  const { disks, machines, zones, metadataServers } = health.failuresSurvived;
+  const kinds = Object.entries({ disk: disks, machine: machines, zone: zones, "metadata server": metadataServers });
+  const items = kinds.map(
+    ([kind, number]) =>
+      number !== undefined && html`<li><strong>${count(number)}</strong> ${number === 1 ? kind : `${kind}s`}</li>`,
+  );
+  return html`<ul class="tolerance">${items}</ul><small>Of one kind at once, with every file still readable</small>`;
+}
+
+/** @param {Status} status */
+function repair(status) {
+  if (status.deficits === "0") return figure("Idle", "No chunk lacks a copy");
+  const reasons = status.health?.repair ?? [];
+  const progress = reasons.find(({ remedy }) => !remedy);
+  return figure(
+    plural(status.deficits, "chunk"),
+    `to repair${timeLeft(status, "deficits")}`,
+    progress && html`<small>${capitalized(progress.message)}</small>`,
+  );
+}
+
+/** @param {dfs.BalanceReport} balance */
+const rebalancing = ({ state, bytesToMove }) =>
+  figure(
+    stateName(state),
+    state === "BALANCE_STATE_BALANCED" ? "Nothing has to move" : `${bytes(bytesToMove)} to move`,
+  );
+
+/** @param {Status} status */
+const conversion = (status) =>
+  status.chunksToRecode === "0"
+    ? figure("Idle", `${plural(status.codedChunks, "chunk")} erasure-coded`)
+    : figure(plural(status.chunksToRecode, "chunk"), `to recode${timeLeft(status, "chunksToRecode")}`);
+
+/** @param {Status} status */
+function scrub(status) {
+  const nodes = nodesOf(status);
+  const passes = nodes.map((node) => Number(node.scrubbedUnixMs)).filter(Boolean);
+  const detail = passes.length ? `Oldest full pass: ${age(Math.min(...passes))} ago` : "No full pass yet";
+  return figure(`${passes.length} of ${plural(nodes.length, "disk")}`, detail);
+}
+
+/** @type {(title: string, content: Children, kind?: string) => Children} */
+const tile = (title, content, kind = "") => html`
+  <section class="card tile ${kind}" aria-label=${title}>
+    <h2>${title}</h2>${content ?? html`<strong class="muted">Unknown</strong>`}
+  </section>`;
+
+/** @param {Status | undefined} status @param {dfs.BalanceReport | undefined} balance */
+export const tiles = (status, balance) => html`
+  <div class="tiles">
+    ${tile("Capacity", status && capacity(status))}
+    ${tile("Chunk servers up", status && servers(status))}
+    ${tile("Survives the loss of", status && tolerance(status), "tile-double")}
+    ${tile("Repair", status && repair(status))}
+    ${tile("Rebalancing", status && balance && rebalancing(balance))}
+    ${tile("Conversion", status && conversion(status))}
+    ${tile("Scrub", status && scrub(status))}
+  </div>`;
