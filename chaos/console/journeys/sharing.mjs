@@ -7,18 +7,21 @@ import {
   api,
   button,
   check,
+  DESKTOP,
   dfsctl,
   journey,
   json,
-  link,
   localFile,
+  menuItem,
   newUser,
   PASSWORD,
   PHONE,
+  region,
   row,
   sees,
   store,
   submit,
+  tab,
   visit,
 } from "./harness.mjs";
 
@@ -47,8 +50,13 @@ const newLink = async (page, path) =>
   (await api(page, "NewLink", { path, lifetimeMs: 0, password: "", maxUses: 0 })).urlPath;
 
 async function add(name, level) {
-  await button(ann, "People").click();
+  await tab(ann, "People").click();
   await submit(ann, "Add", { "User or group": name, Access: { label: level } });
+}
+
+async function choose(page, name, action) {
+  await button(page, `Actions for ${name}`).click();
+  await menuItem(page, action).click();
 }
 
 await journey({
@@ -65,7 +73,7 @@ await journey({
     assert.deepEqual(await people(), [["bob", "edit"]]);
     await api(bob, "Delete", { file });
     await visit(bob, "trash/team/");
-    await button(row(bob, "plan.txt"), "Restore").click();
+    await button(bob, "Restore plan.txt").click();
     await sees(bob, "The trash is empty");
     await visit(bob, "file/team/plan.txt?tab=versions");
     await button(bob, "Restore").last().click();
@@ -90,64 +98,65 @@ await journey({
     await sees(row(ann, "older"), "purge versions");
   },
 
-  async "sharing one file or folder asks before it opens the bucket"() {
+  async "sharing one file or folder never opens the bucket"() {
     await store(ann, "/team/Public/flyer.txt", "flyer");
     await store(ann, "/team/flyer.txt", "flyer");
     await visit(ann, "files/team/");
-    for (const [entry, name, question] of [
-      ["flyer.txt", " everyone ", "Make the whole bucket team public?"],
-      ["Public", "authenticated", "Share the whole bucket team?"],
-      ["flyer.txt", "bob", "Share the whole bucket team?"],
-    ]) {
-      await button(ann, `Share ${entry}`).click();
-      await add(name, "Can read");
-      await sees(ann, question);
-      await sees(ann, `This does not share only ${entry}`);
-      await submit(ann, "Cancel");
-    }
-    assert.deepEqual(await people(), [["bob", "edit"]]);
-    assert(!isOpen("/b/team/plan.txt"));
+    await choose(ann, "Public", "Share");
+    await add(" everyone ", "Can view");
+    await sees(ann, "A folder cannot be public");
+    await add("authenticated", "Can view");
+    await sees(ann, "Share with all users?");
+    await submit(ann, "Cancel");
+    await submit(ann, "Close");
+    assert.deepEqual((await api(ann, "ListFolderGrants", { path: "/team/" })).grants, []);
 
     await ann.setViewportSize(PHONE);
-    await visit(ann, "file/team/flyer.txt");
-    await button(ann, "Share").click();
-    await add("everyone", "Can read");
-    await sees(ann, "without logging in");
-    await check(ann);
-    await submit(ann, "Use a link");
+    await choose(ann, "flyer.txt", "Share");
     await submit(ann, "Create link");
     assert(isOpen(`${new URL(await ann.getByLabel("Share link").inputValue()).pathname}/flyer.txt`));
-    await ann.setViewportSize({ width: 1360, height: 860 });
+    await tab(ann, "People").click();
+    await submit(ann, "Share its bucket");
+    await ann.getByRole("dialog", { name: "Share team" }).waitFor();
+    await ann.getByLabel("User or group").fill("everyone");
+    await ann.keyboard.press("Enter");
+    await sees(ann, "Make the whole bucket team public?");
+    await check(ann);
+    await submit(ann, "Cancel");
+    await submit(ann, "Close");
+    await ann.setViewportSize(DESKTOP);
+    assert.deepEqual(await people(), [["bob", "edit"]]);
+    assert(!isOpen("/b/team/plan.txt"));
   },
 
-  async "the settings ask before a bucket becomes public"() {
-    await visit(ann, "settings/team/");
-    await ann.getByLabel("User or group").fill("everyone");
-    await button(ann, "Add").click();
+  async "a bucket becomes public after a question, and private again"() {
+    await button(ann, "Share").click();
+    await add("everyone", "Can view");
     await sees(ann, "Make the whole bucket team public?");
     assert(!isOpen("/b/team/plan.txt"));
     await submit(ann, "Make the whole bucket public");
     await sees(ann, "This bucket is public");
     assert(isOpen("/b/team/plan.txt"));
-    await button(ann, "Remove everyone").click();
-    await sees(ann, "Access removed");
+    await visit(ann, "exposed");
+    await button(region(ann, "Public"), "Make private: team").click();
+    await button(ann, "Make private").click();
+    await sees(ann, "No longer shared with everyone");
+    assert(!isOpen("/b/team/plan.txt"));
   },
 
   async "a folder that is renamed, moved or deleted loses its links"() {
     const ways = {
       async renamed() {
-        await button(bob, "Rename renamed").click();
-        await sees(bob, "end for good");
+        await choose(bob, "renamed", "Rename");
         await submit(bob, "Rename", { "New name": "archive" });
       },
       async moved() {
-        await bob.getByLabel("Select moved").check();
-        await button(bob, "Move").click();
-        await submit(bob, "Move", { "To folder": "archive" });
+        await choose(bob, "moved", "Move");
+        await submit(bob, "archive");
+        await submit(bob, "Move here");
       },
       async deleted() {
-        await button(bob, "Delete deleted").click();
-        await sees(bob, "end for good");
+        await choose(bob, "deleted", "Delete");
         await submit(bob, "Delete");
       },
     };
@@ -158,7 +167,6 @@ await journey({
       const paths = [`${outer}/inner/a`, `${inner}/a`, `${whole}/${folder}/inner/a`];
       assert.deepEqual(paths.map(isOpen), [true, true, true]);
       await visit(bob, "files/team/");
-      await link(bob, folder).waitFor();
       await change();
       await sees(bob, "2 share links ended");
       await button(bob, "Dismiss").click();
@@ -167,18 +175,18 @@ await journey({
     }
   },
 
-  async "a rename that is refused leaves the links"() {
+  async "a rename that is given up leaves the links"() {
     const kept = await newLink(ann, "/team/renamed/");
-    await button(bob, "Rename renamed").click();
+    await choose(bob, "renamed", "Rename");
     await submit(bob, "Rename", { "New name": "moved" });
-    await sees(bob, "new name is taken");
-    await submit(bob, "Done");
+    await button(bob, "Keep both").waitFor();
+    await submit(bob, "Close");
     assert(isOpen(`${kept}/inner/a`));
   },
 
   async "links that cannot be ended are named"() {
     await bob.route("**/api/EndFolderLinks", (route) => route.abort());
-    await button(bob, "Delete renamed").click();
+    await choose(bob, "renamed", "Delete");
     await submit(bob, "Delete");
     await sees(bob, "A share link to /team/renamed/ may stay");
     await check(bob);
