@@ -1,14 +1,14 @@
-// Access levels, for people and for keys. They are those of dfsctl and of REST (crates/types/src/actions.rs).
+// Access levels, for keys. They are those of dfsctl and of REST (crates/types/src/actions.rs).
 import { html } from "../lib/html.js";
 import { select } from "../ui/forms.js";
 
 /** The bits of `Permission.actions`, lowest first. */
 const ACTIONS = ["read", "list", "write", "delete", "purge versions", "manage", "see versions"];
 const LEVELS = [
-  { bits: 3, name: "Can read", allows: "list and read every file" },
-  { bits: 15, name: "Can write", allows: "read, overwrite and delete every file" },
-  { bits: 79, name: "Can edit", allows: "read, overwrite and delete every file, and restore older versions" },
-  { bits: 63, name: "Can manage", allows: "read, overwrite and purge every file, change settings and share" },
+  { bits: 3, name: "Can read" },
+  { bits: 15, name: "Can write" },
+  { bits: 79, name: "Can edit" },
+  { bits: 63, name: "Can manage" },
 ];
 
 /** @param {number} actions */
@@ -17,9 +17,6 @@ const levelOf = (actions) => LEVELS.find(({ bits }) => bits === actions);
 /** @param {number} actions */
 export const accessName = (actions) =>
   levelOf(actions)?.name ?? ACTIONS.filter((_, bit) => actions & (1 << bit)).join(", ");
-
-/** The end of "They can …". @param {number} actions */
-export const accessEffect = (actions) => levelOf(actions)?.allows ?? accessName(actions);
 
 /** @param {[number, string][]} first Choices before the levels. */
 export const accessSelect = (...first) =>

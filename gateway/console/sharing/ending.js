@@ -1,0 +1,38 @@
+// A link lives no longer than the credential with which it was made. This tells the user so beforehand.
+import { call } from "../lib/api.js";
+import { DAY_MS, date, plural } from "../lib/format.js";
+
+const LIFETIME_DAYS = [1, 7, 30, 90];
+
+/**
+ * The links that work now, and would end with a new password.
+ * @param {string} [user] Another user, for an administrator. Without it, the caller.
+ * @returns {Promise<dfs.LinkInfo[]>}
+ */
+export async function linksEndedByPassword(user) {
+  const { links } = await call("ListLinks", { user });
+  return links.filter(({ ended, endsWith }) => !ended && endsWith === "LINK_BINDING_PASSWORD");
+}
+
+/**
+ * The lifetimes in days that the server would not shorten. 0 is the longest that it gives.
+ * @param {dfs.NewLinkTerms | undefined} terms
+ * @returns {[number, string][]}
+ */
+export function expiryChoices(terms, now = Date.now()) {
+  const latest = Number(terms?.latestExpiryUnixMs ?? 0);
+  const fitting = LIFETIME_DAYS.filter((days) => !latest || now + days * DAY_MS < latest);
+  return [
+    ...fitting.map((days) => /** @type {[number, string]} */ ([days, `In ${plural(days, "day")}`])),
+    [0, latest ? `With this login, ${date(latest)}` : "Never"],
+  ];
+}
+
+/** What ends a new link before its expiry. @type {Record<dfs.LinkBinding, string>} */
+export const EARLIER_END = {
+  LINK_BINDING_UNSPECIFIED: "",
+  LINK_BINDING_API_KEY: "The link also ends when you log out.",
+  LINK_BINDING_SESSION: "The link also ends when you log out.",
+  LINK_BINDING_PASSWORD: "The link also ends if your login password changes.",
+  LINK_BINDING_IDENTITY: "The link also ends if your single sign-on account is unlinked.",
+};

@@ -1,0 +1,110 @@
+// The rows of the Share dialog and of the page Shared. A row asks in place, because the dialog cannot open a second one.
+import { h } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { count, shown } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
+import { form } from "../ui/forms.js";
+import { fileIcon, icon } from "../ui/icons.js";
+import { toast } from "../ui/overlays.js";
+import { button, userText } from "../ui/widgets.js";
+
+/** @import { Children } from "../lib/html.js" */
+/** @import { IconName } from "../ui/icons.js" */
+/**
+ * A step that cannot be undone.
+ * @typedef {object} Ending
+ * @property {string} action
+ * @property {string} of Tells its button from those of other rows.
+ * @property {Children} effect
+ * @property {string} done
+ * @property {() => Promise<unknown>} run
+ */
+/**
+ * @typedef {object} Item
+ * @property {string} key
+ * @property {Children} symbol
+ * @property {Children} title
+ * @property {Children[]} [details] What is false is left out.
+ * @property {Children} [controls]
+ * @property {Ending | false} [ending]
+ */
+
+const FIRST_ROWS = 20;
+const MORE_ROWS = 200;
+
+/** @param {IconName} name */
+export const roundIcon = (name) => html`<span class="avatar">${icon(name)}</span>`;
+
+/** @param {string} path */
+export const isBucket = (path) => keyOf(path) === "";
+
+/** The beginning of a row about a file, folder or bucket. @param {string} path */
+export function place(path) {
+  const target = href(path.endsWith("/") ? "files" : "file", path);
+  const above = parentOf(path).slice(1, -1);
+  return {
+    symbol: isBucket(path) ? html`<span class="file-icon kind-folder">${icon("bucket")}</span>` : fileIcon(path),
+    title: html`<a href=${target}>${userText(isBucket(path) ? bucketOf(path) : nameOf(path))}</a>${above && html` <span class="muted">in ${userText(above)}</span>`}`,
+  };
+}
+
+/** Before a row goes, so that the keyboard stays in its list. */
+export function keepFocus() {
+  const around = /** @type {HTMLElement | null | undefined} */ (document.activeElement?.closest("dialog, main"));
+  around?.focus({ preventScroll: true });
+}
+
+/** @param {Item} item */
+function Row({ symbol, title, details = [], controls, ending }) {
+  // Null: it has not asked yet, so the focus is elsewhere.
+  const [isAsking, ask] = useState(/** @type {boolean | null} */ (null));
+  const element = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => {
+    const target = element.current?.querySelector(isAsking ? "form button" : ".share-end");
+    if (isAsking !== null && target instanceof HTMLElement) target.focus();
+  }, [isAsking]);
+  const said = details.filter(Boolean).map((detail, index) => [index > 0 && " · ", detail]);
+  const question =
+    ending &&
+    isAsking &&
+    form({
+      action: ending.action,
+      danger: true,
+      fields: html`<p>${ending.effect}</p>`,
+      cancel: () => ask(false),
+      async submit() {
+        await ending.run();
+        keepFocus();
+        ask(null);
+        toast(ending.done);
+      },
+    });
+  const end =
+    ending &&
+    !isAsking &&
+    html`<button type="button" class="button quiet share-end" aria-label=${shown(`${ending.action}: ${ending.of}`)}
+      onClick=${() => ask(true)}>${ending.action}</button>`;
+  return html`
+    <li ref=${element}>
+      ${symbol}<div class="share-text">${title}${said.length > 0 && html`<small>${said}</small>`}</div>
+      <div class="share-controls">${controls}${end}</div>${question}
+    </li>`;
+}
+
+/** @param {{label: string, items: Item[]}} props */
+function ItemList({ label, items }) {
+  const [limit, setLimit] = useState(FIRST_ROWS);
+  const hidden = items.length - limit;
+  const more = () => setLimit(limit + MORE_ROWS);
+  return html`
+    <ul class="share-list" aria-label=${label}>${items.slice(0, limit).map((item) => h(Row, item))}</ul>
+    ${hidden > 0 && html`<div class="pager row">${button(`Show more (${count(hidden)} left)`, more)}</div>`}`;
+}
+
+/** @type {(label: string, items: Item[]) => Children} */
+export const itemList = (label, items) => h(ItemList, { label, items });
+
+/** With a heading, and only if it has rows. @type {(title: string, items: Item[]) => Children} */
+export const titledList = (title, items) =>
+  items.length > 0 && html`<div class="share-group"><h3>${title}</h3>${itemList(title, items)}</div>`;

@@ -1,0 +1,163 @@
+// Links that give files, and links that take them.
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { account, call, isAdmin, options } from "../lib/api.js";
+import { bytes, count, DAY_MS, date, plural } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { nameOf } from "../lib/route.js";
+import { useLoad, useStore } from "../lib/state.js";
+import { field, form, select } from "../ui/forms.js";
+import { copyField } from "../ui/overlays.js";
+import { button, notice, userText, whenLoaded } from "../ui/widgets.js";
+import { EARLIER_END, expiryChoices } from "./ending.js";
+import { covers, forgetLinks, loadLinks } from "./exposure.js";
+import { isBucket, roundIcon, titledList } from "./items.js";
+
+/** @import { Store } from "../lib/state.js" */
+/** @import { Item } from "./items.js" */
+/** The server keeps no secret, so the dialog does while it is open. @typedef {{url: string, expiresUnixMs: number}} NewLink */
+
+const USUAL_DAYS = 7;
+const [MIB, GIB] = [2 ** 20, 2 ** 30];
+const UPLOAD_SIZES = [10 * MIB, 100 * MIB, GIB, 10 * GIB, 100 * GIB, 1024 * GIB];
+const WHOLE_NUMBER = { type: "number", min: 1, max: 1_000_000_000, inputmode: "numeric" };
+
+/** @param {string} path */
+export const publicUrl = (path) => options.webUrl.replace(/\/+$/, "") + path;
+
+/** @param {string | number} unixMs */
+const expiry = (unixMs) => (Number(unixMs) ? `Expires ${date(unixMs)}` : "No expiry");
+
+/** @param {dfs.LinkInfo} link */
+function usage({ upload, uses, maxUses }) {
+  if (!upload) return maxUses === "0" ? plural(uses, "download") : `${count(uses)} of ${plural(maxUses, "download")}`;
+  return `${count(upload.files)} of ${plural(upload.maxFiles, "file")}, ${bytes(upload.bytes)} of ${bytes(upload.maxBytes)}`;
+}
+
+/** All of a link's row but its beginning. @param {dfs.LinkInfo} link @param {() => void} [onEnd] */
+export function linkParts(link, onEnd) {
+  const { linkId, path, user, ended } = link;
+  const isOwn = user === account.value?.name;
+  const mayRemove = isOwn || isAdmin();
+  const mayEnd = mayRemove || path.endsWith("/");
+  const run = async () => {
+    await call(mayRemove ? "RemoveLink" : "EndFolderLink", { linkId });
+    forgetLinks();
+    onEnd?.();
+  };
+  return {
+    key: linkId,
+    details: [
+      !isOwn && ["By ", userText(user)],
+      ended ? `Created ${date(link.createdUnixMs)}` : expiry(link.expiresUnixMs),
+      link.hasPassword && "Password",
+      usage(link),
+      !mayEnd && "Only its maker or an administrator can end it",
+    ],
+    ending: mayEnd && {
+      action: ended ? "Remove" : "End link",
+      of: nameOf(path),
+      effect: `This link ${ended ? "will never work again" : "stops working for good"}. The files stay.`,
+      done: ended ? "Link removed" : "Link ended",
+      run,
+    },
+  };
+}
+
+/** @param {boolean} isUpload */
+const limitFields = (isUpload) =>
+  isUpload
+    ? [
+        select(
+          "Total size",
+          "size",
+          UPLOAD_SIZES.map((size) => [size, `Up to ${bytes(size)}`]),
+          GIB,
+        ),
+        field("Number of files", "files", { ...WHOLE_NUMBER, required: true, defaultValue: 100 }),
+      ]
+    : field("Download limit", "uses", { ...WHOLE_NUMBER, placeholder: "None" });
+
+/** @param {string} path @param {boolean} isUpload */
+function purpose(path, isUpload) {
+  if (isUpload) return "Anyone with the link can add files here, without an account. They cannot see or replace any.";
+  const what = path.endsWith("/") ? "all files here, also later ones" : "this file";
+  return `Anyone with the link can view and download ${what}. They need no account.`;
+}
+
+/** @param {LinkProps} props @param {dfs.NewLinkTerms} [terms] */
+function linkForm({ path, isUpload, made }, terms) {
+  const choices = expiryChoices(terms);
+  const usual = choices.some(([days]) => days === USUAL_DAYS) ? USUAL_DAYS : 0;
+  const earlier = terms && EARLIER_END[terms.endsWith];
+  return form({
+    action: isUpload ? "Create upload link" : "Create link",
+    fields: [
+      html`<p class="muted">${purpose(path, isUpload)}</p>`,
+      html`<div class="share-group">${select("Expires", "days", choices, usual)}${earlier && html`<small>${earlier}</small>`}</div>`,
+      html`<div class="inline">
+        ${limitFields(isUpload)}
+        ${field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "None" })}
+      </div>`,
+    ],
+    async submit({ days, password, uses, size, files }) {
+      const upload = isUpload ? { maxBytes: Number(size), maxFiles: Number(files) } : undefined;
+      const lifetimeMs = Number(days) * DAY_MS;
+      const link = await call("NewLink", { path, lifetimeMs, password, maxUses: Number(uses ?? 0), upload });
+      forgetLinks();
+      made.set({ url: publicUrl(link.urlPath), expiresUnixMs: link.expiresUnixMs });
+    },
+  });
+}
+
+/** @param {{link: NewLink, label: string, another: () => void}} props */
+function MadeLink({ link, label, another }) {
+  const element = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => {
+    // The button that had the focus is gone. Arrow keys in the tabs must keep theirs.
+    if (document.activeElement?.matches("[role=tab]")) return;
+    element.current?.querySelector("input")?.focus();
+    element.current?.querySelector("input")?.select();
+  }, []);
+  return html`
+    <div ref=${element} class="share-group">
+      ${copyField(label, link.url)}
+      <div class="row spread">
+        <small>${expiry(link.expiresUnixMs)}.<br />Copy it now: it cannot be shown again.</small>
+        ${button("New link", another, { icon: "plus", kind: "quiet" })}
+      </div>
+    </div>`;
+}
+
+/** @typedef {{path: string, isUpload: boolean, made: Store<NewLink | null>}} LinkProps */
+
+/** @param {LinkProps} props */
+export function Links(props) {
+  const { path, isUpload, made } = props;
+  const fresh = useStore(made);
+  const loaded = useLoad(() => loadLinks(), []);
+  // An upload link takes files only into its own folder.
+  const isRelevant = (/** @type {dfs.LinkInfo} */ link) =>
+    !link.ended && (isUpload ? link.upload && link.path === path : !link.upload && covers(link.path, path));
+  return [
+    fresh &&
+      html`<${MadeLink} link=${fresh} label=${isUpload ? "Upload link" : "Share link"} another=${() => made.set(null)} />`,
+    whenLoaded(loaded, ({ links, terms, gaps }) => {
+      const relevant = links.filter(isRelevant);
+      const newest = relevant.find((link) => link.path === path && link.user === account.value?.name);
+      /** @param {dfs.LinkInfo} link @returns {Item} */
+      const item = (link) => ({
+        ...linkParts(link, () => link === newest && made.set(null)),
+        symbol: roundIcon(isUpload ? "inbox" : "link"),
+        title:
+          link.path === path
+            ? `Created ${date(link.createdUnixMs)}`
+            : [`Link to the whole ${isBucket(link.path) ? "bucket" : "folder"} `, userText(nameOf(link.path))],
+      });
+      return [
+        !fresh && linkForm(props, terms),
+        titledList("Existing links", relevant.map(item)),
+        gaps.map(({ text }) => notice("warn", text)),
+      ];
+    }),
+  ];
+}

@@ -1,0 +1,31 @@
+// Publishing on IPFS.
+import { call } from "../lib/api.js";
+import { html } from "../lib/html.js";
+import { useLoad } from "../lib/state.js";
+import { form } from "../ui/forms.js";
+import { copyField } from "../ui/overlays.js";
+import { notice, whenLoaded } from "../ui/widgets.js";
+import { publicUrl } from "./links.js";
+
+/** A folder with all that is in it. @param {string} path */
+export async function unpublish(path) {
+  for (let page = { more: true, searchedTo: "0" }; page.more; ) {
+    page = await call("Unpublish", { path, below: path.endsWith("/"), after: page.searchedTo });
+  }
+}
+
+/** @param {{path: string}} props */
+export function Publication({ path }) {
+  return whenLoaded(
+    useLoad(() => call("FindCid", { path }), []),
+    ({ cid, current }) => [
+      html`<p class="muted">Publishing puts this on IPFS, where anyone who knows its address (CID) can read it. Copies that others fetch cannot be taken back.</p>`,
+      cid && [copyField("CID", cid), copyField("Gateway address", publicUrl(`/ipfs/${cid}`))],
+      cid && !current && notice("warn", "This is the CID of an older version."),
+      html`<div class="row end">
+      ${cid && form({ action: "Unpublish", fields: null, inline: true, submit: () => unpublish(path) })}
+      ${form({ action: cid ? "Publish again" : "Publish", fields: null, submit: () => call("PublishPath", { path }) })}
+    </div>`,
+    ],
+  );
+}
