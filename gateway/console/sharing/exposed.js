@@ -1,48 +1,193 @@
-// The user's share links.
+// The page Shared: all that is exposed, by kind and each with its way to end it, and what is shared with the user.
+import { useState } from "preact/hooks";
 import { call } from "../lib/api.js";
-import { count, date } from "../lib/format.js";
+import { count, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { href } from "../lib/route.js";
+import { href, nameOf, parentOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
-import { icon } from "../ui/icons.js";
-import { formDialog } from "../ui/overlays.js";
-import { badge, button, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
-import { kindOf } from "../files/listing.js";
+import {
+  badge,
+  button,
+  card,
+  emptyState,
+  iconButton,
+  notice,
+  pageHeader,
+  tabs,
+  userText,
+  whenLoaded,
+} from "../ui/widgets.js";
+import { loadInventory } from "./inventory.js";
+import { itemList, place } from "./items.js";
+import { linkParts } from "./links.js";
+import { allGrants, revoke, setAccess } from "./people.js";
+import { unpublish } from "./publication.js";
+import { EVERYONE, granteeName, roleName, roleNameOf } from "./roles.js";
 
-/** @param {dfs.LinkInfo} link */
-const remove = ({ linkId, path }) =>
-  formDialog("Remove link", {
-    action: "Remove",
-    danger: true,
-    fields: html`<p>This link to ${userText(path)} stops working. The files stay.</p>`,
-    submit: () => call("RemoveLink", { linkId }),
-  });
+/** @import { Exposure, Gap } from "./exposure.js" */
+/** @import { Ending, Item } from "./items.js" */
+/** @typedef {Awaited<ReturnType<typeof loadInventory>>} Inventory */
 
-/** @param {dfs.LinkInfo} link */
-const target = ({ path }) =>
-  html`<a class="entry" href=${href(path.endsWith("/") ? "files" : "file", path)}>${icon(kindOf(path))}${userText(path.slice(1))}</a>`;
+const MAX_GAPS_SHOWN = 5;
+const DEEPER = 4;
 
-export function Links() {
-  const list = whenLoaded(
-    useLoad(() => call("ListLinks", {}), []),
-    ({ links }) =>
-      links.length
-        ? table(links, (link) => link.linkId, [
-            ["Shared", target, "grow"],
-            [
-              "Status",
-              (link) => [link.ended ? badge("Ended") : badge("Active", "ok"), link.hasPassword && badge("Password")],
-              "wide",
-            ],
-            [
-              "Downloads",
-              ({ uses, maxUses }) => count(uses) + (maxUses === "0" ? "" : ` of ${count(maxUses)}`),
-              "number wide",
-            ],
-            ["Expires", (link) => date(link.expiresUnixMs), "wide"],
-            ["Actions", (link) => button("Remove", () => remove(link)), "actions"],
-          ])
-        : emptyState("link", "No links yet", "Choose Share on a file or folder to create one."),
+/** @param {dfs.Bucket} bucket @returns {Ending} */
+function closing({ name, permissions }) {
+  if (permissions.some((permission) => permission.name === EVERYONE))
+    return {
+      action: "Make private",
+      of: name,
+      effect: `The bucket ${name} is no longer shared with everyone. Links and the people whom you have added keep their access.`,
+      done: "No longer shared with everyone",
+      run: () => setAccess(`/${name}/`, EVERYONE, 0),
+    };
+  const block = { refuseLists: true, ignoreLists: true, refusePolicy: true, restrictBucket: true };
+  return {
+    action: "Block public access",
+    of: name,
+    effect: `This closes all public and published files of ${name}. ACLs for all users stop counting, and a policy that allows something to everyone then allows nothing to anyone. Links and the people whom you have added keep their access.`,
+    done: "Public access blocked",
+    run: () => call("SetBucketAccess", { name, setting: "ACCESS_SETTING_PUBLIC_ACCESS_BLOCK", block }),
+  };
+}
+
+/** @param {Exposure} exposure @returns {Item[]} */
+function publicItems({ bucket, publicPaths }) {
+  if (!bucket) return [];
+  const [root, ending] = [`/${bucket.name}/`, closing(bucket)];
+  const everyone = bucket.permissions.find(({ name }) => name === EVERYONE);
+  /** @type {(path: string, detail: string) => Item} */
+  const item = (path, detail) => ({ key: path, ...place(path), details: [detail], ending });
+  if (everyone) return [item(root, `Anyone, without logging in · ${roleName(everyone.actions)}`)];
+  if (bucket.public && !publicPaths.length)
+    return [item(root, "A policy or ACL allows something here without logging in")];
+  return publicPaths.map((path) =>
+    item(path, `Anyone can read ${path.endsWith("/") ? "all files in it" : "it"}, by a policy or ACL`),
   );
-  return html`${pageHeader("Links", "What you share with people who have no account")}<div class="card">${list}</div>`;
+}
+
+/** The files of a published folder are publications too, and end with it. @param {Exposure} exposure @returns {Item[]} */
+function publishedItems({ bucket, publications, rights }) {
+  const folders = new Set(publications.filter(({ folder }) => folder).map(({ path }) => path));
+  /** @type {(path: string) => boolean} */
+  const isInFolder = (path) => parentOf(path).length > 1 && (folders.has(parentOf(path)) || isInFolder(parentOf(path)));
+  const items = publications
+    .filter(({ path }) => !isInFolder(path))
+    .map(({ path, folder, user, unixMs, current }) => ({
+      key: path,
+      ...place(path),
+      details: [user && ["By ", userText(user)], date(unixMs), !current && "An older version"],
+      ending: (rights.manage || rights.publish) && {
+        action: "Unpublish",
+        of: nameOf(path),
+        effect: `This ends the publication of ${folder ? "the folder and of all that is in it" : "all versions of the file"}. Copies that others have fetched stay.`,
+        done: "Unpublished",
+        run: () => unpublish(path),
+      },
+    }));
+  if (!bucket || bucket.publish === "DAG_PROFILE_UNSPECIFIED") return items;
+  const ending = {
+    action: "Stop publishing",
+    of: bucket.name,
+    effect: "New files are no longer published. Those that are published stay so.",
+    done: "New files are no longer published",
+    run: () => call("SetBucket", { name: bucket.name, publish: "DAG_PROFILE_UNSPECIFIED" }),
+  };
+  return [{ key: bucket.name, ...place(`/${bucket.name}/`), details: ["Publishes every new file"], ending }, ...items];
+}
+
+/** @param {Exposure} exposure @returns {Item[]} */
+const peopleItems = ({ bucket, grants, rights }) =>
+  allGrants(bucket, grants)
+    .filter(({ name }) => name !== EVERYONE)
+    .map((grant) => {
+      const { path, name, group, actions } = grant;
+      const of = `${name} from ${nameOf(path)}`;
+      const ending = {
+        action: "Remove",
+        of,
+        effect: "Only those who manage the bucket can give this access again.",
+        done: "Access removed",
+        run: () => setAccess(path, name, 0),
+      };
+      return {
+        key: `${name} ${path}`,
+        ...place(path),
+        details: [[group && "Group ", userText(granteeName(name))], roleName(actions)],
+        ...(rights.manage ? { controls: iconButton("close", `Remove ${of}`, () => revoke(grant)) } : { ending }),
+      };
+    });
+
+/** The widest audience comes first. @param {Inventory} inventory @returns {Record<string, Item[]>} */
+function kinds({ exposures, links }) {
+  /** @param {(link: dfs.LinkInfo) => unknown} isWanted */
+  const linkItems = (isWanted) => links.filter(isWanted).map((link) => ({ ...place(link.path), ...linkParts(link) }));
+  /** Shared folders can lie in each other. @param {(exposure: Exposure) => Item[]} items */
+  const eachOnce = (items) => [...new Map(exposures.flatMap(items).map((item) => [item.key, item])).values()];
+  return {
+    Public: eachOnce(publicItems),
+    "Published on IPFS": eachOnce(publishedItems),
+    Links: linkItems(({ ended, upload }) => !ended && !upload),
+    "File requests": linkItems(({ ended, upload }) => !ended && upload),
+    People: eachOnce(peopleItems),
+    "Ended links": linkItems(({ ended }) => ended),
+  };
+}
+
+/** @param {Inventory} inventory */
+function outgoing(inventory) {
+  const cards = Object.entries(kinds(inventory))
+    .filter(([, items]) => items.length > 0)
+    .map(
+      ([title, items]) =>
+        html`<div key=${title}>${card(title, itemList(title, items), badge(count(items.length)))}</div>`,
+    );
+  const title = inventory.gaps.length ? "Nothing was found" : "Nothing is shared";
+  const nothing = emptyState("share", title, "Choose Share on a file or folder to give others access.");
+  return [
+    cards.length ? cards : html`<div class="card">${nothing}</div>`,
+    html`<small>Not listed: what S3 policies and ACLs allow to logged-in users, presigned URLs, and what others share where you may only view.</small>`,
+  ];
+}
+
+/** @param {Inventory} inventory */
+function incoming({ received }) {
+  const items = received.map(({ path, ownerName, rights }) => ({
+    key: path,
+    ...place(path),
+    details: [["From ", userText(ownerName)], rights && roleNameOf(rights)],
+  }));
+  const nothing = emptyState("users", "Nothing is shared with you", "Folders that others share with you appear here.");
+  return html`<div class="card">${items.length ? itemList("Shared with you", items) : nothing}</div>`;
+}
+
+/** @param {Gap[]} gaps @param {() => void} lookFurther */
+const incomplete = (gaps, lookFurther) =>
+  gaps.length > 0 &&
+  notice(
+    "warn",
+    [
+      html`<strong>This list is incomplete.</strong>`,
+      gaps.slice(0, MAX_GAPS_SHOWN).map(({ text }) => html`<p>${text}</p>`),
+      gaps.length > MAX_GAPS_SHOWN && html`<p>And ${plural(gaps.length - MAX_GAPS_SHOWN, "more list")}.</p>`,
+    ],
+    gaps.some(({ cut }) => cut) && button("Look further", lookFurther),
+  );
+
+/** @param {import("../lib/route.js").Route} route */
+export function Exposed({ query }) {
+  const [depth, setDepth] = useState(1);
+  const isIncoming = query.tab === "received";
+  const loaded = useLoad((signal) => loadInventory(depth, signal), [depth]);
+  return [
+    pageHeader("Shared", "Who else can reach your files, and what others share with you"),
+    tabs(isIncoming ? "Shared with you" : "Shared with others", {
+      "Shared with others": href("exposed"),
+      "Shared with you": href("exposed", "", { tab: "received" }),
+    }),
+    whenLoaded(loaded, (inventory) => [
+      incomplete(inventory.gaps, () => setDepth(depth * DEEPER)),
+      isIncoming ? incoming(inventory) : outgoing(inventory),
+    ]),
+  ];
 }
