@@ -23,12 +23,19 @@ def mount(cluster):
         b.run(f"sed -i '/ fuse.dfs /d' /etc/fstab; echo '{entry}' >>/etc/fstab")
         b.run(manual.quoted(PAGE, "systemctl daemon-reload"))
 
+    words = []
+
+    def listed():
+        return json.loads(b.run("dfsctl spool ls --output json").stdout)["mounts"]
+
     def append(word):
+        words.append(word)
         b.run(f"echo {word} >>{FILE}; systemctl is-active {UNIT}")
-        assert a.run("dfsctl cat dfs://photos/2026/note").stdout.split()[-1] == word
+        assert a.run("dfsctl cat dfs://photos/2026/note").stdout.split() == words
+        assert [mount["running"] for mount in listed()] == [True]
 
     def has_ended():
-        assert json.loads(b.run("dfsctl spool ls --output json").stdout)["mounts"] == []
+        assert listed() == []
 
     def stop(units):
         b.run(f"systemctl stop {units}")
@@ -62,6 +69,6 @@ def mount(cluster):
 
     a.run("dfsctl apikey revoke photos-mount")
     b.run(f"systemctl start {UNIT}", code=1)
-    b.run(f"systemctl reset-failed {UNIT}; ! mountpoint /mnt/photos")
+    b.run(f"systemctl reset-failed {UNIT}; ! grep ' fuse.dfs ' /proc/mounts")
     set_fstab("")
     cluster.await_health()

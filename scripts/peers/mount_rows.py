@@ -91,15 +91,19 @@ def change_ms(client: Client, file: Path, is_seen: Callable[[int], object]) -> f
     return statistics.median(delays)
 
 
-def edit_mib(ours: Distribute, client: Client, key: str) -> float:
+def edit_mib(ours: Distribute, client: Client, key: str, model: Path) -> float:
+    """Changes the file and its local `model` alike."""
+
     def version() -> int:
         return int(json.loads(ours.dfsctl("stat", "--output", "json", f"dfs://{BUCKET}/{key}"))["version"])
 
     before = version()
     with client.mounted(counted=True) as point:
-        with (point / key).open("r+b") as file:
-            file.seek((LARGE_MIB << 19) + 4096)
-            file.write(random.randbytes(4096))
+        change = random.randbytes(4096)
+        for path in (model, point / key):
+            with path.open("r+b") as file:
+                file.seek((LARGE_MIB << 19) + 4096)
+                file.write(change)
         # After `close` rclone first downloads the rest of the file, and its queue is empty meanwhile.
         deadline = time.monotonic() + 10 * START_SECONDS
         while version() == before:
@@ -124,7 +128,9 @@ def measure(client: Client, work: Path) -> Column:
         column[UNPACK] = UNPACKED / seconds(lambda: long(*unpack), client.settle)
     with client.mounted() as point:
         column[READ] = LARGE_MIB / seconds(lambda: long("cp", point / own / "large", copy))
-        if not filecmp.cmp(large, copy, shallow=False) or len(os.listdir(point / own / "small")) != UNPACKED:
+        names = os.listdir(work / "small")
+        equal = filecmp.cmpfiles(work / "small", point / own / "small", names, shallow=False)[0]
+        if not filecmp.cmp(large, copy, shallow=False) or len(equal) != UNPACKED:
             raise BenchError("it lost what was written")
     copy.unlink()
     with client.mounted() as point:
@@ -133,7 +139,11 @@ def measure(client: Client, work: Path) -> Column:
         if len(lines) != LISTED + 1:
             raise BenchError(f"ls printed {len(lines)} lines")
     if isinstance(client.system, Distribute):
-        column[EDIT] = edit_mib(client.system, client, f"{own}/large")
+        column[EDIT] = edit_mib(client.system, client, f"{own}/large", large)
+        client.system.dfsctl("get", f"dfs://{BUCKET}/{own}/large", copy)
+        if not filecmp.cmp(large, copy, shallow=False):
+            raise BenchError(f"{client.name} stored other content than the edit's")
+        copy.unlink()
     with client.mounted() as reader, client.mounted() as writer:
         seen = reader / own / "changing"
         seen.stat()
