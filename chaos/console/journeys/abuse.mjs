@@ -133,7 +133,6 @@ const METHODS = {
   ListNodes: null,
   ListWorkers: {},
   RemoveNode: { nodeId: "n1" },
-  ReplaceNode: { nodeId: "n1" },
   SetBucketAccess: { name: bucket, setting: "ACCESS_SETTING_POLICY" },
   SetBucketTags: { bucket },
   SetCors: { bucket },
@@ -149,6 +148,7 @@ const METHODS = {
 const ROUTES = [
   ...Object.entries(METHODS).map(([method, body]) => [`POST /api/${method}`, body]),
   [`GET /content?path=${path}`],
+  [`GET /thumbnail?path=${path}`],
   ["PUT /content?path=/vault/new&if_version=0"],
   [`PUT /content?path=${path}&part=1&upload=${encodeURIComponent(uploadId)}`],
   ["GET /zip?path=/vault/"],

@@ -23,8 +23,7 @@ pub const CONSOLE_SHARING: Scenario = Scenario {
 
 pub const CONSOLE_OPERATOR: Scenario = Scenario {
     name: "console-operator",
-    about: "An administrator manages users, keys, quotas and buckets in the browser, searches the audit log, and watches the \
-            repair after a node is killed.",
+    about: "An administrator manages users, keys, quotas and buckets in the browser, and searches the audit log.",
     run: |_| journey("operator", &watchful_cluster()),
 };
 

@@ -80,7 +80,7 @@ mod tests {
     fn trust_and_recovery_stay_out_of_the_browser() {
         let names = "AcceptCertificate AddMember AllowNode ApproveJoin ConfirmLoss CreateJoinToken EndRecovery \
                      GetBackupKey LinkIdentity OpenImport PutChunkLocation RaiseFeatureLevel RemoveMember \
-                     RevokeCertificate RotateMasterKey SetBackupLease SetIssuer";
+                     ReplaceNode RevokeCertificate RotateMasterKey SetBackupLease SetIssuer";
         for name in names.split_whitespace() {
             assert!(
                 METHODS["Stat"].descriptor.parent_service().methods().any(|method| method.name() == name)
