@@ -1,134 +1,135 @@
-// One page of a folder. Files and folders can be dropped on it.
+// A folder: its entries, and what can be done in it. Files and folders can be dropped on it.
 import { h } from "preact";
-import { useState } from "preact/hooks";
-import { downloadUrl, hasCode } from "../lib/api.js";
-import { bytes, date, plural, shown, sum } from "../lib/format.js";
+import { useRef } from "preact/hooks";
+import { bytes, count, plural, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { href, keyOf, nameOf, replaceRoute } from "../lib/route.js";
-import { useLoad } from "../lib/state.js";
-import { icon } from "../ui/icons.js";
-import { button, emptyState, iconButton, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
-import { createEntry, deleteEntries, moveEntries, renameEntry } from "./actions.js";
-import { breadcrumbs, bucketTabs, kindOf, listPage } from "./listing.js";
+import { bucketOf, href, keyOf, nameOf, parentOf, replaceRoute } from "../lib/route.js";
+import { useMarks } from "../sharing/marks.js";
+import { mayShare, openShare } from "../sharing/share.js";
+import { menuButton } from "../ui/menu.js";
+import { button, emptyState, pager, userText, whenLoaded } from "../ui/widgets.js";
+import { download, newFile, newFolder } from "./actions.js";
+import { MAX_WHOLE, useContents } from "./list/contents.js";
+import { EntryList } from "./list/list.js";
+import { useRoot } from "./list/shared.js";
+import { LayoutSwitch, SearchField } from "./list/toolbar.js";
+import { breadcrumbs, entryOf, refusal } from "./listing.js";
 import { pickFiles, useDrop } from "./picking.js";
-import { share } from "./share.js";
 import { UnfinishedUploads } from "./tray.js";
 
 /** @import { Entry } from "./listing.js" */
 
-/** @param {Entry} entry */
-function rowActions(entry) {
-  const name = shown(nameOf(entry.path));
-  // A zip opens a tab, in which a refusal can be read.
-  const target = entry.file ? { download: "" } : { target: "_blank" };
-  return [
-    html`<a class="icon-button" href=${downloadUrl(entry.path)} ...${target} title="Download" aria-label="Download ${name}">
-      ${icon("download")}
-    </a>`,
-    iconButton("edit", `Rename ${name}`, () => renameEntry(entry)),
-    iconButton("trash", `Delete ${name}`, () => deleteEntries([entry])),
-    iconButton("link", `Share ${name}`, () => share(entry.path)),
-  ];
-}
+/** @param {string} path @param {dfs.Rights} rights @param {boolean} isEmpty @returns {import("../ui/menu.js").MenuItems} */
+const folderItems = (path, { read, write, versions, manage }, isEmpty) => [
+  write && { label: "New folder", icon: "folder-plus", act: () => newFolder(path) },
+  write && { label: "New text file", icon: "new-file", act: () => newFile(path) },
+  write && { label: "Upload folder", icon: "upload", act: () => pickFiles(path, true) },
+  read && !isEmpty && { label: "Download as zip", icon: "download", act: () => download([entryOf(path)]) },
+  "-",
+  versions && { label: "Trash", icon: "trash", link: { href: href("trash", path) } },
+  versions && { label: "History", icon: "history", link: { href: href("history", path) } },
+  { label: "Activity", icon: "activity", link: { href: href("activity", path) } },
+  "-",
+  manage && { label: "Bucket settings", icon: "settings", link: { href: href("settings", `/${bucketOf(path)}/`) } },
+];
+
+/** @param {string} path @param {dfs.Rights} rights @param {boolean} isEmpty */
+const tools = (path, rights, isEmpty) => html`
+  ${h(SearchField, { path })}
+  <div class="row">
+    ${mayShare(rights) && button("Share", () => openShare(entryOf(path), rights), { icon: "share" })}
+    ${rights.write && button("New folder", () => newFolder(path), { icon: "folder-plus", kind: "wide" })}
+    ${rights.write && button("Upload files", () => pickFiles(path, false), { icon: "upload", kind: "primary" })}
+    ${h(LayoutSwitch, null)}${menuButton("More", () => folderItems(path, rights, isEmpty))}
+  </div>`;
 
 /** @param {Entry[]} entries */
 function summary(entries) {
-  const files = entries.flatMap(({ file }) => file ?? []);
-  const [folders, size] = [plural(entries.length - files.length, "folder"), bytes(sum(files, (file) => file.size))];
-  return html`<small class="summary">${folders}, and ${plural(files.length, "file")} with ${size}</small>`;
+  const files = entries.flatMap(({ info }) => info ?? []);
+  const folders = entries.length - files.length;
+  const parts = [
+    folders && plural(folders, "folder"),
+    files.length && `${plural(files.length, "file")} (${bytes(sum(files, (file) => file.size))})`,
+  ];
+  return parts.filter(Boolean).join(" and ");
 }
 
-/** @param {{folder: string, entries: Entry[]}} props */
-function EntryTable({ folder, entries }) {
-  const [ticked, setTicked] = useState(/** @type {string[]} */ ([]));
-  const chosen = entries.filter(({ path }) => ticked.includes(path));
-  /** @param {string} label @param {string[]} paths */
-  const checkbox = (label, paths) => {
-    const checked = paths.every((path) => ticked.includes(path));
-    const toggle = () => setTicked(checked ? ticked.filter((path) => !paths.includes(path)) : [...ticked, ...paths]);
-    return html`<input type="checkbox" aria-label=${shown(label)} checked=${checked} onChange=${toggle} />`;
-  };
-  /** @param {Entry} entry */
-  const link = ({ path, file }) =>
-    html`<a class="entry" href=${href(file ? "file" : "files", path)}>${icon(kindOf(path))}${userText(nameOf(path))}</a>`;
-  return [
-    table(entries, ({ path }) => path, [
-      [
-        checkbox(
-          "Select all",
-          entries.map(({ path }) => path),
-        ),
-        ({ path }) => checkbox(`Select ${nameOf(path)}`, [path]),
-        "tick",
-      ],
-      ["Name", link, "grow"],
-      ["Size", ({ file }) => file && bytes(file.size), "number"],
-      ["Modified", ({ file }) => file && date(file.updatedUnixMs), "wide"],
-      ["By", ({ file }) => file && userText(file.ownerName), "wide"],
-      ["Actions", rowActions, "actions wide on-hover"],
-    ]),
-    chosen.length > 0 &&
-      html`
-      <div class="selection row">
-        <strong>${chosen.length} selected</strong>
-        ${chosen.length === 1 && button("Rename", () => renameEntry(chosen[0]))}
-        ${button("Move", () => moveEntries(chosen, folder))}${button("Delete", () => deleteEntries(chosen))}
-      </div>`,
-  ];
+/** @param {string} path @param {string} after */
+function largeNote(path, after) {
+  /** @param {{target: HTMLInputElement}} event */
+  const onInput = ({ target }) => replaceRoute(href("files", path, { after: target.value }));
+  return html`
+    <div class="list-large row spread">
+      <span class="muted">Folders with more than ${count(MAX_WHOLE)} entries are shown in pages, by name, with capitals first.</span>
+      <input type="search" aria-label="Go to name" placeholder="Go to name" autocapitalize="none" value=${after} onInput=${onInput} />
+    </div>`;
+}
+
+/** @param {string} path @param {dfs.Rights} rights */
+const trashLink = (path, rights) =>
+  rights.versions && html`<a class="button" href=${href("trash", path)}>Look in the trash</a>`;
+
+/** @param {string} path @param {dfs.Rights} rights */
+function missing(path, rights) {
+  const up = html`<a class="button" href=${href("files", parentOf(path))}>Go to the folder above</a>`;
+  const ways = html`<div class="row">${up}${trashLink(path, rights)}</div>`;
+  return emptyState("folder", "This folder does not exist", "It may have been renamed, moved or deleted.", ways);
+}
+
+/** @param {string} path @param {dfs.Rights} rights @param {boolean} isEmptied */
+function empty(path, rights, isEmptied) {
+  if (isEmptied)
+    return emptyState(
+      "folder",
+      "Nothing is left in this folder",
+      "Its files were moved or deleted.",
+      trashLink(path, rights),
+    );
+  return rights.write
+    ? emptyState("upload", "This folder is empty", "Drop files or folders here to upload them.")
+    : emptyState("folder", "This folder is empty", "Files that others add will appear here.");
 }
 
 /** @param {import("../lib/route.js").Route} route */
-export function Folder({ path: typed, query: { q = "", after = "", cursor } }) {
+export function Folder({ view, path: typed, query }) {
   const path = typed.endsWith("/") ? typed : `${typed}/`;
-  const request = { delimiter: "/", cursor, startAfter: after && keyOf(path) + after };
-  const loaded = useLoad((signal) => listPage(path + q, request, signal), [q, request]);
+  const { cursor, after = "" } = query;
+  const { entries, error, extent, hasKeys, nextCursor, rights: current } = useContents(path, { cursor, after });
   useLive(path);
-  const isDragging = useDrop(path);
-  /** @type {(label: string, name: string, value: string) => unknown} */
-  const filter = (label, name, value) => {
-    /** @param {{target: HTMLInputElement}} event */
-    const onInput = ({ target }) => replaceRoute(href("files", path, { [name]: target.value }));
-    return html`<input type="search" aria-label=${label} placeholder=${label} value=${value} onInput=${onInput} />`;
-  };
-  const isPaged = Boolean(cursor || after || loaded.data?.cursor);
-  const list = whenLoaded(loaded, (page) => {
-    // An empty file with the folder's own name only keeps the folder in existence.
-    const entries = page.entries.filter((entry) => entry.path !== path || entry.file?.size !== "0");
-    if (!isPaged) entries.sort((one, other) => Number(Boolean(one.file)) - Number(Boolean(other.file)));
-    const nothing =
-      q || isPaged
-        ? emptyState("search", "Nothing found", "The search matches the beginning of names, and is case-sensitive.")
-        : emptyState("upload", "This folder is empty", "Drop files or folders here to upload them.");
-    return [
-      entries.length ? h(EntryTable, { folder: path, entries }) : nothing,
-      !isPaged && entries.length > 0 && summary(entries),
-      pager(
-        (cursor || after) && href("files", path, { q }),
-        page.cursor && href("files", path, { q, cursor: page.cursor }),
-      ),
-    ];
+  const root = useRoot(path);
+  // The header stays while another page loads.
+  const seen = useRef({ rights: current, hadKeys: false });
+  seen.current = { rights: current ?? seen.current.rights, hadKeys: seen.current.hadKeys || hasKeys };
+  const { rights, hadKeys } = seen.current;
+  // A folder is only the beginning of its files' names. A bucket and a shared folder exist without any.
+  const isAbsent = entries && extent === "whole" && !hadKeys && keyOf(path) !== "" && path !== root;
+  const refused = refusal(error);
+  const isUsable = rights && !refused && !isAbsent;
+  const marksOf = useMarks(path, isUsable ? rights : undefined);
+  const isDragging = useDrop(path, Boolean(isUsable && rights.write));
+
+  const data = isAbsent && !root ? undefined : entries;
+  const list = whenLoaded({ data, error }, (entries) => {
+    if (!rights) return null;
+    if (isAbsent) return missing(path, rights);
+    if (entries.length) return h(EntryList, { route: { view, path, query }, entries, rights, extent, marksOf });
+    if (extent === "page") return emptyState("search", "No more names", "Nothing comes after this name.");
+    return empty(path, rights, !hasKeys && hadKeys && keyOf(path) !== "");
   });
-  if (hasCode(loaded.error, "bucket_not_found"))
-    return [breadcrumbs(path), pageHeader(userText(nameOf(path)), null), list];
-  const header = pageHeader(
-    userText(nameOf(path)),
-    null,
-    button("Share", () => share(path), { icon: "link" }),
-    button("Upload folder", () => pickFiles(path, true), { icon: "folder", kind: "wide" }),
-    button("Upload files", () => pickFiles(path, false), { icon: "upload", kind: "primary" }),
-  );
+  const footer =
+    extent === "page"
+      ? pager((cursor || after) && href("files", path), nextCursor && href("files", path, { cursor: nextCursor }))
+      : entries?.[0] &&
+        html`<small class="list-summary">${extent === "whole" ? summary(entries) : "Loading the rest…"}</small>`;
   return html`
-    ${breadcrumbs(path)}${header}${bucketTabs("Browse", path)}${h(UnfinishedUploads, { path })}
+    ${breadcrumbs(path)}
+    <header class="list-header">
+      <div class="list-title"><h1>${userText(nameOf(path))}</h1>${marksOf({ path })}</div>
+      ${isUsable && tools(path, rights, !hasKeys)}
+    </header>
+    ${isUsable && rights.write && h(UnfinishedUploads, { path })}
     <div class="card ${isDragging ? "dropping" : ""}">
-      <header>
-        <div class="row">${filter("Search by prefix", "q", q)}${isPaged && filter("Jump to names after", "after", after)}</div>
-        <div class="row">
-          ${button("New folder", () => createEntry(path, true), { icon: "plus", kind: "quiet" })}
-          ${button("New file", () => createEntry(path, false), { icon: "plus", kind: "quiet" })}
-          <a class="button quiet" href=${downloadUrl(path)} target="_blank">${icon("download")}Zip</a>
-        </div>
-      </header>
-      ${list}
+      ${refused ?? [extent === "page" && largeNote(path, after), list, footer]}
     </div>`;
 }

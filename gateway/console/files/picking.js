@@ -2,6 +2,7 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { errorText } from "../lib/format.js";
 import { toast } from "../ui/overlays.js";
+import { DRAG_TYPE } from "./list/dragging.js";
 import { enqueue } from "./uploads.js";
 
 /** @param {string} folder @param {boolean} webkitdirectory */
@@ -44,15 +45,20 @@ async function enqueueEntry(folder, entry) {
   }
 }
 
-/** Uploads what is dropped anywhere on the page. Returns whether files hover over it. @param {string} folder */
-export function useDrop(folder) {
+/** Uploads what is dropped anywhere on the page. Returns whether files hover over it. @param {string} folder @param {boolean} isAllowed */
+export function useDrop(folder, isAllowed) {
   const [isDragging, setDragging] = useState(false);
   useLayoutEffect(() => {
     const abort = new AbortController();
     /** @param {DragEvent} event */
     const handle = (event) => {
       if (!event.dataTransfer?.types.includes("Files")) return;
+      // Also if it is refused: the browser would leave the console to show the file.
       event.preventDefault();
+      if (!isAllowed || event.dataTransfer.types.includes(DRAG_TYPE)) {
+        event.dataTransfer.dropEffect = "none";
+        return;
+      }
       setDragging(event.type === "dragover");
       for (const item of event.type === "drop" ? event.dataTransfer.items : []) {
         const [entry, file] = [item.webkitGetAsEntry(), item.getAsFile()];
@@ -63,6 +69,6 @@ export function useDrop(folder) {
     for (const type of /** @type {const} */ (["dragover", "dragleave", "drop"]))
       addEventListener(type, handle, { signal: abort.signal });
     return () => abort.abort();
-  }, [folder]);
-  return isDragging;
+  }, [folder, isAllowed]);
+  return isDragging && isAllowed;
 }
