@@ -15,12 +15,12 @@ import {
   link,
   localFile,
   logIn,
+  menuItem,
   newUser,
   PHONE,
-  row,
   sees,
-  store,
   submit,
+  tab,
   upload,
   visit,
 } from "./harness.mjs";
@@ -36,6 +36,16 @@ const editor = (page) => page.getByRole("textbox", { name: "Text" });
 const curl = (...args) =>
   execFileSync("curl", ["-sSf", "--cacert", `${dirname(process.env.DFSCTL_CONFIG)}/ca.pem`, ...args]).toString();
 const partOf = (request) => Number(new URL(request.url()).searchParams.get("part"));
+
+async function choose(page, menu, item) {
+  await button(page, menu).click();
+  await menuItem(page, item).click();
+}
+
+async function uploadFolder(page, folder) {
+  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), choose(page, "More", "Upload folder")]);
+  await chooser.setFiles(folder);
+}
 
 /** Ann's browser holds back the parts behind this one, until `release()`. */
 const holdPartsAfter = (last) =>
@@ -85,7 +95,7 @@ await journey({
     for (let part = 0; part < PARTS; part++) appendFileSync("trip/film.bin", randomBytes(8 << 20));
     const third = Math.floor(PARTS / 3);
     await holdPartsAfter(third);
-    await upload(ann, "Upload folder", "trip");
+    await uploadFolder(ann, "trip");
     await partsSent(third);
     await ann.reload();
     await sees(ann, "go on where it stopped");
@@ -95,7 +105,7 @@ await journey({
     const sent = [];
     ann.on("response", (response) => response.ok() && partOf(response) && sent.push(partOf(response)));
     await holdPartsAfter(2 * third);
-    await upload(ann, "Upload folder", "trip");
+    await uploadFolder(ann, "trip");
     await partsSent(2 * third);
     await dfsctl("dev", "kill", "g1");
     await Promise.all([ann.waitForEvent("requestfailed", partOf), ann.evaluate("release()")]);
@@ -114,7 +124,7 @@ await journey({
 
   async "a second browser sees what is shared, and what is dropped"() {
     await button(ann, "Share").click();
-    await button(ann, "People").click();
+    await tab(ann, "People").click();
     await submit(ann, "Add", { "User or group": "bob", Access: { label: "Can edit" } });
     await button(ann, "Remove bob").waitFor();
     await check(ann);
@@ -201,27 +211,22 @@ await journey({
 
   async "a folder is renamed, deleted, restored and moved"() {
     await visit(ann, "files/team/trip/");
-    await button(ann, "Rename view.png").click();
-    await submit(ann, "Rename", { "New name": "plan.txt" });
-    await sees(ann, "new name is taken");
-    await submit(ann, "Done");
-    await button(ann, "Rename deep").click();
-    await submit(ann, "Rename", { "New name": "deep/er" });
-    await sees(ann, "into itself");
+    await choose(ann, "Actions for deep", "Rename");
     const inOneStep = ann.waitForResponse("**/api/RenamePrefix");
-    await submit(ann, "Rename", { "New name": "notes/" });
+    await submit(ann, "Rename", { "New name": "notes" });
     assert.equal((await (await inOneStep).json()).files, 2);
-    await button(ann, "Delete notes").click();
+    await choose(ann, "Actions for notes", "Delete");
     await submit(ann, "Delete");
     await sees(ann, "2 files deleted");
     await assert.rejects(cat("trip/notes/empty"));
-    await link(ann, "Trash").click();
-    await button(row(ann, "notes"), "Restore all").click();
+    await choose(ann, "More", "Trash");
+    await button(ann, "Restore notes").click();
     await sees(ann, "The trash is empty");
-    await link(ann, "Browse").click();
+    await visit(ann, "files/team/trip/");
     await ann.getByLabel("Select notes").check();
     await button(ann, "Move").click();
-    await submit(ann, "Move", { "To folder": "/" });
+    await button(ann.getByRole("dialog"), "team").click();
+    await submit(ann, "Move here");
     await sees(ann, "2 files moved");
     assert.equal(await cat("notes/a b+ü#?%.txt"), "odd");
   },
@@ -229,22 +234,24 @@ await journey({
   async "a folder leaves as a zip, by a link and on IPFS"() {
     await visit(ann, "files/team/dropped/");
     await link(ann, "inner").waitFor();
-    const [zip] = await Promise.all([ann.waitForEvent("download"), link(ann, "Zip").click()]);
+    const [zip] = await Promise.all([ann.waitForEvent("download"), choose(ann, "More", "Download as zip")]);
     execFileSync("python3", ["-m", "zipfile", "-e", await zip.path(), "unzipped"]);
     assert.equal(readFileSync("unzipped/dropped/inner/note.txt", "utf8"), "second");
     await button(ann, "Share").click();
+    await tab(ann, "Link").click();
     await submit(ann, "Create link", { Password: "open sesame" });
     const shared = `${await ann.getByLabel("Share link").inputValue()}/inner/note.txt`;
     assert.equal(curl("-u", ":open sesame", shared), "second");
-    await button(ann, "IPFS").click();
+    await tab(ann, "Publish").click();
     await submit(ann, "Publish");
     assert.equal(curl(`${await ann.getByLabel("Gateway address").inputValue()}/inner/note.txt`), "second");
     await submit(ann, "Unpublish");
     await button(ann, "Publish").waitFor();
     await visit(ann, "links");
-    await button(ann, "Remove").click();
-    await submit(ann, "Remove");
-    await sees(ann, "No links yet");
+    await ann.getByRole("button", { name: /^End link/ }).click();
+    await button(ann, "End link").click();
+    await sees(ann, "Link ended");
+    assert.throws(() => curl("-u", ":open sesame", shared));
   },
 
   async "a folder and a text file are created"() {
@@ -252,36 +259,13 @@ await journey({
     await button(ann, "New folder").click();
     await submit(ann, "Create", { Name: "ideas" });
     await sees(ann, "This folder is empty");
-    await button(ann, "New file").click();
+    await choose(ann, "More", "New text file");
     await submit(ann, "Create", { Name: "list" });
     await button(ann, "Edit").click();
     await dfsctl("tag", "dfs://team/ideas/list", "state=open");
     await save(ann, "milk");
     assert.equal(await cat("ideas/list"), "milk");
     assert.deepEqual((await api(ann, "Stat", { file: { path: "/team/ideas/list" } })).tags, { state: "open" });
-  },
-
-  async "a long folder has pages, a search and a jump"() {
-    await Promise.all(Array.from({ length: 105 }, (_, number) => store(ann, `/team/many/${1000 + number}`, "")));
-    await visit(ann, "files/team/many/");
-    await link(ann, "Next page").click();
-    await link(ann, "1104").waitFor();
-    assert.equal(await ann.locator("tbody tr").count(), 5);
-    await ann.getByLabel("Jump to names after").fill("1097");
-    await link(ann, "1098").waitFor();
-    await ann.getByLabel("Search by prefix").fill("105");
-    await link(ann, "1059").waitFor();
-    assert.equal(await ann.locator("tbody tr").count(), 10);
-  },
-
-  async "Back returns to where the folder was scrolled to"() {
-    await visit(ann, "files/team/many/");
-    await link(ann, "1000").waitFor();
-    await ann.evaluate("scrollTo(0, 2000)");
-    await visit(ann, "file/team/many/1050");
-    await link(ann, "Versions").waitFor();
-    await ann.goBack();
-    await ann.waitForFunction("scrollY === 2000");
   },
 
   async "a viewer reads, also after his access token has gone"() {

@@ -1,7 +1,7 @@
 // scale.mjs KEYS: one folder with many keys. Prints how long the page takes, and asserts only what does not depend on time.
 import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
-import { administrator, dfsctl, journey, localFile, origin } from "./harness.mjs";
+import { administrator, dfsctl, journey, link, localFile, origin, sees, visit } from "./harness.mjs";
 
 const KEYS = Number(process.argv[2]);
 const BATCH = Math.min(20_000, Math.ceil(KEYS / 2));
@@ -18,7 +18,7 @@ for (let first = 0; first < KEYS; first += BATCH) {
 
 /** The page's clock when its first row shows this key. */
 async function shownAt(n) {
-  const shown = (key) => document.querySelector("tbody tr")?.textContent.includes(key) && performance.now();
+  const shown = (key) => document.querySelector(".list-row")?.textContent.includes(key) && performance.now();
   return (await page.waitForFunction(shown, name(n))).jsonValue();
 }
 
@@ -29,14 +29,23 @@ await journey({
     console.log(`first rows of ${KEYS} keys: ${(await shownAt(0)).toFixed(0)} ms after navigation`);
   },
 
+  async "the folder is loaded whole, or says that it is too large"() {
+    if (KEYS > 10_001) return sees(page, "are shown in pages");
+    await sees(page, `${KEYS.toLocaleString("en")} files`);
+    await page.keyboard.press("End");
+    await link(page, name(KEYS - 1)).waitFor();
+  },
+
   async "a jump shows the keys after a name, and the page stays small"() {
+    await visit(page, "files/large/keys/?after=key");
     const times = [];
     for (let jump = 1; jump <= JUMPS; jump++) {
       const n = Math.floor(((KEYS - 2) * jump) / JUMPS);
+      await page.evaluate("scrollTo(0, 0)");
       const began = await page.evaluate("performance.now()");
-      await page.locator("[aria-label='Jump to names after']").fill(name(n));
+      await page.locator("[aria-label='Go to name']").fill(name(n));
       times.push(Math.round((await shownAt(n + 1)) - began));
-      assert.ok((await page.locator("tbody tr").count()) <= 200);
+      assert.ok((await page.locator(".list-row").count()) <= 200);
     }
     times.sort((one, other) => one - other);
     const { usedSize } = await (await page.context().newCDPSession(page)).send("Runtime.getHeapUsage");
