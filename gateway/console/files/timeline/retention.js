@@ -1,0 +1,43 @@
+// How far back a bucket's history reaches, and what the caller may do with it.
+import { ApiError, call } from "../../lib/api.js";
+import { duration, errorText } from "../../lib/format.js";
+import { bucketOf } from "../../lib/route.js";
+import { listPage } from "../listing.js";
+
+/** @param {string} folder @param {AbortSignal} signal */
+export async function loadAccess(folder, signal) {
+  const [bucket, { rights }] = await Promise.all([
+    call("GetBucket", { name: bucketOf(folder) }),
+    listPage(folder, { delimiter: "/", limit: 1 }, signal),
+  ]);
+  return { bucket, rights };
+}
+
+/** @typedef {Awaited<ReturnType<typeof loadAccess>>} Access */
+
+/** How long a version is kept after it was replaced or deleted. @param {dfs.Bucket} bucket */
+export const retentionMs = ({ versioning, keepMs }) => (versioning === "VERSIONING_ON" ? Infinity : Number(keepMs));
+
+/** @param {dfs.Bucket} bucket */
+export function retentionText(bucket) {
+  const kept = retentionMs(bucket);
+  if (kept === Infinity)
+    return "Versioning is on: old versions and deleted files stay until somebody or a lifecycle rule removes them.";
+  const earlier = bucket.versioning === "VERSIONING_SUSPENDED" ? " Versions from when versioning was on stay." : "";
+  return kept
+    ? `History goes back ${duration(kept)}: old versions and deleted files are kept for that long.${earlier}`
+    : `This bucket keeps no history: what is replaced or deleted is gone at once.${earlier}`;
+}
+
+/** @type {Record<string, string>} */
+const GAPS = {
+  file_gone: "It was renamed, moved or deleted for good",
+  version_gone: "Its version of then is no longer kept",
+  history_gap: "Its history has a gap, so its version of then is not known",
+  version_mismatch: "It was changed again meanwhile",
+  limit_exceeded: "Its history is too long to search here",
+};
+
+/** Why a file cannot have its content of then. @param {dfs.FileFailure} failure */
+export const failureText = ({ code, message }) =>
+  Object.hasOwn(GAPS, code) ? GAPS[code] : errorText(new ApiError(code, message));
