@@ -3,14 +3,18 @@ import { h } from "preact";
 import { call, contentUrl, ignoring } from "../lib/api.js";
 import { bytes, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { href } from "../lib/route.js";
+import { bucketOf, href } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
-import { icon } from "../ui/icons.js";
+import { menuButton } from "../ui/menu.js";
 import { openDialog, report } from "../ui/overlays.js";
 import { badge, button, pager, table, userText, whenLoaded } from "../ui/widgets.js";
+import { Copies } from "./copies.js";
 import { diffView } from "./diff.js";
 import { PAGE_ROWS } from "./listing.js";
 import { isMedia, Media, noPreview, readText } from "./preview.js";
+import { exactDate } from "./timeline/moment.js";
+import { retentionText } from "./timeline/retention.js";
+import { RovingRows } from "./timeline/rows.js";
 
 /** @param {{files: dfs.FileInfo[]}} props */
 function Comparison({ files }) {
@@ -28,39 +32,58 @@ function Comparison({ files }) {
   return html`<div class="comparison">${whenLoaded(useLoad(compare, []), (view) => view)}</div>`;
 }
 
-/** @param {dfs.FileInfo} file @param {dfs.FileInfo | null} current */
-function actions(file, current) {
+/** @param {dfs.FileInfo} file @param {dfs.FileInfo | null} current @param {boolean} mayRestore */
+function actions(file, current, mayRestore) {
   const { path, version } = file;
-  if (file.deleted) return badge("Deleted", "bad");
-  if (version === current?.version) return badge("Current", "ok");
+  const saved = exactDate(file.updatedUnixMs);
   const restore = () => call("Copy", { from: { path, version }, to: path, ifVersion: current?.version ?? "0" });
+  const isOlder = version !== current?.version;
   return [
-    current &&
+    isOlder &&
+      current &&
       button("Compare", () => openDialog("Changes since this version", h(Comparison, { files: [file, current] }))),
-    button("Restore", () => report(restore(), "Version restored")),
-    html`<a class="icon-button" href=${contentUrl(path, version)} download="" title="Download" aria-label="Download">
-      ${icon("download")}
-    </a>`,
+    isOlder && mayRestore && button("Restore", () => report(restore(), "Version restored")),
+    menuButton(`More for the version of ${saved}`, () => [
+      { label: "Download", icon: "download", link: { href: contentUrl(path, version), download: "" } },
+      {
+        label: "Show copies",
+        icon: "disk",
+        act: () => openDialog(`Version of ${saved}`, h(Copies, { path, version })),
+      },
+    ]),
   ];
 }
 
-/** @param {{path: string, cursor?: string}} props */
-export function Versions({ path, cursor }) {
-  const load = () =>
-    Promise.all([
+/** @param {dfs.FileInfo} file @param {dfs.FileInfo | null} current */
+function savedCell({ deleted, version, updatedUnixMs }, current) {
+  const state = deleted ? badge("Deleted", "bad") : version === current?.version && badge("Current", "ok");
+  return html`<span class="row"><span>${exactDate(updatedUnixMs)}</span>${state}</span>`;
+}
+
+/** @param {{path: string, cursor?: string, rights: dfs.Rights}} props */
+export function Versions({ path, cursor, rights }) {
+  const load = async () => {
+    const [list, found] = await Promise.all([
       call("ListVersions", { file: { path }, cursor, limit: PAGE_ROWS }),
       call("Stat", { file: { path } }).catch(ignoring("not_found")),
     ]);
+    return { ...list, current: found?.deleted ? null : found };
+  };
+  const bucket = useLoad(() => call("GetBucket", { name: bucketOf(path) }), []).data;
   /** @param {string} [cursor] */
   const page = (cursor) => href("file", path, { tab: "versions", cursor });
-  const list = whenLoaded(useLoad(load, [cursor]), ([{ versions, nextCursor }, current]) => [
-    table(versions, (file) => file.version, [
-      ["Saved", (file) => date(file.updatedUnixMs), "grow"],
-      ["By", (file) => userText(file.ownerName), "wide"],
-      ["Size", (file) => !file.deleted && bytes(file.size), "number wide"],
-      ["Actions", (file) => actions(file, current?.deleted ? null : current), "actions"],
-    ]),
+  const list = whenLoaded(useLoad(load, [cursor]), ({ versions, nextCursor, current }) => [
+    h(
+      RovingRows,
+      null,
+      table(versions, (file) => file.version, [
+        ["Saved", (file) => savedCell(file, current), "grow"],
+        ["By", (file) => userText(file.ownerName), "wide"],
+        ["Size", (file) => !file.deleted && bytes(file.size), "number wide"],
+        ["Actions", (file) => !file.deleted && actions(file, current, rights.write), "actions"],
+      ]),
+    ),
     pager(cursor && page(), nextCursor && page(nextCursor)),
   ]);
-  return html`<div class="card">${list}</div>`;
+  return html`<div class="card">${list}</div>${bucket && html`<small>${retentionText(bucket)}</small>`}`;
 }
