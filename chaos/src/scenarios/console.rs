@@ -118,7 +118,7 @@ fn files(_: &Context) -> Result<()> {
 }
 
 fn scale(_: &Context) -> Result<()> {
-    let keys = amount("CHAOS_CONSOLE_KEYS", 500, 10_000);
+    let keys = amount("CHAOS_CONSOLE_KEYS", 500, 12_000);
     Browser::install()?.journey(
         &Cluster::start(&small_cluster().chunk_servers(1))?,
         "scale",
