@@ -4,11 +4,13 @@ import { useState } from "preact/hooks";
 import { hasCode } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { nameOf } from "../lib/route.js";
 import { reloadViews, Store, useLoad, useStore } from "../lib/state.js";
 import { formDialog, toast } from "../ui/overlays.js";
 import { button, card, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { CONFLICT_MARK, diffView, merge } from "./diff.js";
 import { put } from "./transfer.js";
+import { TextDocument } from "./viewer/text.js";
 
 /** `base` is the content of `version`. @typedef {{version: string, base: string, text: string}} Draft */
 
@@ -34,8 +36,11 @@ function TheirChanges({ before, after }) {
   );
 }
 
-/** No `file`: it was deleted during the edit. @param {{path: string, file: dfs.FileInfo | null, stored: string}} props */
-export function Editor({ path, file, stored }) {
+/**
+ * No `file`: it was deleted during the edit.
+ * @param {{path: string, file: dfs.FileInfo | null, stored: string, mayEdit: boolean}} props
+ */
+export function Editor({ path, file, stored, mayEdit }) {
   const draft = useStore(drafts)[path];
   const [isSaving, setSaving] = useState(false);
   /** @param {Draft} [next] */
@@ -43,7 +48,8 @@ export function Editor({ path, file, stored }) {
   const version = file?.version ?? "0";
   if (!draft) {
     const edit = () => setDraft({ version, base: stored, text: editable(stored) });
-    return card("Content", html`<pre class="text">${editable(stored)}</pre>`, button("Edit", edit, { icon: "edit" }));
+    const content = h(TextDocument, { name: nameOf(path), text: editable(stored) });
+    return card("Content", content, mayEdit && button("Edit", edit, { icon: "edit" }));
   }
 
   const save = async () => {

@@ -1,77 +1,171 @@
-// One file: its content and details, or its versions.
+// One file: its content, facts and copies, or its versions.
 import { h } from "preact";
+import { useRef } from "preact/hooks";
 import { call, contentUrl, ignoring } from "../lib/api.js";
-import { bytes, date, policyName, shown } from "../lib/format.js";
+import { bytes, count, date, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { extensionOf, fileKind } from "../lib/kinds.js";
 import { useLive } from "../lib/live.js";
-import { href, nameOf, parentOf } from "../lib/route.js";
+import { bucketOf, href, keyOf, nameOf, parentOf, replaceRoute } from "../lib/route.js";
 import { useLoad, useStore } from "../lib/state.js";
+import { mayShare, openShare } from "../sharing/share.js";
 import { icon } from "../ui/icons.js";
-import { badge, button, card, emptyState, facts, pageHeader, tabs, userText, whenLoaded } from "../ui/widgets.js";
+import { menuButton } from "../ui/menu.js";
+import {
+  badge,
+  button,
+  card,
+  emptyState,
+  facts,
+  iconButton,
+  pageHeader,
+  tabs,
+  userText,
+  whenLoaded,
+} from "../ui/widgets.js";
+import { actionItems } from "./actions.js";
+import { Copies } from "./copies.js";
 import { drafts, Editor } from "./editor.js";
-import { breadcrumbs } from "./listing.js";
-import { isMedia, Media, noPreview, readText } from "./preview.js";
-import { share } from "./share.js";
+import { breadcrumbs, entryOf } from "./listing.js";
+import { Media, readText } from "./preview.js";
 import { Versions } from "./versions.js";
+import { formatOf, isText } from "./viewer/formats.js";
+import { consoleSource } from "./viewer/source.js";
+import { Viewer } from "./viewer/viewer.js";
 
-/** @param {string} path */
+/** @typedef {{file: dfs.FileInfo | null, rights: dfs.Rights}} Loaded */
+
+/** For a user who may open a file, and not list its folder. */
+const READ_ONLY = /** @type {dfs.Rights} */ ({ read: true });
+
+/** @type {Record<import("../lib/kinds.js").FileKind, string>} */
+const KIND_NAMES = {
+  folder: "folder",
+  image: "image",
+  video: "video",
+  audio: "audio",
+  pdf: "document",
+  word: "document",
+  sheet: "spreadsheet",
+  slides: "presentation",
+  zip: "archive",
+  code: "text",
+  text: "text",
+  file: "file",
+};
+
+/** @param {dfs.Sparse<dfs.FileSelector>} file */
+async function stat(file) {
+  const found = await call("Stat", { file }).catch(ignoring("not_found"));
+  return found?.deleted ? null : found;
+}
+
+/** @param {string} path @returns {Promise<Loaded>} */
 async function load(path) {
-  const found = await call("Stat", { file: { path } }).catch(ignoring("not_found"));
-  const file = found?.deleted ? null : found;
-  return { file, text: file && !isMedia(path) ? await readText(file, true) : null };
+  const folder = { bucket: bucketOf(path), prefix: keyOf(parentOf(path)), delimiter: "/", limit: 1 };
+  const [file, listed] = await Promise.all([
+    stat({ path }),
+    call("List", folder).catch(ignoring("permission_denied", "bucket_not_found", "not_found")),
+  ]);
+  return { file, rights: listed?.rights ?? READ_ONLY };
 }
 
 /** @param {dfs.FileInfo} file */
 function details(file) {
+  const { path, size, lock, expiration } = file;
   const tags = Object.entries(file.tags).map(([name, value]) => badge(shown(`${name}: ${value}`)));
+  const extension = extensionOf(path).toUpperCase();
+  const lockedUntil = Number(lock?.retention?.untilUnixMs);
+  const kind = `${extension.length < 9 ? extension : ""} ${KIND_NAMES[fileKind(path, file.contentType)]}`.trim();
   return card(
     "Details",
     facts({
-      Size: bytes(file.size),
+      Type: html`<span class="file-type" title=${shown(file.contentType)}>${shown(kind)}</span>`,
+      Size: html`<span title="${count(size)} bytes">${bytes(size)}</span>`,
       Modified: date(file.updatedUnixMs),
-      By: userText(file.ownerName),
-      Type: userText(file.contentType || "Not set"),
-      Redundancy: file.inline ? "On all metadata servers" : policyName(file.policy),
-      Tags: tags.length ? tags : "None",
+      ...(file.ownerName && { "Saved by": userText(file.ownerName) }),
+      Created: date(file.createdUnixMs),
+      ...(lockedUntil > Date.now() && { "Locked until": date(lockedUntil) }),
+      ...(lock?.legalHold && { "Legal hold": "On" }),
+      ...(expiration && { "Will be deleted": date(expiration.unixMs) }),
+      ...(tags.length > 0 && { Tags: tags }),
     }),
   );
 }
 
-/** @param {{path: string}} props */
-function Content({ path }) {
+/** @param {dfs.FileInfo | null} file */
+const preview = (file) => file && html`<div class="card">${h(Media, { file })}</div>`;
+
+/** It loads by itself, so the facts and copies of a file are shown also if it cannot be read. @param {{path: string, mayEdit: boolean}} props */
+function Editable({ path, mayEdit }) {
   const draft = useStore(drafts)[path];
-  return whenLoaded(
-    useLoad(() => load(path), []),
-    ({ file, text }) => {
-      if (!file && !draft) {
-        const trash = html`<a class="button" href=${href("trash", parentOf(path))}>Look in the trash</a>`;
-        return emptyState("file", "This file is not here", "It may have been moved or deleted.", trash);
-      }
-      const content =
-        draft || text !== null
-          ? h(Editor, { path, file, stored: text ?? "" })
-          : html`<div class="card">${file && isMedia(path) ? h(Media, { file, isCurrent: true }) : noPreview()}</div>`;
-      return html`<div class="with-aside">${content}${file && details(file)}</div>`;
-    },
+  const read = async () => {
+    const file = await stat({ path });
+    return { file, text: file && (await readText(file, true)) };
+  };
+  return whenLoaded(useLoad(read, []), ({ file, text }) =>
+    draft || text !== null ? h(Editor, { path, file, stored: text ?? "", mayEdit }) : preview(file),
   );
+}
+
+/** @param {Loaded & {path: string}} props */
+function Content({ path, file, rights }) {
+  const draft = useStore(drafts)[path];
+  const mayBeText = draft || (file && isText(formatOf(path, file.contentType)));
+  const content = mayBeText ? h(Editable, { path, mayEdit: rights.write }) : preview(file);
+  if (!content) {
+    const trash =
+      rights.versions && html`<a class="button" href=${href("trash", parentOf(path))}>Look in the trash</a>`;
+    return emptyState("file", "This file is not here", "It may have been moved or deleted.", trash);
+  }
+  const copies = file && rights.read && h(Copies, { key: file.version, path });
+  const aside = file && [details(file), copies && card("Copies", html`<div class="padded">${copies}</div>`)];
+  return html`<div class="with-aside"><div class="stack file-content">${content}</div><div class="stack">${aside}</div></div>`;
+}
+
+/** @param {dfs.FileInfo} file @param {dfs.Rights} rights @param {() => void} enlarge */
+function buttons(file, rights, enlarge) {
+  const entry = entryOf(file.path, file);
+  const items = () => actionItems([entry], rights);
+  return [
+    rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
+    mayShare(rights) && button("Share", () => openShare(entry, rights), { icon: "share" }),
+    rights.read && html`<a class="button" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+    items().some(Boolean) && menuButton("More actions", items),
+  ];
 }
 
 /** @param {import("../lib/route.js").Route} route */
-export function FileView({ path, query: { tab, cursor } }) {
+export function FileView({ path, query }) {
+  const { tab, cursor, viewer } = query;
   useLive(path);
-  const download = html`<a class="button" href=${contentUrl(path)} download="">${icon("download")}Download</a>`;
+  const fileId = useRef("");
+  /** The page follows a file that is renamed, unless it has a draft, which belongs to the name. @param {AbortSignal} signal */
+  const follow = async (signal) => {
+    const found = await load(path);
+    const moved = !found.file && fileId.current && !drafts.value[path] && (await stat({ fileId: fileId.current }));
+    if (moved && moved.path !== path && !signal.aborted) replaceRoute(href("file", moved.path, query));
+    fileId.current = found.file?.fileId ?? "";
+    return found;
+  };
+  const loaded = useLoad(follow, []);
+  const { file, rights = READ_ONLY } = loaded.data ?? {};
+  /** @param {string} [viewer] */
+  const showViewer = (viewer) => replaceRoute(href("file", path, { ...query, viewer }));
+  const sections = { Preview: href("file", path), Versions: href("file", path, { tab: "versions" }) };
   return [
     breadcrumbs(path),
-    pageHeader(
-      userText(nameOf(path)),
-      null,
-      button("Share", () => share(path), { icon: "link" }),
-      download,
-    ),
-    tabs(tab ? "Versions" : "Preview", {
-      Preview: href("file", path),
-      Versions: href("file", path, { tab: "versions" }),
-    }),
-    tab ? h(Versions, { path, cursor }) : h(Content, { path }),
+    pageHeader(userText(nameOf(path)), null, file && buttons(file, rights, () => showViewer("1"))),
+    rights.versions && tabs(tab ? "Versions" : "Preview", sections),
+    whenLoaded(loaded, (data) => (tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, ...data }))),
+    viewer &&
+      file &&
+      h(Viewer, {
+        entries: [entryOf(path, file)],
+        index: 0,
+        onIndex() {},
+        close: () => showViewer(),
+        source: consoleSource,
+      }),
   ];
 }
