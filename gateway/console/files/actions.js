@@ -1,133 +1,176 @@
-// Creating, moving and deleting. Each change names the version that was seen, and none takes a name that is in use.
-import { call, hasCode } from "../lib/api.js";
-import { duration, errorText, plural } from "../lib/format.js";
+// What can be done with files and folders. Each action asks its questions, and then hands a plan to operations/run.js.
+import { account, hasCode } from "../lib/api.js";
+import { errorText, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
+import { href, nameOf, parentOf } from "../lib/route.js";
+import { pickFolder } from "../ui/folder-picker.js";
 import { field } from "../ui/forms.js";
-import { formDialog } from "../ui/overlays.js";
-import { runBatch } from "./batch.js";
-import { FolderLinks, linksNote } from "./folder-links.js";
-import { filesOf } from "./listing.js";
+import { formDialog, toast } from "../ui/overlays.js";
+import { askForm, confirm } from "./operations/ask.js";
+import { Neighbors, resolveCollisions } from "./operations/collisions.js";
+import { download } from "./operations/download.js";
+import { linksNote } from "./operations/links.js";
+import { retention, termsOf } from "./operations/lookup.js";
+import { checkedName } from "./operations/names.js";
+import { runOperation } from "./operations/run.js";
 import { put } from "./transfer.js";
 
 /** @import { Entry } from "./listing.js" */
+/** @import { Item } from "./operations/plan.js" */
+
+export { download, retention };
 
 /** @param {Entry[]} entries */
-const describe = (entries) => (entries.length === 1 ? nameOf(entries[0].path) : plural(entries.length, "item"));
+export const describe = (entries) => (entries.length === 1 ? entries[0].name : plural(entries.length, "item"));
 
-/** A relative path as it was typed, without stray spaces and slashes. @param {string} typed */
-function clean(typed, mayBeEmpty = false) {
-  const names = typed.trim().split("/").filter(Boolean);
-  if (names.some((name) => name === "." || name === "..")) throw new Error("a name cannot be . or ..");
-  if (!names.length && !mayBeEmpty) throw new Error("type a name");
-  return names.join("/");
+/** Older servers tell no rights. @type {(entries: Entry[], rights?: dfs.Rights) => import("../ui/menu.js").MenuItems} */
+export function actionItems(entries, rights) {
+  /** @param {(keyof dfs.Rights)[]} needed */
+  const may = (...needed) => needed.every((right) => !rights || rights[right]);
+  const mayMove = may("read", "write", "delete");
+  const mayCopy = may("read") && account.value?.role !== "ROLE_READONLY";
+  /** @type {(import("../ui/menu.js").MenuItem | false)[]} */
+  const items = [
+    may("read") && { label: "Download", icon: "download", act: () => download(entries) },
+    mayMove && entries.length === 1 && { label: "Rename", icon: "edit", keys: "F2", act: () => rename(entries[0]) },
+    mayMove && { label: "Move", icon: "move", act: () => move(entries) },
+    mayCopy && { label: "Copy", icon: "copy", act: () => copy(entries) },
+    may("delete") && { label: "Delete", icon: "trash", keys: "Del", danger: true, act: () => remove(entries) },
+  ];
+  return entries.length ? items.filter((item) => !!item) : [];
 }
 
-/** @type {(message: string) => (error: unknown) => never} */
-const onConflict = (message) => (error) => {
-  throw hasCode(error, "version_mismatch", "already_exists") ? new Error(message) : error;
-};
+/** For `catch`, when no form is open that could show it. @param {unknown} error */
+export function reportFailure(error) {
+  toast(errorText(error), true);
+  return null;
+}
 
 /** @param {string} folder @param {boolean} isFolder */
-export function createEntry(folder, isFolder) {
+function create(folder, isFolder) {
   formDialog(isFolder ? "New folder" : "New text file", {
     action: "Create",
     fields: field("Name", "name", { required: true }),
     async submit({ name }) {
-      const path = folder + clean(name) + (isFolder ? "/" : "");
-      const empty = new Blob([], { type: isFolder ? "" : "text/plain" });
-      await put({ path, if_version: "0" }, empty).catch(onConflict("this name is taken"));
+      const path = folder + checkedName(name) + (isFolder ? "/" : "");
+      const other = await (await Neighbors.of(folder)).find(path);
+      if (other) throw new Error(`this name is taken: there is a ${other.isFolder ? "folder" : "file"} ${other.name}`);
+      await put({ path, if_version: "0" }, new Blob([], { type: isFolder ? "" : "text/plain" })).catch((error) => {
+        throw hasCode(error, "version_mismatch") ? new Error("this name is taken") : error;
+      });
       location.hash = href(isFolder ? "files" : "file", path);
     },
   });
 }
 
-/** Null: nothing has moved, and its files are tried one by one. @param {string} from @param {string} to */
-const moveFolder = (from, to) =>
-  call("RenamePrefix", { from, to }).catch((error) => {
-    if (!hasCode(error, "unavailable", "timeout", "unknown_outcome")) return null;
-    throw new Error(`${from} has moved as a whole or not at all, and its share links stay: ${errorText(error)}`);
-  });
+/** @param {string} folder */
+export const newFolder = (folder) => create(folder, true);
+/** @param {string} folder */
+export const newFile = (folder) => create(folder, false);
 
-/** Replaces `from` at the beginning of each path. @param {Entry[]} entries @param {string} from @param {string} to */
-function move(entries, from, to) {
-  if (from === to) return;
-  /** @param {string} target */
-  const isInside = (target) => entries.some(({ path, file }) => !file && target.startsWith(path));
-  if (isInside(to)) throw new Error("a folder cannot be moved into itself");
-  runBatch(`Moving ${describe(entries)}`, {
-    verb: "moved",
-    links: new FolderLinks(entries),
-    async *files(signal, changed) {
-      for (const entry of entries) {
-        signal.throwIfAborted();
-        const target = to + entry.path.slice(from.length);
-        const moved = entry.file || isInside(target) ? null : await moveFolder(entry.path, target);
-        if (moved) await changed(entry.path, moved.files);
-        else yield* filesOf([entry], signal);
-      }
-    },
-    async change({ path, version }) {
-      const target = to + path.slice(from.length);
-      // Moving a/a up puts a/a/a/f at a/a/f, where a later page of the listing would find and move it again.
-      if (isInside(target)) throw new Error("its new name is in a folder that is being moved: rename that first");
-      const renaming = call("Rename", { from: path, to: target, ifVersion: version, ifToVersion: "0" });
-      await renaming.catch(onConflict("the new name is taken, or the file has just changed"));
-    },
-  });
+/** A search can find a folder and what is in it. @param {Entry[]} entries */
+function outermost(entries) {
+  const folders = new Set(entries.filter(({ isFolder }) => isFolder).map(({ path }) => path));
+  /** @type {(path: string) => boolean} */
+  const isInside = (path) => path.length > 1 && (folders.has(parentOf(path)) || isInside(parentOf(path)));
+  return entries.filter(({ path }) => !isInside(path));
 }
 
-/** @param {Entry} entry */
-export function renameEntry(entry) {
-  formDialog(`Rename ${nameOf(entry.path)}`, {
+/** The new path, or null if it has not got one. @param {Entry} entry */
+export async function rename(entry) {
+  const folder = parentOf(entry.path);
+  let isFirst = true;
+  /** Typing then keeps the extension. @param {{target: HTMLInputElement}} event */
+  const onFocus = ({ target }) => {
+    if (!isFirst) return;
+    isFirst = false;
+    const dot = entry.isFolder ? -1 : target.value.lastIndexOf(".");
+    target.setSelectionRange(0, dot > 0 ? dot : target.value.length);
+  };
+  const to = await askForm(`Rename ${entry.name}`, {
     action: "Rename",
-    fields: [field("New name", "name", { required: true, defaultValue: nameOf(entry.path) }), linksNote([entry])],
-    submit: ({ name }) => move([entry], entry.path, parentOf(entry.path) + clean(name) + (entry.file ? "" : "/")),
+    fields: [field("New name", "name", { required: true, defaultValue: entry.name, onFocus }), linksNote([entry])],
+    submit: ({ name }) => folder + checkedName(name) + (entry.isFolder ? "/" : ""),
   });
+  if (!to || to === entry.path) return null;
+  const resolved = await resolveCollisions("move", [{ entry, to }], folder, await termsOf(folder)).catch(reportFailure);
+  if (!resolved?.items.length) return null;
+  const [target] = resolved.targets;
+  const { isComplete } = await runOperation({
+    title: `Renaming ${entry.name} to ${nameOf(target)}`,
+    verb: "moved",
+    outcome: `Renamed to ${nameOf(target)}`,
+    undoVerb: "moved back",
+    items: resolved.items,
+  });
+  return isComplete ? target : null;
 }
 
-/** @param {Entry[]} entries @param {string} folder */
-export function moveEntries(entries, folder) {
-  const hint = `A path in ${bucketOf(folder)}, such as reports/2026. Empty means the top.`;
-  formDialog(`Move ${describe(entries)}`, {
-    action: "Move",
-    fields: [field("To folder", "to", { defaultValue: keyOf(folder) }, hint), linksNote(entries)],
-    submit({ to }) {
-      const key = clean(to, true);
-      move(entries, parentOf(entries[0].path), `/${bucketOf(folder)}/${key && `${key}/`}`);
-    },
+/** @param {"move" | "copy"} verb @param {Entry[]} selection @param {string} [chosen] */
+async function send(verb, selection, chosen) {
+  const entries = outermost(selection);
+  if (!entries.length) return false;
+  const isMove = verb === "move";
+  const words = isMove
+    ? { action: "Move", title: "Moving", verb: "moved", undoVerb: "moved back" }
+    : { action: "Copy", title: "Copying", verb: "copied", undoVerb: "removed again" };
+  /** @param {string} folder */
+  const leaving = (folder) => entries.filter(({ path }) => !isMove || parentOf(path) !== folder);
+  /** @param {string} folder */
+  const refuse = (folder) => {
+    if (entries.some(({ path, isFolder }) => isFolder && folder.startsWith(path)))
+      return `A folder cannot be ${words.verb} into itself.`;
+    return !leaving(folder).length && `${entries.length === 1 ? "It is" : "They are"} in this folder already.`;
+  };
+  const [title, start] = [`${words.action} ${describe(entries)}`, parentOf(entries[0].path)];
+  const note = isMove && linksNote(entries);
+  const folder = chosen ?? (await pickFolder({ title, action: `${words.action} here`, start, refuse, note }));
+  if (!folder) return false;
+  const refusal = refuse(folder);
+  if (refusal) throw new Error(refusal);
+  // A drop has had no dialog yet, and Undo does not bring links back.
+  const question = { action: "Move", fields: note, submit: () => true };
+  if (chosen && note && !(await askForm(`${title} to ${nameOf(folder)}?`, question))) return false;
+
+  const terms = await termsOf(folder);
+  const wanted = leaving(folder).map((entry) => ({
+    entry,
+    to: folder + entry.path.slice(parentOf(entry.path).length),
+  }));
+  const resolved = await resolveCollisions(verb, wanted, folder, terms);
+  if (!resolved) return false;
+  const { isComplete } = await runOperation({
+    title: `${words.title} ${describe(entries)} to ${nameOf(folder)}`,
+    verb: words.verb,
+    undoVerb: terms.rights?.delete === false ? undefined : words.undoVerb,
+    items: resolved.items,
+    problems: resolved.problems,
   });
+  return isComplete;
 }
 
-/** @param {dfs.Bucket} bucket */
-export function retention({ versioning, keepMs }) {
-  if (versioning === "VERSIONING_ON") return "Deleted files stay in the trash, because this bucket keeps all versions.";
-  if (keepMs === "0") return "This bucket has no trash: deleted files cannot be restored.";
-  return `Deleted files stay in the trash for ${duration(keepMs)}.`;
-}
+/** Whether all have moved. Without a folder it asks for one. @type {(entries: Entry[], toFolder?: string) => Promise<boolean>} */
+export const move = async (entries, toFolder) => Boolean(await send("move", entries, toFolder).catch(reportFailure));
 
 /** @param {Entry[]} entries */
-export async function deleteEntries(entries) {
-  const effect = await call("GetBucket", { name: bucketOf(entries[0].path) }).then(
-    retention,
-    () => "This may be permanent.",
+export const copy = async (entries) => Boolean(await send("copy", entries).catch(reportFailure));
+
+/** Whether all are deleted. @param {Entry[]} selection */
+export async function remove(selection) {
+  const entries = outermost(selection);
+  if (!entries.length) return false;
+  const { isFinal, onDelete } = await termsOf(parentOf(entries[0].path));
+  const effect = [
+    html`<p>${entries.some(({ isFolder }) => isFolder) && "A folder is deleted with everything in it. "}${onDelete}</p>`,
+    linksNote(entries),
+  ];
+  if (!(await confirm(`Delete ${describe(entries)}`, "Delete", effect))) return false;
+  /** @type {Item[]} */
+  const items = entries.map(({ path: from, info }) =>
+    info
+      ? { steps: [{ action: "delete", from, version: info.version, size: info.size, isFinal }] }
+      : { tree: "delete", from, isFinal },
   );
-  formDialog(`Delete ${describe(entries)}`, {
-    action: "Delete",
-    danger: true,
-    fields: [
-      html`<p>${entries.some(({ file }) => !file) && "A folder is deleted with everything in it. "}${effect}</p>`,
-      linksNote(entries),
-    ],
-    submit: () =>
-      runBatch(`Deleting ${describe(entries)}`, {
-        verb: "deleted",
-        links: new FolderLinks(entries),
-        files: (signal) => filesOf(entries, signal),
-        change: ({ path, version }) =>
-          call("Delete", { file: { path }, ifVersion: version }).catch(
-            onConflict("the file has just changed, and was kept"),
-          ),
-      }),
-  });
+  const plan = { title: `Deleting ${describe(entries)}`, verb: "deleted", undoVerb: "restored", items };
+  return (await runOperation(plan)).isComplete;
 }

@@ -1,0 +1,163 @@
+// Takes an operation one batch further: it writes the batch to the journal, runs it, and writes what has happened.
+import { ApiError, call, hasCode } from "../../lib/api.js";
+import { errorText, plural } from "../../lib/format.js";
+import { BATCH_FILES, fileBatch, treeBatch } from "./batches.js";
+import { endSharing } from "./links.js";
+import { hasFiles, isTransient } from "./lookup.js";
+import { isMarker, pathOf } from "./plan.js";
+import { outcomeOf, perform, reasonFor } from "./steps.js";
+
+/** @import { Batch } from "./batches.js" */
+/** @import { Operation } from "./operation.js" */
+/** @import { Chain, Paged, Tree } from "./plan.js" */
+
+const AT_ONCE = 4;
+const MAX_WARNINGS = 200;
+
+/** It is no fault of a file, so the batch stays open. @param {unknown} error */
+const interrupts = (error) => isTransient(error) || hasCode(error, "unauthenticated");
+
+/** @param {Operation} operation @param {string[]} warnings */
+function warn({ progress }, ...warnings) {
+  progress.warnings = [...new Set([...progress.warnings, ...warnings])].slice(0, MAX_WARNINGS);
+}
+
+/** Throws if the operation must wait. @param {Operation} operation */
+export async function advance(operation) {
+  const { plan, progress } = operation;
+  const { at } = progress.position;
+  const item = plan.items[at];
+  if (!progress.batch) {
+    try {
+      if ("method" in item) return await runPage(operation, item);
+      if ("vacated" in item) {
+        if (!(await hasFiles(item.vacated))) await unshare(operation, item.vacated);
+        return await operation.commit([], [], { at: at + 1 });
+      }
+      progress.batch = "tree" in item ? await treeBatch(item, progress.position) : fileBatch(plan.items, at);
+    } catch (error) {
+      if (interrupts(error)) throw error;
+      return operation.commit([], [{ path: pathOf(item), why: errorText(error) }], { at: at + 1 });
+    }
+    operation.isInDoubt = false;
+    await operation.save();
+  }
+  await runBatch(operation, progress.batch);
+}
+
+/** @param {Operation} operation @param {Batch} batch */
+async function runBatch(operation, batch) {
+  const { isInDoubt, plan, progress } = operation;
+  operation.isInDoubt = true;
+  const problems = [...batch.problems];
+  let { next } = batch;
+  const queue = batch.chains.values();
+  const work = async () => {
+    for (const chain of queue) {
+      const failure = await runChain(chain, isInDoubt);
+      if (!failure) continue;
+      const { step, error } = failure;
+      const { at } = progress.position;
+      if (step.action === "folder" && goesFileByFile(/** @type {Tree} */ (plan.items[at]), error))
+        next = { at, cursor: "" };
+      else problems.push({ path: step.from, why: reasonFor(step, error) });
+    }
+  };
+  for (const result of await Promise.allSettled(Array.from({ length: AT_ONCE }, work))) {
+    if (result.status === "rejected") throw result.reason;
+  }
+  await endBatch(operation, { ...batch, problems, next });
+  if (problems.length - batch.problems.length === BATCH_FILES && !operation.isAtEnd)
+    throw new Error(`${BATCH_FILES} files in a row have failed.`);
+}
+
+/** A name that was free when the user chose it is not merged without a question. @param {Tree} item @param {unknown} error */
+const goesFileByFile = ({ onTaken }, error) =>
+  hasCode(error, "already_exists") ? Boolean(onTaken) : !hasCode(error, "not_found");
+
+/** @param {Chain} chain @param {boolean} isInDoubt */
+async function runChain(chain, isInDoubt) {
+  for (const step of chain) {
+    try {
+      step.made ??= await perform(step);
+    } catch (error) {
+      if (interrupts(error)) throw error;
+      if (isInDoubt) step.made = await outcomeOf(step).catch(unlessInterrupted);
+      if (!step.made) return { step, error };
+    }
+  }
+  return null;
+}
+
+/** @param {unknown} error */
+function unlessInterrupted(error) {
+  if (interrupts(error)) throw error;
+  return undefined;
+}
+
+/** Ends the open batch with what has happened of it, and does no more of it. @param {Operation} operation */
+export async function settle(operation) {
+  const { batch, position } = operation.progress;
+  if (!batch) return;
+  for (const chain of batch.chains) {
+    for (const step of chain) {
+      step.made ??= await outcomeOf(step).catch(unlessInterrupted);
+      if (!step.made) break;
+    }
+  }
+  await endBatch(operation, { ...batch, next: position });
+}
+
+/** @param {Operation} operation @param {Batch} batch */
+async function endBatch(operation, { chains, problems, next, leaves }) {
+  const whole = chains.filter((chain) => chain.every(({ made }) => made));
+  // Work that is refused leaves the links, and work that is stopped does not.
+  if (leaves && whole.length) await unshare(operation, leaves);
+  for (const [step] of whole) {
+    // Nothing tells the number of a rename whose response was lost.
+    if (step.action === "folder" && !step.keys) operation.plan.outcome ??= `Folder ${operation.plan.verb}`;
+    operation.progress.files += step.keys?.filter((key) => !key.endsWith("/")).length ?? Number(!isMarker(step));
+  }
+  const done = chains.map((chain) => chain.filter(({ made }) => made).map(({ keys, ...step }) => step));
+  await operation.commit(
+    done.filter((chain) => chain.length),
+    problems,
+    next,
+  );
+}
+
+/** @param {Operation} operation @param {string} folder */
+async function unshare(operation, folder) {
+  const { progress } = operation;
+  if (progress.unshared === folder) return;
+  const { links, grants, warnings } = await endSharing(folder);
+  progress.unshared = folder;
+  progress.endedLinks += links;
+  progress.endedGrants += grants;
+  warn(operation, ...warnings);
+}
+
+/** The gateway does the work, and repeating a page is harmless. @param {Operation} operation @param {Paged} item */
+async function runPage(operation, item) {
+  const { progress } = operation;
+  const { at, cursor = "" } = progress.position;
+  const { path } = item.request;
+  const page =
+    item.method === "PurgeTrash"
+      ? await call(item.method, { ...item.request, cursor })
+      : await call(item.method, { ...item.request, cursor });
+  if ("purged" in page) {
+    progress.files += page.purged;
+    if (page.newer)
+      warn(operation, `The trash of ${path} keeps ${plural(page.newer, "file")} deleted after you asked.`);
+  } else {
+    progress.files += page.restored + page.deleted;
+    if (page.partial && "asOfUnixMs" in item.request)
+      warn(operation, `The history of ${path} does not reach back so far, so some files may be missing.`);
+  }
+  const problems = page.failed.map(({ path, code, message }) => ({
+    path,
+    why: errorText(new ApiError(code, message)),
+  }));
+  await operation.commit([], problems, page.nextCursor ? { at, cursor: page.nextCursor } : { at: at + 1 });
+}

@@ -1,0 +1,91 @@
+// Turns the next items of a plan into a batch of steps. It reads, and changes no file.
+import { bucketOf } from "../../lib/route.js";
+import { exists, list, liveFile } from "./lookup.js";
+import { freePath } from "./names.js";
+import { isMarker, transfer } from "./plan.js";
+
+/** @import { Chain, Item, Problem, Tree } from "./plan.js" */
+
+/** Stop takes effect between two batches, and a reload leaves at most one in doubt. */
+export const BATCH_FILES = 50;
+const MAX_COUNTING_CALLS = 20;
+
+/** Where a plan goes on. `cursor` is in the item `at`, and absent until that has begun. @typedef {{at: number, cursor?: string}} Position */
+
+/**
+ * @typedef {object} Batch
+ * @property {Chain[]} chains
+ * @property {Problem[]} problems
+ * @property {Position} next
+ * @property {string} [leaves] The folder out of which these files go.
+ */
+
+/** @param {Item[]} items @param {number} at @returns {Batch} */
+export function fileBatch(items, at) {
+  const chains = [];
+  for (const item of items.slice(at, at + BATCH_FILES)) {
+    if (!("steps" in item)) break;
+    chains.push(structuredClone(item.steps));
+  }
+  return { chains, problems: [], next: { at: at + chains.length } };
+}
+
+/** @param {Tree} item */
+const mayBeAtomic = ({ tree, from, to = from }) =>
+  tree === "move" && bucketOf(from) === bucketOf(to) && !from.startsWith(to);
+
+/** @param {Tree} item @param {Position} position @returns {Promise<Batch>} */
+export async function treeBatch(item, { at, cursor }) {
+  const { from, to = from } = item;
+  const leaves = item.tree === "copy" ? undefined : from;
+  if (cursor === undefined && mayBeAtomic(item))
+    return { chains: [[{ action: "folder", from, to }]], problems: [], next: { at: at + 1 }, leaves };
+  const { entries, nextCursor } = await list(from, { cursor, limit: BATCH_FILES });
+  const files = entries.flatMap(({ file }) => file ?? []);
+  const reserved = new Set(files.map(({ path }) => to + path.slice(from.length)));
+  const planned = await Promise.all(files.map((file) => planFile(item, file, reserved)));
+  return {
+    chains: planned.filter((one) => Array.isArray(one)).filter((chain) => chain.length),
+    problems: planned.flatMap((one) => (Array.isArray(one) ? [] : one)),
+    next: nextCursor ? { at, cursor: nextCursor } : { at: at + 1 },
+    leaves,
+  };
+}
+
+/** @param {Tree} item @param {dfs.FileInfo} file @param {Set<string>} reserved @returns {Promise<Chain | Problem>} */
+async function planFile({ tree, from, to: folder, onTaken, position = "0", isFinal }, file, reserved) {
+  const { path, version, size } = file;
+  const source = { from: path, version, size };
+  if (tree === "delete") return [{ ...source, action: "delete", isFinal }];
+  const to = folder + path.slice(from.length);
+  // Moving a/a up puts a/a/a/f at a/a/f, where a later page of the listing would find and move it again.
+  if (to.startsWith(from)) return { path, why: "Its new name is in the folder that it comes from: rename that first." };
+  const taken = onTaken && (await liveFile(to));
+  if (!taken) return transfer(tree, { ...source, to });
+  const replacing = { ...source, to, over: taken.version };
+  if (isMarker(source) && taken.size === "0") return tree === "copy" ? [] : transfer(tree, replacing);
+  if (onTaken === "skip") return { path, why: `Skipped, because ${to} exists.`, isWanted: true };
+  if (onTaken === "replace") {
+    if (BigInt(taken.version) <= BigInt(position)) return transfer(tree, { ...replacing, isFinal });
+    return { path, why: `${to} was written after you chose to replace, and was left alone.` };
+  }
+  const free = await freePath(to, (name) => reserved.has(name) || exists(name));
+  return transfer(tree, { ...source, to: free });
+}
+
+/** Those that are left. 0 if that is unknown, or would take long. @param {Item[]} items @param {Position} position */
+export async function countFiles(items, { at, cursor = "" }) {
+  let [total, calls] = [0, 0];
+  for (const item of items.slice(at)) {
+    if ("method" in item) return 0;
+    if ("steps" in item) total++;
+    if (!("tree" in item)) continue;
+    do {
+      if (++calls > MAX_COUNTING_CALLS) return 0;
+      const page = await list(item.from, { cursor });
+      total += page.entries.filter(({ file }) => file && !isMarker({ from: file.path, size: file.size })).length;
+      cursor = page.nextCursor;
+    } while (cursor);
+  }
+  return total;
+}

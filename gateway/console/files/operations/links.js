@@ -1,0 +1,31 @@
+// A folder's share links and grants name its path, so they would give the files of a later folder with that name. They end when
+// the folder goes, except that an atomic rename takes the grants along.
+import { call } from "../../lib/api.js";
+import { errorText } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+
+/** For the dialog that asks. @param {import("../listing.js").Entry[]} entries */
+export const linksNote = (entries) =>
+  entries.some(({ isFolder }) => isFolder) &&
+  html`<small>Share links to a folder and to the folders in it end for good, also those of others. People it is shared with can lose their access.</small>`;
+
+/** The warnings are about what still works, or may. @param {string} folder */
+export async function endSharing(folder) {
+  const effect = "whatever is put there later, until it is ended under Shared";
+  /** @param {string} why */
+  const unknown = (why) =>
+    `A share link to ${folder} may stay, and so may people's access (${why}). It would give ${effect}.`;
+  try {
+    const { ended, endedGrants, kept, keptGrants, incomplete } = await call("EndFolderLinks", { path: folder });
+    const warnings = [
+      ...kept.map(({ user, path, why }) => `The share link of ${user} to ${path} stays (${why}). It gives ${effect}.`),
+      ...keptGrants.map(
+        ({ name, path, why }) => `The access of ${name} to ${path} stays (${why}). It gives ${effect}.`,
+      ),
+      ...(incomplete ? [unknown(incomplete)] : []),
+    ];
+    return { links: ended, grants: endedGrants, warnings };
+  } catch (error) {
+    return { links: 0, grants: 0, warnings: [unknown(errorText(error))] };
+  }
+}

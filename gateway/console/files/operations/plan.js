@@ -1,0 +1,112 @@
+// What an operation does, as JSON that the journal can keep, and the plan that undoes it. This file is pure.
+
+/**
+ * One change, which the server refuses unless both files have the versions that it names. So repeating it is harmless.
+ * @typedef {object} Step
+ * @property {"rename" | "copy" | "delete" | "purge" | "restore" | "folder"} action `folder` is an atomic rename of a folder.
+ * @property {string} from
+ * @property {string} [version] Of `from`.
+ * @property {string} [size]
+ * @property {string} [to]
+ * @property {string} [over] The version that `to` has before. Absent: the name is free.
+ * @property {string} [needs] A file that must still exist, because this step may remove its only other copy.
+ * @property {boolean} [isFinal] The user cannot get back what it deletes or replaces.
+ * @property {string} [made] Once it is done: the version that it has made.
+ * @property {string[]} [keys] Once a `folder` is done: its files. They are only counted.
+ */
+
+/** Steps for one file. Each runs only if the one before it has succeeded. @typedef {Step[]} Chain */
+
+/** @typedef {"both" | "replace" | "skip"} OnTaken */
+
+/**
+ * All files below a folder, as they are when their turn comes.
+ * @typedef {object} Tree
+ * @property {"move" | "copy" | "delete"} tree
+ * @property {string} from
+ * @property {string} [to]
+ * @property {OnTaken} [onTaken] Present in a merge.
+ * @property {string} [position] Of the listing on which the user has agreed to replace. Later versions stay.
+ * @property {boolean} [isFinal]
+ */
+
+/**
+ * @typedef {{method: "RestorePath", request: dfs.Methods["RestorePath"][0]}
+ *   | {method: "PurgeTrash", request: dfs.Methods["PurgeTrash"][0]}} Paged
+ */
+
+/** `vacated` ends the links and grants of a folder if no file is left in it. @typedef {{steps: Chain} | Tree | Paged | {vacated: string}} Item */
+
+/** A file that was skipped or has failed. `isWanted`: the user has chosen to skip it. @typedef {{path: string, why: string, isWanted?: boolean}} Problem */
+
+/**
+ * @typedef {object} Plan
+ * @property {string} title As in "Moving Photos".
+ * @property {string} verb As in "3 files moved".
+ * @property {Item[]} items
+ * @property {string} [outcome] What to say at the end, in place of the number of files.
+ * @property {number} [total] Of files. Otherwise they are counted.
+ * @property {string} [undoVerb] Present if its steps can be undone.
+ * @property {Plan} [undo] For work that has no steps.
+ * @property {Problem[]} [problems] Those that are known beforehand.
+ * @property {string[]} [warnings]
+ */
+
+/** An empty file with a folder's own name keeps that folder in existence. @param {{from: string, size?: string}} file */
+export const isMarker = ({ from, size = "0" }) => from.endsWith("/") && size === "0";
+
+/** @param {Item} item */
+export function pathOf(item) {
+  if ("steps" in item) return item.steps[0].from;
+  if ("method" in item) return item.request.path;
+  return "tree" in item ? item.from : item.vacated;
+}
+
+/** A rename stays in its bucket. @type {(verb: "move" | "copy", step: Omit<Step, "action"> & {to: string}) => Chain} */
+export function transfer(verb, step) {
+  const { from, version, size, to } = step;
+  if (verb === "copy") return [{ ...step, action: "copy" }];
+  if (from.split("/")[1] === to.split("/")[1]) return [{ ...step, action: "rename" }];
+  return [
+    { ...step, action: "copy" },
+    { action: "delete", from, version, size, needs: to },
+  ];
+}
+
+/** @param {Chain} chain Only the steps that were done. @returns {Item} */
+function inverse([{ action, from, version, size, to = from, over, made }, second]) {
+  if (action === "folder") return { tree: "move", from: to, to: from, onTaken: "skip" };
+  if (action === "delete") return { steps: [{ action: "copy", from, version, size, to: from }] };
+  const hasLeft = action === "rename" || Boolean(second);
+  const back = { from: to, version: made, size, to: from };
+  if (!over && hasLeft) return { steps: transfer("move", back) };
+  if (!over) return { steps: [{ action: "delete", from: to, version: made, size, needs: from }] };
+  if (isMarker({ from, size })) return { steps: transfer("copy", back) };
+  // A rename could take the replaced version along.
+  /** @type {Step} */
+  const replaced = { action: "copy", from: to, version: over, to, over: made, needs: from };
+  return { steps: [...(hasLeft ? transfer("copy", back) : []), replaced] };
+}
+
+/** @param {Chain} chain */
+export const isReversible = ([first]) => !first.isFinal;
+
+/** @param {string} path */
+const foldersOf = (path) => [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
+
+/** @param {Plan} plan @param {Chain[]} history @param {string[]} warnings @returns {Plan} */
+export function undoPlan(plan, history, warnings) {
+  if (plan.undo) return plan.undo;
+  const items = history.filter(isReversible).map(inverse).reverse();
+  const filled = new Set(history.flatMap(([{ action, to }]) => (to && action !== "folder" ? foldersOf(to) : [])));
+  for (const item of plan.items) {
+    if ("tree" in item && item.to && !item.onTaken && filled.has(item.to)) items.push({ vacated: item.to });
+  }
+  const problems = history
+    .filter((chain) => !isReversible(chain))
+    .map(([{ from, to }]) => ({
+      path: to ?? from,
+      why: to ? "It stays, because the file that it has replaced cannot be brought back." : "It cannot be restored.",
+    }));
+  return { title: `Undoing: ${plan.title}`, verb: plan.undoVerb ?? "undone", items, problems, warnings };
+}

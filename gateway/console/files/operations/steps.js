@@ -1,0 +1,77 @@
+// Carries out one step, and finds out whether a step whose response was lost has happened.
+import { ApiError, call, hasCode } from "../../lib/api.js";
+import { errorText } from "../../lib/format.js";
+import { firstPage, hasFiles, liveFile } from "./lookup.js";
+
+/** @import { Step } from "./plan.js" */
+
+const changed = () => new ApiError("version_mismatch", "it has changed");
+
+/** The file, or its delete marker. @param {string} path */
+async function head(path) {
+  const file = (await firstPage(path, { includeDeleted: true })).entries[0]?.file;
+  return file?.path === path ? file : null;
+}
+
+/** Returns the version that it has made. @param {Step} step @returns {Promise<string>} */
+export async function perform(step) {
+  const { action, from, version = "0", to, over = "0", needs } = step;
+  if (needs && !(await liveFile(needs))) throw new Error(`it was kept, because ${needs} is no longer there`);
+  switch (action) {
+    case "rename":
+      return (await call("Rename", { from, to, ifVersion: version, ifToVersion: over })).version;
+    case "copy":
+      return (await call("Copy", { from: { path: from, version }, to, ifVersion: over })).version;
+    case "delete":
+      return (await call("Delete", { file: { path: from }, ifVersion: version })).version;
+    case "purge":
+      // To the server, all delete markers have version 0.
+      if ((await head(from))?.version !== version) throw changed();
+      return (await call("Delete", { file: { path: from }, purge: true, ifVersion: "0" })).version;
+    case "restore": {
+      const deletion = { firstVersion: version, lastVersion: version };
+      const { restored, failed } = await call("RestorePath", { path: from, deletion });
+      if (failed.length) throw new ApiError(failed[0].code, failed[0].message);
+      if (!restored) throw changed();
+      return version;
+    }
+    case "folder": {
+      const { files, renamed, position } = await call("RenamePrefix", { from, to });
+      step.keys = renamed.length ? renamed.map(({ key }) => key) : Array(files).fill("");
+      return position;
+    }
+  }
+}
+
+/** @type {(one: dfs.FileInfo, other: dfs.FileInfo) => boolean} */
+const isSameContent = (one, other) =>
+  one.size === other.size &&
+  (one.contentHash
+    ? one.contentHash === other.contentHash
+    : Boolean(one.etag?.digest) && one.etag?.digest === other.etag?.digest);
+
+/** The version that the step has made, if the files look as it leaves them. @param {Step} step @returns {Promise<string | undefined>} */
+export async function outcomeOf({ action, from, version, size, to = from, over }) {
+  /** @param {unknown} isDone */
+  const doneIf = (isDone) => (isDone ? "0" : undefined);
+  if (action === "folder") return doneIf(!(await hasFiles(from)) && (await hasFiles(to)));
+  if (action === "purge") return doneIf(!(await head(from)));
+  if (action === "delete") return doneIf(!(await liveFile(from)));
+  const target = await liveFile(to);
+  if (!target || target.version === over) return undefined;
+  if (action === "restore") return target.version;
+  if (action === "rename") return target.size === size && !(await liveFile(from)) ? target.version : undefined;
+  // A delete may follow, so a size is not enough.
+  const source = await liveFile(from, version);
+  return source && isSameContent(source, target) ? target.version : undefined;
+}
+
+/** @param {Step} step @param {unknown} error */
+export function reasonFor({ action, from, to }, error) {
+  if (hasCode(error, "not_found"))
+    return action === "copy" && from === to ? "Its earlier content is no longer kept." : "It is no longer there.";
+  if (!hasCode(error, "version_mismatch", "already_exists")) return errorText(error);
+  const isTaken = hasCode(error, "already_exists") || String(error).includes("is taken");
+  if (!isTaken) return "It has changed meanwhile, and was left alone.";
+  return from === to ? "A newer file has its name, and was left alone." : `The name ${to} is taken.`;
+}
