@@ -1,6 +1,7 @@
 // Sends one file. A large one goes in parts, and a part that the cluster has with the same SHA-256 is not sent again.
-import { ApiError, account, call, hasCode, ignoring, queryString, request } from "../lib/api.js";
+import { ApiError, account, call, ignoring, queryString, request } from "../lib/api.js";
 import { sleep } from "../lib/state.js";
+import { isTransient } from "./operations/lookup.js";
 
 export const AT_ONCE = 3;
 /** Parts are whole chunks, so that equal content is still stored once. */
@@ -27,16 +28,31 @@ export async function put(query, body, { hash, signal } = {}) {
   return (await request(`/content?${queryString(query)}`, { method: "PUT", body, headers, signal })).json();
 }
 
-/** @template T @param {AbortSignal} signal @param {() => Promise<T>} work */
-async function retrying(signal, work) {
-  for (let tries = 1; ; tries++) {
-    signal.throwIfAborted();
+/** Aborted while uploads are paused. */
+let pausing = new AbortController();
+let resumed = Promise.withResolvers();
+export const isPaused = () => pausing.signal.aborted;
+
+/** A pause breaks off the parts that are on their way, so that it frees the line at once. @param {boolean} paused */
+export function setPaused(paused) {
+  if (paused) return pausing.abort();
+  if (!isPaused()) return;
+  resumed.resolve(null);
+  [pausing, resumed] = [new AbortController(), Promise.withResolvers()];
+}
+
+/** @template T @param {AbortSignal} canceled @param {(signal: AbortSignal) => Promise<T>} work */
+async function retrying(canceled, work) {
+  for (let tries = 1; ; ) {
+    while (isPaused()) await resumed.promise;
+    canceled.throwIfAborted();
+    const paused = pausing.signal;
     try {
-      return await work();
+      return await work(AbortSignal.any([canceled, paused]));
     } catch (error) {
-      if (tries === MAX_TRIES || !hasCode(error, "unavailable", "timeout", "overloaded", "unknown_outcome"))
-        throw error;
-      await sleep(Math.min(5000, 500 * tries));
+      if (paused.aborted) continue;
+      if (tries === MAX_TRIES || !isTransient(error)) throw error;
+      await sleep(Math.min(5000, 500 * tries++));
     }
   }
 }
@@ -98,13 +114,13 @@ async function beginOrResume({ path, file }) {
   return { uploadId, parts: [] };
 }
 
-/** @param {Source} source @param {AbortSignal} canceled @param {(bytes: number) => void} progress */
+/** @param {Source} source @param {AbortSignal} canceled @param {(bytes: number, wasStored: boolean) => void} progress */
 export async function sendFile(source, canceled, progress) {
   const { path, file, replace } = source;
   const failed = new AbortController();
   const signal = AbortSignal.any([canceled, failed.signal]);
   const partBytes = Math.max(2, Math.ceil(file.size / MAX_PARTS / CHUNK_BYTES)) * CHUNK_BYTES;
-  if (file.size <= partBytes) return withSlot(() => retrying(signal, () => sendWhole(source, signal)));
+  if (file.size <= partBytes) return withSlot(() => retrying(signal, (signal) => sendWhole(source, signal)));
 
   const ifVersion = versionToReplace(await retrying(signal, () => current(path)), replace);
   const { uploadId, parts } = await retrying(signal, () => beginOrResume(source));
@@ -115,9 +131,10 @@ export async function sendFile(source, canceled, progress) {
     const content = file.slice((part - 1) * partBytes, part * partBytes);
     const hash = await sha256(await content.arrayBuffer());
     const stored = parts.find(({ number, checksum }) => number === part && checksum?.value === hash)?.etag;
-    const send = () => put({ path, upload: uploadId, part }, content, { hash, signal });
+    /** @param {AbortSignal} signal */
+    const send = (signal) => put({ path, upload: uploadId, part }, content, { hash, signal });
     digests[part - 1] = (stored ?? (await retrying(signal, send))).digest;
-    progress(content.size);
+    progress(content.size, Boolean(stored));
   };
   let begun = 0;
   const work = async () => {

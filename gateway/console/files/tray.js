@@ -1,52 +1,86 @@
 // What the user sees of uploads: those of this tab, and those that were left unfinished.
+import { h } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { account, call } from "../lib/api.js";
-import { bytes, date, plural } from "../lib/format.js";
+import { bytes, date, duration, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { bucketOf, keyOf, nameOf } from "../lib/route.js";
+import { bucketOf, keyOf, nameOf, parentOf } from "../lib/route.js";
 import { useLoad, useStore } from "../lib/state.js";
-import { report } from "../ui/overlays.js";
+import { closeDialog, openDialog, report } from "../ui/overlays.js";
 import { button, iconButton, meter, notice, userText } from "../ui/widgets.js";
-import { resumeKey } from "./transfer.js";
-import { clearUploads, enqueue, uploads } from "./uploads.js";
+import { termsOf } from "./operations/lookup.js";
+import { problemList } from "./operations/problems.js";
+import { isPaused, resumeKey } from "./transfer.js";
+import { clearUploads, enqueue, pauseUploads, resolveConflicts, uploads } from "./uploads.js";
 
 const MAX_SHOWN = 5;
 
-/** @type {(title: string, list: import("./uploads.js").Upload[], withReason: boolean) => import("../lib/html.js").Children} */
-const summary = (title, list, withReason) => [
-  html`<strong>${plural(list.length, "file")} ${title}</strong>`,
-  list
-    .slice(0, MAX_SHOWN)
-    .map(({ path, error }) => html`<p>${userText(nameOf(path))}${withReason && `: ${error}`}</p>`),
-];
+function Progress() {
+  const { running, sentBytes, totalBytes, rate } = uploads.value;
+  const [, tick] = useState({});
+  useEffect(() => {
+    const timer = setInterval(() => tick({}), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  const speed = isPaused() ? 0 : rate.bytesPerSecond(performance.now());
+  const leftMs = Math.max(1000, ((totalBytes - sentBytes) / speed) * 1000);
+  return html`
+    ${meter("Uploaded", sentBytes, totalBytes)}
+    <small class="upload-figures">
+      ${bytes(sentBytes)} of ${bytes(totalBytes)}${speed > 0 && ` · ${bytes(speed)}/s · ${duration(leftMs)} left`}
+    </small>
+    ${[...running].map(({ path }) => html`<small class="upload-name">${userText(nameOf(path))}</small>`)}`;
+}
+
+/** Replace is offered only together with what it means in their buckets. */
+function Conflicts() {
+  const { conflicts } = uploads.value;
+  const folders = [...new Map(conflicts.map(({ path }) => [bucketOf(path), parentOf(path)]))];
+  const buckets = folders.map(([bucket]) => bucket);
+  const { data } = useLoad(() => Promise.all(folders.map(([, folder]) => termsOf(folder))), buckets);
+  const terms = data?.find(({ isFinal }) => isFinal) ?? data?.[0];
+  return problemList(
+    "warn",
+    "already there",
+    conflicts,
+    terms && html`<p>${terms.onReplace}</p>`,
+    button("Keep both", () => resolveConflicts("both")),
+    button("Replace", () => resolveConflicts("replace"), { disabled: !terms, kind: terms?.isFinal ? "danger" : "" }),
+    button("Skip", () => resolveConflicts("skip")),
+  );
+}
+
+/** @param {number} left */
+function askToCancel(left) {
+  const cancel = () => {
+    clearUploads();
+    closeDialog();
+  };
+  const body = html`
+    <p>${plural(left, "file")} will not be uploaded. What has arrived stays.</p>
+    <div class="row end">${button("Keep uploading", closeDialog)}${button("Cancel uploads", cancel, { kind: "danger" })}</div>`;
+  openDialog("Cancel the uploads?", body);
+}
 
 export function UploadTray() {
-  const { waiting, running, conflicts, failures, done, sentBytes, totalBytes } = useStore(uploads);
+  const { waiting, running, conflicts, failures, skipped, done } = useStore(uploads);
   const left = waiting.length + running.size;
-  if (!(left + done + conflicts.length + failures.length)) return null;
+  if (!(left + done + conflicts.length + failures.length + skipped.length)) return null;
+  const paused = isPaused();
   const outcome = done ? `${plural(done, "file")} uploaded` : "Uploads";
-  const replace = () => enqueue(conflicts.splice(0).map((upload) => ({ ...upload, replace: true })));
-  const skip = () => conflicts.splice(0) && enqueue([]);
+  const title = left ? `${paused ? "Paused:" : "Uploading"} ${plural(left, "file")}` : outcome;
+  const pause = iconButton(paused ? "play" : "pause", `${paused ? "Resume" : "Pause"} uploads`, () =>
+    pauseUploads(!paused),
+  );
+  const close = left
+    ? iconButton("close", "Cancel uploads", () => askToCancel(left + conflicts.length))
+    : iconButton("close", "Close uploads", clearUploads);
+  const retry = button("Retry", () => enqueue(failures.splice(0)));
   return html`
     <aside class="tray stack" aria-label="Uploads">
-      <div class="row spread">
-        <strong role="status">${left ? `Uploading ${plural(left, "file")}` : outcome}</strong>
-        ${iconButton("close", left ? "Cancel uploads" : "Close uploads", clearUploads)}
-      </div>
-      ${
-        left > 0 &&
-        html`
-        ${meter("Uploaded", sentBytes, totalBytes)}<small>${bytes(sentBytes)} of ${bytes(totalBytes)}</small>
-        ${[...running].map(({ path }) => html`<small>${userText(nameOf(path))}</small>`)}`
-      }
-      ${conflicts.length > 0 && notice("warn", summary("already there", conflicts, false), button("Skip", skip), button("Replace", replace))}
-      ${
-        failures.length > 0 &&
-        notice(
-          "bad",
-          summary("failed", failures, true),
-          button("Retry", () => enqueue(failures.splice(0))),
-        )
-      }
+      <div class="operation-title"><strong role="status">${title}</strong>${left > 0 && pause}${close}</div>
+      ${left > 0 && h(Progress, null)}${conflicts.length > 0 && h(Conflicts, null)}
+      ${problemList("bad", "failed", failures, retry)}${problemList("plain", "skipped", skipped)}
     </aside>`;
 }
 
