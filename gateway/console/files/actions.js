@@ -23,7 +23,7 @@ export { download, retention };
 /** @param {Entry[]} entries */
 export const describe = (entries) => (entries.length === 1 ? entries[0].name : plural(entries.length, "item"));
 
-/** Older servers tell no rights. @type {(entries: Entry[], rights?: dfs.Rights) => import("../ui/menu.js").MenuItems} */
+/** Older servers tell no rights. @type {(entries: Entry[], rights?: dfs.Rights) => import("../ui/menu.js").MenuItem[]} */
 export function actionItems(entries, rights) {
   /** @param {(keyof dfs.Rights)[]} needed */
   const may = (...needed) => needed.every((right) => !rights || rights[right]);
