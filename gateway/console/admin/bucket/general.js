@@ -1,0 +1,137 @@
+// Redundancy, history and usage of a bucket.
+import { call, isAdmin } from "../../lib/api.js";
+import { bytes, capitalized, count, DAY_MS, duration, plural, policyName, shown } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { field, select } from "../../ui/forms.js";
+import { formDialog } from "../../ui/overlays.js";
+import { picker } from "../../ui/picker.js";
+import { button, card, facts, notice } from "../../ui/widgets.js";
+import { editQuota, usageMeter } from "../quota.js";
+import { reviewDialog } from "../review.js";
+import { askToDelete } from "./remove.js";
+
+const VERSIONING = {
+  VERSIONING_UNSPECIFIED: "Off",
+  VERSIONING_OFF: "Off",
+  VERSIONING_ON: "On",
+  VERSIONING_SUSPENDED: "Suspended",
+};
+
+/** @param {dfs.Bucket} bucket */
+function editHistory({ name, keepMs, versioning, objectLock }) {
+  const other = versioning === "VERSIONING_ON" ? "VERSIONING_SUSPENDED" : "VERSIONING_ON";
+  const days = { type: "number", min: 0, step: "any", required: true, defaultValue: Number(keepMs) / DAY_MS };
+  /** @param {string} days */
+  const inMs = (days) => Math.round(Number(days) * DAY_MS);
+  reviewDialog(`History of ${name}`, {
+    action: "Save",
+    fields: [
+      field("Trash retention in days", "days", days, "Deleted files and replaced versions are kept for this long."),
+      !objectLock && [
+        select("Versioning", "switched", [
+          ["", VERSIONING[versioning]],
+          ["yes", VERSIONING[other]],
+        ]),
+        html`<small>Versioning keeps every version until it is deleted for good.</small>`,
+      ],
+    ],
+    review: ({ days, switched }) => [
+      inMs(days) < Number(keepMs) &&
+        `Without versioning, what is deleted or replaced from now on is gone for good ${inMs(days) ? `after ${duration(inMs(days))}` : "at once"}.`,
+      switched &&
+        VERSIONING[versioning] === "Off" &&
+        "While the bucket has files, versioning can be suspended, but not turned off again. All versions count for the quota.",
+      switched &&
+        other === "VERSIONING_SUSPENDED" &&
+        "The versions that exist stay. New ones are kept only for the trash retention after they are replaced or deleted.",
+    ],
+    submit: ({ days, switched }) =>
+      call("SetBucket", {
+        name,
+        keepMs: inMs(days) === Number(keepMs) ? undefined : String(inMs(days)),
+        versioning: switched ? other : undefined,
+      }),
+  });
+}
+
+/** @param {string} typed @returns {Partial<dfs.Policy>} */
+function policyOf(typed) {
+  const [, first, parity] = typed.replace(/\s/g, "").match(/^([1-9]\d?)(?:\+([1-9])|copy|copies)?$/i) ?? [];
+  if (!first) throw new Error("choose a number of copies such as 3, or an erasure code such as 4+2");
+  return parity ? { dataShards: Number(first), parityShards: Number(parity) } : { target: Number(first) };
+}
+
+/** @param {Partial<dfs.Policy> | undefined} policy */
+const failuresSurvived = (policy) => policy?.parityShards || (policy?.target ?? 1) - 1;
+
+const CHOICES = ["2 copies", "3 copies", "4 copies", "2+1", "2+2", "4+2", "6+3", "8+3", "16+4"].map((value) => {
+  const policy = policyOf(value);
+  const [data, spare] = [policy.dataShards ?? 1, failuresSurvived(policy)];
+  const space = Number((1 + spare / data).toFixed(2));
+  return { value, detail: `${space}× the space, survives ${spare} of ${data + spare} disks` };
+});
+
+/** Shows the cluster's estimate before anything changes. @param {dfs.Bucket} bucket */
+function editRedundancy({ name, policy: now }) {
+  formDialog(`Redundancy of ${name}`, {
+    action: "Review",
+    fields: picker("Copies or erasure code", "typed", {
+      choices: CHOICES,
+      required: true,
+      defaultValue: policyName(now).replace("Erasure ", ""),
+      hint: "An erasure code takes less space than copies, and needs more disks. You can type another one.",
+    }),
+    async submit({ typed }) {
+      const policy = policyOf(typed);
+      const { estimate } = await call("SetBucket", { name, dryRun: policy });
+      const isWeaker = failuresSurvived(policy) < failuresSurvived(now);
+      const fields = [
+        estimate &&
+          facts({
+            Redundancy: policyName(estimate.policy),
+            "On disk now": bytes(estimate.bytesNow),
+            "On disk afterwards": bytes(estimate.bytesAfter),
+            "Survives the loss of": plural(estimate.nodesMayFail, "disk"),
+          }),
+        isWeaker && notice("warn", `This survives fewer failures than ${policyName(now)}, also for the stored files.`),
+        estimate?.warnings.map((warning) => notice("warn", capitalized(shown(warning)))),
+      ];
+      const submit = () => call("SetBucket", { name, policy });
+      formDialog(`Convert ${name}`, { action: "Convert", danger: isWeaker, fields, submit });
+    },
+  });
+}
+
+/** @param {{bucket: dfs.Bucket}} props */
+export function General({ bucket }) {
+  const { name, usage, conversion } = bucket;
+  const redundancy = [
+    bucket.codingObstacles.map(({ message }) => notice("warn", capitalized(shown(message)))),
+    facts({
+      "Stored as": policyName(bucket.policy),
+      Conversion: conversion ? `${count(conversion.filesDone)} of ${plural(conversion.files, "file")}` : "None running",
+    }),
+  ];
+  const history = facts({
+    "Trash retention": bucket.keepMs === "0" ? "None" : duration(bucket.keepMs),
+    Versioning: VERSIONING[bucket.versioning] + (bucket.objectLock ? ", with Object Lock" : ""),
+  });
+  const used = facts({
+    Size: usageMeter(usage),
+    Files: count(usage?.stored?.files ?? 0) + (usage?.quota?.files ? ` of ${count(usage.quota.files)}` : ""),
+    "Trash and older versions": bytes(usage?.kept?.bytes ?? 0),
+    "Unfinished uploads": bytes(usage?.uploads?.bytes ?? 0),
+  });
+  const removal = html`<p class="padded muted">A bucket can be deleted once it has no files.</p>`;
+  return [
+    usage && card("Usage", used, isAdmin() && button("Set quota", () => editQuota({ bucket: name }, usage.quota))),
+    card("History", history, usage && button("Change", () => editHistory(bucket))),
+    card("Redundancy", redundancy, usage && button("Change", () => editRedundancy(bucket))),
+    usage &&
+      card(
+        "Delete",
+        removal,
+        button("Delete bucket", () => askToDelete(name), { icon: "trash" }),
+      ),
+  ];
+}
