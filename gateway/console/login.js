@@ -1,9 +1,13 @@
-// Logging in and out.
-import { account, call, ignoring, options, request, session } from "./lib/api.js";
+// Logging in, also by an invitation, and logging out.
+import { account, call, hasCode, ignoring, options, request, session } from "./lib/api.js";
+import { shown } from "./lib/format.js";
 import { html } from "./lib/html.js";
+import { href, replaceRoute } from "./lib/route.js";
 import { useTitle } from "./lib/state.js";
 import { field, form } from "./ui/forms.js";
 import { notice } from "./ui/widgets.js";
+
+const MIN_PASSWORD_LENGTH = 12;
 
 let formerUser = "";
 
@@ -43,7 +47,7 @@ export function Login({ failure }) {
       field("User name", "user", { required: true, autocomplete: "username", autofocus: true }),
       field("Password", "password", { required: true, type: "password", autocomplete: "current-password" }),
     ],
-    submit: ({ user, password }) => session("password", { user: user.trim(), password }).then(enter),
+    submit: ({ user, password }) => session("password", { user: user.trim().toLowerCase(), password }).then(enter),
   });
   return html`
     <main class="login stack">
@@ -53,5 +57,54 @@ export function Login({ failure }) {
       ${formerUser && notice("warn", "Your session has ended. Log in to go on.")}
       ${providerButtons(false)}${options.providers.length > 0 && html`<p class="divider muted">or</p>`}
       ${byPassword}
+    </main>`;
+}
+
+export function newPasswordFields(autofocus = false) {
+  const look = { type: "password", required: true, autocomplete: "new-password" };
+  return [
+    field("New password", "password", { ...look, autofocus }, `At least ${MIN_PASSWORD_LENGTH} characters.`),
+    field("Repeat it", "again", look),
+  ];
+}
+
+/** @param {Record<string, string>} values */
+export function newPasswordOf({ password, again }) {
+  if (password !== again) throw new Error("the two passwords differ");
+  return password;
+}
+
+/** The user's only bucket, or else the list of all. @param {string} user */
+async function homeOf(user) {
+  const { buckets } = await call("ListBuckets", {}).catch(() => ({ buckets: [] }));
+  const own = buckets.filter(({ ownerName }) => ownerName === user);
+  return own.length === 1 ? href("files", `/${own[0].name}/`) : href("buckets");
+}
+
+/** Both come from the link, so `user` may be any text. @param {{user: string, token: string}} props */
+export function Invitation({ user, token }) {
+  useTitle("Choose a password");
+  const choose = form({
+    action: "Save and log in",
+    fields: [
+      field("User name", "user", { value: shown(user), readonly: true, autocomplete: "username" }),
+      newPasswordFields(true),
+    ],
+    async submit(values) {
+      await session("password", { user, password: newPasswordOf(values), invitation: token }).catch((error) => {
+        if (!hasCode(error, "unauthenticated")) throw error;
+        throw new Error("this link was used, has expired or was withdrawn: ask your administrator for a new one");
+      });
+      replaceRoute(await homeOf(user));
+      await enter();
+    },
+  });
+  return html`
+    <main class="login stack">
+      <img src="/assets/logo.svg" alt="" width="44" height="44" />
+      <h1>Welcome to Distribute</h1>
+      <p class="muted">Choose the password with which you will log in.</p>
+      ${choose}
+      <a href="/">I have a password already</a>
     </main>`;
 }

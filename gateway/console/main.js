@@ -4,7 +4,7 @@ import { account, ignoring, options, renew, session } from "./lib/api.js";
 import { errorText } from "./lib/format.js";
 import { replaceRoute } from "./lib/route.js";
 import { useStore } from "./lib/state.js";
-import { enter, Login } from "./login.js";
+import { enter, Invitation, Login } from "./login.js";
 import { Shell } from "./shell.js";
 
 /** Images and downloads cannot retry with a new token, so the cookie is kept fresh. A token lasts 15 minutes. */
@@ -22,6 +22,15 @@ async function finishLogin() {
   }
 }
 
+/** Takes the token out of the address bar and of the history. */
+function takeInvitation() {
+  if (!location.hash.startsWith("#invite=")) return null;
+  const link = new URLSearchParams(location.hash.slice(1));
+  replaceRoute("");
+  return { token: link.get("invite") ?? "", user: link.get("user") ?? "" };
+}
+
+let invitation = takeInvitation();
 let failure = "";
 /** @param {unknown} error */
 const remember = (error) => {
@@ -30,18 +39,20 @@ const remember = (error) => {
 await finishLogin().catch(remember);
 await Promise.all([
   session("options").then((found) => Object.assign(options, found), remember),
-  enter().catch(ignoring("unauthenticated")).catch(remember),
+  // An invitation is for its own user, whoever is logged in.
+  invitation || enter().catch(ignoring("unauthenticated")).catch(remember),
 ]);
 
 // If this fails, the next call says why.
 const keepFresh = () => account.value?.byLogin && renew().catch(() => {});
 keepFresh();
 setInterval(keepFresh, RENEW_MS);
-addEventListener("hashchange", () => location.hash.startsWith("#code=") && location.reload());
+addEventListener("hashchange", () => /^#(code|invite)=/.test(location.hash) && location.reload());
 
 function App() {
   const user = useStore(account);
-  if (user) failure = "";
-  return user ? h(Shell, { user }) : h(Login, { failure });
+  if (!user) return invitation ? h(Invitation, invitation) : h(Login, { failure });
+  [failure, invitation] = ["", null];
+  return h(Shell, { user });
 }
 render(h(App, null), document.body);

@@ -1,35 +1,26 @@
-// API keys, S3 keys and the password: the user's own, or for an administrator those of `?user=`.
-import { accessHint, accessName, accessSelect } from "../files/access.js";
+// The password, S3 keys and API keys: the user's own, or for an administrator those of `?user=`.
+import { h } from "preact";
 import { account, call } from "../lib/api.js";
 import { DAY_MS, date, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { providerButtons } from "../login.js";
+import { accessHint, accessName, accessSelect } from "../sharing/access.js";
 import { expirySelect, field } from "../ui/forms.js";
-import { copyField, formDialog, openDialog, toast } from "../ui/overlays.js";
+import { formDialog } from "../ui/overlays.js";
 import { button, card, emptyState, notice, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
+import { namesField, namesOf } from "./fields.js";
+import { changePassword, isSelf, passwordProof } from "./password.js";
+import { showApiKey, showS3Key } from "./secrets.js";
 
 /** @typedef {dfs.ApiKeyInfo | dfs.S3KeyInfo} Key */
 
-/** @param {string} user */
-const isSelf = (user) => user === account.value?.name;
-
-/** @param {string} user */
-const passwordProof = (user) =>
-  isSelf(user) &&
-  !account.value?.oidcIssuer &&
-  field("Your current password", "current", {
-    type: "password",
-    autocomplete: "current-password",
-    required: account.value?.byLogin,
-  });
-
-/** @type {(title: string, secrets: Record<string, string>) => void} */
-export const showSecrets = (title, secrets) =>
-  openDialog(title, [
-    Object.entries(secrets).map(([label, value]) => copyField(label, value)),
-    notice("warn", "Copy this now: it cannot be shown again."),
-  ]);
+/** Suggests one page of buckets. Others can be typed. */
+function BucketsField() {
+  const buckets = useLoad(() => call("ListBuckets", {}), []).data?.buckets ?? [];
+  const choices = buckets.map(({ name }) => name);
+  return namesField("Only these buckets (optional)", "buckets", { choices, placeholder: "Choose a bucket" });
+}
 
 /** @param {string} user @param {"S3" | "API"} kind */
 function createKey(user, kind) {
@@ -39,37 +30,21 @@ function createKey(user, kind) {
       field("Label", "label", { required: true, placeholder: "Laptop backup" }),
       accessSelect([0, "All rights of the user"]),
       accessHint(),
-      field("Only these buckets (optional)", "names", {}, "Separate names with commas."),
+      h(BucketsField, null),
       expirySelect(90),
       account.value?.byLogin && passwordProof(user),
     ],
-    async submit({ label, actions, names, days, current }) {
-      const buckets = names.split(/[\s,]+/).filter(Boolean);
+    async submit(values) {
       const terms = {
         user,
-        label,
-        buckets,
-        current,
-        actions: Number(actions),
-        lifetimeMs: String(Number(days) * DAY_MS),
+        label: values.label,
+        buckets: namesOf(values, "buckets"),
+        current: values.current,
+        actions: Number(values.actions),
+        lifetimeMs: String(Number(values.days) * DAY_MS),
       };
-      if (kind === "API") return showSecrets("Key created", { "API key": (await call("CreateApiKey", terms)).apiKey });
-      const { accessKey, secretKey } = await call("CreateS3Key", terms);
-      showSecrets("Key created", { "Access key": accessKey, "Secret key": secretKey });
-    },
-  });
-}
-
-/** @param {string} user */
-function setPassword(user) {
-  const fresh = { type: "password", required: true, autocomplete: "new-password" };
-  formDialog(`Password of ${user}`, {
-    action: "Save",
-    fields: [passwordProof(user), field("New password", "password", fresh), field("Repeat it", "again", fresh)],
-    async submit({ password, again, current }) {
-      if (password !== again) throw new Error("the two passwords differ");
-      await call("SetPassword", { user, password, current });
-      toast("Password set");
+      if (kind === "API") showApiKey("Key created", (await call("CreateApiKey", terms)).apiKey);
+      else showS3Key(await call("CreateS3Key", terms));
     },
   });
 }
@@ -104,20 +79,27 @@ const keyTable = ({ keys }) =>
       ])
     : emptyState("key", "No keys yet", "Give each program its own key, so that you can revoke it alone.");
 
+/** @param {string} user */
+const passwordCard = (user) =>
+  card(
+    "Password",
+    html`<p class="padded muted">A new password ends your other sessions, and the links that you made in the console.</p>`,
+    button("Change password", () => changePassword(user), { icon: "lock" }),
+  );
+
 /** @param {import("../lib/route.js").Route} route */
 export function Keys({ query }) {
   const user = query.user ?? account.value?.name;
   const s3 = useLoad(() => call("ListS3Keys", { user }), [user]);
   const api = useLoad(() => call("ListApiKeys", { user }), [user]);
-  const isFederated = isSelf(user) && account.value?.oidcIssuer;
+  const login = account.value?.oidcIssuer
+    ? notice("plain", "To create a key, log in again first. That counts for five minutes.", providerButtons(true))
+    : passwordCard(user);
   return [
-    pageHeader(
-      isSelf(user) ? "Keys" : ["Keys of ", userText(user)],
-      "Credentials for S3 tools, dfsctl and the SDK",
-      !isFederated && button("Set password", () => setPassword(user)),
-    ),
-    isFederated &&
-      notice("plain", "To create a key, log in again first. That counts for five minutes.", providerButtons(true)),
+    isSelf(user)
+      ? pageHeader("Account", "How you log in, and the keys of your programs")
+      : pageHeader(["Keys of ", userText(user)], "Credentials for S3 tools, dfsctl and the SDK"),
+    isSelf(user) && login,
     card(
       "S3 keys",
       whenLoaded(s3, keyTable),

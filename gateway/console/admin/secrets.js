@@ -1,0 +1,37 @@
+// The dialogs that show a new key, this once.
+import { options } from "../lib/api.js";
+import { html } from "../lib/html.js";
+import { copyField, openDialog, report } from "../ui/overlays.js";
+import { tabPanels } from "../ui/tabs.js";
+import { button, notice } from "../ui/widgets.js";
+import { textArea } from "./fields.js";
+import { clientSettings } from "./s3-settings.js";
+
+const once = () => notice("warn", "Copy this now: it cannot be shown again.");
+
+/** @type {(title: string, apiKey: string) => void} */
+export const showApiKey = (title, apiKey) => openDialog(title, [copyField("API key", apiKey), once()]);
+
+/** @param {ReturnType<typeof clientSettings>["aws"]} settings */
+function settingsPanel({ file, lines, command, caFlag }) {
+  const text = `${lines.join("\n")}\n`;
+  const copy = () => report(navigator.clipboard.writeText(text), "Copied");
+  return html`
+    ${textArea(`Add this to ${file}`, "", text, { readonly: true, rows: lines.length + 1, wrap: "off" })}
+    <div class="row end">${button("Copy settings", copy, { icon: "copy" })}</div>
+    ${copyField("Then try", command)}
+    <small>If the certificate is not trusted, get the cluster's ca.pem from an administrator and add ${caFlag} ca.pem.</small>`;
+}
+
+/** @param {dfs.S3KeyInfo} key */
+export function showS3Key(key) {
+  const { aws, rclone } = clientSettings(key, options);
+  const plain = [
+    copyField("Access key", key.accessKey),
+    copyField("Secret key", key.secretKey),
+    copyField("Endpoint", options.s3Url),
+    copyField("Region", options.s3Region),
+  ];
+  const panels = { Key: plain, aws: settingsPanel(aws), rclone: settingsPanel(rclone) };
+  openDialog("Key created", [tabPanels("Settings for", panels), once()]);
+}
