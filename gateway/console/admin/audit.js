@@ -1,4 +1,5 @@
-// Searches an audit log, newest first. The log is read forwards, so this goes back through it in windows.
+// Searches the audit log. The URL has the filters, and the cursor.
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { PAGE_ROWS } from "../files/listing.js";
 import { call } from "../lib/api.js";
 import { count, date } from "../lib/format.js";
@@ -6,92 +7,168 @@ import { html } from "../lib/html.js";
 import { href } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { field, form, select } from "../ui/forms.js";
-import { badge, emptyState, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
+import { menuButton } from "../ui/menu.js";
+import { picker } from "../ui/picker.js";
+import { badge, button, emptyState, notice, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
+import { jobDialog } from "./audit/job.js";
+import { readAudit } from "./audit/read.js";
+import { codeName, flatRecord, operationName, whatHappened } from "./audit/record.js";
+import { verifyAudit } from "./audit/verify.js";
+import { allPrincipals, namesIn } from "./principals.js";
 
-const MAX_WINDOW = 20_000;
+/** @import { FlatRecord } from "./audit/record.js" */
+/** @typedef {Record<string, string>} Query */
+
 /** Then the user decides whether to search on. */
-const MAX_WINDOWS = 30;
+const MAX_WINDOWS = 40;
 
-/** `cursor` is the number of the record before which to search. @param {Record<string, string>} query @param {AbortSignal} signal */
-async function search({ member, user, path, operation, cursor }, signal) {
-  const filter = { user, operation, path: path?.replace(/^(dfs:)?\/*/, "/").replace(/^\/[^/]+$/, "$&/") };
-  let before = Number(cursor ?? (await call("ReadAudit", { member, last: "1" })).end);
-  /** @type {dfs.AuditEntry[]} */
-  let entries = [];
-  for (let round = 0; before > 1 && entries.length <= PAGE_ROWS && round < MAX_WINDOWS; round++) {
-    const start = Math.max(1, before - Math.min(MAX_WINDOW, 2 * PAGE_ROWS * 4 ** round));
-    const found = [];
-    for (let [next, place] = [start, "0"]; next < before; ) {
-      signal.throwIfAborted();
-      const page = await call("ReadAudit", { member, filter, next: String(next), place });
-      found.push(...page.entries.filter(({ number }) => Number(number) < before));
-      if (Number(page.next) <= next) break;
-      [next, place] = [Number(page.next), page.place];
-    }
-    entries = entries.concat(found.reverse());
-    before = start;
-  }
-  if (entries.length > PAGE_ROWS) before = Number(entries[PAGE_ROWS - 1].number);
-  return { entries: entries.slice(0, PAGE_ROWS), older: before > 1 ? String(before) : "" };
+/** @type {[string, string][]} */
+const KINDS = [
+  ["", "Changes"],
+  ["all", "Everything"],
+  ["refused", "Refusals"],
+  ["events", "Security events"],
+];
+
+/** In the browser's time zone. @param {string | undefined} day @param {string} time */
+function moment(day, time) {
+  if (!day) return undefined;
+  const unixMs = new Date(`${day}T${time}`).getTime();
+  if (Number.isNaN(unixMs)) throw new Error(`“${day}” is no date`);
+  // 0 would mean no limit.
+  return String(Math.max(1, unixMs));
 }
 
-function address(base64 = "") {
-  const octets = [...atob(base64)].map((octet) => octet.charCodeAt(0));
-  if (octets.length <= 4) return octets.join(".");
-  return octets.flatMap((high, index) => (index % 2 ? [] : (high * 256 + octets[index + 1]).toString(16))).join(":");
+/** @param {Query} query @returns {Promise<import("./audit/read.js").Search>} */
+async function searchOf({ show, from, to, user, operation, path }) {
+  const filter = {
+    fromUnixMs: moment(from, "00:00"),
+    toUnixMs: moment(to, "23:59:59.999"),
+    user,
+    operation,
+    path: path?.replace(/^(dfs:)?\/*/, "/").replace(/^\/[^/]+$/, "$&/"),
+    refused: show === "refused",
+    events: show === "events",
+  };
+  const members = show ? (await call("ListMembers", {})).members.map(({ name }) => name) : [];
+  return { members: ["", ...members], filter };
 }
 
-/** @param {dfs.AuditEntry} entry */
-function outcome({ record }) {
-  if (record?.event) return badge(record.event, "warn");
-  return record?.error
-    ? badge(Number(record.count) > 1 ? `Refused ${count(record.count)}×` : "Refused", "bad")
-    : badge("Done", "ok");
-}
-
-/** @param {dfs.AuditEntry} entry */
-const operation = ({ record }) => html`
-  <strong>${userText(record?.asked?.operation ?? "")}</strong> ${userText(record?.asked?.path ?? "")}
-  <small>${userText(record?.asked?.details ?? "")}</small>`;
-
-/** @param {import("../lib/route.js").Route} route */
-export function Audit({ query }) {
-  const members = useLoad(() => call("ListMembers", {}), []).data?.members ?? [];
-  /** @type {[string, string][]} */
-  const logs = members.map(({ name }) => [name, `Reads and refusals on ${name}`]);
+/** @param {{query: Query}} props */
+function Filters({ query }) {
+  const users = namesIn(useLoad(allPrincipals, []).data ?? [], false);
+  const operations = useLoad(() => call("ListAuditOperations", {}), []).data?.operations ?? [];
+  const box = useRef(/** @type {HTMLElement | null} */ (null));
+  // After Back, the fields say what is shown.
+  useLayoutEffect(() => box.current?.querySelector("form")?.reset(), [query]);
+  /** @param {string} typed */
+  const operationChoices = async (typed) =>
+    operations
+      .filter((name) => `${operationName(name)} ${name}`.toLowerCase().includes(typed.toLowerCase()))
+      .map((name) => ({ value: operationName(name) }))
+      .sort((one, other) => one.value.localeCompare(other.value));
+  /** @param {string} typed */
+  const operationOf = (typed) => {
+    const spellings = (/** @type {string} */ name) => [name.toLowerCase(), operationName(name).toLowerCase()];
+    const found = [...operations, query.operation ?? "", ""].find((name) =>
+      spellings(name).includes(typed.toLowerCase()),
+    );
+    if (found === undefined) throw new Error("choose an operation from the list");
+    return found;
+  };
   const filters = form({
     action: "Search",
     inline: true,
     fields: [
-      select("Log", "member", [["", "Changes"], ...logs], query.member),
-      field("User", "user", { defaultValue: query.user }),
-      field("Path", "path", { defaultValue: query.path, placeholder: "/bucket/folder/" }),
-      field("Operation", "operation", { defaultValue: query.operation, placeholder: "Such as Delete" }),
+      select("Show", "show", KINDS, query.show ?? ""),
+      field("From", "from", { type: "date", defaultValue: query.from ?? "" }),
+      field("To", "to", { type: "date", defaultValue: query.to ?? "" }),
+      picker("User", "user", {
+        choices: [...users, "(anonymous)"].map((value) => ({ value })),
+        defaultValue: query.user,
+        placeholder: "Anyone",
+      }),
+      picker("Operation", "operation", {
+        choices: operationChoices,
+        defaultValue: operationName(query.operation ?? ""),
+        placeholder: "Any",
+      }),
+      field("Path", "path", { defaultValue: query.path ?? "", placeholder: "/bucket/folder/" }),
     ],
-    submit: ({ member, user, path, operation }) =>
-      location.assign(href("audit", "", { member, user: user.trim(), path: path.trim(), operation: operation.trim() })),
+    submit({ show, from, to, user, operation, path }) {
+      if (from && to && from > to) throw new Error("the first day is after the last one");
+      const named = { user: user.trim().toLowerCase(), operation: operationOf(operation.trim()), path: path.trim() };
+      location.assign(href("audit", "", { show, from, to, ...named }));
+    },
   });
-  const list = whenLoaded(
-    useLoad((signal) => search(query, signal), [query]),
-    ({ entries, older }) => [
-      entries.length
-        ? table(entries, ({ number }) => number, [
-            ["Time", ({ record }) => date(record?.unixMs ?? 0), "wide"],
-            ["User", ({ user, record }) => userText(user || record?.nodeId || "")],
-            ["Operation", operation, "grow"],
-            ["Address", ({ record }) => address(record?.asked?.address), "wide"],
-            ["Result", outcome],
-          ])
-        : emptyState(
-            "search",
-            "No matching records",
-            older ? "The next page searches further back." : "Try fewer filters, or another log.",
-          ),
-      pager(
-        query.cursor && href("audit", "", { ...query, cursor: "" }),
-        older && href("audit", "", { ...query, cursor: older }),
-      ),
-    ],
+  return html`<div ref=${box} class="admin-filters">${filters}</div>`;
+}
+
+/** @param {FlatRecord} record */
+function outcome({ event, result, count: times }) {
+  if (event) return badge("Security event", "warn");
+  if (result === "ok") return badge("Done", "ok");
+  return [badge(times > 1 ? `Refused ${count(times)}×` : "Refused", "bad"), html`<small>${codeName(result)}</small>`];
+}
+
+/** @param {FlatRecord} record */
+const what = (record) => html`
+  <strong title=${record.operation}>${userText(whatHappened(record))}</strong> ${userText(record.path)}
+  <small>${userText(record.details)}</small>
+  <small class="admin-narrow">${userText(record.user || record.server)} · ${date(record.unix_ms)}</small>`;
+
+/** @param {Query} query @param {Awaited<ReturnType<typeof readAudit>>} found */
+function results(query, { entries, older, missing }) {
+  const everything = href("audit", "", { ...query, show: "all", cursor: "" });
+  const nothing = older
+    ? emptyState("search", "No matching records so far", "The next page searches further back.")
+    : emptyState(
+        "search",
+        "No matching records",
+        query.show ? "Try fewer filters." : "Only changes were searched, not reads or refusals.",
+        !query.show && html`<a class="button" href=${everything}>Search everything</a>`,
+      );
+  return [
+    missing.map((member) => notice("warn", `${member} does not answer, so its reads and refusals are missing here.`)),
+    entries.length
+      ? table(entries.map(flatRecord), ({ log, number }) => `${log} ${number}`, [
+          ["Time", (record) => html`<time title=${record.at}>${date(record.unix_ms)}</time>`, "wide"],
+          ["User", ({ user, server }) => userText(user || server), "wide"],
+          ["What", what, "grow"],
+          ["Address", ({ address }) => address, "wide"],
+          ["Result", outcome],
+        ])
+      : nothing,
+    pager(
+      query.cursor && href("audit", "", { ...query, cursor: "" }),
+      older ? href("audit", "", { ...query, cursor: JSON.stringify(older) }) : undefined,
+    ),
+  ];
+}
+
+/** @param {Query} query @param {"csv" | "jsonl"} format */
+const exportAs = (query, format) =>
+  jobDialog("Export the audit log", async (...job) =>
+    (await import("./audit/export.js")).exportAudit(await searchOf(query), format, ...job),
   );
-  return html`${pageHeader("Audit log", "Who did what, newest first")}${filters}<div class="card">${list}</div>`;
+
+/** @param {import("../lib/route.js").Route} route */
+export function Audit({ query }) {
+  /** @param {AbortSignal} signal */
+  const search = async (signal) => {
+    const bounds = { limit: PAGE_ROWS, maxWindows: MAX_WINDOWS, cursor: JSON.parse(query.cursor ?? "{}") };
+    return readAudit(await searchOf(query), bounds, signal);
+  };
+  const formats = () => [
+    { label: "CSV, for a spreadsheet", act: () => exportAs(query, "csv") },
+    { label: "JSON lines", act: () => exportAs(query, "jsonl") },
+  ];
+  const header = pageHeader(
+    "Audit log",
+    "Who did what, newest first",
+    button("Verify", () => jobDialog("Verify the audit log", verifyAudit), { icon: "shield" }),
+    menuButton("Export", formats, { icon: "download", labeled: true }),
+  );
+  const list = whenLoaded(useLoad(search, [query]), (found) => results(query, found));
+  return html`${header}<${Filters} query=${query} /><div class="card">${list}</div>`;
 }

@@ -1,0 +1,147 @@
+// An audit record in plain words, and as `dfsctl audit search --output json` prints it.
+import { capitalized } from "../../lib/format.js";
+
+/** Where the method's name says too little. No two are alike, because the picker maps them back. */
+const OPERATIONS = new Map(
+  Object.entries({
+    AbortUpload: "Discard an upload",
+    AppendPage: "Continue an upload",
+    AssumeRole: "Get temporary S3 credentials",
+    BeginSession: "Begin a session",
+    Call: "Call without a valid credential",
+    ClusterStatus: "Look at the cluster's status",
+    CommitUpload: "Upload a file",
+    CompleteMultipart: "Upload a file in parts",
+    Connect: "Failed connection",
+    Copy: "Copy a file",
+    CopyBatch: "Copy files",
+    CreateApiKey: "Create an API key",
+    CreateBucket: "Create a bucket",
+    CreateGroup: "Create a group",
+    CreateLink: "Create a share link",
+    CreatePrincipal: "Create a user",
+    CreateS3Key: "Create an S3 key",
+    CreateUploadLink: "Create an upload link",
+    Delete: "Delete a file",
+    DeleteBucket: "Delete a bucket",
+    EndFolderLink: "End a folder's link",
+    FindNames: "Search by name",
+    FinishOidc: "Log in with single sign-on",
+    ForbidStrangers: "Forbid or allow public access",
+    GetPrincipal: "Look at a user",
+    InitUpload: "Begin an upload",
+    InviteUser: "Invite a user",
+    List: "List a folder",
+    ListPrincipals: "List users and groups",
+    Login: "Log in",
+    Logout: "Log out",
+    OpenLink: "Open a link",
+    OpenRead: "Read or download a file",
+    PlanChunks: "Plan an upload",
+    Publish: "Publish to IPFS",
+    PutInline: "Save a small file",
+    PutPart: "Upload a part of a file",
+    ReadAudit: "Read the audit log",
+    RemoveLink: "Remove a link",
+    RemovePrincipal: "Remove a user or group",
+    Rename: "Rename or move a file",
+    RenamePrefix: "Rename or move a folder",
+    Request: "Anonymous request",
+    RevokeApiKey: "Revoke a key or an invitation",
+    SetBucket: "Change a bucket's settings",
+    SetBucketAccess: "Change a bucket's policy or public access",
+    SetBucketTags: "Change a bucket's tags",
+    SetCors: "Change CORS rules",
+    SetFileAccess: "Change a file's ACL",
+    SetLifecycle: "Change lifecycle rules",
+    SetLock: "Change a file's lock",
+    SetMembership: "Change a group's members",
+    SetNotifications: "Change notification rules",
+    SetPassword: "Set a password",
+    SetPrincipal: "Change a user's role or status",
+    SetQuota: "Change a quota",
+    SetTags: "Change a file's tags",
+    ShareBucket: "Change who has a bucket",
+    ShareFolder: "Change who has a folder",
+    Stat: "Look at a file's details",
+    UseLink: "Download through a link",
+    VerifyAudit: "Verify the audit log",
+    WhoAmI: "Check the login",
+  }),
+);
+
+const EVENTS = new Map(
+  Object.entries({
+    refused_logins: "Many failed logins",
+    mass_delete: "Many files were deleted",
+    mass_overwrite: "Many files were overwritten",
+    unusual_reads: "Unusually many files were read",
+    key_from_new_network: "A key was used from a new network",
+    admin_key_recovered: "An administrator was made with the recovery kit",
+    admin_key_refused: "A recovery of the administrator was refused",
+    audit_changed: "An audit log was changed",
+    audit_not_written: "Audit records could not be written",
+  }),
+);
+
+/** The codes of crates/types/src/error.rs, by number. Numbers are never used again. @type {Record<number, string>} */
+const RESULTS = {
+  ...`ok invalid_argument invalid_name limit_exceeded unauthenticated permission_denied bucket_not_found not_found
+    already_exists version_mismatch bucket_not_empty upload_not_found chunks_missing receipt_refused grant_refused
+    manifest_mismatch not_enough_nodes no_space integrity unavailable timeout unknown_outcome request_too_old overloaded
+    node_not_found node_conflict chunk_not_found failed_precondition unimplemented internal io principal_not_found
+    inconsistent`.split(/\s+/),
+  40: "quota_exceeded",
+  180: "access_lists_off",
+  300: "cursor_expired",
+};
+
+/** @param {string} operation */
+export const operationName = (operation) =>
+  OPERATIONS.get(operation) ?? operation.replace(/(?<=.)[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+
+/** @param {string} code */
+export const codeName = (code) => capitalized(code.replaceAll("_", " "));
+
+/** @param {{event: string, operation: string}} record */
+export const whatHappened = ({ event, operation }) =>
+  event ? (EVENTS.get(event) ?? codeName(event)) : operationName(operation);
+
+const octetsOf = (base64 = "") => [...atob(base64)].map((octet) => octet.charCodeAt(0));
+
+/** @param {number[]} octets */
+const hex = (octets) => octets.map((octet) => octet.toString(16).padStart(2, "0")).join("");
+
+/** @param {number[]} octets */
+const uuid = (octets) => hex(octets).replace(/^(.{8})(.{4})(.{4})(.{4})(.{12})$/, "$1-$2-$3-$4-$5");
+
+/** @param {number[]} octets */
+function address(octets) {
+  if (octets.length !== 16) return octets.join(".");
+  return new URL(`http://[${hex(octets).replace(/.{4}(?!$)/g, "$&:")}]`).hostname.slice(1, -1);
+}
+
+/** @param {import("./read.js").Found} found */
+export function flatRecord({ member, number, user, record }) {
+  const [asked, unixMs, error] = [record?.asked, Number(record?.unixMs ?? 0), record?.error ?? 0];
+  return {
+    at: new Date(unixMs).toISOString().replace(/\.\d+Z/, "Z"),
+    unix_ms: unixMs,
+    log: member || "changes",
+    number: Number(number),
+    event: record?.event ?? "",
+    user,
+    credential_id: uuid(octetsOf(record?.credentialId || record?.principalId)),
+    server: record?.nodeId ?? "",
+    operation: asked?.operation ?? "",
+    path: asked?.path ?? "",
+    details: asked?.details ?? "",
+    address: address(octetsOf(asked?.address)),
+    request_id: asked?.requestId || hex(octetsOf(record?.requestId)),
+    result: RESULTS[error] ?? `error_${error}`,
+    count: Math.max(1, Number(record?.count ?? 0)),
+    position: Number(record?.position ?? 0),
+  };
+}
+
+/** @typedef {ReturnType<typeof flatRecord>} FlatRecord */
