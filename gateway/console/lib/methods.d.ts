@@ -23,7 +23,13 @@ declare namespace dfs {
     ];
     EndFolderLinks: [
       { path: string },
-      { ended: number; kept: { path: string; user: string; why: string }[]; incomplete: string | null },
+      {
+        ended: number;
+        kept: { path: string; user: string; why: string }[];
+        endedGrants: number;
+        keptGrants: { path: string; name: string; why: string }[];
+        incomplete: string | null;
+      },
     ];
     PublishPath: [{ path: string }, { cid: string }];
     BrowseAsOf: [
