@@ -41,7 +41,7 @@ const VIEWS = {
 const SECTIONS = [
   ["buckets", "folder", "Files"],
   ["exposed", "share", "Shared"],
-  ["keys", "key", "Keys"],
+  ["keys", "user", "Account"],
 ];
 /** @type {Section[]} */
 const ADMINISTRATION = [

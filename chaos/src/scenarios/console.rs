@@ -23,7 +23,7 @@ pub const CONSOLE_SHARING: Scenario = Scenario {
 
 pub const CONSOLE_OPERATOR: Scenario = Scenario {
     name: "console-operator",
-    about: "An administrator manages users, keys, quotas and buckets in the browser, and searches the audit log.",
+    about: "The console's first load is small, and uploads keep to a quota that is set in the browser.",
     run: |_| journey("operator", &watchful_cluster()),
 };
 

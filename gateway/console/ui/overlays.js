@@ -82,7 +82,10 @@ export function confirmByName({ action, name, effect, command, run }) {
   formDialog(`${action} ${name}`, {
     action,
     danger: true,
-    fields: [html`<p>${effect}</p><code>${shown(command)}</code>`, field(`Type ${shown(name)} to confirm`, "typed")],
+    fields: [
+      html`<p>${effect}</p>${command && html`<code>${shown(command)}</code>`}`,
+      field(`Type ${shown(name)} to confirm`, "typed"),
+    ],
     submit({ typed }) {
       if (typed.trim() !== name) throw new Error("that is not the name");
       return run();
