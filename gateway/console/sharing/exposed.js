@@ -21,6 +21,7 @@ import { loadInventory } from "./inventory.js";
 import { itemList, place } from "./items.js";
 import { linkParts } from "./links.js";
 import { allGrants, revoke, setAccess } from "./people.js";
+import { publicPlaces } from "./public.js";
 import { unpublish } from "./publication.js";
 import { EVERYONE, granteeName, roleName, roleNameOf } from "./roles.js";
 
@@ -54,16 +55,8 @@ function closing({ name, permissions }) {
 /** @param {Exposure} exposure @returns {Item[]} */
 function publicItems({ bucket, publicPaths }) {
   if (!bucket) return [];
-  const [root, ending] = [`/${bucket.name}/`, closing(bucket)];
-  const everyone = bucket.permissions.find(({ name }) => name === EVERYONE);
-  /** @type {(path: string, detail: string) => Item} */
-  const item = (path, detail) => ({ key: path, ...place(path), details: [detail], ending });
-  if (everyone) return [item(root, `Anyone, without logging in · ${roleName(everyone.actions)}`)];
-  if (bucket.public && !publicPaths.length)
-    return [item(root, "A policy or ACL allows something here without logging in")];
-  return publicPaths.map((path) =>
-    item(path, `Anyone can read ${path.endsWith("/") ? "all files in it" : "it"}, by a policy or ACL`),
-  );
+  const ending = closing(bucket);
+  return publicPlaces(bucket, publicPaths).map(({ path, details }) => ({ key: path, ...place(path), details, ending }));
 }
 
 /** The files of a published folder are publications too, and end with it. @param {Exposure} exposure @returns {Item[]} */

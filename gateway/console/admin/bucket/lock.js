@@ -5,6 +5,7 @@ import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
 import { button, card, emptyState, facts } from "../../ui/widgets.js";
 import { reviewDialog } from "../review.js";
+import { lockOf } from "./retention.js";
 
 /** @type {Record<dfs.LockMode, string>} */
 const MODES = {
@@ -15,13 +16,6 @@ const MODES = {
 
 /** @param {Partial<dfs.ObjectLock>} lock */
 const period = ({ days = 0, years }) => (years ? plural(years, "year") : plural(days, "day"));
-
-/** @param {Record<string, string>} values @returns {Partial<dfs.ObjectLock>} */
-function lockOf({ mode, length, unit }) {
-  if (mode === "LOCK_MODE_UNSPECIFIED") return {};
-  if (!length) throw new Error("fill in for how long new versions are locked");
-  return { mode: /** @type {dfs.LockMode} */ (mode), [unit]: Number(length) };
-}
 
 /** @param {dfs.Bucket} bucket */
 function editLock({ name, objectLock: old }) {
