@@ -56,7 +56,13 @@ function closing({ name, permissions }) {
 function publicItems({ bucket, publicPaths }) {
   if (!bucket) return [];
   const ending = closing(bucket);
-  return publicPlaces(bucket, publicPaths).map(({ path, details }) => ({ key: path, ...place(path), details, ending }));
+  return publicPlaces(bucket, publicPaths).map(({ path, details }, index) => ({
+    key: path,
+    ...place(path),
+    details,
+    // A public bucket's own row comes first, and closes all.
+    ending: (!bucket.public || index === 0) && ending,
+  }));
 }
 
 /** The files of a published folder are publications too, and end with it. @param {Exposure} exposure @returns {Item[]} */

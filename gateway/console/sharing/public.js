@@ -6,10 +6,13 @@ export function publicPlaces(bucket, readable) {
   const root = `/${bucket.name}/`;
   const everyone = bucket.permissions.find(({ name }) => name === EVERYONE);
   if (everyone) return [{ path: root, details: ["Anyone, without logging in", roleName(everyone.actions)] }];
-  if (bucket.public && !readable.length)
-    return [{ path: root, details: ["A policy or ACL allows something here without logging in"] }];
-  return readable.map((path) => ({
+  const places = readable.map((path) => ({
     path,
     details: [`Anyone can read ${path.endsWith("/") ? "all files in it" : "it"}, by a policy or ACL`],
   }));
+  if (!bucket.public) return places;
+  // The server lists only what can be read.
+  const more = "A policy or ACL opens this bucket without logging in, which may include listing, uploading or deleting";
+  const whole = { path: root, details: readable.includes(root) ? ["Anyone can read all files in it", more] : [more] };
+  return [whole, ...places.filter(({ path }) => path !== root)];
 }

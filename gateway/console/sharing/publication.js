@@ -5,6 +5,7 @@ import { useLoad } from "../lib/state.js";
 import { form } from "../ui/forms.js";
 import { copyField } from "../ui/overlays.js";
 import { notice, whenLoaded } from "../ui/widgets.js";
+import { isBucket } from "./items.js";
 import { publicUrl } from "./links.js";
 
 /** A folder with all that is in it. @param {string} path */
@@ -14,12 +15,16 @@ export async function unpublish(path) {
   }
 }
 
+/** @param {string} path */
+const whatOf = (path) =>
+  path.endsWith("/") ? `all files of this ${isBucket(path) ? "bucket" : "folder"}, with its subfolders,` : "this file";
+
 /** @param {{path: string}} props */
 export function Publication({ path }) {
   return whenLoaded(
     useLoad(() => call("FindCid", { path }), []),
     ({ cid, current }) => [
-      html`<p class="muted">Publishing puts this on IPFS, where anyone who knows its address (CID) can read it. Copies that others fetch cannot be taken back.</p>`,
+      html`<p class="muted">Publishing puts ${whatOf(path)} on IPFS, where anyone who knows its address (CID) can read it. Copies that others fetch cannot be taken back.</p>`,
       cid && [copyField("CID", cid), copyField("Gateway address", publicUrl(`/ipfs/${cid}`))],
       cid && !current && notice("warn", "This is the CID of an older version."),
       html`<div class="row end">

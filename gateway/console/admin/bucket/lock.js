@@ -33,7 +33,7 @@ function editLock({ name, objectLock: old }) {
       html`<small>Versions that exist keep the locks that they have.</small>`,
     ],
     review(values) {
-      const lock = lockOf(values);
+      const lock = lockOf(values, old);
       return [
         !old && "Object Lock can never be turned off again. Versioning is turned on with it, also for good.",
         lock.mode === "LOCK_MODE_COMPLIANCE" &&
@@ -42,7 +42,7 @@ function editLock({ name, objectLock: old }) {
       ];
     },
     submit: (values) =>
-      call("SetBucket", { name, objectLock: lockOf(values), versioning: old ? undefined : "VERSIONING_ON" }),
+      call("SetBucket", { name, objectLock: lockOf(values, old), versioning: old ? undefined : "VERSIONING_ON" }),
   });
 }
 

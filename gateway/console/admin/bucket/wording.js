@@ -5,7 +5,7 @@ import { bytes, date, plural, shown } from "../../lib/format.js";
 export function ruleScope({ prefix, largerThan, smallerThan, tags }) {
   const place = prefix.endsWith("/") ? `Files in “${prefix}”` : `Files whose path begins with “${prefix}”`;
   const parts = [
-    prefix ? place : "All files",
+    prefix ? place + (prefix.startsWith("/") ? " (ordinary paths do not begin with a slash)" : "") : "All files",
     largerThan && `larger than ${bytes(largerThan)}`,
     smallerThan && `smaller than ${bytes(smallerThan)}`,
     ...tags.map(({ name, value }) => `tagged ${name}=${value}`),
@@ -32,7 +32,7 @@ const listOf = (value) => [value ?? []].flat();
 /** @param {string} text */
 function parsed(text) {
   try {
-    return JSON.parse(text);
+    return JSON.parse(text.trim());
   } catch (error) {
     throw new Error(`the policy is not JSON: ${/** @type {Error} */ (error).message}`);
   }
