@@ -10,7 +10,7 @@ const MAX_PARTS = 10_000;
 /** With the pauses below, about five minutes. */
 const MAX_TRIES = 64;
 
-/** @typedef {{path: string, file: File, replace: boolean}} Source */
+/** `replace`: the version that the user has agreed to replace. @typedef {{path: string, file: File, replace: string | false}} Source */
 
 /** @param {ArrayBuffer} content */
 const sha256 = async (content) =>
@@ -75,14 +75,14 @@ async function withSlot(work) {
 }
 
 /** A user may be allowed to write and not to read. @param {string} path */
-async function current(path) {
+export async function current(path) {
   const info = await call("Stat", { file: { path } }).catch(ignoring("not_found", "permission_denied"));
   return info?.deleted ? null : info;
 }
 
-/** @param {dfs.FileInfo | null} existing @param {boolean} replace */
+/** @param {dfs.FileInfo | null} existing @param {Source["replace"]} replace */
 function versionToReplace(existing, replace) {
-  if (existing && !replace) throw new ApiError("already_exists", "a file with this name exists");
+  if (existing && existing.version !== replace) throw new ApiError("already_exists", "a file with this name exists");
   return existing?.version ?? "0";
 }
 

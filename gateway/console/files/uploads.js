@@ -5,10 +5,10 @@ import { reloadViews, Store } from "../lib/state.js";
 import { exists } from "./operations/lookup.js";
 import { freePath } from "./operations/names.js";
 import { Rate } from "./operations/rate.js";
-import { AT_ONCE, sendFile, setPaused } from "./transfer.js";
+import { AT_ONCE, current, sendFile, setPaused } from "./transfer.js";
 
 /** @import { Source } from "./transfer.js" */
-/** @typedef {Source & {sent: number, why?: string, keepBoth?: boolean}} Upload */
+/** `taken`: the version that was in its way. @typedef {Source & {sent: number, why?: string, keepBoth?: boolean, taken?: string}} Upload */
 
 const emptyQueue = () => ({
   waiting: /** @type {Upload[]} */ ([]),
@@ -73,8 +73,10 @@ async function run(upload) {
   } catch (error) {
     progress(-upload.sent, true);
     queue.totalBytes -= upload.file.size;
-    if (hasCode(error, "already_exists", "version_mismatch")) queue.conflicts.push(upload);
-    else queue.failures.push({ ...upload, why: errorText(error) });
+    if (hasCode(error, "already_exists", "version_mismatch")) {
+      const other = await current(upload.path).catch(() => null);
+      queue.conflicts.push({ ...upload, taken: other?.version });
+    } else queue.failures.push({ ...upload, why: errorText(error) });
   }
   queue.running.delete(upload);
   enqueue([]);
@@ -86,7 +88,11 @@ export function resolveConflicts(choice) {
   const queue = uploads.value;
   const conflicts = queue.conflicts.splice(0);
   if (choice === "skip") queue.skipped = queue.skipped.concat(conflicts);
-  const again = conflicts.map((upload) => ({ ...upload, replace: choice === "replace", keepBoth: choice === "both" }));
+  const again = conflicts.map((upload) => ({
+    ...upload,
+    replace: choice === "replace" && (upload.taken ?? false),
+    keepBoth: choice === "both",
+  }));
   enqueue(choice === "skip" ? [] : again);
 }
 
