@@ -152,6 +152,58 @@ await journey({
     await ended(ann, "Renamed to Projects (2)", "Undo");
     await ended(ann, "3 files moved back");
     assert.equal((await names("/team/Projects/")).length, 3);
+
+    await visit(ann, "files/team/Drafts/");
+    await choose(ann, "Letter.txt", "Rename");
+    await submit(ann, "Rename", { "New name": "Poem.txt" });
+    await sees(ann, "Poem.txt is already there");
+    await submit(ann, "Close");
+    assert.deepEqual([await cat("/team/Drafts/Letter.txt"), await cat("/team/Drafts/Poem.txt")], ["letter", "poem"]);
+  },
+
+  async "a folder goes neither into itself nor below, but into one whose name begins like its own"() {
+    await putFiles("/team/", { "Tax/2025/Return.txt": "return", "Tax2/Note.txt": "note" });
+    await visit(ann, "files/team/");
+    await choose(ann, "Tax", "Move");
+    for (const folder of ["Tax", "2025"]) {
+      await button(dialog(ann).getByRole("group", { name: "Folders" }), folder).click();
+      await sees(ann, "cannot be moved into itself");
+      assert(await button(dialog(ann), "Move here").isDisabled());
+    }
+    await pick(ann, "Move here", "team", "Tax2");
+    await ended(ann, "1 file moved");
+    assert.deepEqual(await names("/team/Tax2/"), ["Note.txt", "Tax/2025/Return.txt"]);
+  },
+
+  async "it asks before files get a name that has a link, also an empty one"() {
+    await store(ann, "/team/Press/Release.txt", "release");
+    await shareLink(ann, "/team/Press/");
+    await visit(ann, "files/team/Tax2/");
+    await ann.reload();
+    await choose(ann, "Note.txt", "Copy");
+    await pick(ann, "Copy here", "team", "Press");
+    await sees(ann, "Anyone with the link of ann to /team/Press/");
+    await checkBoth(ann, "readers");
+    await submit(ann, "Copy anyway");
+    await ended(ann, "1 file copied");
+
+    for (const name of ["Release", "Note"]) await api(ann, "Delete", { file: { path: `/team/Press/${name}.txt` } });
+    await visit(ann, "files/team/");
+    await choose(ann, "Tax2", "Rename");
+    await submit(ann, "Rename", { "New name": "Press" });
+    await sees(ann, "Anyone with the link of ann to /team/Press/");
+    await submit(ann, "Cancel");
+    assert.deepEqual(await names("/team/Press/"), []);
+  },
+
+  async "a delete spares a file that arrives while it asks"() {
+    await visit(ann, "files/team/");
+    await choose(ann, "Tax2", "Delete");
+    await sees(ann, "with everything in it");
+    await store(bob, "/team/Tax2/Receipt.txt", "receipt");
+    await submit(ann, "Delete");
+    await ended(ann, /Receipt.txt: It was put there after/);
+    assert.deepEqual(await names("/team/Tax2/"), ["Receipt.txt"]);
   },
 
   async "an editor on a phone moves onto taken names, and Undo spares a later write"() {
@@ -361,7 +413,12 @@ await journey({
     assert(readFileSync("back.bin").equals(readFileSync(film)));
 
     await upload(bob, "Upload files", "Offer.txt");
+    await sees(uploads, "1 file already there");
+    await dfsctl("put", localFile("later.txt", "later offer"), "dfs://team/Inbox/Offer.txt");
+    // It asks again, because this is not the file that it has asked about.
+    await button(uploads, "Replace").click();
     await button(uploads, "Skip").click();
+    assert.equal(await cat("/team/Inbox/Offer.txt"), "later offer");
     await sees(uploads, "1 file skipped");
     await sees(uploads, "Offer.txt");
     await button(uploads, "Close uploads").click();

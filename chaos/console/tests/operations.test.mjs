@@ -8,13 +8,16 @@ import { Rate } from "../../../gateway/console/files/operations/rate.js";
 const file = { from: "/b/a", version: "1", size: "5" };
 const done = (chain) => chain.map((step) => ({ ...step, made: "9" }));
 const text = ({ action, from, version, to, over, needs }) =>
-  [action, `${from}@${version}`, to, over && `over ${over}`, needs && `if ${needs}`].filter(Boolean).join(" ");
+  [action, `${from}@${version}`, to, over && `over ${over}`, needs && `if ${needs.path}`].filter(Boolean).join(" ");
 const undone = (chain) => undoPlan({ items: [] }, [done(chain)], []).items.flatMap(({ steps }) => steps.map(text));
 
 test("Undo names the version that the operation has made, and takes only free names", () => {
   assert.deepEqual(undone(transfer("move", { ...file, to: "/b/z" })), ["rename /b/z@9 /b/a"]);
   assert.deepEqual(undone([{ ...file, action: "delete" }]), ["copy /b/a@1 /b/a"]);
-  assert.deepEqual(undone(transfer("move", { ...file, to: "/c/z" })), ["copy /c/z@9 /b/a", "delete /c/z@9 if /b/a"]);
+  assert.deepEqual(undone(transfer("move", { ...file, to: "/c/z" })), [
+    "copy /c/z@9 /b/a if /c/z",
+    "delete /c/z@9 if /b/a",
+  ]);
 });
 
 test("Undo removes a copy only while its original exists", () => {

@@ -7,10 +7,11 @@ import { pickFolder } from "../ui/folder-picker.js";
 import { field } from "../ui/forms.js";
 import { formDialog, toast } from "../ui/overlays.js";
 import { askForm, confirm } from "./operations/ask.js";
+import { acceptsReaders } from "./operations/audience.js";
 import { Neighbors, resolveCollisions } from "./operations/collisions.js";
 import { download } from "./operations/download.js";
 import { linksNote } from "./operations/links.js";
-import { retention, termsOf } from "./operations/lookup.js";
+import { momentIn, retention, termsOf } from "./operations/lookup.js";
 import { checkedName } from "./operations/names.js";
 import { runOperation } from "./operations/run.js";
 import { put } from "./transfer.js";
@@ -95,7 +96,8 @@ export async function rename(entry) {
   if (!to || to === entry.path) return null;
   const resolved = await resolveCollisions("move", [{ entry, to }], folder, await termsOf(folder)).catch(reportFailure);
   if (!resolved?.items.length) return null;
-  const [target] = resolved.targets;
+  const target = resolved.transfers[0].to;
+  if (!(await acceptsReaders(`Rename ${entry.name} to ${nameOf(target)}`, "Rename", resolved.transfers))) return null;
   const { isComplete } = await runOperation({
     title: `Renaming ${entry.name} to ${nameOf(target)}`,
     verb: "moved",
@@ -139,6 +141,7 @@ async function send(verb, selection, chosen) {
   }));
   const resolved = await resolveCollisions(verb, wanted, folder, terms);
   if (!resolved) return false;
+  if (!(await acceptsReaders(`${title} to ${nameOf(folder)}`, words.action, resolved.transfers))) return false;
   const { isComplete } = await runOperation({
     title: `${words.title} ${describe(entries)} to ${nameOf(folder)}`,
     verb: words.verb,
@@ -159,9 +162,14 @@ export const copy = async (entries) => Boolean(await send("copy", entries).catch
 export async function remove(selection) {
   const entries = outermost(selection);
   if (!entries.length) return false;
-  const { isFinal, onDelete } = await termsOf(parentOf(entries[0].path));
+  const folder = entries.find(({ isFolder }) => isFolder)?.path;
+  const [{ isFinal, onDelete }, agreed] = await Promise.all([
+    termsOf(parentOf(entries[0].path)),
+    folder ? momentIn(folder).catch(reportFailure) : undefined,
+  ]);
+  if (agreed === null) return false;
   const effect = [
-    html`<p>${entries.some(({ isFolder }) => isFolder) && "A folder is deleted with everything in it. "}${onDelete}</p>`,
+    html`<p>${folder && "A folder is deleted with everything in it. "}${onDelete}</p>`,
     linksNote(entries),
   ];
   if (!(await confirm(`Delete ${describe(entries)}`, "Delete", effect))) return false;
@@ -169,7 +177,7 @@ export async function remove(selection) {
   const items = entries.map(({ path: from, info }) =>
     info
       ? { steps: [{ action: "delete", from, version: info.version, size: info.size, isFinal }] }
-      : { tree: "delete", from, isFinal },
+      : { tree: "delete", from, agreed, isFinal },
   );
   const plan = { title: `Deleting ${describe(entries)}`, verb: "deleted", undoVerb: "restored", items };
   return (await runOperation(plan)).isComplete;

@@ -1,5 +1,5 @@
 // Takes an operation one batch further: it writes the batch to the journal, runs it, and writes what has happened.
-import { ApiError, call, hasCode } from "../../lib/api.js";
+import { ApiError, call, hasCode, ignoring } from "../../lib/api.js";
 import { errorText, plural } from "../../lib/format.js";
 import { BATCH_FILES, fileBatch, treeBatch } from "./batches.js";
 import { endSharing } from "./links.js";
@@ -16,6 +16,9 @@ const MAX_WARNINGS = 200;
 
 /** It is no fault of a file, so the batch stays open. @param {unknown} error */
 const interrupts = (error) => isTransient(error) || hasCode(error, "unauthenticated");
+
+/** Null if the user may no longer see it. @param {string} folder */
+const isInUse = (folder) => hasFiles(folder).catch(ignoring("permission_denied", "bucket_not_found"));
 
 /** @param {Operation} operation @param {string[]} warnings */
 function warn({ progress }, ...warnings) {
@@ -66,9 +69,15 @@ async function runBatch(operation, batch) {
   for (const result of await Promise.allSettled(Array.from({ length: AT_ONCE }, work))) {
     if (result.status === "rejected") throw result.reason;
   }
+  const allFailed = problems.length - batch.problems.length === BATCH_FILES;
+  const { leaves } = batch;
+  if (leaves && next.at > progress.position.at) {
+    const isExplained = [...operation.problems, ...problems].some(({ path }) => path.startsWith(leaves));
+    if (!isExplained && batch.chains[0]?.[0].action !== "folder" && (await isInUse(leaves)))
+      problems.push({ path: leaves, why: "Files were put there meanwhile, and are still there." });
+  }
   await endBatch(operation, { ...batch, problems, next });
-  if (problems.length - batch.problems.length === BATCH_FILES && !operation.isAtEnd)
-    throw new Error(`${BATCH_FILES} files in a row have failed.`);
+  if (allFailed && !operation.isAtEnd) throw new Error(`${BATCH_FILES} files in a row have failed.`);
 }
 
 /** A name that was free when the user chose it is not merged without a question. @param {Tree} item @param {unknown} error */
@@ -77,12 +86,13 @@ const goesFileByFile = ({ onTaken }, error) =>
 
 /** @param {Chain} chain @param {boolean} isInDoubt */
 async function runChain(chain, isInDoubt) {
-  for (const step of chain) {
+  for (const [index, step] of chain.entries()) {
     try {
-      step.made ??= await perform(step);
+      step.made ??= await perform(step, chain[index - 1]);
     } catch (error) {
       if (interrupts(error)) throw error;
-      if (isInDoubt) step.made = await outcomeOf(step).catch(unlessInterrupted);
+      // Other errors come from a response that has broken off.
+      if (isInDoubt || !(error instanceof ApiError)) step.made = await outcomeOf(step).catch(unlessInterrupted);
       if (!step.made) return { step, error };
     }
   }
@@ -112,7 +122,7 @@ export async function settle(operation) {
 async function endBatch(operation, { chains, problems, next, leaves }) {
   const whole = chains.filter((chain) => chain.every(({ made }) => made));
   // Work that is refused leaves the links, and work that is stopped does not.
-  if (leaves && whole.length) await unshare(operation, leaves);
+  if (leaves && (whole.length || (await isInUse(leaves)) === false)) await unshare(operation, leaves);
   for (const [step] of whole) {
     // Nothing tells the number of a rename whose response was lost.
     if (step.action === "folder" && !step.keys) operation.plan.outcome ??= `Folder ${operation.plan.verb}`;
@@ -140,7 +150,8 @@ async function unshare(operation, folder) {
 /** The gateway does the work, and repeating a page is harmless. @param {Operation} operation @param {Paged} item */
 async function runPage(operation, item) {
   const { progress } = operation;
-  const { at, cursor = "" } = progress.position;
+  const { at, cursor = "", files: earlier = 0 } = progress.position;
+  const before = progress.files;
   const { path } = item.request;
   const page =
     item.method === "PurgeTrash"
@@ -159,5 +170,9 @@ async function runPage(operation, item) {
     path,
     why: errorText(new ApiError(code, message)),
   }));
-  await operation.commit([], problems, page.nextCursor ? { at, cursor: page.nextCursor } : { at: at + 1 });
+  const files = earlier + progress.files - before + problems.length;
+  const missing = item.method === "RestorePath" && !page.nextCursor ? (item.expected ?? 0) - files : 0;
+  if (missing > 0)
+    warn(operation, `${plural(missing, "file")} had left the trash of ${path} by then: restored, replaced or expired.`);
+  await operation.commit([], problems, page.nextCursor ? { at, cursor: page.nextCursor, files } : { at: at + 1 });
 }

@@ -1,8 +1,8 @@
 // Turns the next items of a plan into a batch of steps. It reads, and changes no file.
 import { bucketOf } from "../../lib/route.js";
-import { exists, list, liveFile } from "./lookup.js";
+import { exists, firstPage, hasFiles, list, liveFile } from "./lookup.js";
 import { freePath } from "./names.js";
-import { isMarker, transfer } from "./plan.js";
+import { isLater, isMarker, transfer } from "./plan.js";
 
 /** @import { Chain, Item, Problem, Tree } from "./plan.js" */
 
@@ -10,7 +10,7 @@ import { isMarker, transfer } from "./plan.js";
 export const BATCH_FILES = 50;
 const MAX_COUNTING_CALLS = 20;
 
-/** Where a plan goes on. `cursor` is in the item `at`, and absent until that has begun. @typedef {{at: number, cursor?: string}} Position */
+/** Where a plan goes on. `cursor` and the `files` done are in the item `at`, and absent until that has begun. @typedef {{at: number, cursor?: string, files?: number}} Position */
 
 /**
  * @typedef {object} Batch
@@ -38,8 +38,11 @@ const mayBeAtomic = ({ tree, from, to = from }) =>
 export async function treeBatch(item, { at, cursor }) {
   const { from, to = from } = item;
   const leaves = item.tree === "copy" ? undefined : from;
-  if (cursor === undefined && mayBeAtomic(item))
-    return { chains: [[{ action: "folder", from, to }]], problems: [], next: { at: at + 1 }, leaves };
+  if (cursor === undefined && mayBeAtomic(item) && !(item.onTaken && (await hasFiles(to)))) {
+    const file = (await firstPage(from)).entries[0]?.file;
+    const witness = file && { key: file.path.slice(from.length), version: file.version, size: file.size };
+    return { chains: [[{ action: "folder", from, to, witness }]], problems: [], next: { at: at + 1 }, leaves };
+  }
   const { entries, nextCursor } = await list(from, { cursor, limit: BATCH_FILES });
   const files = entries.flatMap(({ file }) => file ?? []);
   const reserved = new Set(files.map(({ path }) => to + path.slice(from.length)));
@@ -53,10 +56,15 @@ export async function treeBatch(item, { at, cursor }) {
 }
 
 /** @param {Tree} item @param {dfs.FileInfo} file @param {Set<string>} reserved @returns {Promise<Chain | Problem>} */
-async function planFile({ tree, from, to: folder, onTaken, position = "0", isFinal }, file, reserved) {
+async function planFile({ tree, from, to: folder, onTaken, agreed, isFinal }, file, reserved) {
   const { path, version, size } = file;
   const source = { from: path, version, size };
-  if (tree === "delete") return [{ ...source, action: "delete", isFinal }];
+  /** @param {dfs.FileInfo} victim */
+  const mayGo = (victim) => agreed && !isLater(victim, agreed);
+  if (tree === "delete") {
+    if (mayGo(file)) return [{ ...source, action: "delete", isFinal }];
+    return { path, why: "It was put there after you chose to delete, and was left alone." };
+  }
   const to = folder + path.slice(from.length);
   // Moving a/a up puts a/a/a/f at a/a/f, where a later page of the listing would find and move it again.
   if (to.startsWith(from)) return { path, why: "Its new name is in the folder that it comes from: rename that first." };
@@ -66,8 +74,8 @@ async function planFile({ tree, from, to: folder, onTaken, position = "0", isFin
   if (isMarker(source) && taken.size === "0") return tree === "copy" ? [] : transfer(tree, replacing);
   if (onTaken === "skip") return { path, why: `Skipped, because ${to} exists.`, isWanted: true };
   if (onTaken === "replace") {
-    if (BigInt(taken.version) <= BigInt(position)) return transfer(tree, { ...replacing, isFinal });
-    return { path, why: `${to} was written after you chose to replace, and was left alone.` };
+    if (mayGo(taken)) return transfer(tree, { ...replacing, isFinal });
+    return { path, why: `${to} was put there after you chose to replace, and was left alone.` };
   }
   const free = await freePath(to, (name) => reserved.has(name) || exists(name));
   return transfer(tree, { ...source, to: free });

@@ -3,11 +3,12 @@ import { ignoring } from "../../lib/api.js";
 import { bucketOf, nameOf } from "../../lib/route.js";
 import { entriesOf, entryOf } from "../listing.js";
 import { askCollision } from "./collision-dialog.js";
-import { exists, hasFiles, list, liveFile } from "./lookup.js";
+import { exists, hasFiles, list, liveFile, momentIn } from "./lookup.js";
 import { folded, freePath } from "./names.js";
 import { transfer } from "./plan.js";
 
 /** @import { Entry } from "../listing.js" */
+/** @import { Transfer } from "./audience.js" */
 /** @import { Answer, Collision } from "./collision-dialog.js" */
 /** @import { Terms } from "./lookup.js" */
 /** @import { Item, Problem } from "./plan.js" */
@@ -20,14 +21,12 @@ export class Neighbors {
   /** @type {Map<string, Entry[]>} */
   #byName = new Map();
   isComplete = false;
-  position = "0";
 
   /** @param {string} folder */
   static async of(folder) {
     const neighbors = new Neighbors();
     for (let calls = 0, cursor = ""; calls < MAX_LISTING_CALLS && !neighbors.isComplete; calls++) {
       const page = await list(folder, { delimiter: "/", cursor }).catch(ignoring("permission_denied"));
-      if (!calls && page) neighbors.position = page.position;
       for (const entry of entriesOf(bucketOf(folder), page?.entries ?? []))
         if (entry.path !== folder) neighbors.add(entry);
       cursor = page?.nextCursor ?? "";
@@ -115,10 +114,12 @@ async function askAll(collisions, terms) {
 export async function resolveCollisions(verb, wanted, folder, terms) {
   const neighbors = await Neighbors.of(folder);
   const collisions = await findCollisions(verb, wanted, neighbors);
+  const agreed = collisions.some((one) => one?.kind === "folder") ? await momentIn(folder) : undefined;
   const answers = await askAll(collisions, terms);
   if (!answers) return null;
-  /** @type {{items: Item[], problems: Problem[], targets: Set<string>}} */
-  const { items, problems, targets } = { items: [], problems: [], targets: new Set() };
+  /** @type {{items: Item[], problems: Problem[], transfers: Transfer[]}} */
+  const { items, problems, transfers } = { items: [], problems: [], transfers: [] };
+  const targets = new Set();
   for (const [index, { entry, to: plain }] of wanted.entries()) {
     const [other, answer, from] = [collisions[index]?.other, answers[index], entry.path];
     if (answer?.choice === "skip") {
@@ -131,12 +132,12 @@ export async function resolveCollisions(verb, wanted, folder, terms) {
     const to = needsNumber ? await neighbors.freePath(plain) : (joined?.path ?? plain);
     if (needsNumber) neighbors.add(entryOf(to, entry.info));
     targets.add(to);
+    transfers.push({ from, to });
     const isFinal = joined && terms.isFinal;
     if (entry.info) {
       const { version, size } = entry.info;
       items.push({ steps: transfer(verb, { from, version, size, to, over: joined?.info?.version, isFinal }) });
-    } else
-      items.push({ tree: verb, from, to, onTaken: joined && answer?.onTaken, position: neighbors.position, isFinal });
+    } else items.push({ tree: verb, from, to, onTaken: joined && answer?.onTaken, agreed, isFinal });
   }
-  return { items, problems, targets };
+  return { items, problems, transfers };
 }

@@ -3,6 +3,7 @@
 import { call } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
+import { forgetLinks } from "../../sharing/exposure.js";
 
 /** For the dialog that asks. @param {import("../listing.js").Entry[]} entries */
 export const linksNote = (entries) =>
@@ -17,6 +18,7 @@ export async function endSharing(folder) {
     `A share link to ${folder} may stay, and so may people's access (${why}). It would give ${effect}.`;
   try {
     const { ended, endedGrants, kept, keptGrants, incomplete } = await call("EndFolderLinks", { path: folder });
+    forgetLinks();
     const warnings = [
       ...kept.map(({ user, path, why }) => `The share link of ${user} to ${path} stays (${why}). It gives ${effect}.`),
       ...keptGrants.map(

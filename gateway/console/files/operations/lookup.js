@@ -1,13 +1,21 @@
 // What operations need to know of files, folders and buckets.
-import { call, hasCode, ignoring } from "../../lib/api.js";
+import { call, hasCode, ignoring, request } from "../../lib/api.js";
 import { duration } from "../../lib/format.js";
 import { bucketOf, keyOf } from "../../lib/route.js";
 
 /** Another try may succeed, and a change may or may not have been made. @param {unknown} error */
 export const isTransient = (error) => hasCode(error, "unavailable", "timeout", "overloaded", "unknown_outcome");
 
-/** @param {string} path @param {dfs.Methods["List"][0]} request */
-export const list = (path, request) => call("List", { ...request, bucket: bucketOf(path), prefix: keyOf(path) });
+/** @param {string} path @param {dfs.Methods["List"][0]} query */
+export const list = (path, query) => call("List", { ...query, bucket: bucketOf(path), prefix: keyOf(path) });
+
+/** By the gateway's clock, because the browser's may be wrong. @param {string} folder @returns {Promise<import("./plan.js").Moment>} */
+export async function momentIn(folder) {
+  const body = JSON.stringify({ bucket: bucketOf(folder), prefix: keyOf(folder), limit: 1 });
+  const response = await request("/api/List", { method: "POST", body });
+  const unixMs = Date.parse(response.headers.get("date") ?? "") || Date.now();
+  return { position: (await response.json()).position, unixMs };
+}
 
 /** Null if there is none. @param {string} path @param {string} [version] */
 export async function liveFile(path, version) {
@@ -16,9 +24,9 @@ export async function liveFile(path, version) {
 }
 
 /** The first page that has a file, or the last one. @param {string} path */
-export async function firstPage(path, request = {}) {
+export async function firstPage(path, query = {}) {
   for (let cursor = ""; ; ) {
-    const page = await list(path, { ...request, limit: 1, cursor });
+    const page = await list(path, { ...query, limit: 1, cursor });
     cursor = page.nextCursor;
     if (page.entries.length || !cursor) return page;
   }

@@ -26,6 +26,7 @@ export class Operation {
   /** A quick one never shows in the tray. */
   isShown = true;
   isJournaled = true;
+  isUndone = false;
   /** Some steps of `progress.batch` may have happened without a response. */
   isInDoubt = true;
   total = 0;

@@ -1,7 +1,7 @@
 // What an operation does, as JSON that the journal can keep, and the plan that undoes it. This file is pure.
 
 /**
- * One change, which the server refuses unless both files have the versions that it names. So repeating it is harmless.
+ * One change. The server refuses to replace, move or delete a file that lacks the version named here, so repeating it is harmless.
  * @typedef {object} Step
  * @property {"rename" | "copy" | "delete" | "purge" | "restore" | "folder"} action `folder` is an atomic rename of a folder.
  * @property {string} from
@@ -9,7 +9,9 @@
  * @property {string} [size]
  * @property {string} [to]
  * @property {string} [over] The version that `to` has before. Absent: the name is free.
- * @property {string} [needs] A file that must still exist, because this step may remove its only other copy.
+ * @property {{path: string, version?: string}} [needs] A file that must still have this version, or else the one that the step
+ *   before has made. Mostly this step removes its only other copy.
+ * @property {{key: string, version: string, size: string}} [witness] A file in a `folder`. It shows later whether that has moved.
  * @property {boolean} [isFinal] The user cannot get back what it deletes or replaces.
  * @property {string} [made] Once it is done: the version that it has made.
  * @property {string[]} [keys] Once a `folder` is done: its files. They are only counted.
@@ -19,6 +21,8 @@
 
 /** @typedef {"both" | "replace" | "skip"} OnTaken */
 
+/** @typedef {{position: string, unixMs: number}} Moment */
+
 /**
  * All files below a folder, as they are when their turn comes.
  * @typedef {object} Tree
@@ -26,12 +30,13 @@
  * @property {string} from
  * @property {string} [to]
  * @property {OnTaken} [onTaken] Present in a merge.
- * @property {string} [position] Of the listing on which the user has agreed to replace. Later versions stay.
+ * @property {Moment} [agreed] When the user was asked. What has come later is neither deleted nor replaced.
  * @property {boolean} [isFinal]
  */
 
 /**
- * @typedef {{method: "RestorePath", request: dfs.Methods["RestorePath"][0]}
+ * `expected`: the files that the user was promised.
+ * @typedef {{method: "RestorePath", request: dfs.Methods["RestorePath"][0], expected?: number}
  *   | {method: "PurgeTrash", request: dfs.Methods["PurgeTrash"][0]}} Paged
  */
 
@@ -55,6 +60,13 @@
 /** An empty file with a folder's own name keeps that folder in existence. @param {{from: string, size?: string}} file */
 export const isMarker = ({ from, size = "0" }) => from.endsWith("/") && size === "0";
 
+/** The gateway's clock is not that of the metadata servers. */
+const CLOCK_SKEW_MS = 60_000;
+
+/** A renamed file can keep its version, and then only its time tells. @type {(file: dfs.FileInfo, moment: Moment) => boolean} */
+export const isLater = ({ version, updatedUnixMs }, { position, unixMs }) =>
+  BigInt(version) > BigInt(position) || Number(updatedUnixMs) > unixMs + CLOCK_SKEW_MS;
+
 /** @param {Item} item */
 export function pathOf(item) {
   if ("steps" in item) return item.steps[0].from;
@@ -68,8 +80,9 @@ export function transfer(verb, step) {
   if (verb === "copy") return [{ ...step, action: "copy" }];
   if (from.split("/")[1] === to.split("/")[1]) return [{ ...step, action: "rename" }];
   return [
-    { ...step, action: "copy" },
-    { action: "delete", from, version, size, needs: to },
+    // The server would also copy a version that is no longer current.
+    { ...step, action: "copy", needs: { path: from, version } },
+    { action: "delete", from, version, size, needs: { path: to } },
   ];
 }
 
@@ -79,12 +92,13 @@ function inverse([{ action, from, version, size, to = from, over, made }, second
   if (action === "delete") return { steps: [{ action: "copy", from, version, size, to: from }] };
   const hasLeft = action === "rename" || Boolean(second);
   const back = { from: to, version: made, size, to: from };
+  const needs = hasLeft ? { path: from } : { path: from, version };
   if (!over && hasLeft) return { steps: transfer("move", back) };
-  if (!over) return { steps: [{ action: "delete", from: to, version: made, size, needs: from }] };
+  if (!over) return { steps: [{ action: "delete", from: to, version: made, size, needs }] };
   if (isMarker({ from, size })) return { steps: transfer("copy", back) };
   // A rename could take the replaced version along.
   /** @type {Step} */
-  const replaced = { action: "copy", from: to, version: over, to, over: made, needs: from };
+  const replaced = { action: "copy", from: to, version: over, to, over: made, needs };
   return { steps: [...(hasLeft ? transfer("copy", back) : []), replaced] };
 }
 

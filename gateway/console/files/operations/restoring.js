@@ -21,8 +21,12 @@ export async function deletionsIn(path, calls = Number.POSITIVE_INFINITY, signal
   return { deletions: page.deletions, isPartial: Boolean(page.nextCursor) };
 }
 
-/** @type {(path: string, deletion: dfs.DeletedBy) => Item} */
-const restoring = (path, deletion) => ({ method: "RestorePath", request: { path, deletion } });
+/** @type {(path: string, deletion: dfs.DeletedBy & {files?: number}) => Item} */
+const restoring = (path, deletion) => ({
+  method: "RestorePath",
+  request: { path, deletion },
+  expected: deletion.files,
+});
 
 /** @type {(action: "restore" | "purge", entries: Entry[]) => Item[]} */
 const fileItems = (action, entries) =>

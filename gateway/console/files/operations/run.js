@@ -4,6 +4,7 @@ import { count, errorText, plural } from "../../lib/format.js";
 import { reloadViews, sleep } from "../../lib/state.js";
 import { toast, undoToast } from "../../ui/overlays.js";
 import { advance, settle } from "./advance.js";
+import { acceptsReaders } from "./audience.js";
 import { countFiles } from "./batches.js";
 import { newId } from "./journal.js";
 import { isTransient } from "./lookup.js";
@@ -144,6 +145,8 @@ export const abandon = (shown) =>
 export async function undo(shown) {
   /** @param {Operation} operation */
   const reverse = async (operation) => {
+    // A second click can come while the first one waits for the server.
+    if (operation.isUndone) return;
     await settle(operation);
     const { endedLinks, endedGrants } = operation.progress;
     const lost = [
@@ -151,11 +154,17 @@ export async function undo(shown) {
       endedGrants && `the access of ${plural(endedGrants, "person or group", "people or groups")}`,
     ].filter(Boolean);
     const warnings = lost.length ? [`Undo cannot bring back ${lost.join(", or ")}. Share the folder again.`] : [];
+    operation.isUndone = true;
     await begin(
       new Operation(operation.user, newId(), undoPlan(operation.plan, operation.history, warnings)),
       operation,
     );
   };
   if (shown.user !== account.value?.principalId) return;
+  // These go back with what was added since.
+  const folders = [...shown.history, ...(shown.progress.batch?.chains ?? [])].flatMap(
+    ([{ action, from, to = from }]) => (action === "folder" ? { from: to, to: from } : []),
+  );
+  if (!(await acceptsReaders(`Undo: ${shown.plan.title}`, "Undo", folders))) return;
   await (shown.status === "ended" ? reverse(shown) : takeOver(shown, reverse));
 }

@@ -1,7 +1,7 @@
 // Carries out one step, and finds out whether a step whose response was lost has happened.
 import { ApiError, call, hasCode } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
-import { firstPage, hasFiles, liveFile } from "./lookup.js";
+import { firstPage, liveFile } from "./lookup.js";
 
 /** @import { Step } from "./plan.js" */
 
@@ -13,10 +13,13 @@ async function head(path) {
   return file?.path === path ? file : null;
 }
 
-/** Returns the version that it has made. @param {Step} step @returns {Promise<string>} */
-export async function perform(step) {
+/** Returns the version that it has made. @param {Step} step @param {Step} [before] In its chain. @returns {Promise<string>} */
+export async function perform(step, before) {
   const { action, from, version = "0", to, over = "0", needs } = step;
-  if (needs && !(await liveFile(needs))) throw new Error(`it was kept, because ${needs} is no longer there`);
+  if (needs && (await liveFile(needs.path))?.version !== (needs.version ?? before?.made)) {
+    if (needs.path === from) throw changed();
+    throw new ApiError("failed_precondition", `it was kept, because ${needs.path} has changed or is no longer there`);
+  }
   switch (action) {
     case "rename":
       return (await call("Rename", { from, to, ifVersion: version, ifToVersion: over })).version;
@@ -51,19 +54,23 @@ const isSameContent = (one, other) =>
     : Boolean(one.etag?.digest) && one.etag?.digest === other.etag?.digest);
 
 /** The version that the step has made, if the files look as it leaves them. @param {Step} step @returns {Promise<string | undefined>} */
-export async function outcomeOf({ action, from, version, size, to = from, over }) {
+export async function outcomeOf({ action, from, version, size, to = from, over, witness }) {
   /** @param {unknown} isDone */
   const doneIf = (isDone) => (isDone ? "0" : undefined);
-  if (action === "folder") return doneIf(!(await hasFiles(from)) && (await hasFiles(to)));
+  if (action === "folder") {
+    if (!witness) return undefined;
+    const [left, arrived] = await Promise.all([from, to].map((folder) => liveFile(folder + witness.key)));
+    return doneIf(left?.version !== witness.version && arrived?.size === witness.size);
+  }
   if (action === "purge") return doneIf(!(await head(from)));
   if (action === "delete") return doneIf(!(await liveFile(from)));
   const target = await liveFile(to);
   if (!target || target.version === over) return undefined;
   if (action === "restore") return target.version;
-  if (action === "rename") return target.size === size && !(await liveFile(from)) ? target.version : undefined;
-  // A delete may follow, so a size is not enough.
-  const source = await liveFile(from, version);
-  return source && isSameContent(source, target) ? target.version : undefined;
+  // A delete may follow a copy, so a size is enough only if nothing is left to delete.
+  const source = action === "copy" && (await liveFile(from, version));
+  const isDone = source ? isSameContent(source, target) : target.size === size && !(await liveFile(from));
+  return isDone ? target.version : undefined;
 }
 
 /** @param {Step} step @param {unknown} error */
