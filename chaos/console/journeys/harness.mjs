@@ -2,6 +2,7 @@
 //
 // CONSOLE_PAGE=gateway/console   takes the page from this folder, so that a change of it needs no build.
 // CONSOLE_SCREENSHOTS=FOLDER     gets a picture of each view that is checked.
+// CONSOLE_WAIT_SECONDS=20        gives up sooner on what does not appear.
 // CHAOS_CASES="one,another"      runs only the steps whose names contain one of these, and those that begin with "setup".
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -12,7 +13,7 @@ import axe from "axe-core";
 import { chromium } from "playwright-core";
 import { servePageFrom } from "./page-from-disk.mjs";
 
-const PATIENCE_MS = 120_000;
+const PATIENCE_MS = 1000 * Number(process.env.CONSOLE_WAIT_SECONDS ?? 120);
 export const PASSWORD = "seven ripe quinces";
 export const DESKTOP = { width: 1360, height: 860 };
 export const PHONE = { width: 390, height: 800 };
