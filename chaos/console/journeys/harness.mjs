@@ -137,7 +137,8 @@ export async function team(bucket = "team") {
   const owner = await newUser(admin, "ann");
   const editor = await newUser(admin, "bob");
   const viewer = await newUser(admin, "carla");
-  await api(owner, "CreateBucket", { name: bucket });
+  const { nodes } = await api(admin, "ListNodes", {});
+  await api(owner, "CreateBucket", { name: bucket, ...(nodes.length === 1 && { policy: { target: 1 } }) });
   await api(owner, "ShareBucket", { bucket, with: "bob", actions: 79 });
   await api(owner, "ShareBucket", { bucket, with: "carla", actions: 3 });
   return { admin, owner, editor, viewer };
