@@ -31,7 +31,7 @@ const MARKUP_NAME = '<img src=x onerror="alert(1)">.txt';
 
 const admin = await administrator();
 const ann = await newUser(admin, "ann");
-await api(ann, "CreateBucket", { name: "team" });
+await api(ann, "CreateBucket", { name: "team", policy: { target: 1 } });
 await putFiles("/team/", { "secret.txt": "not shared", "inbox/note.txt": "Ann's own" });
 await putFiles("/team/Lisbon/", await photos(admin, 10, { width: 900, height: 600 }));
 await putFiles("/team/Lisbon/Papers/", { ...officeFiles(), [ODD_NAME]: "odd", [MARKUP_NAME]: "text" });
@@ -71,7 +71,9 @@ await journey({
     await checkBoth(page, "gallery");
     const loaded = await page.evaluate(() => performance.getEntriesByType("resource").map((entry) => entry.toJSON()));
     const assets = loaded.filter(({ name }) => name.includes("/s/assets/"));
-    assert(assets.reduce((total, { decodedBodySize }) => total + decodedBodySize, 0) < 150_000);
+    const cost = assets.reduce((total, { decodedBodySize }) => total + decodedBodySize, 0);
+    console.log(`         ${cost} bytes of scripts and styles`);
+    assert(cost > 0 && cost < 150_000);
     assert.equal(await page.locator('main li [tabindex="0"]').count(), 1);
 
     await link(page, "Papers").focus();

@@ -80,6 +80,7 @@ await journey({
       assert.equal(await viewer.evaluate(ask, `/thumbnail?path=/team/large/${name}&size=viewer`), "limit_exceeded");
       assert(Date.now() - begun < 10_000);
     }
+    console.log(`         the gateway's peak has grown by ${peak() - before} KiB`);
     assert(peak() - before < MEMORY_CAP_KIB, `the gateway has grown by ${peak() - before} KiB`);
 
     const originals = [];
@@ -114,7 +115,9 @@ await journey({
     if (await button(editor, "Show as grid").count()) await button(editor, "Show as grid").click();
     await editor.waitForFunction(() => document.querySelectorAll(".thumbnail img.loaded").length === 9);
     const total = (numbers) => numbers.reduce((sum, number) => sum + number);
-    assert(20 * total(lengths) < total(Object.values(album).map(({ length }) => length)), `${lengths}`);
+    const [cost, whole] = [total(lengths), total(Object.values(album).map(({ length }) => length))];
+    console.log(`         ${cost} bytes of thumbnails for ${whole} bytes of photos`);
+    assert(20 * cost < whole, `${lengths}`);
     assert.deepEqual(originals, []);
     await checkBoth(editor, "grid");
   },
@@ -159,6 +162,16 @@ await journey({
     await check(viewer, "swiped");
     await input.send("Emulation.setTouchEmulationEnabled", { enabled: false });
     await viewer.setViewportSize(DESKTOP);
+  },
+
+  async "a photo that could not be loaded is not called damaged, and is tried again"() {
+    const isScaled = (url) => url.searchParams.get("size") === "viewer";
+    await admin.route(isScaled, (route) => route.abort());
+    const shown = await open(admin, "photos", "IMG_0005.jpg");
+    await sees(shown, "This could not be loaded");
+    await admin.unroute(isScaled);
+    await button(shown, "Try again").click();
+    await picture(admin, "IMG_0005.jpg");
   },
 
   async "a PDF paints only the pages near the screen, and its text can be selected"() {
@@ -236,6 +249,20 @@ await journey({
     await owner.getByRole("heading", { name: "Hills.jpg" }).waitFor();
     await button(owner, "Open the viewer").press("Enter");
     await picture(owner, "Hills.jpg");
+  },
+
+  async "Edit leads from the viewer into the text"() {
+    const shown = await open(viewer, "office", "Launch plan.md");
+    await link(shown, "Details").waitFor();
+    assert.equal(await link(shown, "Edit").count(), 0);
+    await link(await open(editor, "office", "Launch plan.md"), "Edit").click();
+    await editor.locator("textarea:focus").waitFor();
+    await editor.keyboard.insertText("Agreed. ");
+    await checkBoth(editor, "editor");
+    await button(editor, "Save").click();
+    await sees(region(editor, "Content").locator(".markdown"), "Agreed.");
+    await link(await open(editor, "office", "Read me.txt"), "Edit").click();
+    await sees(editor, "Only UTF-8 text can be edited here");
   },
 
   async "hostile images, PDF, Markdown and CSV run no script and fetch nothing"() {
