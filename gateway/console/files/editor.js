@@ -1,6 +1,6 @@
 // Shows and edits text. A save replaces only the version on which the draft is based; a newer one has to be merged first.
 import { h } from "preact";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasCode } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
@@ -37,17 +37,22 @@ function TheirChanges({ before, after }) {
 }
 
 /**
- * No `file`: it was deleted during the edit.
- * @param {{path: string, file: dfs.FileInfo | null, stored: string, mayEdit: boolean}} props
+ * No `file`: it was deleted during the edit. `beginsEditing`: as if Edit had been pressed.
+ * @param {{path: string, file: dfs.FileInfo | null, stored: string, mayEdit: boolean, beginsEditing: boolean}} props
  */
-export function Editor({ path, file, stored, mayEdit }) {
+export function Editor({ path, file, stored, mayEdit, beginsEditing }) {
   const draft = useStore(drafts)[path];
   const [isSaving, setSaving] = useState(false);
   /** @param {Draft} [next] */
   const setDraft = (next) => drafts.set({ ...drafts.value, [path]: next });
   const version = file?.version ?? "0";
+  const edit = () => setDraft({ version, base: stored, text: editable(stored) });
+  useLayoutEffect(() => {
+    if (beginsEditing && mayEdit && !draft) edit();
+  }, []);
+  const area = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => area.current?.focus({ preventScroll: true }), [!draft]);
   if (!draft) {
-    const edit = () => setDraft({ version, base: stored, text: editable(stored) });
     const content = h(TextDocument, { name: nameOf(path), text: editable(stored) });
     return card("Content", content, mayEdit && button("Edit", edit, { icon: "edit" }));
   }
@@ -91,7 +96,7 @@ export function Editor({ path, file, stored, mayEdit }) {
     ],
     draft.text.includes(CONFLICT_MARK) &&
       notice("warn", "You both changed the same lines. Both versions are marked below."),
-    html`<textarea key="text" class="text" aria-label="Text" spellcheck=${false} readonly=${isSaving} value=${draft.text} onInput=${onInput} />`,
+    html`<textarea key="text" ref=${area} class="text" aria-label="Text" spellcheck=${false} readonly=${isSaving} value=${draft.text} onInput=${onInput} />`,
   ];
   return card(
     "Content",

@@ -18,6 +18,7 @@ import {
   emptyState,
   facts,
   iconButton,
+  notice,
   pageHeader,
   tabs,
   userText,
@@ -54,6 +55,15 @@ const KIND_NAMES = {
   file: "file",
 };
 
+/** Better known than their extensions. */
+const TYPE_NAMES = new Map([
+  ["MD", "Markdown"],
+  ["TXT", "Plain text"],
+  ["DOCX", "Word document"],
+  ["XLSX", "Excel spreadsheet"],
+  ["PPTX", "PowerPoint presentation"],
+]);
+
 /** @param {dfs.Sparse<dfs.FileSelector>} file */
 async function stat(file) {
   const found = await call("Stat", { file }).catch(ignoring("not_found"));
@@ -80,11 +90,11 @@ function details(file) {
   return card(
     "Details",
     facts({
-      Type: html`<span class="file-type" title=${shown(file.contentType)}>${shown(kind)}</span>`,
+      Type: html`<span class="file-type" title=${shown(file.contentType)}>${TYPE_NAMES.get(extension) ?? shown(kind)}</span>`,
       Size: html`<span title="${count(size)} bytes">${bytes(size)}</span>`,
       Modified: date(file.updatedUnixMs),
       ...(file.ownerName && { "Saved by": userText(file.ownerName) }),
-      Created: date(file.createdUnixMs),
+      ...(date(file.createdUnixMs) !== date(file.updatedUnixMs) && { Created: date(file.createdUnixMs) }),
       ...(lockedUntil > Date.now() && { "Locked until": date(lockedUntil) }),
       ...(lock?.legalHold && { "Legal hold": "On" }),
       ...(expiration && { "Will be deleted": date(expiration.unixMs) }),
@@ -96,23 +106,27 @@ function details(file) {
 /** @param {dfs.FileInfo | null} file */
 const preview = (file) => file && html`<div class="card">${h(Media, { file })}</div>`;
 
-/** It loads by itself, so the facts and copies of a file are shown also if it cannot be read. @param {{path: string, mayEdit: boolean}} props */
-function Editable({ path, mayEdit }) {
+/**
+ * It loads by itself, so the facts and copies of a file are shown also if it cannot be read.
+ * @param {{path: string, mayEdit: boolean, beginsEditing: boolean}} props
+ */
+function Editable({ path, mayEdit, beginsEditing }) {
   const draft = useStore(drafts)[path];
   const read = async () => {
     const file = await stat({ path });
     return { file, text: file && (await readText(file, true)) };
   };
+  const refusal = beginsEditing && notice("info", "Only UTF-8 text can be edited here. Download this file to change it.");
   return whenLoaded(useLoad(read, []), ({ file, text }) =>
-    draft || text !== null ? h(Editor, { path, file, stored: text ?? "", mayEdit }) : preview(file),
+    draft || text !== null ? h(Editor, { path, file, stored: text ?? "", mayEdit, beginsEditing }) : [refusal, preview(file)],
   );
 }
 
-/** @param {Loaded & {path: string}} props */
-function Content({ path, file, rights }) {
+/** @param {Loaded & {path: string, beginsEditing: boolean}} props */
+function Content({ path, file, rights, beginsEditing }) {
   const draft = useStore(drafts)[path];
   const mayBeText = draft || (file && isText(formatOf(path, file.contentType)));
-  const content = mayBeText ? h(Editable, { path, mayEdit: rights.write }) : preview(file);
+  const content = mayBeText ? h(Editable, { path, mayEdit: rights.write, beginsEditing }) : preview(file);
   if (!content) {
     const trash =
       rights.versions && html`<a class="button" href=${href("trash", parentOf(path))}>Look in the trash</a>`;
@@ -128,16 +142,16 @@ function buttons(file, rights, enlarge) {
   const entry = entryOf(file.path, file);
   const items = () => actionItems([entry], rights);
   return [
-    rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
     mayShare(rights) && button("Share", () => openShare(entry, rights), { icon: "share" }),
-    rights.read && html`<a class="button" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+    rights.read && html`<a class="button primary" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+    rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
     items().some(Boolean) && menuButton("More actions", items),
   ];
 }
 
 /** @param {import("../lib/route.js").Route} route */
 export function FileView({ path, query }) {
-  const { tab, cursor, viewer } = query;
+  const { tab, cursor, viewer, edit } = query;
   useLive(path);
   const fileId = useRef("");
   /** The page follows a file that is renamed, unless it has a draft, which belongs to the name. @param {AbortSignal} signal */
@@ -157,7 +171,7 @@ export function FileView({ path, query }) {
     breadcrumbs(path),
     pageHeader(userText(nameOf(path)), null, file && buttons(file, rights, () => showViewer("1"))),
     rights.versions && tabs(tab ? "Versions" : "Preview", sections),
-    whenLoaded(loaded, (data) => (tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, ...data }))),
+    whenLoaded(loaded, (data) => (tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, beginsEditing: Boolean(edit), ...data }))),
     viewer &&
       file &&
       h(Viewer, {

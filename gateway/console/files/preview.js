@@ -3,10 +3,9 @@ import { h } from "preact";
 import { contentUrl, request } from "../lib/api.js";
 import { emptyState } from "../ui/widgets.js";
 import { entryOf } from "./listing.js";
-import { formatOf, isText } from "./viewer/formats.js";
+import { formatOf, isText, MAX_TEXT_BYTES } from "./viewer/formats.js";
 import { Preview } from "./viewer/preview.js";
 import { consoleSource } from "./viewer/source.js";
-import { MAX_TEXT_BYTES } from "./viewer/text.js";
 
 /** Whether its versions are compared side by side, and not line by line. @param {string} path */
 export const isMedia = (path) => ["image", "video", "audio", "pdf"].includes(formatOf(path));

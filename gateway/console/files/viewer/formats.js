@@ -3,6 +3,9 @@ import { extensionOf, fileKind } from "../../lib/kinds.js";
 
 /** @typedef {"image" | "video" | "audio" | "pdf" | "markdown" | "csv" | "text" | "none"} Format */
 
+/** Up to this size a text is shown whole, and can be edited. */
+export const MAX_TEXT_BYTES = 1 << 20;
+
 /** Images that only some browsers decode, if any. */
 const UNCOMMON_IMAGES = ["heic", "heif", "tif", "tiff", "dng", "cr2", "nef", "arw", "psd"];
 
@@ -26,3 +29,7 @@ export function formatOf(name, contentType) {
 
 /** @param {Format} format */
 export const isText = (format) => format === "text" || format === "markdown" || format === "csv";
+
+/** As far as name and size tell. @param {import("./source.js").Viewable} entry */
+export const looksEditable = ({ name, info }) =>
+  Number(info?.size) <= MAX_TEXT_BYTES && ["text", "code"].includes(fileKind(name, info?.contentType));

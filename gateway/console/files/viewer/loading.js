@@ -1,7 +1,9 @@
 // How previews load their content, and what they show without it.
 import { useLayoutEffect, useState } from "preact/hooks";
+import { errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { fileIcon, icon } from "../../ui/icons.js";
+import { button } from "../../ui/widgets.js";
 
 /** @import { Children } from "../../lib/html.js" */
 /** @import { Source, Viewable } from "./source.js" */
@@ -15,6 +17,10 @@ export const withoutPreview = ({ entry, source }, title, text, action) => html`
       <a class="button primary" href=${source.download(entry)} download="">${icon("download")}Download this file</a>${action}
     </div>
   </div>`;
+
+/** @type {(props: PreviewProps, error: unknown, retry: () => void) => Children} */
+export const notLoaded = (props, error, retry) =>
+  withoutPreview(props, "This could not be loaded", errorText(error), button("Try again", retry));
 
 /**
  * Unlike `useLoad` it does not repeat when other files change. The signal lasts as long as the result is in use.
@@ -59,5 +65,5 @@ export function useRetry(source, url) {
       setState({ ...state, hasFailed: true, error });
     }
   };
-  return { key: state.tries, hasFailed: state.hasFailed, error: state.error, onError };
+  return { key: state.tries, hasFailed: state.hasFailed, error: state.error, onError, retry: () => setState(fresh) };
 }

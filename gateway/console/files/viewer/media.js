@@ -1,14 +1,17 @@
 // Images, video and audio. A photo is shown as the gateway has scaled it, and its original is loaded only on request.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { bytes, errorText, shown } from "../../lib/format.js";
+import { bytes, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { extensionOf } from "../../lib/kinds.js";
 import { fileIcon } from "../../ui/icons.js";
 import { button, iconButton } from "../../ui/widgets.js";
-import { useRetry, withoutPreview } from "./loading.js";
+import { notLoaded, useRetry, withoutPreview } from "./loading.js";
 
 /** @import { PreviewProps } from "./loading.js" */
 /** @import { Source, Viewable } from "./source.js" */
+
+/** With which the console and a share link refuse to scale an image. Asking again would not help. */
+const UNSCALABLE = ["limit_exceeded", "invalid_argument", "invalid_request", "too_many_files"];
 
 /** Null: the original is shown. A scaled GIF would not move. @param {Viewable} entry @param {Source} source */
 export const scaledUrl = (entry, source) =>
@@ -22,20 +25,20 @@ export function ImagePreview(props) {
   const [isZoomed, setZoomed] = useState(false);
   const [loaded, setLoaded] = useState("");
   const src = scaled && !wantsOriginal ? scaled : url;
-  const { key, hasFailed, error, onError } = useRetry(source, src);
+  const { key, hasFailed, error, onError, retry } = useRetry(source, src);
   const frame = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
     const box = frame.current;
     box?.scrollTo((box.scrollWidth - box.clientWidth) / 2, (box.scrollHeight - box.clientHeight) / 2);
   }, [isZoomed, loaded]);
 
+  if (error && !UNSCALABLE.includes(Reflect.get(error, "code"))) return notLoaded(props, error, retry);
   if (hasFailed && src === scaled) {
     // Not unasked: what is too large for the gateway can exhaust the browser's memory too.
     const original = button(`Show the original (${bytes(entry.info?.size ?? 0)})`, () => setWantsOriginal(true));
-    return withoutPreview(props, "No preview", "This image is too large or damaged, or could not be loaded.", original);
+    return withoutPreview(props, "No preview", "This image is too large or damaged.", original);
   }
-  if (hasFailed)
-    return withoutPreview(props, "No preview", error ? errorText(error) : "This browser cannot show this image.");
+  if (hasFailed) return withoutPreview(props, "No preview", "This browser cannot show this image.");
   const zoom = () => {
     setWantsOriginal(true);
     setZoomed(!isZoomed);
@@ -50,9 +53,9 @@ export function ImagePreview(props) {
 /** @param {PreviewProps & {format: "video" | "audio"}} props */
 export function Player(props) {
   const { entry, source, url, format } = props;
-  const { key, hasFailed, error, onError } = useRetry(source, url);
-  if (hasFailed)
-    return withoutPreview(props, "No preview", error ? errorText(error) : "This browser cannot play this file.");
+  const { key, hasFailed, error, onError, retry } = useRetry(source, url);
+  if (error) return notLoaded(props, error, retry);
+  if (hasFailed) return withoutPreview(props, "No preview", "This browser cannot play this file.");
   return html`
     <div class="media player-${format}">
       ${format === "audio" && fileIcon(entry.name, entry.info?.contentType)}

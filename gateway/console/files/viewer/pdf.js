@@ -2,12 +2,12 @@
 // layer, so a file has no links, forms or scripts.
 import { h } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { count, errorText, shown } from "../../lib/format.js";
+import { count, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { openPdf, TextLayer } from "../../lib/pdf.js";
 import { field, form } from "../../ui/forms.js";
-import { button, iconButton, notice, skeleton } from "../../ui/widgets.js";
-import { useContent, withoutPreview } from "./loading.js";
+import { iconButton, notice, skeleton } from "../../ui/widgets.js";
+import { notLoaded, useContent, withoutPreview } from "./loading.js";
 
 /** @import { PDFDocumentProxy, PDFPageProxy } from "../../vendor/pdfjs/pdf.js" */
 /** @import { PreviewProps } from "./loading.js" */
@@ -170,5 +170,5 @@ export function PdfPreview(props) {
   }
   if (cause === "InvalidPDFException" || cause === "UnknownErrorException")
     return withoutPreview(props, "No preview", "This PDF is damaged, or is no PDF.");
-  return withoutPreview(props, "This could not be loaded", errorText(error), button("Try again", retry));
+  return notLoaded(props, error, retry);
 }

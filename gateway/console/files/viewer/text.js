@@ -1,17 +1,15 @@
 // Text, Markdown and CSV. Of a large file only the head is read.
 import { h } from "preact";
-import { bytes, errorText, shown } from "../../lib/format.js";
+import { bytes, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { decodeText } from "../../lib/text.js";
 import { lazy } from "../../ui/lazy.js";
-import { button, skeleton } from "../../ui/widgets.js";
-import { formatOf } from "./formats.js";
-import { useContent, withoutPreview } from "./loading.js";
+import { skeleton } from "../../ui/widgets.js";
+import { formatOf, MAX_TEXT_BYTES } from "./formats.js";
+import { notLoaded, useContent, withoutPreview } from "./loading.js";
 
 /** @import { PreviewProps } from "./loading.js" */
 
-/** Up to this size a file is shown whole, and can be edited. */
-export const MAX_TEXT_BYTES = 1 << 20;
 const HEAD_BYTES = 256 << 10;
 
 const Markdown = lazy(async () => (await import("./markdown.js")).Markdown);
@@ -51,7 +49,7 @@ async function read({ entry, source, url }, signal) {
 /** @param {PreviewProps} props */
 export function TextPreview(props) {
   const { data, error, retry } = useContent((signal) => read(props, signal));
-  if (error) return withoutPreview(props, "This could not be loaded", errorText(error), button("Try again", retry));
+  if (error) return notLoaded(props, error, retry);
   if (data === null) return withoutPreview(props, "No preview", "This kind of file opens in a program on your device.");
   return data ? h(TextDocument, { name: props.entry.name, ...data }) : skeleton();
 }

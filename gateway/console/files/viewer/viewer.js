@@ -80,8 +80,8 @@ function OpenViewer({ entries, index, onIndex, close, source, actions }) {
   const about = [
     files.length > 1 && `${count(at + 1)} of ${count(files.length)}`,
     info && bytes(info.size),
-    info?.updatedUnixMs && date(info.updatedUnixMs),
   ];
+  const modified = info?.updatedUnixMs && html`<span class="wide"> · ${date(info.updatedUnixMs)}</span>`;
   /** @type {(by: number, side: "left" | "right", label: string) => import("../../lib/html.js").Children} */
   const arrow = (by, side, label) => html`
     <button type="button" class="viewer-arrow ${side}" title=${label} aria-label=${label} aria-disabled=${!(at + by in files)}
@@ -91,10 +91,10 @@ function OpenViewer({ entries, index, onIndex, close, source, actions }) {
       <div class="viewer-bar">
         ${fileIcon(entry.name, info?.contentType)}
         <div class="viewer-title" aria-live="polite">
-          <h2>${userText(entry.name)}</h2><small>${about.filter(Boolean).join(" · ")}</small>
+          <h2>${userText(entry.name)}</h2><small>${about.filter(Boolean).join(" · ")}${modified}</small>
         </div>
-        ${actions?.(entry)}
         <a class="icon-button" href=${source.download(entry)} download="" title="Download" aria-label="Download">${icon("download")}</a>
+        ${actions?.(entry)}
         ${iconButton("close", "Close viewer", close)}
       </div>
       <div class="viewer-stage">${h(Preview, { entry, source })}</div>
