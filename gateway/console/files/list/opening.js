@@ -9,6 +9,7 @@ import { lazy } from "../../ui/lazy.js";
 import { menuButton } from "../../ui/menu.js";
 import { iconButton } from "../../ui/widgets.js";
 import { actionItems } from "../actions.js";
+import { looksEditable } from "../viewer/formats.js";
 import { consoleSource } from "../viewer/source.js";
 
 /** @import { Entry } from "../listing.js" */
@@ -18,6 +19,9 @@ const Viewer = lazy(async () => (await import("../viewer/viewer.js")).Viewer);
 /** @param {Entry} entry @param {dfs.Rights} rights */
 const viewerActions = (entry, rights) => [
   mayShare(rights) && iconButton("share", "Share", () => openShare(entry, rights)),
+  rights.write &&
+    looksEditable(entry) &&
+    html`<a class="icon-button wide" href=${href("file", entry.path, { edit: "1" })} title="Edit" aria-label="Edit">${icon("edit")}</a>`,
   html`<a class="icon-button" href=${href("file", entry.path)} title="Details" aria-label="Details">${icon("info")}</a>`,
   menuButton("Actions", () => actionItems([entry], rights)),
 ];
