@@ -6,7 +6,8 @@
 // CHAOS_CASES="one,another"      runs only the steps whose names contain one of these, and those that begin with "setup".
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { createHash, X509Certificate } from "node:crypto";
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { promisify } from "node:util";
 import axe from "axe-core";
@@ -45,11 +46,15 @@ export const start = (...servers) => dfsctl("dev", "start", ...servers);
 
 export const loginUrl = (await json("dev", "console")).url;
 export const origin = new URL(loginUrl).origin;
+const certificate = new X509Certificate(readFileSync(join(dirname(process.env.DFSCTL_CONFIG), "g1/cert.pem")));
+const gatewayKey = certificate.publicKey.export({ type: "spki", format: "der" });
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
   args: [
     "--disable-gpu",
     "--disable-quic",
+    // For downloads, which `ignoreHTTPSErrors` does not cover.
+    `--ignore-certificate-errors-spki-list=${createHash("sha256").update(gatewayKey).digest("base64")}`,
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
   ],
 });
