@@ -90,17 +90,18 @@ function eventRow({ deed, writer, position, firstMs, lastMs, count: total, subje
     total > 1 ? plural(total, hasFolders ? "item" : "file") : [hasFolders && "the folder ", described(subjects[0])];
   const names = subjects.map((subject, index) => [index > 0 && ", ", described(subject)]);
   const others = total > subjects.length && ` and ${count(total - subjects.length)} more`;
-  /** @type {(label: string, unixMs: number) => unknown} */
-  const view = (label, unixMs) =>
-    html`<a class="button quiet" href=${href("history", folder, { at: String(unixMs) })}>${label}</a>`;
+  /** @param {string} label @param {number} unixMs */
+  const view = (label, unixMs) => ({ label, link: { href: href("history", folder, { at: String(unixMs) }) } });
+  const views = () => [view("Just before", firstMs - 1), view("Just after", lastMs)];
   return html`
     <li key="${position} ${subjects[0].key}">
       <span class="activity-icon ${tone}">${icon(symbol)}</span>
       <div>
         <p><strong>${writer ? userText(writer) : "The system"}</strong> ${verb} ${what}${rest}</p>
-        <small>${TIME.format(lastMs)}${total > 1 && [" · ", names, others]}</small>
+        ${total > 1 && html`<small>${names}${others}</small>`}
       </div>
-      ${mayLookBack && html`<span class="activity-views">${view("View as of then", lastMs)}${view("Just before", firstMs - 1)}</span>`}
+      <small class="activity-time">${TIME.format(lastMs)}</small>
+      ${mayLookBack && menuButton("View the folder as it was", views, { icon: "history" })}
     </li>`;
 }
 

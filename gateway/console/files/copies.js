@@ -1,7 +1,7 @@
 // Where a version of a file is kept, and how safe it is now. That comes from its chunks, never from the bucket's policy.
 import { h } from "preact";
 import { call, ignoring } from "../lib/api.js";
-import { date, plural, shown } from "../lib/format.js";
+import { plural, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { icon } from "../ui/icons.js";
@@ -75,24 +75,21 @@ function OnDisks({ file, chunk }) {
     file.chunks > 1 &&
       `This is the least safe of the file's ${plural(file.chunks, "part")}. Others may be on other disks.`,
   ].filter(Boolean);
-  const verified = Number(file.verifiedUnixMs)
-    ? `All that is online was verified on ${date(file.verifiedUnixMs)} or later.`
-    : "It is not known when it was last verified.";
   return html`
     ${verdictNotice(redundancy(chunk))}
+    ${h(Prove, { key: file.version, file, wanted: chunk.wanted })}
     <ul class="copies-list" aria-label="Disks">${chunk.locations.map((location) => locationRow(location, sites))}</ul>
-    ${notes.length > 0 && html`<small>${notes.join(" ")}</small>`}
-    <p>${verified}</p>
-    ${h(Prove, { key: file.version, file, wanted: chunk.wanted })}`;
+    ${notes.length > 0 && html`<small>${notes.join(" ")}</small>`}`;
 }
 
 /** @param {dfs.FileInfo} file */
 function withoutChunks({ deleted, size }) {
   if (deleted) return html`<p class="muted">This file is deleted.</p>`;
   if (size === "0") return html`<p class="muted">This file is empty, so only its name is stored.</p>`;
-  const text =
-    "This file is so small that it is stored together with its name, on every server that keeps the list of files.";
-  return verdictNotice({ tone: "info", title: "Kept with the list of files", text });
+  return html`<div>
+    <p>Kept with the list of files</p>
+    <small>It is so small that every server which keeps that list has a copy.</small>
+  </div>`;
 }
 
 /** It has neither heading nor padding. Without `version`: the current one. @param {{path: string, version?: string}} props */

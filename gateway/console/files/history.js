@@ -22,9 +22,10 @@ import {
 } from "../ui/widgets.js";
 import { useRoot } from "./list/shared.js";
 import { breadcrumbs, bucketTabs, refusal } from "./listing.js";
-import { exactDate, HOUR_MS, MomentPicker } from "./timeline/moment.js";
+import { failureText } from "./timeline/failures.js";
+import { HOUR_MS, MomentPicker } from "./timeline/moment.js";
 import { openRestore } from "./timeline/restore.js";
-import { failureText, loadAccess, retentionMs, retentionText } from "./timeline/retention.js";
+import { loadAccess, retentionMs, retentionText } from "./timeline/retention.js";
 import { RovingRows } from "./timeline/rows.js";
 
 /** @import { Access } from "./timeline/retention.js" */
@@ -131,11 +132,13 @@ export function History({ path: typed, query }) {
   const choose = (unixMs) => replaceRoute(href("history", path, { at: String(unixMs) }));
   const header = pageHeader(
     userText(nameOf(path)),
-    rights?.versions && `As it was on ${exactDate(at)}`,
+    null,
     rights?.versions &&
       root &&
       root !== path &&
-      html`<a class="button" href=${href("history", parentOf(path), { at: String(at) })}>${icon("arrow-up")}Folder above</a>`,
+      html`<a class="icon-button" href=${href("history", parentOf(path), { at: String(at) })} title="Folder above" aria-label="Folder above">
+        ${icon("arrow-up")}
+      </a>`,
     bucket &&
       rights?.versions &&
       rights.write &&
@@ -151,7 +154,7 @@ export function History({ path: typed, query }) {
           ${h(MomentPicker, { at, reachMs: retentionMs(access.bucket), choose })}
           ${h(EarlierFolder, { path, at, cursor: query.cursor, access })}
         </div>
-        <small>${retentionText(access.bucket)} Folders that were made later are listed too, and are empty.</small>`
+        <small>${retentionText(access.bucket)} Renamed files have today's names, and folders that were made later are listed empty.</small>`
       : emptyState(
           "lock",
           "The history is for those who can edit",

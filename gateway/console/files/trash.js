@@ -8,12 +8,13 @@ import { useLive } from "../lib/live.js";
 import { compareNames } from "../lib/order.js";
 import { bucketOf, href, nameOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
-import { fileIcon } from "../ui/icons.js";
+import { fileIcon, icon } from "../ui/icons.js";
 import { button, card, emptyState, iconButton, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
 import { reportFailure } from "./actions.js";
 import { breadcrumbs, bucketTabs, entriesOf } from "./listing.js";
 import { list, retention } from "./operations/lookup.js";
 import { deletionsIn, emptyTrash, purge, restore, restoreDeletion } from "./operations/restoring.js";
+import { RovingRows } from "./timeline/rows.js";
 
 /** @import { Entry } from "./listing.js" */
 
@@ -72,7 +73,7 @@ function Deletions({ path, mayRestore }) {
         <li key=${deletion.firstVersion}>
           <span class="avatar" aria-hidden="true">${[...deletion.user][0]}</span>
           <div>
-            <strong>${deletion.user ? userText(deletion.user) : "The storage"} deleted ${files}</strong>
+            <p><strong>${deletion.user ? userText(deletion.user) : "The system"}</strong> deleted ${files}</p>
             <small>${date(deletion.lastUnixMs)}${names.map((name, index) => [index ? ", " : " · ", userText(name)])}${hasMore && ", …"}</small>
           </div>
           ${mayRestore && button(`Restore ${files}`, () => restoreDeletion(path, deletion))}
@@ -111,7 +112,7 @@ function DeletedFiles({ path, entries, position, mayRestore, mayPurge }) {
   /** @type {import("../ui/widgets.js").Column<Entry>[]} */
   const columns = [
     ["Name", (entry) => entryName(path, entry), "grow"],
-    ["Deleted", ({ info }) => info && date(info.updatedUnixMs), "wide"],
+    ["Deleted", ({ info }) => (info ? date(info.updatedUnixMs) : "Has deleted files"), "wide"],
     ["By", ({ info }) => info && userText(info.ownerName), "wide"],
   ];
   if (mayRestore || mayPurge)
@@ -119,20 +120,28 @@ function DeletedFiles({ path, entries, position, mayRestore, mayPurge }) {
   if (mayRestore)
     columns.push([
       "Actions",
-      (entry) => iconButton("restore", `Restore ${entry.name}`, () => bringBack([entry])),
+      (entry) => html`
+        <button type="button" class="button quiet" aria-label="Restore ${shown(entry.name)}" onClick=${() => bringBack([entry])}>
+          ${icon("restore")}Restore
+        </button>`,
       "actions",
     ]);
   return [
     card(
       "Deleted files",
-      table(entries, (entry) => entry.path, columns),
+      h(
+        RovingRows,
+        null,
+        table(entries, (entry) => entry.path, columns),
+      ),
     ),
     chosen.length > 0 &&
       html`
-      <section class="selection row" aria-label="Selection">
+      <section class="selection row trash-selection" aria-label="Selection">
         <strong>${count(chosen.length)} selected</strong>
-        ${mayRestore && button("Restore", () => bringBack(chosen), { icon: "restore" })}
-        ${mayPurge && button("Delete for good", () => purge(chosen, position), { icon: "trash" })}
+        ${mayRestore && button("Restore", () => bringBack(chosen), { icon: "restore", kind: "quiet" })}
+        ${mayPurge && button("Delete for good", () => purge(chosen, position), { icon: "trash", kind: "quiet" })}
+        ${iconButton("close", "Clear selection", () => setTicked(new Set()))}
       </section>`,
   ];
 }
@@ -158,8 +167,9 @@ export function Trash({ path: typed, query: { cursor = "" } }) {
   ]);
   return [
     breadcrumbs(path),
-    pageHeader(html`Trash of ${userText(nameOf(path))}`, bucket && retention(bucket), empty || null),
+    pageHeader(userText(nameOf(path)), null, empty || null),
     bucketTabs("Trash", path),
     content,
+    bucket && html`<small>${retention(bucket)}</small>`,
   ];
 }

@@ -10,13 +10,14 @@ import { closeDialog, openDialog, report } from "../ui/overlays.js";
 import { button, iconButton, meter, notice, userText } from "../ui/widgets.js";
 import { termsOf } from "./operations/lookup.js";
 import { problemList } from "./operations/problems.js";
+import { trayTitle } from "./operations/title.js";
 import { isPaused, resumeKey } from "./transfer.js";
 import { clearUploads, enqueue, pauseUploads, resolveConflicts, uploads } from "./uploads.js";
 
 const MAX_SHOWN = 5;
 
 function Progress() {
-  const { running, sentBytes, totalBytes, rate } = uploads.value;
+  const { sentBytes, totalBytes, rate } = uploads.value;
   const [, tick] = useState({});
   useEffect(() => {
     const timer = setInterval(() => tick({}), 1000);
@@ -28,8 +29,7 @@ function Progress() {
     ${meter("Uploaded", sentBytes, totalBytes)}
     <small class="upload-figures">
       ${bytes(sentBytes)} of ${bytes(totalBytes)}${speed > 0 && ` · ${bytes(speed)}/s · ${duration(leftMs)} left`}
-    </small>
-    ${[...running].map(({ path }) => html`<small class="upload-name">${userText(nameOf(path))}</small>`)}`;
+    </small>`;
 }
 
 /** Replace is offered only together with what it means in their buckets. */
@@ -75,10 +75,12 @@ export function UploadTray() {
   const close = left
     ? iconButton("close", "Cancel uploads", () => askToCancel(left + conflicts.length))
     : iconButton("close", "Close uploads", clearUploads);
+  const names = html`<span class="upload-name" aria-live="off">${[...running].map(({ path }, index) => [index > 0 && ", ", userText(nameOf(path))])}</span>`;
+  const isClean = !conflicts.length && !failures.length;
   const retry = button("Retry", () => enqueue(failures.splice(0)));
   return html`
     <aside class="tray stack" aria-label="Uploads">
-      <div class="operation-title"><strong role="status">${title}</strong>${left > 0 && pause}${close}</div>
+      ${trayTitle(left ? "upload" : isClean ? "check" : "warning", left ? "info" : isClean ? "ok" : "warn", title, left > 0 && names, left > 0 && pause, close)}
       ${left > 0 && h(Progress, null)}${conflicts.length > 0 && h(Conflicts, null)}
       ${problemList("bad", "failed", failures, retry)}${problemList("plain", "skipped", skipped)}
     </aside>`;

@@ -55,9 +55,10 @@ function actions(file, current, mayRestore) {
 }
 
 /** @param {dfs.FileInfo} file @param {dfs.FileInfo | null} current */
-function savedCell({ deleted, version, updatedUnixMs }, current) {
+function savedCell({ deleted, version, updatedUnixMs, size, ownerName }, current) {
   const state = deleted ? badge("Deleted", "bad") : version === current?.version && badge("Current", "ok");
-  return html`<span class="row"><span>${exactDate(updatedUnixMs)}</span>${state}</span>`;
+  const details = [!deleted && bytes(size), ownerName && `by ${ownerName}`].filter(Boolean).join(" · ");
+  return html`<span class="row"><span>${exactDate(updatedUnixMs)}</span>${state}</span><small>${userText(details)}</small>`;
 }
 
 /** @param {{path: string, cursor?: string, rights: dfs.Rights}} props */
@@ -78,12 +79,10 @@ export function Versions({ path, cursor, rights }) {
       null,
       table(versions, (file) => file.version, [
         ["Saved", (file) => savedCell(file, current), "grow"],
-        ["By", (file) => userText(file.ownerName), "wide"],
-        ["Size", (file) => !file.deleted && bytes(file.size), "number wide"],
         ["Actions", (file) => !file.deleted && actions(file, current, rights.write), "actions"],
       ]),
     ),
     pager(cursor && page(), nextCursor && page(nextCursor)),
   ]);
-  return html`<div class="card">${list}</div>${bucket && html`<small>${retentionText(bucket)}</small>`}`;
+  return html`<div class="card versions">${list}</div>${bucket && html`<small>${retentionText(bucket)}</small>`}`;
 }

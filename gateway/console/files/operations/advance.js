@@ -1,6 +1,7 @@
 // Takes an operation one batch further: it writes the batch to the journal, runs it, and writes what has happened.
 import { ApiError, call, hasCode, ignoring } from "../../lib/api.js";
 import { errorText, plural } from "../../lib/format.js";
+import { failureText } from "../timeline/failures.js";
 import { BATCH_FILES, fileBatch, treeBatch } from "./batches.js";
 import { endSharing } from "./links.js";
 import { hasFiles, isTransient } from "./lookup.js";
@@ -163,12 +164,13 @@ async function runPage(operation, item) {
       warn(operation, `The trash of ${path} keeps ${plural(page.newer, "file")} deleted after you asked.`);
   } else {
     progress.files += page.restored + page.deleted;
+    progress.newer += page.deleted;
     if (page.partial && "asOfUnixMs" in item.request)
       warn(operation, `The history of ${path} does not reach back so far, so some files may be missing.`);
   }
-  const problems = page.failed.map(({ path, code, message }) => ({
-    path,
-    why: errorText(new ApiError(code, message)),
+  const problems = page.failed.map((failure) => ({
+    path: failure.path,
+    why: "purged" in page ? errorText(new ApiError(failure.code, failure.message)) : failureText(failure),
   }));
   const files = earlier + progress.files - before + problems.length;
   const missing = item.method === "RestorePath" && !page.nextCursor ? (item.expected ?? 0) - files : 0;

@@ -5,6 +5,7 @@ import { html } from "../../lib/html.js";
 import { bucketOf, parentOf } from "../../lib/route.js";
 import { covers, recentLinks, rightsIn } from "../../sharing/exposure.js";
 import { EVERYONE, granteeName } from "../../sharing/roles.js";
+import { icon } from "../../ui/icons.js";
 import { userText } from "../../ui/widgets.js";
 import { askForm } from "./ask.js";
 
@@ -49,7 +50,7 @@ async function readersOf(transfers) {
   if (bucket.publish !== "DAG_PROFILE_UNSPECIFIED")
     readers.push({ path: root, who: "Anyone on IPFS, because this bucket publishes its files" });
   for (const { path, user, upload, ended } of links)
-    if (!upload && !ended) readers.push({ path, who: `Anyone with the link of ${user} to ${path}` });
+    if (!upload && !ended) readers.push({ path, who: `Anyone with ${user}'s link to ${path.replace(/^\/|\/$/g, "")}` });
   if (bucket.public || bucket.publicFiles) {
     const paths = transfers.flatMap(({ from, to }) => [to, from]).filter((path) => path.startsWith(root));
     const places = new Set(paths.map((path) => (path.endsWith("/") ? path : parentOf(path))));
@@ -69,9 +70,9 @@ export async function acceptsReaders(title, action, transfers) {
     const gained = newReaders(transfers, await readersOf(transfers));
     if (!gained.length) return true;
     fields = html`
-      <p>That place is shared. They will be able to open what you put there:</p>
-      <ul>
-        ${gained.slice(0, MAX_NAMED).map((who) => html`<li>${userText(who)}</li>`)}
+      <p>That place is shared, so more people will be able to open the files:</p>
+      <ul class="problem-list readers">
+        ${gained.slice(0, MAX_NAMED).map((who) => html`<li>${icon("users")}${userText(who)}</li>`)}
         ${gained.length > MAX_NAMED && html`<li>and ${gained.length - MAX_NAMED} more</li>`}
       </ul>`;
   } catch (error) {

@@ -1,5 +1,5 @@
 // Turns the next items of a plan into a batch of steps. It reads, and changes no file.
-import { bucketOf } from "../../lib/route.js";
+import { bucketOf, nameOf, parentOf } from "../../lib/route.js";
 import { exists, firstPage, hasFiles, list, liveFile } from "./lookup.js";
 import { freePath } from "./names.js";
 import { isLater, isMarker, transfer } from "./plan.js";
@@ -72,7 +72,7 @@ async function planFile({ tree, from, to: folder, onTaken, agreed, isFinal }, fi
   if (!taken) return transfer(tree, { ...source, to });
   const replacing = { ...source, to, over: taken.version };
   if (isMarker(source) && taken.size === "0") return tree === "copy" ? [] : transfer(tree, replacing);
-  if (onTaken === "skip") return { path, why: `Skipped, because ${to} exists.`, isWanted: true };
+  if (onTaken === "skip") return { path, why: `${nameOf(parentOf(to))} has this name already.`, isWanted: true };
   if (onTaken === "replace") {
     if (mayGo(taken)) return transfer(tree, { ...replacing, isFinal });
     return { path, why: `${to} was put there after you chose to replace, and was left alone.` };

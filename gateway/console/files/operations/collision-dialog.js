@@ -3,12 +3,13 @@ import { h } from "preact";
 import { useState } from "preact/hooks";
 import { bytes, date, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
-import { nameOf, parentOf } from "../../lib/route.js";
+import { nameOf } from "../../lib/route.js";
 import { fileIcon } from "../../ui/icons.js";
 import { closeDialog } from "../../ui/overlays.js";
-import { button, notice, userText } from "../../ui/widgets.js";
+import { badge, button, notice, userText } from "../../ui/widgets.js";
 import { ask } from "./ask.js";
 
+/** @import { Children } from "../../lib/html.js" */
 /** @import { Entry } from "../listing.js" */
 /** @import { Terms } from "./lookup.js" */
 /** @import { OnTaken } from "./plan.js" */
@@ -16,13 +17,13 @@ import { ask } from "./ask.js";
 /** `entry` wants the path `to`, which `other` has, or nearly. In a `mixed` one, neither can take the other's place. @typedef {{entry: Entry, to: string, other: Entry, kind: "file" | "folder" | "mixed"}} Collision */
 /** `join` replaces a file, and merges a folder. @typedef {{choice: "both" | "join" | "skip", onTaken?: OnTaken, isForAll?: boolean}} Answer */
 
-/** @param {string} label @param {string} path @param {Entry} entry */
-const side = (label, path, { info }) => html`
-  <div>
-    <small>${userText(label)}</small>
-    <span class="entry">${fileIcon(path)}${userText(nameOf(path))}</span>
-    <small>${info ? `${bytes(info.size)}, ${date(info.updatedUnixMs)}` : "Folder"}</small>
-  </div>`;
+/** @param {string} path @param {Entry} entry @param {Children} label */
+const side = (path, { info }, label) => html`
+  <li>
+    ${fileIcon(path)}
+    <div>${userText(nameOf(path))}<small>${info ? `${bytes(info.size)} · ${date(info.updatedUnixMs)}` : "Folder"}</small></div>
+    ${label}
+  </li>`;
 
 /** A double click must not answer the next question too. @param {MouseEvent} event */
 const singleClicks = (event) => event.detail > 1 && event.stopPropagation();
@@ -53,11 +54,17 @@ function Question({ collision: { entry, to, other, kind }, more, terms, answer }
     </label>`;
   const others = plural(more, `other ${kind === "mixed" ? "name" : kind}`);
   return html`
-    ${isSimilar && notice("info", `The two names differ only in ${difference}.`)}
-    <div class="collision">${side(`In ${nameOf(parentOf(to))} now`, other.path, other)}${side("Arriving", to, entry)}</div>
+    ${isSimilar && html`<p>The two names differ only in ${difference}.</p>`}
+    <ul class="problem-list collision">
+      ${side(other.path, other, badge("Existing"))}${side(to, entry, badge("Incoming", "info"))}
+    </ul>
+    <small>
+      <strong>Keep both</strong> ${other.path === to ? "adds a number to the incoming name. " : "leaves the two names side by side. "}
+      ${kind === "folder" && [html`<strong>Merge</strong>`, " makes one folder of them. "]}
+      ${replaces && !terms.isFinal && terms.onReplace}
+    </small>
     ${kind === "folder" && merging}
-    <small>Keep both ${other.path === to ? "adds a number to the new name" : "leaves the two names side by side"}.</small>
-    ${replaces && (terms.isFinal ? notice("warn", terms.onReplace) : html`<small>${terms.onReplace}</small>`)}
+    ${replaces && terms.isFinal && notice("warn", terms.onReplace)}
     ${
       more > 0 &&
       html`

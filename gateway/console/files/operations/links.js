@@ -8,7 +8,7 @@ import { forgetLinks } from "../../sharing/exposure.js";
 /** For the dialog that asks. @param {import("../listing.js").Entry[]} entries */
 export const linksNote = (entries) =>
   entries.some(({ isFolder }) => isFolder) &&
-  html`<small>Share links to a folder and to the folders in it end for good, also those of others. People it is shared with can lose their access.</small>`;
+  html`<small>If a folder is shared, its links and its subfolders' links stop working for good, and people may lose access.</small>`;
 
 /** The warnings are about what still works, or may. @param {string} folder */
 export async function endSharing(folder) {

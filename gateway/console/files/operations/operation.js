@@ -7,6 +7,8 @@ import { isReversible } from "./plan.js";
 /** @import { Chain, Plan, Problem } from "./plan.js" */
 /** @import { Batch, Position } from "./batches.js" */
 
+/** For work that has no steps. `dismiss` takes the operation out of the tray. @typedef {(dismiss: () => void) => unknown} OwnUndo */
+
 /** Of files whose steps are kept for Undo. */
 export const MAX_HISTORY = 20_000;
 
@@ -30,6 +32,10 @@ export class Operation {
   /** Some steps of `progress.batch` may have happened without a response. */
   isInDoubt = true;
   total = 0;
+  /** Called at the end, if files have changed. The journal cannot keep it. @type {(() => Promise<OwnUndo>) | undefined} */
+  prepareUndo;
+  /** @type {OwnUndo | undefined} */
+  ownUndo;
   /** The steps that were done. @type {Chain[]} */
   history = [];
   /** @type {Problem[]} */
@@ -41,6 +47,8 @@ export class Operation {
     batches: 0,
     changes: 0,
     files: 0,
+    /** Those of `files` that a restore to a moment has deleted. */
+    newer: 0,
     /** The folder whose links and grants were ended last. */
     unshared: "",
     endedLinks: 0,
@@ -101,22 +109,28 @@ export class Operation {
   }
 
   get canUndo() {
-    const { batch, changes, files } = this.progress;
-    if (this.plan.undo) return files > 0;
+    const { batch, changes } = this.progress;
+    if (this.ownUndo) return true;
     const chains = [...this.history, ...(batch?.chains ?? [])];
     return Boolean(this.plan.undoVerb) && changes <= MAX_HISTORY && chains.some(isReversible);
   }
 
-  get summary() {
-    const { files, changes, endedLinks, endedGrants } = this.progress;
+  /** The result first, and then what else has happened. */
+  get report() {
+    const { files, newer, changes, endedLinks, endedGrants } = this.progress;
     const isWhole = this.isAtEnd && !this.problems.length;
-    const counted = `${isWhole && changes && !files ? plural(changes, "folder") : plural(files, "file")} ${this.plan.verb}`;
+    const counted = `${isWhole && changes && !files ? plural(changes, "folder") : plural(files - newer, "file")} ${this.plan.verb}`;
+    const outcome = isWhole && this.plan.outcome;
     return [
-      (isWhole && this.plan.outcome) || counted,
+      outcome,
+      (!outcome || (changes > 1 && files > 0)) && counted,
+      newer && `${plural(newer, "newer file")} deleted`,
       endedLinks && `${plural(endedLinks, "share link")} ended`,
       endedGrants && `access ended for ${plural(endedGrants, "person or group", "people or groups")}`,
-    ]
-      .filter(Boolean)
-      .join(", ");
+    ].filter((part) => typeof part === "string");
+  }
+
+  get summary() {
+    return this.report.join(", ");
   }
 }

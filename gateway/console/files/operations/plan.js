@@ -52,7 +52,6 @@
  * @property {string} [outcome] What to say at the end, in place of the number of files.
  * @property {number} [total] Of files. Otherwise they are counted.
  * @property {string} [undoVerb] Present if its steps can be undone.
- * @property {Plan} [undo] For work that has no steps.
  * @property {Problem[]} [problems] Those that are known beforehand.
  * @property {string[]} [warnings]
  */
@@ -110,7 +109,6 @@ const foldersOf = (path) => [...path.matchAll(/\//g)].map(({ index }) => path.sl
 
 /** @param {Plan} plan @param {Chain[]} history @param {string[]} warnings @returns {Plan} */
 export function undoPlan(plan, history, warnings) {
-  if (plan.undo) return plan.undo;
   const items = history.filter(isReversible).map(inverse).reverse();
   const filled = new Set(history.flatMap(([{ action, to }]) => (to && action !== "folder" ? foldersOf(to) : [])));
   for (const item of plan.items) {

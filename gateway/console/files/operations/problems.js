@@ -35,7 +35,7 @@ export function problemList(tone, what, files, ...actions) {
   const title = `${plural(files.length, hasFolders ? "item" : "file")} ${what}`;
   const first = files
     .slice(0, IN_TRAY)
-    .map(({ path, why }) => html`<p>${userText(nameOf(path))}${why && [": ", userText(why)]}</p>`);
+    .map(({ path, why }) => html`<p><span>${userText(nameOf(path))}</span>${why && [": ", userText(why)]}</p>`);
   const all = files.length > IN_TRAY && button(`Show all ${count(files.length)}`, () => showAll(title, [...files]));
   return html`
     <div class="problems ${tone}">

@@ -90,12 +90,13 @@ export async function restore(entries, position) {
 /** @type {(path: string, position: string) => Item} */
 const purging = (path, position) => ({ method: "PurgeTrash", request: { path, position } });
 
-const FOR_GOOD = "with all their earlier versions. Nobody can bring them back. Files that are not in the trash stay.";
+const forGood = () =>
+  html`with all their earlier versions. <strong>Nobody can bring them back.</strong> Files that are not in the trash stay.`;
 
 /** @param {Entry[]} entries @param {string} position */
 export async function purge(entries, position) {
   const what = describe(entries);
-  const effect = html`<p>The deleted files go for good, ${FOR_GOOD}</p>`;
+  const effect = html`<p>These deleted files go for good, ${forGood()}</p>`;
   if (!(await confirm(`Delete ${what} for good?`, "Delete for good", effect))) return;
   const trees = entries.filter(({ isFolder }) => isFolder).map(({ path }) => purging(path, position));
   const items = [...fileItems("purge", entries), ...trees];
@@ -105,7 +106,7 @@ export async function purge(entries, position) {
 /** @param {string} path @param {string} position */
 export async function emptyTrash(path, position) {
   const name = nameOf(path);
-  const effect = html`<p>All deleted files of ${userText(name)} and of the folders in it go for good, ${FOR_GOOD}</p>`;
+  const effect = html`<p>The deleted files of ${userText(name)} and its subfolders go for good, ${forGood()}</p>`;
   if (!(await confirm(`Empty the trash of ${name}?`, "Empty trash", effect))) return;
   await runOperation({
     title: `Emptying the trash of ${name}`,

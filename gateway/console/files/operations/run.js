@@ -25,14 +25,17 @@ addEventListener("beforeunload", (event) => {
   if (operations.value.some(({ isActive }) => isActive)) event.preventDefault();
 });
 
-/** It reports by itself, and resolves when the work has ended or halted. @param {Plan} plan @returns {Promise<Outcome>} */
-export async function runOperation(plan) {
+/**
+ * It reports by itself, and resolves when the work has ended or halted.
+ * @param {Plan} plan @param {Operation["prepareUndo"]} [prepareUndo] @returns {Promise<Outcome>}
+ */
+export async function runOperation(plan, prepareUndo) {
   const user = account.value?.principalId ?? "";
   if (operations.value.filter((one) => one.user === user && one.status !== "ended").length >= MAX_OPERATIONS) {
     toast(`Too many operations are unfinished (limit ${MAX_OPERATIONS}): finish or dismiss one first.`, true);
     return { done: 0, problems: [], isComplete: false };
   }
-  return begin(new Operation(user, newId(), plan));
+  return begin(Object.assign(new Operation(user, newId(), plan), { prepareUndo }));
 }
 
 /** @param {Operation} operation @param {Operation} [replaced] */
@@ -65,6 +68,7 @@ async function drive(operation) {
   const { problems, progress } = operation;
   const givesUp = !operation.isAtEnd && problems.length >= MAX_PROBLEMS;
   if (givesUp) progress.warnings.push(`It has ended early, after ${count(MAX_PROBLEMS)} skipped or failed files.`);
+  if (operation.isAtEnd && progress.files) operation.ownUndo = await operation.prepareUndo?.().catch(() => undefined);
   operation.status = operation.isAtEnd || givesUp ? "ended" : "halted";
   if (operation.status === "ended") {
     await operation.forget();
@@ -122,6 +126,7 @@ function takeOver(shown, act) {
       hide(shown);
       return toast("This was dealt with in another tab.");
     }
+    operation.prepareUndo = shown.prepareUndo;
     operations.set(operations.value.map((other) => (other === shown ? operation : other)));
     await act(operation);
   });
@@ -161,6 +166,7 @@ export async function undo(shown) {
     );
   };
   if (shown.user !== account.value?.principalId) return;
+  if (shown.ownUndo) return void (await shown.ownUndo(() => hide(shown)));
   // These go back with what was added since.
   const folders = [...shown.history, ...(shown.progress.batch?.chains ?? [])].flatMap(
     ([{ action, from, to = from }]) => (action === "folder" ? { from: to, to: from } : []),

@@ -9,6 +9,7 @@ import { button, iconButton, meter, userText } from "../../ui/widgets.js";
 import { unfinished } from "./journal.js";
 import { hide, lockOf, MAX_HISTORY, Operation, operations, redraw } from "./operation.js";
 import { problemList } from "./problems.js";
+import { trayTitle } from "./title.js";
 
 /** Those for which this tab waits. @type {Set<string>} */
 const watched = new Set();
@@ -46,46 +47,57 @@ function running(operation) {
   return html`
     ${isKnown ? meter("Progress", progress.files, total) : html`<progress aria-label="Working" />`}
     <div class="row spread">
-      <small>${operation.summary}${isKnown && `, about ${count(total - progress.files)} to go`}</small>
+      <small>${operation.report[0]}${isKnown && `, about ${count(total - progress.files)} to go`}</small>
       ${button(status === "stopping" ? "Stopping…" : "Stop", stop)}
     </div>
     ${!isJournaled && html`<small>Keep this page open: this browser cannot remember unfinished work.</small>`}`;
 }
 
 /** @param {Operation} operation */
-function resting(operation) {
-  const { status, reason, canUndo, progress, plan } = operation;
+function choices(operation) {
+  const { status, canUndo, progress, plan } = operation;
   const isHalted = status === "halted";
   return html`
-    <p>${isHalted && "So far: "}${operation.summary}.</p>
-    ${isHalted && html`<small>${reason}</small>`}
     ${plan.undoVerb && progress.changes > MAX_HISTORY && html`<small>Undo works for up to ${count(MAX_HISTORY)} files.</small>`}
     ${
       (isHalted || canUndo) &&
       html`
-      <div class="row">
-        ${isHalted && button("Finish", acting("finish", operation), { kind: "primary" })}
-        ${canUndo && button("Undo", acting("undo", operation), { icon: "undo" })}
+      <div class="row end">
         ${isHalted && button("Leave as is", acting("abandon", operation), { kind: "quiet" })}
+        ${canUndo && button("Undo", acting("undo", operation), { icon: "undo" })}
+        ${isHalted && button("Finish", acting("finish", operation), { kind: "primary" })}
       </div>`
     }`;
 }
 
+/** Always a list, so that the live region stays and its change is read out. @param {Operation} operation @param {boolean} isClean */
+function heading(operation, isClean) {
+  const { plan, status, summary, reason } = operation;
+  const title = userText(plan.title);
+  if (status === "halted")
+    return [
+      trayTitle("pause", "warn", ["Unfinished: ", title], reason),
+      html`<p class="problems plain">So far: ${summary}.</p>`,
+    ];
+  if (status !== "ended") return [trayTitle("clock", "info", title, null)];
+  const [result, ...rest] = operation.report;
+  const outcome = [userText(result), html`<span class="operation-rest">${rest.map((part) => `, ${part}`)}</span>`];
+  const dismiss = iconButton("close", "Dismiss", () => hide(operation));
+  return [trayTitle(isClean ? "check" : "warning", isClean ? "ok" : "warn", outcome, title, dismiss)];
+}
+
 /** @param {Operation} operation */
 function operationView(operation) {
-  const { id, plan, status, isActive, problems, progress } = operation;
-  const state = isActive ? "" : status === "halted" ? "Unfinished: " : "Finished: ";
+  const { id, plan, isActive, problems, progress } = operation;
   const failed = problems.filter(({ isWanted }) => !isWanted);
   const skipped = problems.filter(({ isWanted }) => isWanted);
   return html`
     <div class="operation stack" key=${id}>
-      <div class="operation-title">
-        <strong role="status">${state}${userText(plan.title)}</strong>
-        ${status === "ended" && iconButton("close", "Dismiss", () => hide(operation))}
-      </div>
-      ${isActive ? running(operation) : resting(operation)}
+      ${heading(operation, !failed.length && !progress.warnings.length)}
+      ${isActive && running(operation)}
       ${problemList("bad", `not ${plan.verb}`, failed)}${problemList("plain", "skipped", skipped)}
       ${progress.warnings.map((warning) => html`<p class="problems warn">${userText(warning)}</p>`)}
+      ${!isActive && choices(operation)}
     </div>`;
 }
 

@@ -22,14 +22,17 @@ function outcomes({ node, proven, wrong, absent, unanswered, moved }) {
 /** @param {Proof} proof @param {number} wanted @param {number} endedMs */
 const result = (proof, wanted, endedMs) => html`
   ${verdictNotice(proofVerdict(proof, wanted))}
-  <ul class="copies-list" aria-label="Proof by disk">${proof.nodes.map(outcomes)}</ul>
-  <small>
-    ${`On ${date(endedMs)} each disk was asked for a random 64 KiB of every piece, which was checked against the piece's fingerprint. `}
-    ${"This always finds a lost piece. Damage outside the sample is left to the regular verification."}
-  </small>`;
+  <details class="copies-proof">
+    <summary>What was checked</summary>
+    <ul class="copies-list" aria-label="Proof by disk">${proof.nodes.map(outcomes)}</ul>
+    <small>
+      ${`On ${date(endedMs)} each disk was asked for a random 64 KiB of every piece, which was checked against the piece's fingerprint. `}
+      ${"This always finds a lost piece. Damage outside the sample is left to the regular verification."}
+    </small>
+  </details>`;
 
 /** @param {{file: dfs.FileInfo, wanted: number}} props */
-export function Prove({ file: { path, version, size }, wanted }) {
+export function Prove({ file: { path, version, size, verifiedUnixMs }, wanted }) {
   const [{ provenBytes, proof, endedMs = 0, error }, setState] = useState(/** @type {ProofState} */ ({}));
   const running = useRef(/** @type {AbortController | null} */ (null));
   useEffect(() => () => running.current?.abort(), []);
@@ -53,12 +56,13 @@ export function Prove({ file: { path, version, size }, wanted }) {
     setState({});
   };
   const isRunning = provenBytes !== undefined;
+  const verified = Number(verifiedUnixMs) ? date(verifiedUnixMs) : "Not known";
   const about = isRunning
-    ? `Proving: ${bytes(provenBytes)} of ${bytes(size)}`
-    : "Have the disks show that they hold it, without a download.";
+    ? html`<div>Proving<small>${bytes(provenBytes)} of ${bytes(size)}</small></div>`
+    : html`<div title="All that is online was verified then or later">Last verified<small>${verified}</small></div>`;
   return html`
     <div class="copies-prove">
-      ${isRunning ? button("Stop", stop) : button("Prove", start, { icon: "shield" })}<small>${about}</small>
+      ${about}${isRunning ? button("Stop", stop) : button("Prove", start, { icon: "shield" })}
     </div>
     ${isRunning && (provenBytes ? html`<progress aria-label="Proving" value=${provenBytes} max=${size} />` : html`<progress aria-label="Proving" />`)}
     ${error ? notice("bad", `Nothing was proved. ${errorText(error)}`) : null}

@@ -2,18 +2,19 @@
 import { h } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { call } from "../../lib/api.js";
-import { count, plural } from "../../lib/format.js";
+import { count, duration, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { bucketOf, keyOf, nameOf } from "../../lib/route.js";
 import { useLoad } from "../../lib/state.js";
 import { form } from "../../ui/forms.js";
 import { icon } from "../../ui/icons.js";
-import { closeDialog, openDialog, undoToast } from "../../ui/overlays.js";
+import { closeDialog, openDialog } from "../../ui/overlays.js";
 import { button, notice, userText, whenLoaded } from "../../ui/widgets.js";
 import { runOperation } from "../operations/run.js";
 import { dryRun, examples } from "./dry-run.js";
+import { failureText } from "./failures.js";
 import { exactDate } from "./moment.js";
-import { failureText, retentionMs, retentionText } from "./retention.js";
+import { retentionMs } from "./retention.js";
 
 /** @import { Children } from "../../lib/html.js" */
 /** @import { DryRun } from "./dry-run.js" */
@@ -24,6 +25,7 @@ import { failureText, retentionMs, retentionText } from "./retention.js";
  * @property {dfs.Bucket} bucket
  * @property {dfs.Rights} rights
  * @property {string} [undoUpTo] For an Undo: the position at which the restore ended. Later changes are left alone.
+ * @property {() => void} [onConfirm]
  */
 
 /** Only a failure is loaded again, so what is confirmed is what was read. @template T @param {(signal: AbortSignal) => Promise<T>} load */
@@ -51,17 +53,21 @@ async function run(restore, { position, restored, newer }, deleteNewer) {
   const scope = { bucket: bucketOf(path), prefix: keyOf(path) };
   const before = await call("ListChanges", scope);
   closeDialog();
-  const { done, isComplete } = await runOperation({
+  restore.onConfirm?.();
+  /** @returns {Promise<import("../operations/operation.js").OwnUndo>} */
+  const prepareUndo = async () => {
+    const undoUpTo = (await call("ListChanges", scope)).position;
+    return async (onConfirm) =>
+      openRestore({ ...restore, at: await justBeforeNextChange(scope, before.cursor), undoUpTo, onConfirm });
+  };
+  /** @type {import("../operations/plan.js").Plan} */
+  const plan = {
     title: `Restoring ${nameOf(path)}`,
     verb: "restored",
     total: restored + (deleteNewer ? newer : 0),
     items: [{ method: "RestorePath", request: { path, asOfUnixMs: at, deleteNewer, position } }],
-  });
-  const after = done > 0 && retentionMs(bucket) > 0 && (await call("ListChanges", scope).catch(() => null));
-  if (!after) return;
-  const undo = async () =>
-    openRestore({ ...restore, at: await justBeforeNextChange(scope, before.cursor), undoUpTo: after.position });
-  undoToast(`${nameOf(path)} ${isComplete ? "restored" : "partly restored"} to ${exactDate(at)}`, undo);
+  };
+  await runOperation(plan, retentionMs(bucket) > 0 ? prepareUndo : undefined);
 }
 
 /** @type {(name: import("../../ui/icons.js").IconName, tone: string, title: string, lines: Children[], total: number, control?: Children) => Children} */
@@ -103,15 +109,23 @@ function Question({ restore, counted }) {
         rights.delete && tick,
       ),
     failures > 0 && group("warning", "warn", `${plural(failures, "file")} cannot be restored`, reasons, failures),
-    renamed > 0 && html`<p class="muted">${plural(renamed, "file")} had another name then. Renames are not undone.</p>`,
-    partial && html`<p class="muted">Files that were renamed or deleted for good since then may be missing here.</p>`,
+    renamed > 0 &&
+      group(
+        "edit",
+        "plain",
+        `${plural(renamed, "renamed file")} will not get ${renamed === 1 ? "its old name" : "their old names"} back`,
+        [],
+        0,
+      ),
+    partial && html`<small>Files that were renamed or deleted for good since then may be missing here.</small>`,
   ];
   if (!restored && !(newer && rights.delete))
     return [
       effects,
       html`<p>There is nothing to restore.</p><div class="row end">${button("Done", closeDialog)}</div>`,
     ];
-  const isFinal = retentionMs(bucket) === 0;
+  const keptMs = retentionMs(bucket);
+  const isFinal = keptMs === 0;
   const fields = [
     effects,
     isFinal
@@ -119,7 +133,7 @@ function Question({ restore, counted }) {
           "bad",
           "This cannot be undone: the bucket keeps no history, so what is replaced or deleted is gone for good.",
         )
-      : html`<small>What is replaced or deleted goes into the history. ${retentionText(bucket)}</small>`,
+      : html`<small>What is replaced or deleted stays in the history${keptMs < Infinity && ` for ${duration(keptMs)}`}.</small>`,
   ];
   const submit = () => {
     if (!restored && !deleteNewer) throw new Error("nothing would change: only newer files differ");
@@ -132,9 +146,9 @@ function Question({ restore, counted }) {
 function RestoreDialog(restore) {
   const { path, at, undoUpTo } = restore;
   const loaded = useOnce((signal) => dryRun({ path, asOfUnixMs: at, position: undoUpTo }, signal));
-  const what = path.endsWith("/") ? "This folder and all below it" : "This file";
+  const what = path.endsWith("/") ? "This folder and everything in it" : "This file";
   return html`
-    <p>${what} will be as on <strong>${exactDate(at)}</strong>${undoUpTo && ", just before the restore"}.</p>
+    <p>${what} will go back to <strong class="restore-moment">${exactDate(at)}</strong>${undoUpTo && ", just before the restore"}.</p>
     ${whenLoaded(loaded, (counted) => h(Question, { restore, counted }))}`;
 }
 

@@ -1,6 +1,6 @@
 // How far back a bucket's history reaches, and what the caller may do with it.
-import { ApiError, call } from "../../lib/api.js";
-import { duration, errorText } from "../../lib/format.js";
+import { call } from "../../lib/api.js";
+import { duration } from "../../lib/format.js";
 import { bucketOf } from "../../lib/route.js";
 import { listPage } from "../listing.js";
 
@@ -28,16 +28,3 @@ export function retentionText(bucket) {
     ? `History goes back ${duration(kept)}: old versions and deleted files are kept for that long.${earlier}`
     : `This bucket keeps no history: what is replaced or deleted is gone at once.${earlier}`;
 }
-
-/** @type {Record<string, string>} */
-const GAPS = {
-  file_gone: "It was renamed, moved or deleted for good",
-  version_gone: "Its version of then is no longer kept",
-  history_gap: "Its history has a gap, so its version of then is not known",
-  version_mismatch: "It was changed again meanwhile",
-  limit_exceeded: "Its history is too long to search here",
-};
-
-/** Why a file cannot have its content of then. @param {dfs.FileFailure} failure */
-export const failureText = ({ code, message }) =>
-  Object.hasOwn(GAPS, code) ? GAPS[code] : errorText(new ApiError(code, message));

@@ -3,7 +3,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 import { html } from "../../lib/html.js";
 
 /** @param {Element} row */
-const controlsOf = (row) => /** @type {HTMLElement[]} */ ([...row.querySelectorAll("a, button")]);
+const controlsOf = (row) => /** @type {HTMLElement[]} */ ([...row.querySelectorAll("a, button, input")]);
 
 /** Its rows are the `tr` and `li` elements inside. @param {{children?: import("../../lib/html.js").Children}} props */
 export function RovingRows({ children }) {
