@@ -28,6 +28,7 @@ import { officeFiles } from "./samples.mjs";
 
 const { admin, owner: ann, editor: bob, viewer: carla } = await team();
 const FILM = "/team/Launch film.bin";
+const LOOK_BACK = "View the folder as it was";
 const cat = (name) => dfsctl("cat", `dfs://team/Office/${name}`);
 const dialog = (page) => page.getByRole("dialog");
 const event = (page, text) => page.getByRole("listitem").filter({ hasText: text });
@@ -86,10 +87,12 @@ await journey({
     await sees(carla, "2 of 2 copies");
     await sees(carla, "any 2 of 3 shards");
     await sees(carla, /Shard 3 on \S/);
-    await sees(carla, "was verified on");
+    await sees(carla, /^Last verified\d+ \w+ \d{4}/);
     await button(carla, "Prove").press("Enter");
     await sees(carla, /^Proved$/);
     await sees(carla, /(\d+) of \1 stored pieces passed/);
+    await carla.getByText("What was checked").press("Enter");
+    await sees(carla, "a random 64 KiB");
     await checkBoth(carla, "proved");
   },
 
@@ -117,10 +120,12 @@ await journey({
     await sees(ann, /saved \d+ files/);
     await sees(ann, /^(Today|Yesterday)$/);
     await checkBoth(ann, "activity");
-    assert.equal(await ann.locator(".activity-list a:not([tabindex='-1'])").count(), 2);
-    await link(ann, "View as of then").first().press("ArrowDown");
+    assert.equal(await ann.locator(".activity-list button:not([tabindex='-1'])").count(), 1);
+    await button(ann, LOOK_BACK).first().press("ArrowDown");
     await event(ann, "ann deleted Draft.txt").locator(":focus").waitFor();
-    await link(event(ann, "bob deleted Contracts/Terms.txt"), "Just before").press("Enter");
+    await button(event(ann, "bob deleted Contracts/Terms.txt"), LOOK_BACK).press("Enter");
+    await menuItem(ann, "Just after").waitFor();
+    await ann.keyboard.press("Enter");
     await link(ann, "Contracts").click();
     await sees(row(ann, "Terms.txt"), "Deleted since");
   },
@@ -129,7 +134,7 @@ await journey({
     await visit(carla, "activity/team/Office/");
     await sees(carla, "Activity is kept for up to 7 days");
     await check(carla, "activity-viewer");
-    assert.equal(await link(carla, "View as of then").count(), 0);
+    assert.equal(await button(carla, LOOK_BACK).count(), 0);
     await visit(carla, "history/team/Office/");
     await sees(carla, "The history is for those who can edit");
     assert.equal(await button(carla, "Restore to this moment").count(), 0);
@@ -177,15 +182,19 @@ await journey({
     await store(ann, "/team/Office/Unseen.txt", "after the dry run");
     await button(dialog(bob), "Restore").click();
     const tray = bob.getByRole("complementary", { name: "Operations" });
-    for (const name of ["Draft.txt", "Unseen.txt"]) await sees(tray, name);
+    await sees(tray, "Draft.txt: It was renamed, moved or deleted for good");
+    await sees(tray, "Unseen.txt: It has changed meanwhile");
+    await sees(tray, "2 files restored, 1 newer file deleted");
+    await checkBoth(bob, "restored");
     assert.deepEqual([await cat("Plan.txt"), await cat("Contracts/Terms.txt")], ["first", "terms"]);
     assert.deepEqual([await exists("Minutes.txt"), await exists("Unseen.txt")], [false, true]);
 
     await store(ann, "/team/Office/Later.txt", "after the restore");
-    await button(bob, "Undo").click();
+    await button(tray, "Undo").click();
     await sees(dialog(bob), "just before the restore");
     await button(dialog(bob), "Restore").click();
     await gone(dialog(bob));
+    await sees(bob, "2 files restored, 1 newer file deleted");
     await button(bob, "Undo").waitFor();
     assert.deepEqual([await cat("Plan.txt"), await cat("Minutes.txt")], ["second", "minutes"]);
     assert.deepEqual(await Promise.all(["Contracts/Terms.txt", "Unseen.txt", "Later.txt"].map(exists)), [

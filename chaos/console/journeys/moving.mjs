@@ -85,7 +85,7 @@ const holdAfter = (page, part, count) =>
     },
     [part, count],
   );
-const isHeld = (page) => page.waitForFunction("held > 0");
+const isHeld = (page) => page.waitForFunction(() => window.held > 0);
 
 /** Begins a rename that must go file by file: a grant to edit may not land on the trash of Archive. */
 async function renameScansHalfway() {
@@ -182,7 +182,7 @@ await journey({
     await ann.reload();
     await choose(ann, "Note.txt", "Copy");
     await pick(ann, "Copy here", "team", "Press");
-    await sees(ann, "Anyone with the link of ann to /team/Press/");
+    await sees(ann, "Anyone with ann's link to team/Press");
     await checkBoth(ann, "readers");
     await submit(ann, "Copy anyway");
     await ended(ann, "1 file copied");
@@ -191,7 +191,7 @@ await journey({
     await visit(ann, "files/team/");
     await choose(ann, "Tax2", "Rename");
     await submit(ann, "Rename", { "New name": "Press" });
-    await sees(ann, "Anyone with the link of ann to /team/Press/");
+    await sees(ann, "Anyone with ann's link to team/Press");
     await submit(ann, "Cancel");
     assert.deepEqual(await names("/team/Press/"), []);
   },
@@ -220,8 +220,8 @@ await journey({
     await sees(bob, "stays as an earlier version");
     await checkBoth(bob, "collision-file");
     await submit(bob, "Replace");
-    await sees(tray(bob), "Finished");
-    await sees(tray(bob), /Beach.txt: Skipped/);
+    await button(tray(bob), "Dismiss").waitFor();
+    await sees(tray(bob), "Beach.txt: Photos has this name already");
     await checkBoth(bob, "skipped");
     const all = ["Budget 2026.csv", "Minutes.txt", "Photos/Beach.txt", "Photos/Harbour.txt"];
     assert.deepEqual(await names("/team/Projects/"), all);
