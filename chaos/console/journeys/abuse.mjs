@@ -152,6 +152,7 @@ const ROUTES = [
   ["PUT /content?path=/vault/new&if_version=0"],
   [`PUT /content?path=${path}&part=1&upload=${encodeURIComponent(uploadId)}`],
   ["GET /zip?path=/vault/"],
+  ["POST /zip?path=/vault/", `names=${encodeURIComponent(JSON.stringify(["secret.svg"]))}`],
   ["GET /events/vault"],
 ];
 const SESSION_ROUTES = ["options", "password", "code", "begin-oidc", "finish-oidc", "refresh", "logout"].map(

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import {
   administrator,
@@ -100,7 +100,10 @@ await journey({
     await checkBoth(page, "list");
     assert.equal(readFileSync(await download(page, link(page, `Download ${ODD_NAME}`)), "utf8"), "odd");
     execFileSync("python3", ["-m", "zipfile", "-e", await download(page, link(page, "Download all")), "unzipped"]);
-    assert.equal(readFileSync(`unzipped/Papers/${ODD_NAME}`, "utf8"), "odd");
+    assert.match(readFileSync("unzipped/Papers/deploy.sh", "utf8"), /make install/);
+    // Windows takes no question mark.
+    const renamed = readdirSync("unzipped/Papers").find((name) => name.endsWith(`-${ODD_NAME.replace("?", "_")}`));
+    assert.equal(readFileSync(`unzipped/Papers/${renamed}`, "utf8"), "odd");
     for (const [name, text] of [
       ["Annual report 2025.pdf", "Revenue grew in every quarter."],
       ["Customers.csv", "Müller GmbH"],
@@ -151,6 +154,10 @@ await journey({
     const page = await recipient(await shareLink(ann, "/team/Lisbon/Papers/Annual report 2025.pdf"));
     await sees(page, "Revenue grew in every quarter.");
     await checkBoth(page, "file");
+
+    await page.goto(await shareLink(ann, "/team/Lisbon/IMG_0002.jpg"));
+    await page.locator('.media[aria-busy="false"]').waitFor();
+    await checkBoth(page, "photo");
 
     await page.goto(await shareLink(ann, "/team/Lisbon/IMG_0001.jpg", { maxUses: 1 }));
     await sees(page, "limited number of downloads");

@@ -257,7 +257,7 @@ await journey({
     assert.equal(await link(shown, "Edit").count(), 0);
     await link(await open(editor, "office", "Launch plan.md"), "Edit").click();
     await editor.locator("textarea:focus").waitFor();
-    await editor.keyboard.insertText("Agreed. ");
+    await editor.keyboard.insertText("Agreed.\n\n");
     await checkBoth(editor, "editor");
     await button(editor, "Save").click();
     await sees(region(editor, "Content").locator(".markdown"), "Agreed.");
