@@ -50,8 +50,11 @@ export function Editor({ path, file, stored, mayEdit, beginsEditing }) {
   useLayoutEffect(() => {
     if (beginsEditing && mayEdit && !draft) edit();
   }, []);
-  const area = useRef(/** @type {HTMLElement | null} */ (null));
-  useLayoutEffect(() => area.current?.focus({ preventScroll: true }), [!draft]);
+  const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  useLayoutEffect(() => {
+    area.current?.setSelectionRange(0, 0);
+    area.current?.focus({ preventScroll: true });
+  }, [!draft]);
   if (!draft) {
     const content = h(TextDocument, { name: nameOf(path), text: editable(stored) });
     return card("Content", content, mayEdit && button("Edit", edit, { icon: "edit" }));

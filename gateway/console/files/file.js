@@ -137,13 +137,13 @@ function Content({ path, file, rights, beginsEditing }) {
   return html`<div class="with-aside"><div class="stack file-content">${content}</div><div class="stack">${aside}</div></div>`;
 }
 
-/** @param {dfs.FileInfo} file @param {dfs.Rights} rights @param {() => void} enlarge */
-function buttons(file, rights, enlarge) {
+/** @param {dfs.FileInfo} file @param {dfs.Rights} rights @param {boolean} isEdited @param {() => void} enlarge */
+function buttons(file, rights, isEdited, enlarge) {
   const entry = entryOf(file.path, file);
   const items = () => actionItems([entry], rights);
   return [
     mayShare(rights) && button("Share", () => openShare(entry, rights), { icon: "share" }),
-    rights.read && html`<a class="button primary" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+    rights.read && html`<a class="button ${isEdited ? "" : "primary"}" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
     rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
     items().some(Boolean) && menuButton("More actions", items),
   ];
@@ -153,6 +153,7 @@ function buttons(file, rights, enlarge) {
 export function FileView({ path, query }) {
   const { tab, cursor, viewer, edit } = query;
   useLive(path);
+  const isEdited = Boolean(useStore(drafts)[path]);
   const fileId = useRef("");
   /** The page follows a file that is renamed, unless it has a draft, which belongs to the name. @param {AbortSignal} signal */
   const follow = async (signal) => {
@@ -169,7 +170,7 @@ export function FileView({ path, query }) {
   const sections = { Preview: href("file", path), Versions: href("file", path, { tab: "versions" }) };
   return [
     breadcrumbs(path),
-    pageHeader(userText(nameOf(path)), null, file && buttons(file, rights, () => showViewer("1"))),
+    pageHeader(userText(nameOf(path)), null, file && buttons(file, rights, isEdited, () => showViewer("1"))),
     rights.versions && tabs(tab ? "Versions" : "Preview", sections),
     whenLoaded(loaded, (data) => (tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, beginsEditing: Boolean(edit), ...data }))),
     viewer &&

@@ -96,6 +96,7 @@ export function SharedFolder({ facts }) {
   const layoutButton = (choice, label) => html`
     <button type="button" class="icon-button" title=${label} aria-label=${label} aria-pressed=${layout === choice}
       onClick=${() => chosenLayout.set(choice)}>${icon(choice)}</button>`;
+  const layouts = html`<div class="visit-layouts">${layoutButton("list", "List")}${layoutButton("grid", "Gallery")}</div>`;
   // Without `download`, so that a refusal is shown as a page.
   const zip = html`<a class="button primary" href="${urlOf(folder)}?zip">${icon("download")}Download all</a>`;
   /** @param {string} cursor @param {string} label */
@@ -105,11 +106,7 @@ export function SharedFolder({ facts }) {
   const list = useMemo(() => h(Entries, { entries, terms: facts, source, layout }), [entries, layout]);
   return [
     breadcrumbs(facts.name, folder),
-    pageHeader(
-      userText(name),
-      about,
-      entries.length > 0 && [layoutButton("list", "List"), layoutButton("grid", "Gallery"), zip],
-    ),
+    pageHeader(userText(name), about, entries.length > 0 && [layouts, zip]),
     facts.limited &&
       notice(
         "info",
