@@ -114,6 +114,18 @@ await journey({
     await checkBoth(jonas, "empty");
   },
 
+  async "the start page tells one's own buckets from those of others"() {
+    await api(bob, "CreateBucket", { name: "drafts" });
+    await api(admin, "SetQuota", { bucket: "team", limits: { bytes: String(2 ** 31) }, clear: true });
+    for (const page of [ann, bob, admin]) await visit(page, "buckets");
+    await sees(region(ann, "Your buckets"), "of 2 GiB");
+    await link(region(bob, "Your buckets"), "drafts").waitFor();
+    await link(region(bob, "Shared with you"), "team").waitFor();
+    await link(region(admin, "Buckets of other users"), "drafts").waitFor();
+    await sees(admin, "of 2 GiB");
+    await checkBoth(admin, "all-buckets");
+  },
+
   async "folders come first, names are in natural order, and the chosen order is remembered"() {
     await open(ann, "team/Contracts/", "Lease 2.docx");
     assert.deepEqual(await names(ann), ["Lease 2.docx", "Lease 10.docx"]);
@@ -280,6 +292,7 @@ await journey({
     await press(carla, "Enter");
     await sees(carla, "2 results");
     assert.deepEqual(await names(carla), ["Invoices", "Invoice 1042.pdf"]);
+    assert.deepEqual(await carla.locator(".list mark").allTextContents(), ["Invoice", "Invoice"]);
     await checkBoth(carla, "search");
     await link(carla, "in Invoices/2025").click();
     await carla.getByRole("heading", { name: "2025" }).waitFor();

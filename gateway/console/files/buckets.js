@@ -1,9 +1,8 @@
 // The start page: the buckets that the user can open, and single folders that others have shared.
 import { h } from "preact";
 import { useState } from "preact/hooks";
-import { usageMeter } from "../admin/quota.js";
 import { account, call, hasCode, isAdmin } from "../lib/api.js";
-import { count, policyName } from "../lib/format.js";
+import { bytes, count, plural, policyName } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { compareNames } from "../lib/order.js";
 import { href, nameOf, parentOf } from "../lib/route.js";
@@ -11,21 +10,12 @@ import { useLoad } from "../lib/state.js";
 import { field } from "../ui/forms.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { formDialog } from "../ui/overlays.js";
-import {
-  badge,
-  button,
-  card,
-  emptyState,
-  notice,
-  pageHeader,
-  pager,
-  table,
-  userText,
-  whenLoaded,
-} from "../ui/widgets.js";
+import { button, emptyState, meter, notice, pageHeader, pager, userText, whenLoaded } from "../ui/widgets.js";
 import { bucketName } from "./list/bucket-name.js";
 import { sharedFolders } from "./list/shared.js";
 import { PAGE_ROWS } from "./listing.js";
+
+/** @import { Children } from "../lib/html.js" */
 
 /** No change feed tells of buckets. */
 const POLL_MS = 5000;
@@ -60,46 +50,54 @@ function createBucket() {
   });
 }
 
-/** @param {dfs.Bucket[]} buckets */
-function bucketTable(buckets) {
-  /** @type {import("../ui/widgets.js").Column<dfs.Bucket>[]} */
-  const redundancy = isAdmin() ? [["Redundancy", ({ policy }) => badge(policyName(policy)), "wide"]] : [];
-  /** @param {dfs.Bucket} bucket */
-  const link = ({ name }) =>
-    html`<a class="entry" href=${href("files", `/${name}/`)}><span class="file-icon kind-folder">${icon("bucket")}</span>${name}</a>`;
-  return table(
-    buckets.toSorted((one, other) => compareNames(one.name, other.name)),
-    ({ name }) => name,
-    [
-      ["Bucket", link, "grow"],
-      ["Owner", ({ ownerName }) => (ownerName === account.value?.name ? "You" : userText(ownerName)), "wide"],
-      ...redundancy,
-      ["Files", ({ usage }) => usage && count(usage.stored?.files ?? 0), "number wide"],
-      ["Size", ({ usage }) => (usage ? usageMeter(usage) : "Shared with you"), "number"],
-    ],
-  );
+/** @param {string} path @param {Children} symbol @param {Children[]} details @param {Children} [footer] */
+function tile(path, symbol, details, footer) {
+  const said = details.filter(Boolean).map((detail, index) => [index > 0 && " · ", detail]);
+  return html`
+    <li key=${path}>
+      ${symbol}<div><a href=${href("files", path)}>${userText(nameOf(path))}</a><small>${said}</small>${footer}</div>
+    </li>`;
 }
 
-/** @param {{folders: dfs.SharedFolder[], more: boolean}} shared */
-function sharedCard({ folders, more }) {
-  /** @param {dfs.SharedFolder} folder */
-  const link = ({ path }) =>
-    html`<a class="entry" href=${href("files", path)}>${fileIcon(path)}${userText(nameOf(path))}</a>`;
-  /** @param {dfs.SharedFolder} folder */
-  const access = ({ rights }) => (rights?.write ? (rights.versions ? "Can edit" : "Can upload") : "Can view");
-  return card("Shared with you", [
-    table(
-      folders.toSorted((one, other) => compareNames(nameOf(one.path), nameOf(other.path))),
-      ({ path }) => path,
-      [
-        ["Folder", link, "grow"],
-        ["In", ({ path }) => userText(parentOf(path).slice(1, -1)), "wide wrap"],
-        ["Owner", ({ ownerName }) => userText(ownerName)],
-        ["Access", access],
-      ],
-    ),
-    more && notice("info", `Only the first ${count(folders.length)} are shown.`),
-  ]);
+/** @param {dfs.Bucket} bucket */
+const isOwn = ({ ownerName }) => ownerName === account.value?.name;
+
+/** @param {dfs.Bucket} bucket */
+function bucketTile(bucket) {
+  const { name, ownerName, usage, policy } = bucket;
+  const [stored, limit] = [Number(usage?.stored?.bytes ?? 0), usage?.quota?.bytes];
+  const details = [
+    !isOwn(bucket) && [isAdmin() ? "" : "From ", userText(ownerName)],
+    usage && plural(usage.stored?.files ?? 0, "file"),
+    usage && `${bytes(stored)}${limit ? ` of ${bytes(limit)}` : ""}`,
+    isAdmin() && policyName(policy),
+  ];
+  const symbol = html`<span class="file-icon kind-folder">${icon("bucket")}</span>`;
+  return tile(`/${name}/`, symbol, details, limit && meter(`Quota of ${name} used`, stored, Number(limit)));
+}
+
+/** @param {dfs.SharedFolder} folder */
+function folderTile({ path, ownerName, rights }) {
+  const access = rights?.write ? (rights.versions ? "Can edit" : "Can upload") : "Can view";
+  const origin = html`<small>In ${userText(parentOf(path).slice(1, -1))}</small>`;
+  return tile(path, fileIcon(path), [["From ", userText(ownerName)], access], origin);
+}
+
+/** @param {string} title @param {Children[]} tiles */
+const section = (title, tiles) =>
+  tiles.length > 0 &&
+  html`<section class="start-section" aria-label=${title}><h2>${title}</h2><ul>${tiles}</ul></section>`;
+
+/** An administrator sees all buckets, shared or not. @param {dfs.Bucket[]} buckets @param {dfs.SharedFolder[]} folders */
+function sections(buckets, folders) {
+  const sorted = buckets.toSorted((one, other) => compareNames(one.name, other.name));
+  const others = sorted.filter((bucket) => !isOwn(bucket)).map(bucketTile);
+  const shared = folders.toSorted((one, other) => compareNames(nameOf(one.path), nameOf(other.path))).map(folderTile);
+  return [
+    section("Your buckets", sorted.filter(isOwn).map(bucketTile)),
+    section("Shared with you", isAdmin() ? shared : [...others, ...shared]),
+    isAdmin() && section("Buckets of other users", others),
+  ];
 }
 
 /** @param {boolean} mayCreate */
@@ -124,11 +122,10 @@ export function Buckets({ query: { cursor } }) {
   const hasBuckets = Boolean(cursor || loaded.data?.[0].buckets.length || loaded.data?.[0].nextCursor);
   const lists = whenLoaded(loaded, ([{ buckets, nextCursor }, shared]) => {
     const pages = pager(cursor && href("buckets"), nextCursor && href("buckets", "", { cursor: nextCursor }));
-    if (!hasBuckets && !shared.folders.length) return html`<div class="card">${welcome(mayCreate)}</div>`;
-    return [
-      hasBuckets && html`<div class="card">${bucketTable(buckets)}${pages}</div>`,
-      shared.folders.length > 0 && sharedCard(shared),
-    ];
+    if (!hasBuckets && !shared.folders.length) return html`<div class="card list-card">${welcome(mayCreate)}</div>`;
+    const cut =
+      shared.more && notice("info", `Only the first ${count(shared.folders.length)} shared folders are shown.`);
+    return [sections(buckets, shared.folders), cut, pages];
   });
   const create = mayCreate && button("New bucket", createBucket, { icon: "plus", kind: hasBuckets ? "primary" : "" });
   return [pageHeader("All files", null, create), lists];

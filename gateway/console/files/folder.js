@@ -38,10 +38,11 @@ const folderItems = (path, { read, write, versions, manage }, isEmpty) => [
 const tools = (path, rights, isEmpty) => html`
   ${h(SearchField, { path })}
   <div class="row">
+    ${h(LayoutSwitch, null)}
     ${mayShare(rights) && button("Share", () => openShare(entryOf(path), rights), { icon: "share" })}
     ${rights.write && button("New folder", () => newFolder(path), { icon: "folder-plus", kind: "wide" })}
     ${rights.write && button("Upload files", () => pickFiles(path, false), { icon: "upload", kind: "primary" })}
-    ${h(LayoutSwitch, null)}${menuButton("More", () => folderItems(path, rights, isEmpty))}
+    ${menuButton("More", () => folderItems(path, rights, isEmpty))}
   </div>`;
 
 /** @param {Entry[]} entries */
@@ -87,7 +88,7 @@ function empty(path, rights, isEmptied) {
       trashLink(path, rights),
     );
   return rights.write
-    ? emptyState("upload", "This folder is empty", "Drop files or folders here to upload them.")
+    ? emptyState("upload", "This folder is empty", "Upload files, or drop files and folders here.")
     : emptyState("folder", "This folder is empty", "Files that others add will appear here.");
 }
 
@@ -129,7 +130,7 @@ export function Folder({ view, path: typed, query }) {
       ${isUsable && tools(path, rights, !hasKeys)}
     </header>
     ${isUsable && rights.write && h(UnfinishedUploads, { path })}
-    <div class="card ${isDragging ? "dropping" : ""}">
+    <div class="card list-card ${isDragging ? "dropping" : ""}">
       ${refused ?? [extent === "page" && largeNote(path, after), list, footer]}
     </div>`;
 }

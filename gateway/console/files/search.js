@@ -51,7 +51,7 @@ function Results({ route, text, rights }) {
     return html`<a class="list-note" tabindex="-1" draggable=${false} href=${href("files", folder)}>in ${userText(name)}</a>`;
   };
   const list = entries.length
-    ? h(EntryList, { route, entries, rights, extent: state === "running" ? "loading" : "whole", noteOf })
+    ? h(EntryList, { route, entries, rights, extent: state === "running" ? "loading" : "whole", noteOf, sought: text })
     : state === "finished" &&
       emptyState("search", "Nothing found", html`No name here or in a subfolder contains “${userText(text)}”.`);
   const again = button("Search again", () => finder.restart());
@@ -83,5 +83,5 @@ export function Search({ view, path: typed, query }) {
       <div class="list-title"><h1>Search</h1></div>
       ${h(SearchField, { path, text })}<div class="row">${h(LayoutSwitch, null)}</div>
     </header>
-    <div class="card">${refusal(loaded.error) ?? results}</div>`;
+    <div class="card list-card">${refusal(loaded.error) ?? results}</div>`;
 }

@@ -2,6 +2,9 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 
 const ROW_HEIGHT = 48;
+/** A narrower list has no room for columns, and its rows have two lines. */
+const MIN_COLUMNS_WIDTH = 640;
+const TWO_LINES_HEIGHT = 56;
 const MIN_TILE_WIDTH = 176;
 /** Of a tile: its name and margins. */
 const CAPTION_HEIGHT = 44;
@@ -9,7 +12,7 @@ const CAPTION_HEIGHT = 44;
 const COVERED_TOP = 44;
 const COVERED_BOTTOM = 88;
 
-/** @typedef {{columns: number, rowHeight: number}} Geometry */
+/** @typedef {{columns: number, rowHeight: number, isNarrow: boolean}} Geometry */
 
 /** @param {{current: HTMLElement | null}} element @param {boolean} isGrid @returns {Geometry} */
 export function useGeometry(element, isGrid) {
@@ -22,9 +25,10 @@ export function useGeometry(element, isGrid) {
     measure();
     return () => observer.disconnect();
   }, []);
-  if (!isGrid) return { columns: 1, rowHeight: ROW_HEIGHT };
+  const isNarrow = width > 0 && width < MIN_COLUMNS_WIDTH;
+  if (!isGrid) return { columns: 1, rowHeight: isNarrow ? TWO_LINES_HEIGHT : ROW_HEIGHT, isNarrow };
   const columns = Math.max(2, Math.floor(width / MIN_TILE_WIDTH));
-  return { columns, rowHeight: Math.round(0.75 * Math.max(width / columns, 100) + CAPTION_HEIGHT) };
+  return { columns, rowHeight: Math.round(0.75 * Math.max(width / columns, 100) + CAPTION_HEIGHT), isNarrow };
 }
 
 /** Scrolls as little as shows an entry. @param {Element} rows @param {Geometry} geometry @param {number} index */

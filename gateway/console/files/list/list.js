@@ -29,6 +29,7 @@ import { sorted } from "./sorting.js";
  * @property {"whole" | "loading" | "page"} extent A page keeps its order.
  * @property {(entry: Entry) => Children} [marksOf]
  * @property {(entry: Entry) => Children} [noteOf]
+ * @property {string} [sought] It is highlighted in names.
  */
 
 /** @param {Entry[]} entries @param {boolean} isLoading */
@@ -63,7 +64,7 @@ function useSelection(entries, isLoading) {
 }
 
 /** @param {ListProps} props */
-export function EntryList({ route, entries: listed, rights, extent, marksOf, noteOf }) {
+export function EntryList({ route, entries: listed, rights, extent, marksOf, noteOf, sought }) {
   const { column, descending, isGrid } = useStore(preferences);
   const order = extent === "page" ? undefined : { column, descending };
   const entries = useMemo(() => (order ? sorted(listed, order) : listed), [listed, order?.column, descending]);
@@ -147,13 +148,14 @@ export function EntryList({ route, entries: listed, rights, extent, marksOf, not
     <input type="checkbox" aria-label=${extent === "page" ? "Select all on this page" : "Select all"} checked=${isAll}
       indeterminate=${chosen.length > 0 && !isAll} onChange=${isAll ? clear : selectAll} />`;
   const said = `${count(chosen.length)} selected${extent === "page" && isAll ? " on this page" : ""}`;
+  const layout = `${isGrid ? "as-tiles" : "as-rows"} ${geometry.isNarrow ? "narrow" : ""}`;
   const shared = { entries, geometry, linkOf, menuOf, marksOf, noteOf, selected: selection.paths, cursor: index };
   return html`
-    <div role="grid" ref=${element} class="list ${isGrid ? "as-tiles" : "as-rows"}" tabindex="0" aria-label="Files and folders"
+    <div role="grid" ref=${element} class="list ${layout}" tabindex="0" aria-label="Files and folders"
       aria-multiselectable="true" aria-rowcount=${entries.length + 1} aria-activedescendant=${index < 0 ? undefined : CURSOR_ID}
       ...${{ onClick, onDblClick, onContextMenu, onDragStart, onFocus }}>
       ${columnTitles(checkbox, order)}
-      ${h(Rows, { ...shared, withThumbnails: isGrid && rights.read, draggable: mayMove(rights) })}
+      ${h(Rows, { ...shared, sought, withThumbnails: isGrid && rights.read, draggable: mayMove(rights) })}
     </div>
     <span class="unseen" role="status">${chosen.length > 0 && said}</span>
     ${

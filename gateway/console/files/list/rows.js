@@ -26,7 +26,8 @@ import { COLUMNS, nextOrder } from "./sorting.js";
  * @property {(entry: Entry) => string} linkOf
  * @property {(entry: Entry) => import("../../ui/menu.js").MenuItems} menuOf
  * @property {(entry: Entry) => Children} [marksOf]
- * @property {(entry: Entry) => Children} [noteOf] Stands below the name.
+ * @property {(entry: Entry) => Children} [noteOf] Follows the name.
+ * @property {string} [sought]
  */
 
 export const CURSOR_ID = "list-cursor";
@@ -51,8 +52,19 @@ export function columnTitles(checkbox, order) {
     </div>`;
 }
 
+/** @param {string} name @param {string} [sought] */
+function highlighted(name, sought) {
+  const [text, lower] = [shown(name), shown(name).toLowerCase()];
+  // A few letters are longer in lower case, which would shift the mark.
+  const at = sought && lower.length === text.length ? lower.indexOf(sought.toLowerCase()) : -1;
+  if (!sought || at < 0) return userText(name);
+  const end = at + sought.length;
+  return html`<bdi>${text.slice(0, at)}<mark>${text.slice(at, end)}</mark>${text.slice(end)}</bdi>`;
+}
+
 /** The list handles its events, by `data-index`. @param {Entry} entry @param {number} index @param {object} style @param {RowsProps} props */
-function row(entry, index, style, { selected, cursor, withThumbnails, draggable, linkOf, menuOf, marksOf, noteOf }) {
+function row(entry, index, style, props) {
+  const { selected, cursor, withThumbnails, draggable, linkOf, menuOf, marksOf, noteOf, sought } = props;
   const { path, name, isFolder, info } = entry;
   const picture =
     withThumbnails && info ? h(Thumbnail, { entry, source: consoleSource }) : fileIcon(path, info?.contentType);
@@ -64,7 +76,7 @@ function row(entry, index, style, { selected, cursor, withThumbnails, draggable,
       </div>
       <div role="gridcell" class="cell-name">
         <a href=${linkOf(entry)} tabindex="-1" draggable=${false} title=${shown(name)}>
-          <span class="list-picture" aria-hidden="true">${picture}</span>${userText(name)}
+          <span class="list-picture" aria-hidden="true">${picture}</span>${highlighted(name, sought)}
         </a>
         <span class="list-marks">${marksOf?.(entry)}</span>${noteOf?.(entry)}
       </div>

@@ -5,7 +5,7 @@ import { compareNames } from "../../lib/order.js";
 /** @typedef {keyof typeof COLUMNS} Column */
 /** @typedef {{column: Column, descending: boolean}} Order */
 
-export const COLUMNS = { name: "Name", size: "Size", modified: "Modified", by: "By" };
+export const COLUMNS = { name: "Name", size: "Size", modified: "Modified", by: "Saved by" };
 
 /** @type {Record<Column, (one: Entry, other: Entry) => number>} */
 const COMPARISONS = {
