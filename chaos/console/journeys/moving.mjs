@@ -67,7 +67,8 @@ async function pick(page, action, ...folders) {
 /** Waits for the end, which a toast tells, or on a slow machine the tray. Then it presses a button there. */
 async function ended(page, text, then = "Dismiss") {
   const report = page.locator(".toast, .operation").filter({ hasText: text, has: button(page, "Dismiss") });
-  await button(report, then).click();
+  // A toast without Undo goes after seconds, which the checks before a click can take on a loaded machine.
+  await (then === "Dismiss" ? button(report, then).dispatchEvent("click") : button(report, then).click());
 }
 
 /** After `count` requests to `part` of a URL, the server gets the next ones, but the page no response until `release()`. */
@@ -177,10 +178,9 @@ await journey({
 
   async "it asks before files get a name that has a link, also an empty one"() {
     await store(ann, "/team/Press/Release.txt", "release");
-    await shareLink(ann, "/team/Press/");
     await visit(ann, "files/team/Tax2/");
-    await ann.reload();
     await choose(ann, "Note.txt", "Copy");
+    await shareLink(ann, "/team/Press/");
     await pick(ann, "Copy here", "team", "Press");
     await sees(ann, "Anyone with ann's link to team/Press");
     await checkBoth(ann, "readers");
