@@ -3,7 +3,7 @@ import { account, call, ignoring } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { bucketOf, parentOf } from "../../lib/route.js";
-import { covers, recentLinks, rightsIn } from "../../sharing/exposure.js";
+import { covers, loadLinks, rightsIn } from "../../sharing/exposure.js";
 import { EVERYONE, granteeName } from "../../sharing/roles.js";
 import { icon } from "../../ui/icons.js";
 import { userText } from "../../ui/widgets.js";
@@ -37,7 +37,8 @@ async function readersOf(transfers) {
   const [bucket, rights, { links, gaps }, folders] = await Promise.all([
     call("GetBucket", { name }),
     rightsIn(folder).catch(ignoring("permission_denied")),
-    recentLinks(),
+    // Not the cached ones, which would miss a link that was just made.
+    loadLinks(),
     grantsIn(root).then((all) => all ?? grantsIn(folder)),
   ]);
   const failure = gaps.find(({ cut }) => !cut);
