@@ -22,7 +22,7 @@ function outcomes({ node, proven, wrong, absent, unanswered, moved }) {
 /** @param {Proof} proof @param {number} wanted @param {number} endedMs */
 const result = (proof, wanted, endedMs) => html`
   ${verdictNotice(proofVerdict(proof, wanted))}
-  <details class="copies-proof">
+  <details class="copies-proof" open=${!proof.ok}>
     <summary>What was checked</summary>
     <ul class="copies-list" aria-label="Proof by disk">${proof.nodes.map(outcomes)}</ul>
     <small>
@@ -66,5 +66,5 @@ export function Prove({ file: { path, version, size, verifiedUnixMs }, wanted })
     </div>
     ${isRunning && (provenBytes ? html`<progress aria-label="Proving" value=${provenBytes} max=${size} />` : html`<progress aria-label="Proving" />`)}
     ${error ? notice("bad", `Nothing was proved. ${errorText(error)}`) : null}
-    ${proof && result(proof, wanted, endedMs)}`;
+    ${proof ? result(proof, wanted, endedMs) : html`<small>Prove has the disks show that they hold it, without a download.</small>`}`;
 }

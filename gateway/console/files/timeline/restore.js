@@ -113,7 +113,7 @@ function Question({ restore, counted }) {
       group(
         "edit",
         "plain",
-        `${plural(renamed, "renamed file")} will not get ${renamed === 1 ? "its old name" : "their old names"} back`,
+        `${plural(renamed, "renamed file")} will keep today's name`,
         [],
         0,
       ),
