@@ -7,6 +7,7 @@ import {
   button,
   check,
   checkBoth,
+  DESKTOP,
   dfsctl,
   gone,
   journey,
@@ -43,7 +44,7 @@ function busyDay() {
   const stepMs = 300_000;
   const now = Math.floor(Date.now() / stepMs) * stepMs;
   const samples = Array.from({ length: 288 }, (_, index) => {
-    const load = 1.3 + Math.sin(index / 40) + 0.2 * Math.sin(index);
+    const load = 1.3 + Math.sin(index / 40) + 0.08 * Math.sin(index / 5) + 0.05 * Math.sin(index * index);
     const whole = (value) => `${Math.round(value)}`;
     const gateways = {
       coveredMs: `${stepMs}`,
@@ -100,7 +101,21 @@ await journey({
     await plot.hover({ position: { x: (width * 112) / 287, y: height / 2 } });
     await sees(region(admin, "Traffic"), "no data");
     await admin.mouse.move(0, 0);
-    await checkBoth(admin, "charts");
+    await region(admin, "Repair queue").scrollIntoViewIfNeeded();
+    await check(admin, "charts");
+    await admin.setViewportSize(PHONE);
+    await region(admin, "Latency").scrollIntoViewIfNeeded();
+    await check(admin, "charts-phone");
+    await admin.setViewportSize(DESKTOP);
+    // This cluster has no backups, so only a made-up status has no finding.
+    const status = await api(admin, "ClusterStatus", {});
+    status.health.findings = [];
+    await admin.route("**/api/ClusterStatus", (route) => route.fulfill({ json: status }));
+    await sees(mark(admin), "Healthy");
+    await sees(admin, "Nothing needs an operator");
+    await admin.evaluate("scrollTo(0, 0)");
+    await checkBoth(admin, "healthy");
+    await admin.unroute("**/api/ClusterStatus");
     await admin.getByLabel("Servers", { exact: true }).selectOption("chunks");
     await admin.getByRole("img", { name: /^Traffic\. In: no data/ }).waitFor();
     await admin.unroute("**/api/GetHistory");
@@ -109,7 +124,7 @@ await journey({
   async "a drain begins by keyboard, and ends on a phone"() {
     await link(admin, "Machines").click();
     await sees(serverRow("m1"), "leader");
-    await sees(admin.getByRole("table"), /[1-9]\d % in /);
+    await sees(admin.getByRole("table"), /[1-9]\d % read/);
     await checkBoth(admin, "machines");
     await button(admin, "Actions for n1").focus();
     await admin.keyboard.press("Enter");
@@ -120,6 +135,9 @@ await journey({
     await sees(serverRow("n1"), "Draining");
     const before = admin.viewportSize();
     await admin.setViewportSize(PHONE);
+    await serverRow("n1")
+      .getByText(/^\s*[\d.]+ \w+ free$/)
+      .waitFor();
     await check(admin, "draining-phone");
     await act("n1", "Resume");
     await submit(admin, "Resume");
@@ -179,7 +197,7 @@ await journey({
     await checkBoth(admin, "problems");
     assert.equal(await mark(carla).count(), 0);
 
-    await link(admin, "Machines").click();
+    await link(region(admin, "Findings"), "Show servers").click();
     await sees(serverRow(nodeId), /^Down$/);
     await button(admin, `Actions for ${nodeId}`).click();
     assert.deepEqual(await admin.getByRole("menuitem").allInnerTexts(), ["Drain", "Replace disk"]);

@@ -49,19 +49,37 @@ const start = () =>
     run: () => call("SetBalance", { startNow: true }),
   });
 
+/** The figures stand beside it. @param {dfs.BalanceReport["nodes"][number]} node @param {number} most */
+function shareBar({ storedBytes, shareBytes }, most) {
+  /** @param {string} size */
+  const percent = (size) => `${(100 * Number(size)) / most}%`;
+  return html`
+    <div class="balance-bar" aria-hidden="true">
+      <span style=${{ width: percent(storedBytes) }} /><i style=${{ left: percent(shareBytes) }} />
+    </div>`;
+}
+
 /** @param {dfs.BalanceReport} balance */
 function balanceCard(balance) {
   const { state, lastError, unplacedBytes } = balance;
   const isPaused = state === "BALANCE_STATE_PAUSED";
   const mayStart = /BALANCED|SCHEDULED|STALLED/.test(state);
   const tone = state === "BALANCE_STATE_BALANCED" ? "ok" : /SCHEDULED|RUNNING|YIELDING/.test(state) ? "info" : "warn";
+  const most = Math.max(1, ...balance.nodes.flatMap((node) => [Number(node.storedBytes), Number(node.shareBytes)]));
   const body = html`
-    <p class="padded">${badge(stateName(state), tone)} ${explanation(balance)}</p>
+    <p class="padded row">${badge(stateName(state), tone)}<span>${explanation(balance)}</span></p>
     ${lastError && notice("warn", `A move has failed: ${shown(lastError)}`)}
     ${unplacedBytes !== "0" && notice("warn", `No chunk server can take ${bytes(unplacedBytes)}.`)}
     ${table(balance.nodes, (node) => node.nodeId, [
-      ["Chunk server", (node) => [node.nodeId, node.draining && [" ", badge("Draining", "warn")]], "grow"],
+      [
+        "Chunk server",
+        (node) => [
+          html`<strong class="balance-name">${node.nodeId}</strong>`,
+          node.draining && [" ", badge("Draining", "warn")],
+        ],
+      ],
       ["Failure domain", (node) => shown(node.domain), "wide"],
+      ["Stored, with a line at its share", (node) => shareBar(node, most), "grow wide"],
       ["Stored", (node) => bytes(node.storedBytes), "number"],
       ["Share", (node) => bytes(node.shareBytes), "number"],
       ["Capacity", (node) => bytes(node.capacity), "number wide"],

@@ -23,24 +23,25 @@ function plotOptions({ format, inBytes, lines }, box, point) {
     };
     /** @param {uPlot} plot */
     const filter = (plot) => isolated(/** @type {Point[]} */ (plot.data[index + 1]));
-    // The second line differs in more than its color.
-    const dash = index ? [4 * devicePixelRatio, 2 * devicePixelRatio] : undefined;
-    return { stroke, dash, width: 1.5, points: { show: false, filter, size: 5, fill: stroke } };
+    // The first line has an area, so that the two differ in more than their color.
+    const fill = index ? undefined : () => stroke().replace(/^rgb\((.*)\)$/, "rgba($1, 0.16)");
+    return { stroke, fill, width: 1.5, points: { show: false, filter, size: 5, fill: stroke } };
   };
   return {
     width: box.clientWidth,
     height: box.clientHeight,
     ms: 1,
+    pxAlign: false,
     padding: [8, 16, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
     scales: { y: { range: (_plot, _min, max) => [0, Math.max(max * 1.1 || 1, inBytes ? 4 : 0)] } },
     axes: [
-      { ...axis, size: 24, space: 64, grid: { show: false }, values: (_, times) => times.map(clockTime) },
+      { ...axis, size: 28, gap: 10, space: 64, grid: { show: false }, values: (_, times) => times.map(clockTime) },
       {
         ...axis,
-        size: 76,
-        space: 24,
+        size: 80,
+        space: inBytes ? 22 : 32,
         grid,
         values: (_, ticks) => ticks.map(format),
         ...(inBytes && { incrs: POWERS_OF_TWO }),

@@ -1,7 +1,9 @@
 // The leader's findings, which are those of `dfsctl cluster check`, and what stands in their place when it does not answer.
 import { capitalized, date, errorText, plural, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { badge, notice } from "../ui/widgets.js";
+import { href } from "../lib/route.js";
+import { icon } from "../ui/icons.js";
+import { mark, notice } from "../ui/widgets.js";
 
 /** Commands stand between backticks. @param {string} text */
 export const withCommands = (text) =>
@@ -9,12 +11,25 @@ export const withCommands = (text) =>
     .split("`")
     .map((part, index) => (index % 2 ? html`<code class="cluster-command">${part}</code>` : part));
 
-/** A message may begin with a server's name, so it keeps its case. @param {dfs.HealthFinding} finding */
-const item = ({ warning, message, remedy }) => html`
-  <li>
-    ${warning ? badge("Warning", "warn") : badge("Problem", "bad")}
-    <div><strong>${withCommands(message)}</strong><p class="muted">${withCommands(capitalized(remedy))}</p></div>
-  </li>`;
+/** The view that has the subject of a finding. @param {string} code */
+function viewLink(code) {
+  if (/^worker_|^repair_paused$/.test(code))
+    return html`<a class="button" href=${href("machines", "", { tab: "workers" })}>Show workers</a>`;
+  const isOfServer = /^(node|member|disk|gateway)_|^maintenance$/.test(code);
+  return isOfServer && html`<a class="button" href=${href("machines")}>Show servers</a>`;
+}
+
+/** @param {dfs.HealthFinding} finding */
+function item({ code, warning, message, remedy }) {
+  // That one begins with a name, which keeps its case.
+  const title = code === "maintenance" ? message : capitalized(message);
+  return html`
+    <li>
+      ${warning ? mark("warning", "Warning", "warn") : mark("alert", "Problem", "bad")}
+      <div><strong>${withCommands(title)}</strong><p class="muted">${withCommands(capitalized(remedy))}</p></div>
+      ${viewLink(code)}
+    </li>`;
+}
 
 /** @param {dfs.HealthFinding[]} findings */
 export const findingList = (findings) => html`<ul class="findings">${findings.map(item)}</ul>`;
@@ -26,10 +41,15 @@ export function healthCard(health) {
   const { findings } = health;
   if (!findings.length) return notice("ok", html`<strong>Healthy.</strong> Nothing needs an operator.`);
   const problems = findings.filter(({ warning }) => !warning).length;
-  const headline = problems
-    ? notice("bad", html`<strong>Needs attention.</strong> ${plural(problems, "problem")}`)
-    : notice("warn", html`<strong>No problems.</strong> ${plural(findings.length, "warning")}`);
-  return html`<section class="card" aria-label="Findings">${headline}${findingList(findings)}</section>`;
+  const warnings = findings.length - problems;
+  const counts = [problems && plural(problems, "problem"), warnings && plural(warnings, "warning")].filter(Boolean);
+  return html`
+    <section class="card" aria-label="Findings">
+      <p class="findings-headline ${problems ? "bad" : "warn"}" role=${problems ? "alert" : "status"}>
+        <strong>${problems ? "Needs attention." : "No problems."}</strong> ${counts.join(", ")}
+      </p>
+      ${findingList(findings)}
+    </section>`;
 }
 
 const TROUBLES = {
@@ -50,8 +70,10 @@ export function troubleNotice({ trouble, error, answeredUnixMs }) {
   if (!trouble) return null;
   const [title, advice] = TROUBLES[trouble];
   const since = answeredUnixMs ? `Last answer: ${date(answeredUnixMs)}. ` : "";
-  return notice(
-    trouble === "late" ? "warn" : "bad",
-    html`<h2>${title}</h2><p>${advice || errorText(error)}</p><p>${since}This page keeps trying.</p>`,
-  );
+  const isLate = trouble === "late";
+  return html`
+    <div class="cluster-trouble ${isLate ? "warn" : "bad"}" role=${isLate ? "status" : "alert"}>
+      ${icon(isLate ? "clock" : "alert")}
+      <div><h2>${title}</h2><p>${advice || errorText(error)}</p><small>${since}This page keeps trying.</small></div>
+    </div>`;
 }

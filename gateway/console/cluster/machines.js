@@ -36,14 +36,17 @@ function machineCard(machine, nodes, status) {
     ...gateways.map(gatewayRow),
   ];
   const space = disks.length > 0 && `${bytes(machine.used)} used, ${bytes(machine.free)} free`;
-  return card(
-    shown(name),
-    serverTable(rows),
-    html`<small>${[host !== name && shown(host), space].filter(Boolean).join(" · ")}</small>`,
+  const about = [host !== name && shown(host), space].filter(Boolean).join(" · ");
+  const controls = [
     serversDown.length > 0 && badge(`${plural(serversDown.length, "server")} down`, "bad"),
     until !== "0" && badge(`In maintenance until ${date(until)}`, "warn"),
     disks.length > 0 && status.featureLevel >= MAINTENANCE_LEVEL && maintenanceButton(machine),
-  );
+  ];
+  return html`
+    <section class="card machine" aria-label=${shown(name)}>
+      <header><div><h2>${shown(name)}</h2><small>${about}</small></div><div class="row">${controls}</div></header>
+      ${serverTable(rows)}
+    </section>`;
 }
 
 /** @param {{reading: import("./status.js").Reading}} props */

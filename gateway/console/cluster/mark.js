@@ -24,9 +24,11 @@ export function HealthMark() {
   const [text, tone] = verdict(reading);
   if (isAdmin()) {
     if (!reading.status && !reading.trouble) return null;
+    // A phone has room only for the number.
+    const [figure, words] = text.split(" ");
     return html`
       <a class="health-mark ${tone}" href=${href("cluster")} aria-label="Health: ${text}">
-        ${icon(tone === "ok" ? "ok" : tone === "plain" ? "clock" : "alert")}<strong>${text}</strong>
+        ${icon(tone === "ok" ? "ok" : tone === "plain" ? "clock" : "alert")}<strong>${figure}${words && html`<span> ${words}</span>`}</strong>
       </a>`;
   }
   if (tone !== "bad") return null;

@@ -1,9 +1,9 @@
 // The cluster at a glance: what needs attention, its figures, and the last day.
 import { h } from "preact";
 import { html } from "../lib/html.js";
-import { card, pageHeader, skeleton } from "../ui/widgets.js";
+import { pageHeader, skeleton } from "../ui/widgets.js";
 import { useBalance } from "./balance.js";
-import { findingList, healthCard, troubleNotice } from "./findings.js";
+import { healthCard, troubleNotice } from "./findings.js";
 import { HistoryCharts } from "./history.js";
 import { ifCurrent, useReading, VIEW_POLL_MS } from "./status.js";
 import { tiles } from "./tiles.js";
@@ -18,7 +18,6 @@ export function Cluster({ query }) {
   return html`
     ${pageHeader("Cluster", status && `Led by ${status.leader} · feature level ${status.featureLevel}`)}
     ${status ? healthCard(status.health) : troubleNotice(reading)}
-    ${tiles(status, balance)}
-    ${obstacles.length > 0 && card("Why repair waits", findingList(obstacles))}
+    ${tiles(status, balance, obstacles)}
     ${!error && h(HistoryCharts, { query })}`;
 }

@@ -11,19 +11,25 @@ import { withCommands } from "./findings.js";
 /** @param {string | number} unixMs */
 export const age = (unixMs) => duration(Math.max(0, Date.now() - Number(unixMs)));
 
-/** @type {(symbol: import("../ui/icons.js").IconName, name: string, about: (string | false)[], note?: string) => Children} */
+/** @type {(symbol: import("../ui/icons.js").IconName, name: string, about: Children, note?: string) => Children} */
 const serverName = (symbol, name, about, note) => html`
   <div class="entry">
     ${icon(symbol)}
-    <div>${shown(name)}<small>${shown(about.filter(Boolean).join(" · "))}</small>${note && html`<small>${withCommands(note)}</small>`}</div>
+    <div><strong>${shown(name)}</strong><small>${about}</small>${note && html`<small>${withCommands(note)}</small>`}</div>
   </div>`;
+
+/** Narrow screens leave it out. @param {string[]} parts */
+const whereabouts = (...parts) => html`<span class="wide"> · ${shown(parts.filter(Boolean).join(" · "))}</span>`;
 
 /** @param {{version: string, programReplaced: boolean}} server */
 const version = (server) => [shown(server.version), server.programReplaced && [" ", badge("Replaced", "warn")]];
 
-/** @type {(name: string, used: number, capacity: number) => Children} */
-const usage = (name, used, capacity) =>
-  html`<div class="usage">${bytes(used)} of ${bytes(capacity)}${meter(`Used on ${name}`, used, capacity)}</div>`;
+/** Other data can fill the same disk, so the bar shows all that is not free. @param {dfs.NodeInfo} node */
+function usage({ nodeId, used, free, capacity }) {
+  const taken = free === undefined ? Number(used) : Number(capacity) - Number(free);
+  const text = free === undefined ? `${bytes(used)} used` : `${bytes(free)} free`;
+  return html`<div class="usage">${text} of ${bytes(capacity)}${meter(`Used on ${nodeId}`, taken, Number(capacity))}</div>`;
+}
 
 /** In the words of `dfsctl node ls`. @param {dfs.NodeInfo} node */
 function nodeState({ waitsFor, state, diskState, distrusted, degraded, isAlive }) {
@@ -38,28 +44,27 @@ function nodeState({ waitsFor, state, diskState, distrusted, degraded, isAlive }
 }
 
 /** @param {dfs.NodeInfo} node */
-function scrub({ nodeId, chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceUnixMs }) {
-  if (scrubbingSinceUnixMs === "0") return scrubbedUnixMs === "0" ? "Not yet" : `${age(scrubbedUnixMs)} ago`;
+function scrub({ chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceUnixMs }) {
+  if (scrubbingSinceUnixMs === "0")
+    return scrubbedUnixMs === "0" ? "Not yet" : html`Done<small>${age(scrubbedUnixMs)} ago</small>`;
   // An estimate: chunks come and go during a pass.
   const percent = Math.min(99, Math.floor((100 * Number(scrubbedChunks)) / Math.max(1, Number(chunks))));
-  return html`<div class="usage">${percent} % in ${age(scrubbingSinceUnixMs)}${meter(`Scrub of ${nodeId}`, percent, 100)}</div>`;
+  return html`${percent} % read<small>began ${age(scrubbingSinceUnixMs)} ago</small>`;
 }
 
 /** @param {dfs.NodeInfo} node @param {Children} [actions] @returns {ServerRow} */
 export function nodeRow(node, actions) {
   const { nodeId, address, zone, domain, chunks } = node;
   const about = [
-    "Chunk server",
-    address,
-    zone && `zone ${zone}`,
-    domain && `domain ${domain}`,
-    plural(chunks, "chunk"),
+    `Chunk server · ${plural(chunks, "chunk")}`,
+    whereabouts(address, zone && `zone ${zone}`, domain && domain !== nodeId ? `domain ${domain}` : ""),
+    node.isAlive && node.free !== undefined && html`<span class="server-free"> ${bytes(node.free)} free</span>`,
   ];
   return {
     key: `node ${nodeId}`,
     name: serverName("disk", nodeId, about, node.waitsFor),
     state: nodeState(node),
-    disk: node.isAlive && usage(nodeId, Number(node.used), Number(node.capacity)),
+    disk: node.isAlive && usage(node),
     scrub: node.isAlive && scrub(node),
     version: version(node),
     actions,
@@ -71,7 +76,10 @@ export function memberRow(member) {
   const { name, address, leader, voter, disk } = member;
   return {
     key: `member ${member.raftId}`,
-    name: serverName("server", name, ["Metadata server", address, leader ? "leader" : voter ? "follower" : "learner"]),
+    name: serverName("server", name, [
+      `Metadata server · ${leader ? "leader" : voter ? "follower" : "learner"}`,
+      whereabouts(address),
+    ]),
     state: member.reachable ? badge("Up", "ok") : badge("Unreachable", "bad"),
     disk: disk && html`<div class="usage">${bytes(disk.free)} free</div>`,
     version: version(member),
@@ -84,7 +92,7 @@ export function gatewayRow(gateway) {
   const tone = state === "GATEWAY_STATE_UP" ? "ok" : state === "GATEWAY_STATE_DOWN" ? "bad" : "plain";
   return {
     key: `gateway ${name} ${address}`,
-    name: serverName("globe", name, ["Gateway", address]),
+    name: serverName("globe", name, ["Gateway", whereabouts(address)]),
     state: badge(stateName(state), tone),
     version: version(gateway),
   };
@@ -94,7 +102,7 @@ export function gatewayRow(gateway) {
 export function unknownRows({ members, nodeIds, gateways }) {
   /** @param {import("../ui/icons.js").IconName} symbol @param {string} role @param {string[]} names */
   const rows = (symbol, role, names) =>
-    names.map((name) => ({ key: `${role} ${name}`, name: serverName(symbol, name, [role]), state: badge("Unknown") }));
+    names.map((name) => ({ key: `${role} ${name}`, name: serverName(symbol, name, role), state: badge("Unknown") }));
   return [
     ...rows("server", "Metadata server", members),
     ...rows("disk", "Chunk server", nodeIds),

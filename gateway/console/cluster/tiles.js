@@ -1,15 +1,20 @@
 // The cluster's figures. Without a current status each one says "Unknown".
 import { bytes, capitalized, count, plural, stateName, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { icon } from "../ui/icons.js";
 import { meter } from "../ui/widgets.js";
 import { timeLeft } from "./backlog.js";
+import { findingList } from "./findings.js";
 import { age } from "./servers.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @typedef {dfs.ClusterStatusResponse} Status */
 
-/** @type {(value: string, detail: string, below?: Children) => Children} */
+/** @type {(value: Children, detail: string, below?: Children) => Children} */
 const figure = (value, detail, below) => html`<strong>${value}</strong><small>${detail}</small>${below}`;
+
+/** @type {(value: string | number, unit: string) => Children} */
+const withUnit = (value, unit) => html`${value} <span class="tile-unit">${unit}</span>`;
 
 /** @param {Status} status */
 const nodesOf = ({ nodes }) => nodes.filter(({ state }) => state !== "NODE_STATE_REMOVED");
@@ -24,8 +29,8 @@ function freeBytes(nodes) {
 /** @param {Status} status */
 function capacity(status) {
   const [used, free] = [sum(nodesOf(status), (node) => node.used), freeBytes(status.nodes)];
-  const detail = `${bytes(used)} used by ${plural(status.files, "file")}`;
-  return figure(`${bytes(free)} free`, detail, meter("Capacity used", used, used + free));
+  const detail = `${bytes(used)} used · ${plural(status.files, "file")}`;
+  return figure(withUnit(bytes(free), "free"), detail, meter("Capacity used", used, used + free));
 }
 
 /** @param {Status} status */
@@ -35,8 +40,8 @@ function servers(status) {
   const reachable = status.members.filter((member) => member.reachable).length;
   const strip = nodes.map(({ nodeId, isAlive }) => html`<i class=${isAlive ? "ok" : "bad"} title=${nodeId} />`);
   return figure(
-    `${alive} of ${nodes.length}`,
-    `and ${reachable} of ${plural(status.members.length, "metadata server")}`,
+    withUnit(alive, `of ${nodes.length}`),
+    `Metadata: ${reachable} of ${status.members.length} up`,
     html`<div class="node-strip" aria-hidden="true">${strip}</div>`,
   );
 }
@@ -48,7 +53,8 @@ function tolerance({ health }) {
   const kinds = Object.entries({ disk: disks, machine: machines, zone: zones, "metadata server": metadataServers });
   const items = kinds.map(
     ([kind, number]) =>
-      number !== undefined && html`<li><strong>${count(number)}</strong> ${number === 1 ? kind : `${kind}s`}</li>`,
+      number !== undefined &&
+      html`<li><strong class=${number ? undefined : "tile-warn"}>${withUnit(count(number), number === 1 ? kind : `${kind}s`)}</strong></li>`,
   );
   return html`<ul class="tolerance">${items}</ul><small>Of one kind at once, with every file still readable</small>`;
 }
@@ -59,7 +65,7 @@ function repair(status) {
   const reasons = status.health?.repair ?? [];
   const progress = reasons.find(({ remedy }) => !remedy);
   return figure(
-    plural(status.deficits, "chunk"),
+    html`<span class="tile-warn">${plural(status.deficits, "chunk")}</span>`,
     `to repair${timeLeft(status, "deficits")}`,
     progress && html`<small>${capitalized(progress.message)}</small>`,
   );
@@ -86,20 +92,28 @@ function scrub(status) {
   return figure(`${passes.length} of ${plural(nodes.length, "disk")}`, detail);
 }
 
-/** @type {(title: string, content: Children, kind?: string) => Children} */
-const tile = (title, content, kind = "") => html`
-  <section class="card tile ${kind}" aria-label=${title}>
-    <h2>${title}</h2>${content ?? html`<strong class="muted">Unknown</strong>`}
+/** @type {(symbol: import("../ui/icons.js").IconName, title: string, content: Children, kind?: string) => Children} */
+const tile = (symbol, title, content, kind = "") => html`
+  <section class="tile ${kind}" aria-label=${title}>
+    <h2>${icon(symbol)}${title}</h2>${content ?? html`<strong class="tile-unknown">Unknown</strong>`}
   </section>`;
 
-/** @param {Status | undefined} status @param {dfs.BalanceReport | undefined} balance */
-export const tiles = (status, balance) => html`
+/** @param {Status | undefined} status @param {dfs.BalanceReport | undefined} balance @param {dfs.HealthFinding[]} obstacles Of repair. */
+export const tiles = (status, balance, obstacles) => html`
   <div class="tiles">
-    ${tile("Capacity", status && capacity(status))}
-    ${tile("Chunk servers up", status && servers(status))}
-    ${tile("Survives the loss of", status && tolerance(status), "tile-double")}
-    ${tile("Repair", status && repair(status))}
-    ${tile("Rebalancing", status && balance && rebalancing(balance))}
-    ${tile("Conversion", status && conversion(status))}
-    ${tile("Scrub", status && scrub(status))}
+    ${tile("disk", "Capacity", status && capacity(status), "card")}
+    ${tile("server", "Chunk servers up", status && servers(status), "card")}
+    ${tile("shield", "Survives the loss of", status && tolerance(status), "card tile-double")}
+  </div>
+  <div class="card">
+    <div class="tiles background-work">
+      ${tile("wrench", "Repair", status && repair(status))}
+      ${tile("sort", "Rebalancing", status && balance && rebalancing(balance))}
+      ${tile("refresh", "Conversion", status && conversion(status))}
+      ${tile("search", "Scrub", status && scrub(status))}
+    </div>
+    ${
+      obstacles.length > 0 &&
+      html`<section class="repair-obstacles" aria-label="Why repair waits"><h2>Why repair waits</h2>${findingList(obstacles)}</section>`
+    }
   </div>`;

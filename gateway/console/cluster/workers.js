@@ -10,23 +10,29 @@ import { clockTime } from "./series.js";
 
 const SETTLE_MS = 2000;
 
-/** What a pause means, as in docs/operations/workers.md. @type {Record<string, string>} */
-const WHILE_PAUSED = {
-  repair: "No missing copy is made, so each further failure can lose data. Drains do not finish.",
-  rebalance: "No chunk moves to an emptier server.",
-  "domain-balance": "Copies that share a failure domain stay there.",
-  trim: "Drains do not finish, and surplus copies stay.",
-  "auto-drain": "Failing disks are not drained.",
-  convert: "Stored files keep their redundancy when that of their bucket changes.",
-  recode: "No chunk is erasure-coded or decoded in the background.",
-  lifecycle: "Lifecycle rules delete nothing.",
-  notifications: "No webhook is called. Changes wait until they expire.",
-  versions: "Old versions and deleted files stay beyond their retention.",
-  trash: "Unreferenced chunks stay, and take space.",
-  tickets: "No chunk is deleted from a disk, so no space comes back.",
-  "state-scrub": "The metadata servers do not compare their states.",
-  scrub: "Bit rot is found only by reads.",
-  compaction: "The space of deleted chunks is not reclaimed.",
+/** Each one's work, and what its pause means, as in docs/operations/workers.md. @type {Record<string, [string, string]>} */
+const PAUSABLE = {
+  repair: [
+    "Makes missing copies",
+    "No missing copy is made, so each further failure can lose data. Drains do not finish.",
+  ],
+  rebalance: ["Moves chunks to emptier servers", "No chunk moves to an emptier server."],
+  "domain-balance": ["Spreads copies over failure domains", "Copies that share a failure domain stay there."],
+  trim: ["Removes surplus copies", "Drains do not finish, and surplus copies stay."],
+  "auto-drain": ["Drains failing disks", "Failing disks are not drained."],
+  convert: [
+    "Gives files their bucket's redundancy",
+    "Stored files keep their redundancy when that of their bucket changes.",
+  ],
+  recode: ["Erasure-codes and decodes chunks", "No chunk is erasure-coded or decoded in the background."],
+  lifecycle: ["Applies lifecycle rules", "Lifecycle rules delete nothing."],
+  notifications: ["Calls webhooks", "No webhook is called. Changes wait until they expire."],
+  versions: ["Expires old versions and deleted files", "Old versions and deleted files stay beyond their retention."],
+  trash: ["Collects unreferenced chunks", "Unreferenced chunks stay, and take space."],
+  tickets: ["Sends delete orders to the disks", "No chunk is deleted from a disk, so no space comes back."],
+  "state-scrub": ["Compares the metadata servers' states", "The metadata servers do not compare their states."],
+  scrub: ["Reads every chunk to find bit rot", "Bit rot is found only by reads."],
+  compaction: ["Reclaims the space of deleted chunks", "The space of deleted chunks is not reclaimed."],
 };
 
 /** @type {Record<string, import("../ui/widgets.js").Tone>} */
@@ -40,7 +46,7 @@ const begin = (pause) =>
   confirmChange({
     title: `Pause ${subject(pause)}`,
     action: "Pause",
-    effect: `${WHILE_PAUSED[pause.name] ?? "It starts no work."} The pause lasts until it is resumed, also across restarts.`,
+    effect: `${PAUSABLE[pause.name]?.[1] ?? "It starts no work."} The pause lasts until it is resumed, also across restarts.`,
     done: `Paused ${subject(pause)}`,
     danger: true,
     run: () => call("SetWorker", { ...pause, paused: true }),
@@ -63,12 +69,13 @@ function workerTable({ server, role, status, error, workers }, pauses) {
   /** @param {dfs.WorkerInfo} worker */
   const action = ({ name, pausable }) => {
     const pause = pauses.find((pause) => pause.name === name && (!pause.nodeId || pause.nodeId === nodeId));
-    if (pause) return button("Resume", () => end(pause), { kind: "quiet" });
-    return pausable && button("Pause", () => begin({ name, nodeId }), { kind: "quiet" });
+    if (pause) return button("Resume", () => end(pause));
+    return pausable && button("Pause", () => begin({ name, nodeId }));
   };
   /** @param {dfs.WorkerInfo} worker */
   const named = ({ name, lastError }) => [
-    shown(name),
+    html`<strong>${shown(name)}</strong>`,
+    PAUSABLE[name] && html`<small>${PAUSABLE[name][0]}</small>`,
     lastError && html`<small>Last error: ${shown(lastError)}</small>`,
   ];
   const pausableFirst = workers.toSorted((one, other) => Number(other.pausable) - Number(one.pausable));
@@ -103,7 +110,7 @@ export function Workers() {
     const notices = paused.map((pause) =>
       notice(
         "warn",
-        html`<strong>Paused: ${subject(pause)}.</strong> ${WHILE_PAUSED[pause.name]}`,
+        html`<strong>Paused: ${subject(pause)}.</strong> ${PAUSABLE[pause.name]?.[1]}`,
         button("Resume", () => end(pause)),
       ),
     );
