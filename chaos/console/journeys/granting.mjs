@@ -110,7 +110,8 @@ await journey({
 
   async "setup: a folder is shared with Jonas, in any case and by keyboard"() {
     await openShare(ann, "team/Clients/", "Harbour");
-    await sees(item(dialog(ann), "bob"), "Can edit, from the bucket team");
+    await sees(item(dialog(ann), "bob"), "Can edit");
+    await sees(item(dialog(ann), "bob"), "From the bucket team");
     await ann.getByRole("tab", { name: "People" }).focus();
     await ann.keyboard.press("Tab");
     await ann.keyboard.type("jonaz");
@@ -121,10 +122,12 @@ await journey({
     await check(ann, "picker");
     await ann.keyboard.press("Tab");
     await ann.keyboard.press("End");
+    await sees(dialog(ann), "and restore older versions");
     await ann.keyboard.press("Tab");
     await ann.keyboard.press("Enter");
     await button(ann, "Remove jonas").waitFor();
     assert.deepEqual(await grants(), [["/team/Clients/Harbour/", "jonas", 79]]);
+    await sees(dialog(ann), "They will be able to open and download every file");
     await checkBoth(ann, "people");
     await close(ann);
     await markOf(ann, "Harbour", "Shared with jonas").waitFor();

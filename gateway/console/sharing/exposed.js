@@ -5,20 +5,10 @@ import { count, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href, nameOf, parentOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
-import {
-  badge,
-  button,
-  card,
-  emptyState,
-  iconButton,
-  notice,
-  pageHeader,
-  tabs,
-  userText,
-  whenLoaded,
-} from "../ui/widgets.js";
+import { icon } from "../ui/icons.js";
+import { badge, button, emptyState, notice, pageHeader, tabs, userText, whenLoaded } from "../ui/widgets.js";
 import { loadInventory } from "./inventory.js";
-import { itemList, place } from "./items.js";
+import { endButton, granteeSymbol, itemList, place } from "./items.js";
 import { linkParts } from "./links.js";
 import { allGrants, revoke, setAccess } from "./people.js";
 import { publicPlaces } from "./public.js";
@@ -111,11 +101,35 @@ const peopleItems = ({ bucket, grants, rights }) =>
       };
       return {
         key: `${name} ${path}`,
-        ...place(path),
-        details: [[group && "Group ", userText(granteeName(name))], roleName(actions)],
-        ...(rights.manage ? { controls: iconButton("close", `Remove ${of}`, () => revoke(grant)) } : { ending }),
+        symbol: granteeSymbol(grant),
+        title: html`<strong>${userText(granteeName(name))}</strong>${group && html` <span class="muted">Group</span>`}`,
+        details: [roleName(actions), place(path).title],
+        ...(rights.manage ? { controls: endButton("Remove", `Remove ${of}`, () => revoke(grant)) } : { ending }),
       };
     });
+
+/** With the icons of the rows' marks. @type {Record<string, [import("../ui/icons.js").IconName, import("../ui/widgets.js").Tone, string]>} */
+const AUDIENCES = {
+  Public: ["globe", "warn", "Anyone who can reach this server"],
+  "Published on IPFS": ["cluster", "warn", "Anyone who knows the address"],
+  Links: ["link", "info", "Anyone with the link can download"],
+  "File requests": ["inbox", "info", "Anyone with the link can add files"],
+  People: ["users", "info", "Users and groups, after logging in"],
+  "Ended links": ["clock", "plain", "These no longer work"],
+};
+
+/** @param {string} title @param {Item[]} items */
+function kindCard(title, items) {
+  const [symbol, tone, audience] = AUDIENCES[title];
+  return html`
+    <section key=${title} class="card share-kind" aria-label=${title}>
+      <header>
+        <span class="avatar ${tone}">${icon(symbol)}</span>
+        <div><h2>${title} ${badge(count(items.length))}</h2><small>${audience}</small></div>
+      </header>
+      ${itemList(title, items)}
+    </section>`;
+}
 
 /** The widest audience comes first. @param {Inventory} inventory @returns {Record<string, Item[]>} */
 function kinds({ exposures, links }) {
@@ -137,10 +151,7 @@ function kinds({ exposures, links }) {
 function outgoing(inventory) {
   const cards = Object.entries(kinds(inventory))
     .filter(([, items]) => items.length > 0)
-    .map(
-      ([title, items]) =>
-        html`<div key=${title}>${card(title, itemList(title, items), badge(count(items.length)))}</div>`,
-    );
+    .map(([title, items]) => kindCard(title, items));
   const title = inventory.gaps.length ? "Nothing was found" : "Nothing is shared";
   const nothing = emptyState("share", title, "Choose Share on a file or folder to give others access.");
   return [

@@ -8,6 +8,7 @@ import { form } from "../ui/forms.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { toast } from "../ui/overlays.js";
 import { button, userText } from "../ui/widgets.js";
+import { granteeIcon } from "./roles.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @import { IconName } from "../ui/icons.js" */
@@ -36,6 +37,14 @@ const MORE_ROWS = 200;
 /** @param {IconName} name */
 export const roundIcon = (name) => html`<span class="avatar">${icon(name)}</span>`;
 
+/** A user has an initial. @param {{name: string, group: boolean}} grantee */
+export function granteeSymbol(grantee) {
+  const symbol = granteeIcon(grantee);
+  return symbol === "user"
+    ? html`<span class="avatar" aria-hidden="true">${grantee.name[0]}</span>`
+    : roundIcon(symbol);
+}
+
 /** @param {string} path */
 export const isBucket = (path) => keyOf(path) === "";
 
@@ -54,6 +63,10 @@ export function keepFocus() {
   const around = /** @type {HTMLElement | null | undefined} */ (document.activeElement?.closest("dialog, main"));
   around?.focus({ preventScroll: true });
 }
+
+/** @type {(text: string, label: string, act: () => unknown) => Children} */
+export const endButton = (text, label, act) =>
+  html`<button type="button" class="button share-end" aria-label=${shown(label)} onClick=${act}>${text}</button>`;
 
 /** @param {Item} item */
 function Row({ symbol, title, details = [], controls, ending }) {
@@ -80,11 +93,7 @@ function Row({ symbol, title, details = [], controls, ending }) {
         toast(ending.done);
       },
     });
-  const end =
-    ending &&
-    !isAsking &&
-    html`<button type="button" class="button quiet share-end" aria-label=${shown(`${ending.action}: ${ending.of}`)}
-      onClick=${() => ask(true)}>${ending.action}</button>`;
+  const end = ending && !isAsking && endButton(ending.action, `${ending.action}: ${ending.of}`, () => ask(true));
   return html`
     <li ref=${element}>
       ${symbol}<div class="share-text">${title}${said.length > 0 && html`<small>${said}</small>`}</div>

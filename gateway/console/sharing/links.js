@@ -94,7 +94,7 @@ function linkForm({ path, isUpload, made }, terms) {
     fields: [
       html`<p class="muted">${purpose(path, isUpload)}</p>`,
       html`<div class="share-group">${select("Expires", "days", choices, usual)}${earlier && html`<small>${earlier}</small>`}</div>`,
-      html`<div class="inline">
+      html`<div class="inline share-limits">
         ${limitFields(isUpload)}
         ${field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "None" })}
       </div>`,
@@ -119,10 +119,10 @@ function MadeLink({ link, label, another }) {
     element.current?.querySelector("input")?.select();
   }, []);
   return html`
-    <div ref=${element} class="share-group">
+    <div ref=${element} class="share-group share-made">
       ${copyField(label, link.url)}
       <div class="row spread">
-        <small>${expiry(link.expiresUnixMs)}.<br />Copy it now: it cannot be shown again.</small>
+        <small><strong>Copy it now: it cannot be shown again.</strong><br />${expiry(link.expiresUnixMs)}</small>
         ${button("New link", another, { icon: "plus", kind: "quiet" })}
       </div>
     </div>`;

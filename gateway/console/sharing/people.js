@@ -11,7 +11,7 @@ import { report, toast, undoToast } from "../ui/overlays.js";
 import { picker } from "../ui/picker.js";
 import { button, iconButton, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { covers } from "./exposure.js";
-import { isBucket, keepFocus, roundIcon, titledList } from "./items.js";
+import { granteeSymbol, isBucket, keepFocus, titledList } from "./items.js";
 import { ALL_USERS, EVERYONE, granteeIcon, granteeName, roleEffect, roleName, rolesFor } from "./roles.js";
 
 /** @import { Item } from "./items.js" */
@@ -79,6 +79,8 @@ function audienceQuestion(path, { name, actions }, close) {
 function AddPerson({ path }) {
   // Undefined: it has not asked yet, so the focus is elsewhere.
   const [asked, ask] = useState(/** @type {{name: string, actions: number} | null | undefined} */ (undefined));
+  const roles = rolesFor(isBucket(path));
+  const [chosen, choose] = useState(roles[0].actions);
   const element = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
     const first = element.current?.querySelector("input, button");
@@ -98,23 +100,29 @@ function AddPerson({ path }) {
       select(
         "Access",
         "actions",
-        rolesFor(isBucket(path)).map(({ actions, name }) => [actions, name]),
+        roles.map(({ actions, name }) => [actions, name]),
       ),
     ],
     async submit(values) {
       const [name, actions] = [values.name.trim(), Number(values.actions)];
       if (!name) throw new Error("type the name of a user or group");
       if (name === EVERYONE && !isBucket(path)) throw new Error("a folder cannot be public: create a link instead");
-      if (isAudience(name)) return ask({ name, actions });
+      if (isAudience(name)) {
+        // The form comes back empty after the question.
+        choose(roles[0].actions);
+        return ask({ name, actions });
+      }
       await setAccess(path, name, actions);
       element.current?.querySelector("form")?.reset();
       toast(`Shared with ${name.toLowerCase()}`);
     },
   });
+  /** @param {{target: HTMLInputElement}} event */
+  const onChange = ({ target }) => target.name === "actions" && choose(Number(target.value));
   return html`
-    <div ref=${element} key="form" class="share-group">
+    <div ref=${element} key="form" class="share-group share-add" onChange=${onChange} onReset=${() => choose(roles[0].actions)}>
       ${adding}
-      <small>Upload includes replacing and deleting. Edit adds the trash and older versions. ${isBucket(path) && "Manage adds settings, sharing and deleting for good."}</small>
+      <small aria-live="polite">They will be able to ${roleEffect(chosen)}.</small>
     </div>`;
 }
 
@@ -139,15 +147,18 @@ function personItem(grant, path, open) {
   const below = grant.path.slice(path.length, -1);
   return {
     key: `${grant.name} ${grant.path}`,
-    symbol: roundIcon(granteeIcon(grant)),
+    symbol: granteeSymbol(grant),
     title: userText(granteeName(grant.name)),
     details: [
       grant.group && "Group",
-      isInherited && [roleName(grant.actions), ", from ", origin],
+      isInherited &&
+        (open
+          ? html`<button type="button" class="share-origin" title="Change it there" onClick=${() => open(grant.path)}>From ${origin}</button>`
+          : ["From ", origin]),
       isBelow && ["Only ", userText(below)],
     ],
     controls: isInherited
-      ? open && button("Change there", () => open(grant.path), { kind: "quiet" })
+      ? html`<span class="muted">${roleName(grant.actions)}</span>`
       : [
           roleMenu(grant),
           iconButton("close", `Remove ${grant.name}${isBelow ? ` from ${below}` : ""}`, () => revoke(grant)),
@@ -177,7 +188,7 @@ export function People({ path, open }) {
       return html`<p class="muted">Ask ${userText(bucket.ownerName)}, who owns ${name}, to add people.</p>`;
     const owner = {
       key: "",
-      symbol: roundIcon("user"),
+      symbol: granteeSymbol({ name: bucket.ownerName, group: false }),
       title: userText(bucket.ownerName),
       controls: html`<span class="muted">Owner</span>`,
     };
@@ -186,12 +197,16 @@ export function People({ path, open }) {
     return [
       bucket.public && notice("warn", "This bucket is public: it can be used without logging in."),
       path.endsWith("/") ? html`<${AddPerson} path=${path} />` : fileNote(path, open),
-      titledList("Who has access", [owner, ...items((grant) => covers(grant.path, path))]),
+      titledList("Who has access", [
+        owner,
+        ...items((grant) => grant.path === path),
+        ...items((grant) => grant.path !== path && covers(grant.path, path)),
+      ]),
       titledList(
         "Shared folders inside",
         items((grant) => grant.path !== path && covers(path, grant.path)),
       ),
-      html`<small>Administrators have access too. Rules from S3 policies and ACLs are not listed.</small>`,
+      html`<small>Administrators have access too. S3 policies and ACLs are not listed.</small>`,
     ];
   });
 }

@@ -5,7 +5,7 @@ import { useLoad } from "../lib/state.js";
 import { form } from "../ui/forms.js";
 import { copyField } from "../ui/overlays.js";
 import { notice, whenLoaded } from "../ui/widgets.js";
-import { isBucket } from "./items.js";
+import { isBucket, keepFocus } from "./items.js";
 import { publicUrl } from "./links.js";
 
 /** A folder with all that is in it. @param {string} path */
@@ -24,12 +24,12 @@ export function Publication({ path }) {
   return whenLoaded(
     useLoad(() => call("FindCid", { path }), []),
     ({ cid, current }) => [
+      cid && notice(current ? "ok" : "warn", current ? "Published" : "An older version is published."),
       html`<p class="muted">Publishing puts ${whatOf(path)} on IPFS, where anyone who knows its address (CID) can read it. Copies that others fetch cannot be taken back.</p>`,
       cid && [copyField("CID", cid), copyField("Gateway address", publicUrl(`/ipfs/${cid}`))],
-      cid && !current && notice("warn", "This is the CID of an older version."),
       html`<div class="row end">
-      ${cid && form({ action: "Unpublish", fields: null, inline: true, submit: () => unpublish(path) })}
-      ${form({ action: cid ? "Publish again" : "Publish", fields: null, submit: () => call("PublishPath", { path }) })}
+      ${cid && form({ action: "Unpublish", fields: null, inline: true, submit: () => unpublish(path).then(keepFocus) })}
+      ${(!cid || !current || path.endsWith("/")) && form({ action: cid ? "Publish again" : "Publish", fields: null, submit: () => call("PublishPath", { path }).then(keepFocus) })}
     </div>`,
     ],
   );

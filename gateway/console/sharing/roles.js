@@ -8,7 +8,7 @@ const ROLES = [
   { actions: 3, name: "Can view", allows: "open and download every file" },
   { actions: 15, name: "Can upload", allows: "open, add, replace and delete files" },
   { actions: 79, name: "Can edit", allows: "open, add, replace and delete files, and restore older versions" },
-  { actions: 63, name: "Can manage", allows: "delete files for good, change settings and share" },
+  { actions: 63, name: "Can manage", allows: "edit files, delete them for good, change settings and share" },
 ];
 
 /** Only a bucket can be managed. @param {boolean} isBucket */
