@@ -41,7 +41,7 @@ function plotOptions({ format, inBytes, lines }, box, point) {
       {
         ...axis,
         size: 80,
-        space: inBytes ? 22 : 32,
+        space: 26,
         grid,
         values: (_, ticks) => ticks.map(format),
         ...(inBytes && { incrs: POWERS_OF_TWO }),
