@@ -116,9 +116,12 @@ function Editable({ path, mayEdit, beginsEditing }) {
     const file = await stat({ path });
     return { file, text: file && (await readText(file, true)) };
   };
-  const refusal = beginsEditing && notice("info", "Only UTF-8 text can be edited here. Download this file to change it.");
+  const refusal =
+    beginsEditing && notice("info", "Only UTF-8 text can be edited here. Download this file to change it.");
   return whenLoaded(useLoad(read, []), ({ file, text }) =>
-    draft || text !== null ? h(Editor, { path, file, stored: text ?? "", mayEdit, beginsEditing }) : [refusal, preview(file)],
+    draft || text !== null
+      ? h(Editor, { path, file, stored: text ?? "", mayEdit, beginsEditing })
+      : [refusal, preview(file)],
   );
 }
 
@@ -143,7 +146,8 @@ function buttons(file, rights, isEdited, enlarge) {
   const items = () => actionItems([entry], rights);
   return [
     mayShare(rights) && button("Share", () => openShare(entry, rights), { icon: "share" }),
-    rights.read && html`<a class="button ${isEdited ? "" : "primary"}" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+    rights.read &&
+      html`<a class="button ${isEdited ? "" : "primary"}" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
     rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
     items().some(Boolean) && menuButton("More actions", items),
   ];
@@ -172,7 +176,9 @@ export function FileView({ path, query }) {
     breadcrumbs(path),
     pageHeader(userText(nameOf(path)), null, file && buttons(file, rights, isEdited, () => showViewer("1"))),
     rights.versions && tabs(tab ? "Versions" : "Preview", sections),
-    whenLoaded(loaded, (data) => (tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, beginsEditing: Boolean(edit), ...data }))),
+    whenLoaded(loaded, (data) =>
+      tab ? h(Versions, { path, cursor, rights }) : h(Content, { path, beginsEditing: Boolean(edit), ...data }),
+    ),
     viewer &&
       file &&
       h(Viewer, {

@@ -77,10 +77,7 @@ function OpenViewer({ entries, index, onIndex, close, source, actions }) {
   usePreload([1, -1].map((by) => (at + by in files ? scaledUrl(entries[files[at + by]], source) : null)));
 
   const { info } = entry;
-  const about = [
-    files.length > 1 && `${count(at + 1)} of ${count(files.length)}`,
-    info && bytes(info.size),
-  ];
+  const about = [files.length > 1 && `${count(at + 1)} of ${count(files.length)}`, info && bytes(info.size)];
   const modified = info?.updatedUnixMs && html`<span class="wide"> · ${date(info.updatedUnixMs)}</span>`;
   /** @type {(by: number, side: "left" | "right", label: string) => import("../../lib/html.js").Children} */
   const arrow = (by, side, label) => html`
