@@ -50,13 +50,14 @@ export function Login({ failure }) {
     submit: ({ user, password }) => session("password", { user: user.trim().toLowerCase(), password }).then(enter),
   });
   return html`
-    <main class="login stack">
+    <main class="login admin-login stack">
       <img src="/assets/logo.svg" alt="" width="44" height="44" />
       <h1>Log in to Distribute</h1>
       ${failure && notice("bad", failure)}
       ${formerUser && notice("warn", "Your session has ended. Log in to go on.")}
       ${providerButtons(false)}${options.providers.length > 0 && html`<p class="divider muted">or</p>`}
       ${byPassword}
+      <small>Forgot your password? An administrator can send you a link.</small>
     </main>`;
 }
 
@@ -100,10 +101,10 @@ export function Invitation({ user, token }) {
     },
   });
   return html`
-    <main class="login stack">
+    <main class="login admin-login stack">
       <img src="/assets/logo.svg" alt="" width="44" height="44" />
       <h1>Welcome to Distribute</h1>
-      <p class="muted">Choose the password with which you will log in.</p>
+      <p class="muted">Choose a password for your account.</p>
       ${choose}
       <a href="/">I have a password already</a>
     </main>`;

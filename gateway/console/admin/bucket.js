@@ -1,12 +1,13 @@
 // The settings of a bucket: `?tab=` names the section.
 import { h } from "preact";
-import { useRef } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { breadcrumbs, bucketTabs } from "../files/listing.js";
 import { call } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { bucketOf, href } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { People } from "../sharing/people.js";
+import { icon } from "../ui/icons.js";
 import { card, notice, pageHeader, whenLoaded } from "../ui/widgets.js";
 import { Cors } from "./bucket/cors.js";
 import { General } from "./bucket/general.js";
@@ -23,34 +24,43 @@ const POLL_MS = 3000;
 const Access = ({ bucket }) =>
   card("People", html`<div class="padded stack">${h(People, { path: `/${bucket.name}/` })}</div>`);
 
-/** @type {[tab: string, label: string, import("preact").FunctionComponent<{bucket: dfs.Bucket}>][]} */
+/** @import { FunctionComponent } from "preact" */
+/** @type {[tab: string, label: string, import("../ui/icons.js").IconName, FunctionComponent<{bucket: dfs.Bucket}>][]} */
 const TABS = [
-  ["", "General", General],
-  ["access", "Access", Access],
-  ["lifecycle", "Lifecycle", Lifecycle],
-  ["policy", "Policy and public access", Policy],
-  ["lock", "Object Lock", Lock],
-  ["cors", "CORS", Cors],
-  ["notifications", "Notifications", Notifications],
-  ["tags", "Tags", Tags],
+  ["", "General", "settings", General],
+  ["access", "Access", "users", Access],
+  ["policy", "Policy", "shield", Policy],
+  ["lifecycle", "Lifecycle", "clock", Lifecycle],
+  ["lock", "Object Lock", "lock", Lock],
+  ["cors", "CORS", "globe", Cors],
+  ["notifications", "Notifications", "bell", Notifications],
+  ["tags", "Tags", "tag", Tags],
 ];
 
-/** @param {dfs.Bucket} bucket @param {string | undefined} tab */
-function sections(bucket, tab) {
-  // Only those who manage a bucket get its usage.
-  if (!bucket.usage)
-    return [notice("info", "Only those who manage this bucket can change its settings."), h(General, { bucket })];
-  const [current, , Section] = TABS.find(([name]) => name === tab) ?? TABS[0];
+/** @param {{bucket: dfs.Bucket, tab: string | undefined}} props */
+function Sections({ bucket, tab }) {
+  const [current, , , Section] = TABS.find(([name]) => name === tab) ?? TABS[0];
+  const nav = useRef(/** @type {HTMLElement | null} */ (null));
+  // On a phone the links are one row that scrolls.
+  useLayoutEffect(() => {
+    nav.current?.querySelector("[aria-current=page]")?.scrollIntoView({ block: "nearest", inline: "center" });
+  }, [current]);
   const links = TABS.map(
-    ([tab, label]) =>
-      html`<a href=${href("settings", `/${bucket.name}/`, { tab })} aria-current=${tab === current && "page"}>${label}</a>`,
+    ([tab, label, name]) => html`
+      <a href=${href("settings", `/${bucket.name}/`, { tab })} aria-current=${tab === current && "page"}>${icon(name)}${label}</a>`,
   );
   return html`
     <div class="admin-settings">
-      <nav aria-label="Bucket settings">${links}</nav>
+      <nav ref=${nav} aria-label="Bucket settings">${links}</nav>
       <div class="stack">${h(Section, { bucket })}</div>
     </div>`;
 }
+
+/** @param {dfs.Bucket} bucket */
+const readOnly = (bucket) => html`
+  <div class="admin-column stack">
+    ${notice("info", "Only those who manage this bucket can change its settings.")}${h(General, { bucket })}
+  </div>`;
 
 /** @param {import("../lib/route.js").Route} route */
 export function BucketSettings({ path, query }) {
@@ -66,6 +76,7 @@ export function BucketSettings({ path, query }) {
     breadcrumbs(path),
     pageHeader(name, null),
     bucketTabs("Settings", path),
-    whenLoaded(loaded, (bucket) => sections(bucket, query.tab)),
+    // Only those who manage a bucket get its usage.
+    whenLoaded(loaded, (bucket) => (bucket.usage ? h(Sections, { bucket, tab: query.tab }) : readOnly(bucket))),
   ];
 }

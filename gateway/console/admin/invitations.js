@@ -21,8 +21,10 @@ const lifetimeSelect = () =>
 /** @param {string} user @param {dfs.Invitation} invitation */
 const showLink = (user, { urlPath, expiresUnixMs, homeBucket }) =>
   openDialog(`Link for ${user}`, [
-    html`<p>With this link ${userText(user)} chooses a password. It works once, until ${date(expiresUnixMs)}.</p>`,
-    homeBucket && html`<p>Their home bucket is <strong>${homeBucket}</strong>.</p>`,
+    html`<p>
+      With this link ${userText(user)} chooses a password. It works once, until ${date(expiresUnixMs)}.
+      ${homeBucket && html`${" "}Their home bucket is <strong>${homeBucket}</strong>.`}
+    </p>`,
     copyField("Invitation link", location.origin + urlPath),
     notice("warn", "Whoever has the link gets the account, so send it privately. It cannot be shown again."),
   ]);

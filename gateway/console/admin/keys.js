@@ -8,9 +8,11 @@ import { providerButtons } from "../login.js";
 import { accessHint, accessName, accessSelect } from "../sharing/access.js";
 import { expirySelect, field } from "../ui/forms.js";
 import { formDialog } from "../ui/overlays.js";
-import { button, card, emptyState, notice, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
+import { badge, button, card, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
 import { namesField, namesOf } from "./fields.js";
+import { settings, symbol } from "./parts.js";
 import { changePassword, isSelf, passwordProof } from "./password.js";
+import { roleName } from "./principals.js";
 import { showApiKey, showS3Key } from "./secrets.js";
 
 /** @typedef {dfs.ApiKeyInfo | dfs.S3KeyInfo} Key */
@@ -60,55 +62,81 @@ const revoke = ({ credentialId, label }) =>
 
 /** @param {Key} key */
 function scope(key) {
-  const limits = [accessName(key.actions), key.buckets.join(", "), "keyPrefix" in key && shown(key.keyPrefix)];
+  const buckets = key.buckets.length > 0 && `Only ${key.buckets.join(", ")}`;
+  const limits = [accessName(key.actions), buckets, "keyPrefix" in key && shown(key.keyPrefix)];
   return limits.filter(Boolean).join(" · ") || (key.restricted ? "Files only" : "All rights");
 }
 
-/** @param {{keys: Key[]}} list */
-const keyTable = ({ keys }) =>
-  keys.length
-    ? table(keys, (key) => key.credentialId, [
-        [
-          "Label",
-          (key) => [userText(key.label || "No label"), "accessKey" in key && html`<small>${key.accessKey}</small>`],
-          "grow",
-        ],
-        ["Access", scope, "wide"],
-        ["Expires", (key) => date(key.expiresUnixMs), "wide"],
-        ["Actions", (key) => button("Revoke", () => revoke(key)), "actions"],
-      ])
-    : emptyState("key", "No keys yet", "Give each program its own key, so that you can revoke it alone.");
+/** @param {Key} key */
+function expiry({ expiresUnixMs }) {
+  if (!Number(expiresUnixMs)) return "Never expires";
+  return Number(expiresUnixMs) < Date.now() ? badge("Expired", "warn") : `Expires ${date(expiresUnixMs)}`;
+}
 
-/** @param {string} user */
-const passwordCard = (user) =>
+/** @param {Key} key */
+const keyItem = (key) => html`
+  <div class="admin-item">
+    ${symbol("key")}
+    <div>
+      <strong>${userText(key.label || "No label")}</strong>
+      ${"accessKey" in key && html`<small class="admin-code">${key.accessKey}</small>`}
+      <small>${scope(key)} · ${expiry(key)}</small>
+    </div>
+  </div>`;
+
+const PURPOSES = { S3: "For aws, rclone and backup programs.", API: "For dfsctl, the SDK and scripts." };
+
+/** @param {string} user @param {"S3" | "API"} kind @param {import("../lib/state.js").Loaded<{keys: Key[]}>} loaded */
+const keysCard = (user, kind, loaded) =>
   card(
-    "Password",
-    html`<p class="padded muted">A new password ends your other sessions, and the links that you made in the console.</p>`,
-    button("Change password", () => changePassword(user), { icon: "lock" }),
+    `${kind} keys`,
+    whenLoaded(loaded, ({ keys }) =>
+      keys.length
+        ? table(keys, (key) => key.credentialId, [
+            ["Key", keyItem, "grow"],
+            ["Actions", (key) => button("Revoke", () => revoke(key)), "actions"],
+          ])
+        : emptyState("key", "No keys yet", `${PURPOSES[kind]} Give each its own key, so that you can revoke it alone.`),
+    ),
+    button(`New ${kind} key`, () => createKey(user, kind), { icon: "plus" }),
   );
+
+/** @param {dfs.PrincipalInfo} user */
+function profile({ name, role, groups, oidcIssuer }) {
+  const login = oidcIssuer
+    ? settings([
+        "Single sign-on",
+        "To create a key, log in again first. That counts for five minutes.",
+        providerButtons(true),
+      ])
+    : settings([
+        "Password",
+        "A new one ends your other sessions, and the links that you made in the console",
+        button("Change password", () => changePassword(name)),
+      ]);
+  return html`
+    <section class="card admin-profile" aria-label="Login">
+      <div class="admin-item">
+        <span class="avatar" aria-hidden="true">${name[0]}</span>
+        <div>
+          <h2>${userText(name)}</h2>
+          <p class="muted">${roleName(role)}${groups.length > 0 && ` · Member of ${groups.join(", ")}`}</p>
+        </div>
+      </div>
+      ${login}
+    </section>`;
+}
 
 /** @param {import("../lib/route.js").Route} route */
 export function Keys({ query }) {
   const user = query.user ?? account.value?.name;
   const s3 = useLoad(() => call("ListS3Keys", { user }), [user]);
   const api = useLoad(() => call("ListApiKeys", { user }), [user]);
-  const login = account.value?.oidcIssuer
-    ? notice("plain", "To create a key, log in again first. That counts for five minutes.", providerButtons(true))
-    : passwordCard(user);
+  const own = isSelf(user) && account.value;
   return [
-    isSelf(user)
+    own
       ? pageHeader("Account", "How you log in, and the keys of your programs")
       : pageHeader(["Keys of ", userText(user)], "Credentials for S3 tools, dfsctl and the SDK"),
-    isSelf(user) && login,
-    card(
-      "S3 keys",
-      whenLoaded(s3, keyTable),
-      button("New S3 key", () => createKey(user, "S3"), { icon: "plus" }),
-    ),
-    card(
-      "API keys",
-      whenLoaded(api, keyTable),
-      button("New API key", () => createKey(user, "API"), { icon: "plus" }),
-    ),
+    html`<div class="admin-column stack">${own && profile(own)}${keysCard(user, "S3", s3)}${keysCard(user, "API", api)}</div>`,
   ];
 }

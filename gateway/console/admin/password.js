@@ -34,7 +34,7 @@ export async function endingLinks(user) {
     links.length > 0 &&
     html`
       <strong>${plural(links.length, "link")} will stop working for good:</strong>
-      <ul>
+      <ul class="admin-bullets">
         ${links.slice(0, MAX_LINKS_NAMED).map(({ path }) => html`<li>${userText(path.slice(1))}</li>`)}
         ${more > 0 && html`<li>and ${more} more</li>`}
       </ul>`

@@ -9,6 +9,9 @@ export const ROLES = [
   ["ROLE_ADMIN", "Administrator"],
 ];
 
+/** @param {dfs.Role} role */
+export const roleName = (role) => ROLES.find(([known]) => known === role)?.[1];
+
 export const ADMIN_WARNING = "An administrator can read and delete all files, and manage all users and the cluster.";
 
 /** The cluster lists them by id, so all are needed to sort and search by name. @param {AbortSignal} signal */

@@ -19,7 +19,13 @@ import { checkbox } from "./fields.js";
 /** @param {{warnings: Children[]}} props */
 function Warnings({ warnings }) {
   const box = useRef(/** @type {HTMLElement | null} */ (null));
-  useLayoutEffect(() => box.current?.querySelector("input")?.focus(), []);
+  useLayoutEffect(() => {
+    // Shows the buttons too, as far as the warning leaves room for them.
+    const dialog = box.current?.closest("dialog");
+    dialog?.scrollTo(0, dialog.scrollHeight);
+    box.current?.querySelector("input")?.focus({ preventScroll: true });
+    box.current?.scrollIntoView({ block: "nearest" });
+  }, []);
   const text = html`<div id="warnings" class="admin-lines">${warnings.map((warning) => html`<div>${warning}</div>`)}</div>`;
   return html`
     <div ref=${box} class="stack">

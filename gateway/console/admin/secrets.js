@@ -33,5 +33,5 @@ export function showS3Key(key) {
     copyField("Region", options.s3Region),
   ];
   const panels = { Key: plain, aws: settingsPanel(aws), rclone: settingsPanel(rclone) };
-  openDialog("Key created", [tabPanels("Settings for", panels), once()]);
+  openDialog("Key created", [once(), tabPanels("Settings for", panels)], { wide: true });
 }

@@ -1,6 +1,6 @@
 // Users and groups.
 import { PAGE_ROWS } from "../files/listing.js";
-import { date, plural } from "../lib/format.js";
+import { bytes, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href, replaceRoute } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
@@ -8,9 +8,12 @@ import { menuButton } from "../ui/menu.js";
 import { badge, button, card, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
 import { addGroup, addServiceAccount, editMembers, editUser, membersOf, removePrincipal } from "./accounts.js";
 import { addPerson, invite, revokeInvitation } from "./invitations.js";
+import { symbol } from "./parts.js";
 import { changePassword, isSelf } from "./password.js";
-import { allPrincipals, ROLES } from "./principals.js";
+import { allPrincipals, roleName } from "./principals.js";
 import { editQuota, usageMeter } from "./quota.js";
+
+const MAX_MEMBERS_NAMED = 5;
 
 /** @param {dfs.PrincipalInfo} user */
 function loginState({ disabled, oidcIssuer, invitation, hasPassword }) {
@@ -21,12 +24,26 @@ function loginState({ disabled, oidcIssuer, invitation, hasPassword }) {
   return html`<span title="Until ${date(invitation.expiresUnixMs)}">${badge(text, "info")}</span>`;
 }
 
-/** @param {dfs.PrincipalInfo} principal */
-const identity = (principal) => html`
-  <span class="entry">
-    <span class="avatar" aria-hidden="true">${principal.name[0]}</span>
-    <span class="row">${userText(principal.name)}${!principal.group && loginState(principal)}</span>
-  </span>`;
+/** @param {dfs.PrincipalInfo} user */
+const identity = (user) => html`
+  <div class="admin-item">
+    <span class="avatar" aria-hidden="true">${user.name[0]}</span>
+    <div>
+      <div class="admin-words">
+        <strong>${userText(user.name)}</strong>${isSelf(user.name) && badge("You", "info")}${loginState(user)}
+      </div>
+      <small class="admin-narrow">${[roleName(user.role), bytes(user.usage?.stored?.bytes ?? 0), ...user.groups].join(" · ")}</small>
+    </div>
+  </div>`;
+
+/** @param {string} name @param {string[]} members */
+function groupIdentity(name, members) {
+  const named = members.slice(0, MAX_MEMBERS_NAMED).join(", ") + (members.length > MAX_MEMBERS_NAMED ? ", …" : "");
+  return html`
+    <div class="admin-item">
+      ${symbol("users", "info")}<div><strong>${userText(name)}</strong><small>${userText(named)}</small></div>
+    </div>`;
+}
 
 /** @param {dfs.PrincipalInfo} user @param {dfs.PrincipalInfo[]} all @returns {import("../ui/menu.js").MenuItems} */
 function userItems(user, all) {
@@ -51,9 +68,9 @@ const userTable = (users, all) =>
   users.length
     ? table(users, ({ name }) => name, [
         ["Name", identity, "grow"],
-        ["Role", (user) => ROLES.find(([role]) => role === user.role)?.[1], "wide"],
+        ["Role", ({ role }) => roleName(role), "wide"],
         ["Groups", ({ groups }) => groups.map((group) => badge(group)), "wide wrap"],
-        ["Storage", ({ usage }) => usageMeter(usage), "number wide"],
+        ["Storage", ({ usage }) => usageMeter(usage), "number wide admin-cell"],
         ["Actions", (user) => menuButton(`Actions for ${user.name}`, () => userItems(user, all)), "actions"],
       ])
     : emptyState("search", "No user has such a name", "Try a shorter part of it.");
@@ -69,11 +86,11 @@ const groupMenu = (group, all) =>
 const groupTable = (groups, all) =>
   groups.length
     ? table(groups, ({ name }) => name, [
-        ["Name", identity, "grow"],
+        ["Name", ({ name }) => groupIdentity(name, membersOf(name, all)), "grow"],
         ["Members", ({ name }) => plural(membersOf(name, all).length, "member"), "number"],
         ["Actions", (group) => groupMenu(group, all), "actions"],
       ])
-    : emptyState("users", "No groups here", "Share a bucket or a folder with a group to give a whole team access.");
+    : emptyState("users", "No groups here", "With a group you share with a whole team at once.");
 
 /** @param {import("../lib/route.js").Route} route */
 export function Users({ query: { q = "" } }) {
@@ -88,15 +105,18 @@ export function Users({ query: { q = "" } }) {
     const more = found.length > PAGE_ROWS && html`<small>The first ${PAGE_ROWS} of ${found.length}</small>`;
     return ofGroups
       ? card("Groups", groupTable(first, all), more, button("New group", addGroup, { icon: "plus" }))
-      : card("Users", userTable(first, all), more, button("New service account", addServiceAccount, { kind: "quiet" }));
+      : card("Users", userTable(first, all), more, button("New service account", addServiceAccount, { icon: "plus" }));
   };
   return [
     pageHeader(
       "Users and groups",
       "Who can log in, and how much they may store",
-      html`<input type="search" aria-label="Search" placeholder="Search by name" value=${q} onInput=${onInput} />`,
+      html`<input type="search" class="admin-search" aria-label="Search" placeholder="Search by name" value=${q} onInput=${onInput} />`,
       button("Add person", addPerson, { icon: "user-plus", kind: "primary" }),
     ),
-    whenLoaded(useLoad(allPrincipals, []), (all) => [section(all, false), section(all, true)]),
+    whenLoaded(
+      useLoad(allPrincipals, []),
+      (all) => html`<div class="admin-table stack">${section(all, false)}${section(all, true)}</div>`,
+    ),
   ];
 }

@@ -19,7 +19,7 @@ function fields({ origins, methods, headers, exposed, maxAgeS }) {
     fieldset("Methods", html`<div class="row">${boxes}</div>`),
     textArea("Headers that requests may have", "headers", headers.join("\n"), {}, "One in each line, or * for all."),
     textArea("Headers that scripts may read", "exposed", exposed.join("\n"), { placeholder: "ETag" }),
-    field("Seconds for which a browser remembers this", "maxAgeS", { type: "number", min: 0, defaultValue: maxAgeS }),
+    field("Browser cache time in seconds", "maxAgeS", { type: "number", min: 0, defaultValue: maxAgeS }),
   ];
 }
 

@@ -5,8 +5,9 @@ import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
 import { formDialog } from "../../ui/overlays.js";
 import { picker } from "../../ui/picker.js";
-import { button, card, facts, notice } from "../../ui/widgets.js";
-import { editQuota, usageMeter } from "../quota.js";
+import { badge, button, card, facts, meter, notice } from "../../ui/widgets.js";
+import { settings } from "../parts.js";
+import { editQuota } from "../quota.js";
 import { reviewDialog } from "../review.js";
 import { askToDelete } from "./remove.js";
 
@@ -23,7 +24,7 @@ function editHistory({ name, keepMs, versioning, objectLock }) {
   const days = { type: "number", min: 0, step: "any", required: true, defaultValue: Number(keepMs) / DAY_MS };
   /** @param {string} days */
   const inMs = (days) => Math.round(Number(days) * DAY_MS);
-  reviewDialog(`History of ${name}`, {
+  reviewDialog(`Trash and versions of ${name}`, {
     action: "Save",
     fields: [
       field("Trash retention in days", "days", days, "Deleted files and replaced versions are kept for this long."),
@@ -64,12 +65,16 @@ function policyOf(typed) {
 /** @param {Partial<dfs.Policy> | undefined} policy */
 const failuresSurvived = (policy) => policy?.parityShards || (policy?.target ?? 1) - 1;
 
-const CHOICES = ["2 copies", "3 copies", "4 copies", "2+1", "2+2", "4+2", "6+3", "8+3", "16+4"].map((value) => {
-  const policy = policyOf(value);
-  const [data, spare] = [policy.dataShards ?? 1, failuresSurvived(policy)];
-  const space = Number((1 + spare / data).toFixed(2));
-  return { value, detail: `${space}× the space, survives ${spare} of ${data + spare} disks` };
-});
+/** @param {Partial<dfs.Policy> | undefined} policy */
+function tradeOff(policy) {
+  const [data, spare] = [policy?.dataShards || 1, failuresSurvived(policy)];
+  return `${Number((1 + spare / data).toFixed(2))}× the space, made to survive ${plural(spare, "lost disk")} of ${data + spare}`;
+}
+
+const CHOICES = ["2 copies", "3 copies", "4 copies", "2+1", "2+2", "4+2", "6+3", "8+3", "16+4"].map((value) => ({
+  value,
+  detail: tradeOff(policyOf(value)),
+}));
 
 /** Shows the cluster's estimate before anything changes. @param {dfs.Bucket} bucket */
 function editRedundancy({ name, policy: now }) {
@@ -102,36 +107,64 @@ function editRedundancy({ name, policy: now }) {
   });
 }
 
+/** @param {string} name @param {(value: string) => string} format @param {string} [value] @param {string} [limit] */
+const figure = (name, format, value = "0", limit = undefined) => html`
+  <div>
+    <dt>${name}</dt>
+    <dd>
+      <strong>${format(value)}</strong>
+      ${limit && [html`<small>of ${format(limit)}</small>`, meter(`${name}: quota used`, Number(value), Number(limit))]}
+    </dd>
+  </div>`;
+
+/** @param {dfs.Usage} usage */
+const figures = ({ stored, quota, kept, uploads }) => html`
+  <dl class="admin-figures">
+    ${figure("Size", bytes, stored?.bytes, quota?.bytes)}${figure("Files", count, stored?.files, quota?.files)}
+    ${figure("Trash and versions", bytes, kept?.bytes)}${figure("Unfinished uploads", bytes, uploads?.bytes)}
+  </dl>`;
+
 /** @param {{bucket: dfs.Bucket}} props */
 export function General({ bucket }) {
   const { name, usage, conversion } = bucket;
   const redundancy = [
     bucket.codingObstacles.map(({ message }) => notice("warn", capitalized(shown(message)))),
-    facts({
-      "Stored as": policyName(bucket.policy),
-      Conversion: conversion ? `${count(conversion.filesDone)} of ${plural(conversion.files, "file")}` : "None running",
-    }),
+    settings(
+      ["Stored as", tradeOff(bucket.policy), policyName(bucket.policy)],
+      conversion && [
+        "Conversion",
+        "Files can be used meanwhile",
+        badge(
+          Number(conversion.files)
+            ? `${count(conversion.filesDone)} of ${plural(conversion.files, "file")}`
+            : "Running",
+          "info",
+        ),
+      ],
+    ),
   ];
-  const history = facts({
-    "Trash retention": bucket.keepMs === "0" ? "None" : duration(bucket.keepMs),
-    Versioning: VERSIONING[bucket.versioning] + (bucket.objectLock ? ", with Object Lock" : ""),
-  });
-  const used = facts({
-    Size: usageMeter(usage),
-    Files: count(usage?.stored?.files ?? 0) + (usage?.quota?.files ? ` of ${count(usage.quota.files)}` : ""),
-    "Trash and older versions": bytes(usage?.kept?.bytes ?? 0),
-    "Unfinished uploads": bytes(usage?.uploads?.bytes ?? 0),
-  });
-  const removal = html`<p class="padded muted">A bucket can be deleted once it has no files.</p>`;
+  const history = settings(
+    [
+      "Trash retention",
+      "How long deleted and replaced files are kept",
+      bucket.keepMs === "0" ? "None" : duration(bucket.keepMs),
+    ],
+    [
+      "Versioning",
+      "Keeps every version until it is deleted for good",
+      VERSIONING[bucket.versioning] + (bucket.objectLock ? ", with Object Lock" : ""),
+    ],
+  );
+  const removal = settings([
+    "Delete this bucket",
+    "Only possible once it has no files",
+    button("Delete bucket", () => askToDelete(name), { kind: "admin-destructive" }),
+  ]);
   return [
-    usage && card("Usage", used, isAdmin() && button("Set quota", () => editQuota({ bucket: name }, usage.quota))),
-    card("History", history, usage && button("Change", () => editHistory(bucket))),
-    card("Redundancy", redundancy, usage && button("Change", () => editRedundancy(bucket))),
     usage &&
-      card(
-        "Delete",
-        removal,
-        button("Delete bucket", () => askToDelete(name), { icon: "trash" }),
-      ),
+      card("Usage", figures(usage), isAdmin() && button("Set quota", () => editQuota({ bucket: name }, usage.quota))),
+    card("Trash and versions", history, usage && button("Change", () => editHistory(bucket))),
+    card("Redundancy", redundancy, usage && button("Change", () => editRedundancy(bucket))),
+    usage && html`<div class="card">${removal}</div>`,
   ];
 }

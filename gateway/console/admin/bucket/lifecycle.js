@@ -31,20 +31,24 @@ const sentence = (rule) => `${ruleScope(rule)}: ${ruleEffects(rule)}.`;
 
 /** @param {string} bucket @param {dfs.LifecycleRule} rule */
 function fields(bucket, rule) {
-  /** @type {(label: string, name: "expireDays" | "pastDays" | "pastKept" | "abortDays", placeholder?: string) => unknown} */
-  const number = (label, name, placeholder = "Never") =>
-    field(label, name, { type: "number", min: 1, placeholder, defaultValue: rule[name] || "" });
+  /** @param {string} label @param {"expireDays" | "pastDays" | "pastKept" | "abortDays"} name */
+  const number = (label, name, unit = "days") => html`
+    <label class="admin-number">
+      <span>${label}</span>
+      <input name=${name} type="number" min="1" placeholder="–" defaultValue=${rule[name] || ""} />
+      <span class="muted">${unit}</span>
+    </label>`;
   const { largerThan, smallerThan, tags, expireUnixMs, expireDeleteMarkers } = rule;
   const hasMore = !!(largerThan || smallerThan || tags.length || Number(expireUnixMs) || expireDeleteMarkers);
   return html`
     ${hasMore && notice("info", `What this form has no field for stays as it is. ${sentence(rule)}`)}
     ${field("Name", "id", { required: true, defaultValue: rule.id })}
     ${prefixPicker(bucket, rule.prefix)}
-    ${number("Delete files after days", "expireDays")}
-    <div class="inline">
-      ${number("Delete older versions after days", "pastDays")}${number("But keep the newest", "pastKept", "None")}
+    <div class="admin-lines">
+      ${number("Delete files after", "expireDays")}${number("Delete older versions after", "pastDays")}
+      ${number("But keep the newest", "pastKept", "versions")}
+      ${number("Discard unfinished uploads after", "abortDays")}
     </div>
-    ${number("Discard unfinished uploads after days", "abortDays")}
     ${checkbox("Paused", "disabled", { defaultChecked: rule.disabled })}`;
 }
 

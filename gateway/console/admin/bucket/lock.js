@@ -3,7 +3,8 @@ import { call } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
-import { button, card, emptyState, facts } from "../../ui/widgets.js";
+import { badge, button, card, emptyState } from "../../ui/widgets.js";
+import { settings } from "../parts.js";
 import { reviewDialog } from "../review.js";
 import { lockOf } from "./retention.js";
 
@@ -50,11 +51,10 @@ function editLock({ name, objectLock: old }) {
 export function Lock({ bucket }) {
   const lock = bucket.objectLock;
   const state = lock
-    ? facts({
-        "Object Lock": "On, for good",
-        "New versions": MODES[lock.mode],
-        ...((lock.days || lock.years) && { "Locked for": period(lock) }),
-      })
+    ? settings(
+        ["Object Lock", "It cannot be turned off", badge("On", "ok", "lock")],
+        ["Lock of new versions", MODES[lock.mode], lock.days || lock.years ? period(lock) : "None"],
+      )
     : emptyState(
         "lock",
         "Object Lock is off",

@@ -17,8 +17,11 @@ const EVENTS = new Map([
   ["s3:ObjectAcl:Put", "A file's ACL changes"],
 ]);
 
-/** @param {string} event */
-const eventName = (event) => EVENTS.get(event) ?? shown(event);
+/** `s3:ObjectCreated:Copy` is a part of `s3:ObjectCreated:*`. @param {string} event */
+function eventName(event) {
+  const whole = EVENTS.get(event.replace(/\w+$/, "*"));
+  return EVENTS.get(event) ?? shown(whole ? `${whole} (only ${event.split(":").at(-1)})` : event);
+}
 
 /** Those that an S3 tool has set get a checkbox too. @param {dfs.NotificationRule} rule */
 const eventsFor = (rule) => [...new Set([...EVENTS.keys(), ...rule.events])];
@@ -45,12 +48,13 @@ function fields(bucket, targets, rule) {
 function describe({ target, events, prefix, suffix }, queues) {
   const queue = queues.find((queue) => queue.target === target);
   const waitsSince = Number(queue?.pendingSinceUnixMs ?? 0);
+  const limits = [prefix && `begin with “${prefix}”`, suffix && `end with “${suffix}”`].filter(Boolean).join(" and ");
+  const state = [waitsSince > 0 && `Events wait since ${date(waitsSince)}`, queue?.error].filter(Boolean).join(": ");
   return html`
-    <strong>${userText(target)}</strong> ${queue?.error && badge("Failing", "bad")}
+    <div class="admin-words"><strong>${userText(target)}</strong>${queue?.error && badge("Failing", "bad")}</div>
     <p class="muted">${events.map(eventName).join(" · ")}</p>
-    ${(prefix || suffix) && html`<small>Only ${userText(`${prefix}…${suffix}`)}</small>`}
-    ${waitsSince > 0 && html`<small>Events wait since ${date(waitsSince)}.</small>`}
-    ${queue?.error && html`<small>${userText(queue.error)}</small>`}`;
+    ${limits && html`<p class="muted">Only paths that ${userText(limits)}</p>`}
+    ${state && html`<small class=${queue?.error ? "admin-destructive" : ""}>${userText(state)}</small>`}`;
 }
 
 /** @param {{bucket: dfs.Bucket}} props */

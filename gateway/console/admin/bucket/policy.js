@@ -3,8 +3,9 @@ import { call } from "../../lib/api.js";
 import { html } from "../../lib/html.js";
 import { href } from "../../lib/route.js";
 import { useLoad } from "../../lib/state.js";
-import { button, card, emptyState, facts, notice, whenLoaded } from "../../ui/widgets.js";
+import { badge, button, card, emptyState, notice, whenLoaded } from "../../ui/widgets.js";
 import { checkbox, textArea } from "../fields.js";
+import { settings, symbol } from "../parts.js";
 import { reviewDialog } from "../review.js";
 import { policyChanges, policyStatements } from "./wording.js";
 
@@ -66,10 +67,14 @@ function editPolicy(name, old) {
   reviewDialog(`Policy of ${name}`, options, { wide: true });
 }
 
+/** @param {{denies: boolean, sentence: string}} statement */
+const statement = ({ denies, sentence }) =>
+  html`<li>${denies ? symbol("close", "bad") : symbol("check", "info")}<div>${sentence}</div></li>`;
+
 /** @param {{policy: string}} access */
 const statements = ({ policy }) =>
   policy
-    ? html`<ul class="admin-rules">${policyStatements(policy).map(({ sentence }) => html`<li>${sentence}</li>`)}</ul>`
+    ? html`<ul class="admin-rules">${policyStatements(policy).map(statement)}</ul>`
     : emptyState("shield", "No policy", "A policy allows or forbids single actions, by user, path or network.");
 
 /** @param {dfs.Bucket} bucket */
@@ -86,16 +91,25 @@ export function Policy({ bucket }) {
   const { name } = bucket;
   const [block, policy] = [useLoad(() => read(name, BLOCK), []), useLoad(() => read(name, POLICY), [])];
   const blocks = whenLoaded(block, ({ block }) =>
-    facts(Object.fromEntries(BLOCKS.map(([flag, label]) => [label, block?.[flag] ? "On" : "Off"]))),
+    settings(
+      ...BLOCKS.map(
+        ([flag, label, awsName]) =>
+          /** @type {import("../parts.js").Setting} */ ([
+            label,
+            awsName,
+            block?.[flag] ? badge("On", "ok") : badge("Off"),
+          ]),
+      ),
+    ),
   );
   const text = policy.data?.policy;
   return [
     exposure(bucket),
-    card("Block public access", blocks, block.data && button("Change", () => editBlock(name, block.data?.block))),
     card(
       "Policy",
       whenLoaded(policy, statements),
       text !== undefined && button(text ? "Edit policy" : "Add policy", () => editPolicy(name, text)),
     ),
+    card("Block public access", blocks, block.data && button("Change", () => editBlock(name, block.data?.block))),
   ];
 }

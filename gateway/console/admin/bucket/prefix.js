@@ -7,7 +7,7 @@ export const prefixPicker = (bucket, defaultValue) =>
   picker("Folder", "prefix", {
     defaultValue,
     placeholder: "The whole bucket",
-    hint: "Or the beginning of a path: “log” also takes “logs/” and “logo.png”.",
+    hint: "Or the start of a path: “log” also matches “logo.png”.",
     async choices(prefix) {
       const { entries } = await call("List", { bucket, prefix, delimiter: "/" });
       return entries.flatMap(({ commonPrefix }) => (commonPrefix ? { value: commonPrefix, icon: "folder" } : []));

@@ -2,6 +2,7 @@
 import { html } from "../../lib/html.js";
 import { formDialog } from "../../ui/overlays.js";
 import { button, card, emptyState, iconButton, whenLoaded } from "../../ui/widgets.js";
+import { symbol } from "../parts.js";
 import { reviewDialog } from "../review.js";
 
 /** @import { Children } from "../../lib/html.js" */
@@ -59,7 +60,7 @@ export function rulesCard(kind, loaded) {
   /** @param {R} rule */
   const item = (rule) => html`
     <li>
-      <div>${kind.describe(rule)}</div>
+      ${symbol(kind.icon)}<div>${kind.describe(rule)}</div>
       ${iconButton("edit", `Edit ${kind.name(rule)}`, () => editRule(kind, rule))}
       ${iconButton("trash", `Remove ${kind.name(rule)}`, () => removeRule(kind, rule))}
     </li>`;
