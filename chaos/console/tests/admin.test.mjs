@@ -1,6 +1,7 @@
 // Reading and exporting the audit log, and the warnings about rules and policies.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { detailPairs } from "../../../gateway/console/admin/audit/details.js";
 import { exportFile } from "../../../gateway/console/admin/audit/export.js";
 import { readAudit } from "../../../gateway/console/admin/audit/read.js";
 import { flatRecord, operationName } from "../../../gateway/console/admin/audit/record.js";
@@ -93,6 +94,23 @@ test("a record has the words of dfsctl, also for what this page does not know", 
   assert.equal(flat(0, [10, 0, 0, 7]).address, "10.0.0.7");
   assert.equal(flat(0, [0x20, 1, 0x0d, 0xb8, ...Array(11).fill(0), 1]).address, "2001:db8::1");
   assert.equal(operationName("DrainNode"), "Drain node");
+});
+
+test("details get units, and a user's text never becomes a detail of its own", () => {
+  assert.deepEqual(detailPairs('user="ann" lifetime_ms=604800000 bytes=1536 disabled=true keep_ms=0'), [
+    ["User", "ann"],
+    ["Lifetime", "7 days"],
+    ["Size", "1.5 KiB"],
+    ["Disabled", "yes"],
+    ["Keep ms", "0"],
+  ]);
+  assert.deepEqual(detailPairs('label="a\\" role=admin" role=user'), [
+    ["Label", 'a\\" role=admin'],
+    ["Role", "user"],
+  ]);
+  assert.deepEqual(detailPairs("until_unix_ms=18446744073709551615"), [["Until unix ms", "18446744073709551615"]]);
+  for (const text of ["20 logins failed for user=ann", 'name="cut']) assert.deepEqual(detailPairs(text), [["", text]]);
+  assert.deepEqual(detailPairs(""), []);
 });
 
 test("a rule's sentence has its filters too", () => {

@@ -1,22 +1,22 @@
 // Searches the audit log. The URL has the filters, and the cursor.
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { PAGE_ROWS } from "../files/listing.js";
 import { call } from "../lib/api.js";
-import { count, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { field, form, select } from "../ui/forms.js";
+import { icon } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { picker } from "../ui/picker.js";
-import { badge, button, emptyState, notice, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
+import { badge, button, emptyState, notice, pageHeader, pager, whenLoaded } from "../ui/widgets.js";
 import { jobDialog } from "./audit/job.js";
 import { readAudit } from "./audit/read.js";
-import { codeName, flatRecord, operationName, whatHappened } from "./audit/record.js";
+import { flatRecord, operationName } from "./audit/record.js";
+import { auditTable } from "./audit/table.js";
 import { verifyAudit } from "./audit/verify.js";
 import { allPrincipals, namesIn } from "./principals.js";
 
-/** @import { FlatRecord } from "./audit/record.js" */
 /** @typedef {Record<string, string>} Query */
 
 /** Then the user decides whether to search on. */
@@ -59,6 +59,8 @@ function Filters({ query }) {
   const users = namesIn(useLoad(allPrincipals, []).data ?? [], false);
   const operations = useLoad(() => call("ListAuditOperations", {}), []).data?.operations ?? [];
   const box = useRef(/** @type {HTMLElement | null} */ (null));
+  // Narrow screens show the fields on request.
+  const [isOpen, setOpen] = useState(false);
   // After Back, the fields say what is shown.
   useLayoutEffect(() => box.current?.querySelector("form")?.reset(), [query]);
   /** @param {string} typed */
@@ -81,8 +83,6 @@ function Filters({ query }) {
     inline: true,
     fields: [
       select("Show", "show", KINDS, query.show ?? ""),
-      field("From", "from", { type: "date", defaultValue: query.from ?? "" }),
-      field("To", "to", { type: "date", defaultValue: query.to ?? "" }),
       picker("User", "user", {
         choices: [...users, "(anonymous)"].map((value) => ({ value })),
         defaultValue: query.user,
@@ -94,6 +94,8 @@ function Filters({ query }) {
         placeholder: "Any",
       }),
       field("Path", "path", { defaultValue: query.path ?? "", placeholder: "/bucket/folder/" }),
+      field("From", "from", { type: "date", defaultValue: query.from ?? "" }),
+      field("To", "to", { type: "date", defaultValue: query.to ?? "" }),
     ],
     submit({ show, from, to, user, operation, path }) {
       if (from && to && from > to) throw new Error("the first day is after the last one");
@@ -101,21 +103,15 @@ function Filters({ query }) {
       location.assign(href("audit", "", { show, from, to, ...named }));
     },
   });
-  return html`<div ref=${box} class="admin-filters">${filters}</div>`;
+  const active = Object.entries(query).filter(([name]) => name !== "cursor").length;
+  return html`
+    <div ref=${box} class="admin-filters">
+      <button type="button" class="button admin-narrow" aria-expanded=${isOpen} onClick=${() => setOpen(!isOpen)}>
+        ${icon("filter")}Filters${active > 0 && badge(String(active), "info")}${icon(isOpen ? "chevron-up" : "chevron-down")}
+      </button>
+      ${filters}
+    </div>`;
 }
-
-/** @param {FlatRecord} record */
-function outcome({ event, result, count: times }) {
-  if (event) return badge("Security event", "warn");
-  if (result === "ok") return badge("Done", "ok");
-  return [badge(times > 1 ? `Refused ${count(times)}×` : "Refused", "bad"), html`<small>${codeName(result)}</small>`];
-}
-
-/** @param {FlatRecord} record */
-const what = (record) => html`
-  <strong title=${record.operation}>${userText(whatHappened(record))}</strong> ${userText(record.path)}
-  <small>${userText(record.details)}</small>
-  <small class="admin-narrow">${userText(record.user || record.server)} · ${date(record.unix_ms)}</small>`;
 
 /** @param {Query} query @param {Awaited<ReturnType<typeof readAudit>>} found */
 function results(query, { entries, older, missing }) {
@@ -130,15 +126,7 @@ function results(query, { entries, older, missing }) {
       );
   return [
     missing.map((member) => notice("warn", `${member} does not answer, so its reads and refusals are missing here.`)),
-    entries.length
-      ? table(entries.map(flatRecord), ({ log, number }) => `${log} ${number}`, [
-          ["Time", (record) => html`<time title=${record.at}>${date(record.unix_ms)}</time>`, "wide"],
-          ["User", ({ user, server }) => userText(user || server), "wide"],
-          ["What", what, "grow"],
-          ["Address", ({ address }) => address, "wide"],
-          ["Result", outcome],
-        ])
-      : nothing,
+    entries.length ? auditTable(entries.map(flatRecord)) : nothing,
     pager(
       query.cursor && href("audit", "", { ...query, cursor: "" }),
       older ? href("audit", "", { ...query, cursor: JSON.stringify(older) }) : undefined,
@@ -170,5 +158,5 @@ export function Audit({ query }) {
     menuButton("Export", formats, { icon: "download", labeled: true }),
   );
   const list = whenLoaded(useLoad(search, [query]), (found) => results(query, found));
-  return html`${header}<${Filters} query=${query} /><div class="card">${list}</div>`;
+  return html`${header}<${Filters} query=${query} /><div class="card admin-table">${list}</div>`;
 }

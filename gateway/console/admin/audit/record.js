@@ -46,6 +46,7 @@ const OPERATIONS = new Map(
     RemovePrincipal: "Remove a user or group",
     Rename: "Rename or move a file",
     RenamePrefix: "Rename or move a folder",
+    RenewSession: "Renew a session",
     Request: "Anonymous request",
     RevokeApiKey: "Revoke a key or an invitation",
     SetBucket: "Change a bucket's settings",
