@@ -6,6 +6,7 @@ import {
   button,
   check,
   checkBoth,
+  DESKTOP,
   dfsctl,
   gone,
   journey,
@@ -79,20 +80,23 @@ async function exported(format) {
 await journey({
   async setup() {
     await putFiles("/team/", { "logs/monday.log": "up", "reports/2026.txt": "good", "plan.txt": "grow" });
+    await putFiles("/team/", { "reports/scan.tiff": Buffer.alloc(2_500_000, "scan") });
+    await api(admin, "SetQuota", { bucket, limits: { bytes: String(10 << 20) } });
   },
 
   async "the owner changes history and redundancy, and the others cannot"() {
     await visit(ann, "settings/team/");
-    await button(region(ann, "History"), "Change").click();
+    await button(region(ann, "Trash and versions"), "Change").click();
     await submit(ann, "Save", { Trash: "7", Versioning: { label: "On" } });
     await agree(ann, "not turned off again");
-    await sees(region(ann, "History"), "7 days");
+    await sees(region(ann, "Trash and versions"), "7 days");
     await button(region(ann, "Redundancy"), "Change").click();
     await pick(ann, "Copies or erasure code", "2+", /^2\+1/);
     await submit(ann, "Review");
     await sees(ann, "survives fewer failures");
     await submit(ann, "Convert");
     await sees(region(ann, "Redundancy"), "Erasure 2+1");
+    await sees(region(ann, "Usage"), "of 10 MiB");
     await checkBoth(ann, "general");
     await section("Access");
     await sees(region(ann, "People"), "carla");
@@ -120,6 +124,9 @@ await journey({
     await submit(ann, "Save", { Name: "logs", "Delete files": "30" });
     await sees(dialog(ann), "what is stored already");
     assert.equal((await rules()).length, 2);
+    const lowest = await button(dialog(ann), "Save").boundingBox();
+    const frame = await dialog(ann).boundingBox();
+    assert(lowest.y + lowest.height <= frame.y + frame.height, "the warning has pushed the buttons out of sight");
     await checkBoth(ann, "lifecycle-warning");
     await agree(ann, "Files in “logs/”: deleted after 30 days");
     const [edited, ...others] = await rules();
@@ -155,6 +162,7 @@ await journey({
     await ann.getByLabel("Ignore a public policy").check();
     await save(ann);
     await sees(ann, "No policy or ACL makes this bucket public");
+    await sees(region(ann, "Block public access"), /^On$/);
     await button(ann, "Edit policy").click();
     await submit(ann, "Save", { Policy: "" });
     await agree(ann, "no copy of it is kept");
@@ -314,7 +322,7 @@ await journey({
     await button(carla, "Log out").click();
     await logIn(carla, "bob", "not his password");
     await sees(carla, "the password is wrong");
-    await check(carla, "login");
+    await checkBoth(carla, "login");
   },
 
   async "fault 4: a new password names the links that it ends"() {
@@ -348,7 +356,7 @@ await journey({
     }
     await checkBoth(bob, "s3-key");
     await submit(bob, "Close");
-    await sees(row(bob, wanted[0]), "team");
+    await sees(row(bob, wanted[0]), "Only team");
     await checkBoth(bob, "account");
     await button(row(bob, wanted[0]), "Revoke").click();
     await submit(bob, "Revoke");
@@ -359,7 +367,14 @@ await journey({
     await assert.rejects(api(bob, "CreateGroup", { name: "mine" }));
     await visit(admin, "audit");
     await row(admin, "Create a user").first().waitFor();
+    await sees(row(admin, "Change a quota").last(), "Size 10 MiB");
     await checkBoth(admin, "audit");
+    await admin.setViewportSize(PHONE);
+    await gone(admin.getByLabel("From"));
+    await button(admin, "Filters").click();
+    await admin.getByLabel("From").waitFor();
+    await check(admin, "audit-filters");
+    await admin.setViewportSize(DESKTOP);
     await pick(admin, "User", "an", /^ann/);
     await pick(admin, "Operation", "a bucket", "Create a bucket");
     await admin.getByLabel("From").fill("2020-01-01");

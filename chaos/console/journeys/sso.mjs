@@ -1,6 +1,6 @@
 // sso.mjs PASSWORD: logins through an OpenID Connect provider, which is on another site than the console.
 import assert from "node:assert/strict";
-import { api, button, check, journey, newPage, origin, sees, submit } from "./harness.mjs";
+import { api, button, checkBoth, journey, newPage, origin, sees, submit } from "./harness.mjs";
 
 async function throughProvider(page, label, user) {
   await button(page, `${label} with company`).click();
@@ -19,7 +19,7 @@ await journey({
     await button(ann, "New API key").waitFor();
     assert.equal(ann.url(), `${origin}/#/keys`);
     assert.equal((await api(ann, "WhoAmI", {})).name, "ann");
-    await check(ann);
+    await checkBoth(ann, "account");
   },
 
   async "a fresh login creates a key"() {
@@ -34,5 +34,6 @@ await journey({
     await sees(guest, "has not begun that login");
     await throughProvider(guest, "Continue", "guest");
     await sees(guest.getByRole("alert"), "group");
+    await checkBoth(guest, "login");
   },
 });
