@@ -69,9 +69,9 @@ mod tests {
     use super::*;
 
     fn opens_chunks(message: &MessageDescriptor) -> bool {
-        message.fields().any(|field| {
-            ["secret", "inline_secret", "grant", "ticket"].contains(&field.name())
-                || field.kind().as_message().is_some_and(opens_chunks)
+        message.fields().any(|field| match field.kind().as_message() {
+            Some(inner) => opens_chunks(inner),
+            None => ["secret", "inline_secret", "grant", "ticket"].contains(&field.name()),
         })
     }
 
