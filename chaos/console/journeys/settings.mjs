@@ -309,7 +309,7 @@ await journey({
     await button(admin, "Remove design").waitFor();
     await checkBoth(admin, "user");
     await save(admin);
-    await sees(row(admin, "carla"), "design");
+    await sees(row(region(admin, "Users"), "carla"), /^design$/);
     await choose("carla", "Quota");
     await save(admin, { Size: "1.5" });
     await sees(row(admin, "carla"), "of 1.5 GiB");
