@@ -184,7 +184,8 @@ await journey({
     const terms = { lifetimeMs: 86_400_000, password: PASSWORD, upload: { maxBytes: 4 << 20, maxFiles: 3 } };
     const page = await recipient(await shareLink(ann, "/team/inbox/", terms));
     await enter(page, PASSWORD);
-    await sees(page, /Room for 3 more files, 4 MiB in all · Link expires/);
+    await sees(page, "Room for 3 more files, 4 MiB in all");
+    await sees(page, "Link expires");
     assert.doesNotMatch(await page.locator("body").innerText(), /note\.txt|inbox|team/);
     await checkBoth(page, "upload");
 

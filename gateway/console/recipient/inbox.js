@@ -106,7 +106,7 @@ export function Inbox({ allowance, ended }) {
     <div class="empty inbox-area ${isDragging ? "hovered" : ""}">
       ${icon("upload")}<strong>Drop files here</strong>
       ${button("Choose files", () => input.current?.click(), { kind: "primary" })}
-      <p class="muted">${summary(left, expiry(allowance))}</p>
+      <p class="muted">${left}<small>${expiry(allowance)}</small></p>
       <input ref=${input} type="file" multiple hidden onChange=${onChange} />
     </div>`;
   return html`
