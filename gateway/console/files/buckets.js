@@ -50,12 +50,17 @@ function createBucket() {
   });
 }
 
-/** @param {string} path @param {Children} symbol @param {Children[]} details @param {Children} [footer] */
-function tile(path, symbol, details, footer) {
+/** What is false is left out. @param {Children[]} details */
+function line(details) {
   const said = details.filter(Boolean).map((detail, index) => [index > 0 && " · ", detail]);
+  return said.length > 0 && html`<small>${said}</small>`;
+}
+
+/** @param {string} path @param {Children} symbol @param {Children[]} lines */
+function tile(path, symbol, lines) {
   return html`
     <li key=${path}>
-      ${symbol}<div><a href=${href("files", path)}>${userText(nameOf(path))}</a><small>${said}</small>${footer}</div>
+      ${symbol}<div><a href=${href("files", path)}>${userText(nameOf(path))}</a>${lines}</div>
     </li>`;
 }
 
@@ -66,21 +71,19 @@ const isOwn = ({ ownerName }) => ownerName === account.value?.name;
 function bucketTile(bucket) {
   const { name, ownerName, usage, policy } = bucket;
   const [stored, limit] = [Number(usage?.stored?.bytes ?? 0), usage?.quota?.bytes];
-  const details = [
-    !isOwn(bucket) && [isAdmin() ? "" : "From ", userText(ownerName)],
-    usage && plural(usage.stored?.files ?? 0, "file"),
-    usage && `${bytes(stored)}${limit ? ` of ${bytes(limit)}` : ""}`,
-    isAdmin() && policyName(policy),
-  ];
-  const symbol = html`<span class="file-icon kind-folder">${icon("bucket")}</span>`;
-  return tile(`/${name}/`, symbol, details, limit && meter(`Quota of ${name} used`, stored, Number(limit)));
+  const size = `${bytes(stored)}${limit ? ` of ${bytes(limit)}` : ""}`;
+  return tile(`/${name}/`, html`<span class="file-icon kind-folder">${icon("bucket")}</span>`, [
+    line([!isOwn(bucket) && [isAdmin() ? "Owned by " : "From ", userText(ownerName)], isAdmin() && policyName(policy)]),
+    usage && line([plural(usage.stored?.files ?? 0, "file"), size]),
+    limit && meter(`Quota of ${name} used`, stored, Number(limit)),
+  ]);
 }
 
 /** @param {dfs.SharedFolder} folder */
 function folderTile({ path, ownerName, rights }) {
   const access = rights?.write ? (rights.versions ? "Can edit" : "Can upload") : "Can view";
   const origin = html`<small>In ${userText(parentOf(path).slice(1, -1))}</small>`;
-  return tile(path, fileIcon(path), [["From ", userText(ownerName)], access], origin);
+  return tile(path, fileIcon(path), [line([["From ", userText(ownerName)], access]), origin]);
 }
 
 /** @param {string} title @param {Children[]} tiles */
