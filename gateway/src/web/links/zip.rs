@@ -74,6 +74,10 @@ pub async fn respond(folder: Folder, memory: &SharedMemory, method: &Method) -> 
         // An empty body would get the length 0, and nobody knows how long the zip is.
         Body::from_stream(stream::empty::<Result<Bytes, DfsError>>())
     } else {
+        if folder.selection.is_some() {
+            // Selected files are counted without a listing, which would have refused the caller.
+            folder.require_access(None).await?;
+        }
         // Files may come in while the zip is sent.
         let wanted = folder.list_bytes().await? * 9 / 8 + GATEWAY_FREE_BYTES;
         if wanted > MOST {
