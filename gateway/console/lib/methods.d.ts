@@ -1,7 +1,13 @@
 // Methods that the gateway implements itself. `scripts/lint-console.sh` generates the others from the .proto files.
 declare namespace dfs {
   type FileFailure = { path: string; code: string; message: string };
-  type EarlierFile = { path: string; version: string; size: number; unixMs: number; now: "same" | "changed" | "deleted" };
+  type EarlierFile = {
+    path: string;
+    version: string;
+    size: number;
+    unixMs: number;
+    now: "same" | "changed" | "deleted";
+  };
   type DeletedBy = { user?: string; firstVersion: string; lastVersion: string };
   type Deletion = Required<DeletedBy> & { files: number; firstUnixMs: number; lastUnixMs: number };
   type NodeProof = Record<"proven" | "wrong" | "absent" | "unanswered" | "moved", number> & {

@@ -109,14 +109,7 @@ function Question({ restore, counted }) {
         rights.delete && tick,
       ),
     failures > 0 && group("warning", "warn", `${plural(failures, "file")} cannot be restored`, reasons, failures),
-    renamed > 0 &&
-      group(
-        "edit",
-        "plain",
-        `${plural(renamed, "renamed file")} will keep today's name`,
-        [],
-        0,
-      ),
+    renamed > 0 && group("edit", "plain", `${plural(renamed, "renamed file")} will keep today's name`, [], 0),
     partial && html`<small>Files that were renamed or deleted for good since then may be missing here.</small>`,
   ];
   if (!restored && !(newer && rights.delete))
