@@ -239,6 +239,41 @@ async fn publications_do_not_show_deleted_files_to_everybody() {
     server.stop().await;
 }
 
+/// `next_page` named a deleted file, and that there was one told whether a deleted name begins with the prefix.
+#[tokio::test(flavor = "multi_thread")]
+async fn pages_of_publications_tell_nothing_of_deleted_files() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let key = server.principal("bob", v1::Role::User).await;
+    let mut bob = server.client_with(Some(&key));
+    let (bucket, with) = ("photos".into(), "bob".into());
+    ann.share_bucket(v1::ShareBucketRequest { mutation: mutation(), bucket, with, actions: 3 })
+        .await
+        .unwrap();
+    // The page behind `s1` begins with the letter of sealed cursors.
+    for key in ["gone", "s1", "s1 gone", "s2", "s2 gone"] {
+        let path = format!("/photos/{key}");
+        put(&mut ann, &path).await;
+        ann.publish(publish(&path)).await.unwrap();
+        if key.ends_with("gone") {
+            let file = by_path(&path);
+            ann.delete(v1::DeleteRequest { mutation: mutation(), file, ..Default::default() }).await.unwrap();
+        }
+    }
+    let mut page = async |prefix: &str, page: &str| {
+        let (prefix, page) = (prefix.into(), page.into());
+        let request = v1::ListPublicationsRequest { prefix, page, limit: 1, ..Default::default() };
+        let found = bob.list_publications(request).await.unwrap().into_inner();
+        (found.publications.into_iter().map(|one| one.path).collect::<Vec<_>>(), found.next_page)
+    };
+    let (first, next) = page("/photos/", "").await;
+    assert!(!next.contains("gone"), "{next:?}");
+    assert_eq!(first, ["/photos/s1"]);
+    assert_eq!(page("/photos/", &next).await, (vec!["/photos/s2".to_owned()], String::new()));
+    assert_eq!(page("/photos/g", "").await, page("/photos/x", "").await);
+    server.stop().await;
+}
+
 /// The bucket photos publishes all that it gets from now on.
 fn publish_all() -> v1::SetBucketRequest {
     v1::SetBucketRequest {

@@ -269,6 +269,22 @@ mod tests {
         assert_eq!(page.examined, 20);
     }
 
+    /// The cursor told whether a deleted name begins with the prefix, so a caller could spell that name out.
+    #[test]
+    fn a_full_page_has_no_cursor_if_only_deleted_files_follow() {
+        let deleted = ["se/x", "secret"].map(String::from).into();
+        let kv = store(&["se", "se/x", "secret", "z"].map(String::from).into(), &deleted);
+        for delimiter in ["", "/"] {
+            let page = |prefix| {
+                let params = ListParams { prefix, delimiter, limit: 1, ..Default::default() };
+                list(&kv, BUCKET, &params).unwrap()
+            };
+            assert_eq!(words(&page("se")), ["se"]);
+            assert_eq!(page("se").next_cursor, "");
+            assert_eq!(page("").next_cursor, write_cursor(b"se\0"));
+        }
+    }
+
     #[test]
     fn cursors_of_others_are_refused() {
         let kv = store(&BTreeSet::new(), &BTreeSet::new());
