@@ -88,6 +88,41 @@ async fn an_append_before_the_retry_is_no_conflict_with_the_own_commit() {
 }
 
 #[tokio::test]
+async fn a_descriptor_that_goes_on_after_eio_is_no_conflict_with_the_own_commit() {
+    for (has_trash, extends) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mount = Mounted::with(&bucket(has_trash), |options| options.timeout = Duration::ZERO).await;
+        let file = append(&mount, CHUNKED).await;
+        mount.model.state().loses_response = true;
+        assert_eq!(mount.fs.fsync(file.0).await, Err(Errno(libc::EIO)));
+        if extends {
+            mount.fs.extend(file.0, file.1, CHUNKED as u64 + 5).await.unwrap();
+        }
+        mount.write(file, CHUNKED as u64 + 3, b"er").await;
+        mount.close(file).await.unwrap();
+        assert_eq!(mount.model.keys(), ["f"]);
+        assert!(mount.model.content("f") == content(1, CHUNKED, "newer") && mount.spooled().is_empty());
+    }
+}
+
+/// `cp -p` keeps the mtime and writes no bytes, so only those of its source tell its result from another file.
+#[tokio::test]
+async fn a_spooled_copy_is_not_taken_for_another_file_with_its_size_and_mtime() {
+    let model = bucket(true);
+    model.put("f", &[1; CHUNKED], &Labels::default());
+    let mount = Mounted::with(&model, |options| options.timeout = Duration::ZERO).await;
+    let (from, to) = (mount.open("f", Access::Read).await.unwrap(), mount.create("g", false).await.unwrap());
+    mount.fs.copy_range(from.0, to.0, to.1, 0, u64::MAX).await.unwrap();
+    model.state().loses_response = true;
+    assert_eq!(mount.close(to).await, Err(Errno(libc::EIO)));
+    model.put("g", &[2; CHUNKED], &model.object("g").labels);
+
+    let mount = mount.restart().await;
+    mount.open("g", Access::Read).await.unwrap();
+    mount.fs.retry_due().await;
+    assert!(model.content("g") == [2; CHUNKED] && conflict_copy(&model) == [1; CHUNKED]);
+}
+
+#[tokio::test]
 async fn a_spooled_edit_of_a_version_that_another_writer_replaced_becomes_a_partial_copy() {
     for (has_trash, size) in [(true, 7), (true, CHUNKED), (false, CHUNKED)] {
         let mount = unanswered(has_trash, size).await.restart().await;
