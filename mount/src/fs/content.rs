@@ -47,6 +47,7 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         self.make_room(number, data.len() as u64 + EXTENT_COST).await?;
         let mut state = self.state(number).await?;
+        self.recognize_commit(number, &mut state).await;
         self.pin(&self.path(number)?, &mut state).await?;
         state.unstream(offset);
         self.change(number, &mut state, handle, |draft| draft.write(offset, data))?;
@@ -61,6 +62,7 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
         if size > self.attr(number)?.size {
+            self.recognize_commit(number, &mut state).await;
             self.resize(number, &mut state, handle, size).await?;
         }
         Ok(())

@@ -67,7 +67,16 @@ impl FileSystem {
         if !is_unchanged {
             return;
         }
-        let attempt = Attempt::of(draft, state.pin.as_ref(), self.options.timeout);
+        // An adopted draft has no pin yet, and without one no byte of a copy would be compared.
+        let (key, needs_base) = (journal.key.clone(), journal.needs_base());
+        let pinned = if needs_base { self.pin(&key, state).await } else { Ok(None) };
+        let pin = match pinned {
+            Ok(pin) => pin,
+            Err(error) if error == superseded() => None,
+            Err(_) => return,
+        };
+        let draft = state.draft.as_ref().expect("pinning keeps the draft");
+        let attempt = Attempt::of(draft, pin.as_ref(), self.options.timeout);
         let mut own = self.find_own(attempt).await;
         if own.as_ref().is_err_and(|error| *error == superseded()) {
             own = self.find_own(Attempt { pin: None, ..attempt }).await;
