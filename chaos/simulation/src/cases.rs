@@ -69,6 +69,47 @@ pub fn rotten_stray_shard() -> History {
     })
 }
 
+/// Both replicas of a chunk are on nodes that are down, and a stray shard is too damaged to name its chunk. It was purged as an
+/// orphan, although its good groups may have been the last ones.
+pub fn damaged_stray_shard_of_lost_chunk() -> History {
+    run(0, |world| async move {
+        world.with(|state| (state.profile.nodes, state.profile.domains) = (5, 5));
+        found_cluster(&world).await;
+        world.with(|state| state.set_policy(0, complete(v1::Policy { target: 2, ..Default::default() })));
+        sleep_ms(5_000).await;
+        users::upload(&world, 0, &File { bucket: 0, chunks: vec![CHUNK] }).await.expect("no fault is on");
+
+        let (holders, others): (Vec<usize>, Vec<usize>) = world.with(|state| {
+            let replica = catalog::replica(CHUNK).key;
+            (0..state.nodes.len()).partition(|index| state.nodes[*index].disk.contains_key(&replica))
+        });
+        world.with(|state| holders.iter().for_each(|index| state.afflict(*index, Trouble::Down, HOUR_MS)));
+        sleep_ms(60_000).await;
+        let shard = catalog::shards(CHUNK, catalog::code((2, 1)))[0].key;
+        world.with(|state| {
+            if !query::has_lost_chunks(&state.log.rows).expect("rows decode") {
+                state.fail_chunk(CHUNK, "the chunk is not reported as lost");
+            }
+            let damaged = StoredCopy { epoch: 0, condition: Condition::Quarantined };
+            state.nodes[others[0]].disk.insert(shard, damaged);
+        });
+        // Several inventories each time.
+        sleep_ms(120_000).await;
+        world.with(|state| {
+            if !state.nodes[others[0]].disk.contains_key(&shard) {
+                state.fail_chunk(CHUNK, "a damaged shard of a lost chunk was purged");
+            }
+            state.nodes.iter_mut().for_each(|node| node.troubles.clear());
+        });
+        sleep_ms(120_000).await;
+        world.with(|state| {
+            if state.nodes[others[0]].disk.contains_key(&shard) {
+                state.fail_chunk(CHUNK, "a damaged shard stays although no chunk is lost");
+            }
+        });
+    })
+}
+
 impl State {
     /// The node drains, and no peer can fetch its copies.
     fn stall_drain(&mut self, index: usize) {

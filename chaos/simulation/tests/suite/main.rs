@@ -59,6 +59,12 @@ fn a_simulated_rotten_stray_shard_is_not_listed_and_the_replicas_stay() {
 }
 
 #[test]
+fn a_simulated_damaged_stray_shard_stays_while_its_chunk_is_lost() {
+    let history = cases::damaged_stray_shard_of_lost_chunk();
+    assert_eq!(history.violation(), None, "{}", history.story());
+}
+
+#[test]
 fn each_simulated_regression_can_still_be_put_back() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let checked =
