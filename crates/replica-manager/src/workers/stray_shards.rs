@@ -6,7 +6,7 @@
 //! state lists. If that form is lost, the shards are decoded, checked against the chunk id, and listed where they are.
 //! Each is verified on its disk first, because the decoder reads only k, and the command that lists a whole stripe may drop the replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ use super::copying::{copy_limit, stripe_sources};
 use super::resting::Resting;
 use super::split::{shard_ids, verify_shard, witness_request};
 use crate::node_registry::stray_shards::StrayShard;
-use crate::{GrantFor, NodeAt, NodeTable, ReceiptScope, ReplicaManager, Timing};
+use crate::{GrantFor, NodeAt, NodeTable, ReceiptScope, ReplicaManager, Timing, View};
 
 /// Chunks that are decoded at once.
 const PAGE: usize = 8;
@@ -35,8 +35,8 @@ const DESCRIBE_LIMIT: Duration = Duration::from_secs(10);
 const FIRST_BACKOFF_MS: u64 = 1_000;
 const LONGEST_BACKOFF_MS: u64 = 60_000;
 
-/// Of these chunks on a node, which have no row, those that are no orphans: stray shards, which are noted, and all that the
-/// node could not be asked about.
+/// Of these chunks on a node, which have no row, those that are no orphans: stray shards, which are noted, damaged ones that
+/// may belong to a lost chunk, and all that the node could not be asked about.
 pub(super) async fn set_apart(
     manager: &ReplicaManager,
     at: &NodeAt,
@@ -55,9 +55,11 @@ pub(super) async fn set_apart(
             }
         };
         let view = manager.view()?;
+        let mut named = BTreeSet::new();
         for shard in described {
             let key = shard.shard.unwrap_or_default();
             let key = ChunkKey::from_slices(&key.realm_id, &key.chunk_id)?;
+            named.insert(key);
             let parent = query::chunk(&view, key.across_stripe(ChunkId::from_slice(&shard.chunk_id)?))?;
             if let Some(parent) =
                 parent.filter(|parent| parent.wanted > 0 && parent.parent_stripe().is_none())
@@ -68,8 +70,21 @@ pub(super) async fn set_apart(
                 kept.push(key);
             }
         }
+        // A shard whose trailer is damaged names no chunk, but its other groups may be the last ones.
+        let unnamed: Vec<ChunkKey> = keys.iter().copied().filter(|key| !named.contains(key)).collect();
+        for of_one_realm in unnamed.chunk_by(|a, b| a.realm == b.realm) {
+            if may_be_of_lost_chunk(&view, of_one_realm[0])? {
+                kept.extend(of_one_realm);
+            }
+        }
     }
     Ok(kept)
+}
+
+/// Whether any chunk is lost whose shards would be in the realm of this key.
+fn may_be_of_lost_chunk(view: &View, shard: ChunkKey) -> Result<bool, DfsError> {
+    let start = shard.across_stripe(ChunkId([0; 32]));
+    Ok(query::lost_page(view, Some(start), 1)?.iter().any(|lost| lost.key.realm == start.realm))
 }
 
 pub struct StrayShardCheck {
