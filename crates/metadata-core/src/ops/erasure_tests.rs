@@ -320,6 +320,21 @@ fn a_shard_leaves_a_draining_node_by_a_plain_copy() {
     assert_eq!((cluster.trim(shard, "n3"), cluster.world.counters().deficits), (1, 0));
 }
 
+/// A node that has used up its rate is not `readable` for a moment. The stripe passed for lost then, and none of its shards moved.
+#[test]
+fn a_shard_leaves_a_draining_node_while_the_others_are_throttled() {
+    let mut cluster = Cluster::new("a b c d e f g h");
+    cluster.set("photos", "2+2");
+    assert!(cluster.put_shards("photos", "f", 1, "2+2", &SIX[..4]));
+    cluster.states(&SIX[..4], NodeState::Draining);
+    let mut nodes = cluster.live_nodes();
+    nodes.iter_mut().for_each(|node| node.readable = !SIX[1..4].contains(&node.node.as_str()));
+    let deficits = query::deficits_page(&cluster.world.kv, None, 64).unwrap();
+    let plan = repair::plan(&deficits, &nodes, &Avoid::default(), LIMITS);
+    let [order] = &plan.orders[..] else { panic!("one order: {plan:?}") };
+    assert_eq!((order.chunk, order.sources[0].as_str()), (cluster.shard(0), "n1"));
+}
+
 /// The stripe passed for readable, so repair tried in vain to rebuild its shards, and the last replica stayed alone.
 #[test]
 fn a_replica_is_copied_if_its_stripe_needs_a_dead_node_that_drains() {
