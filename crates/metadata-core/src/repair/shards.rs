@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dfs_types::{ChunkId, ErasureCode, NodeId};
 
 use super::{Lack, LiveNode, Planner, Present, most};
-use crate::query::{ChunkView, StripeView};
+use crate::query::{ChunkView, CopyView, StripeView};
 use crate::rows::ChunkKey;
 use crate::stripes::fits;
 
@@ -67,7 +67,10 @@ impl<'n> Planner<'n> {
         };
         // Doubted shards are tried only if there is no replica to copy.
         let has_replica = chunk.copies.iter().any(|copy| !copy.doubted && self.may_read(copy));
-        if stripe.copies_where(|_, copy| self.may_read(copy) && !(copy.doubted && has_replica)) == 0 {
+        // A draining node that is not readable may only be throttled. Without replicas, giving up on the stripe gains nothing.
+        let may_read =
+            |copy: &CopyView| self.may_read(copy) || (chunk.copies.is_empty() && copy.holder.is_read());
+        if stripe.copies_where(|_, copy| may_read(copy) && !(copy.doubted && has_replica)) == 0 {
             return false;
         }
         let is_planned = neediest_shard(chunk).is_some_and(|shard| {
