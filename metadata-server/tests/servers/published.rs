@@ -274,6 +274,33 @@ async fn pages_of_publications_tell_nothing_of_deleted_files() {
     server.stop().await;
 }
 
+/// A page of public files can stop at a deleted file, and its cursor had the name in hex.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cursor_of_public_files_is_sealed() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    for path in ["/photos/open/1", "/photos/open2/1"] {
+        put(&mut ann, path).await;
+    }
+    let policy = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject",
+        "Resource": "arn:aws:s3:::photos/open*"}}"#;
+    let open = v1::SetBucketAccessRequest {
+        mutation: mutation(),
+        name: "photos".into(),
+        setting: v1::AccessSetting::Policy.into(),
+        policy: policy.into(),
+        ..Default::default()
+    };
+    ann.set_bucket_access(open).await.unwrap();
+    let request = |cursor| v1::ListPublicFilesRequest { path: "/photos/".into(), recursive: true, cursor };
+    let first = ann.list_public_files(request(String::new())).await.unwrap().into_inner();
+    assert_eq!(first.paths, ["/photos/open/"]);
+    assert!(first.next_cursor.starts_with('s'), "{first:?}");
+    let second = ann.list_public_files(request(first.next_cursor)).await.unwrap().into_inner();
+    assert_eq!(second.paths, ["/photos/open2/"]);
+    server.stop().await;
+}
+
 /// The bucket photos publishes all that it gets from now on.
 fn publish_all() -> v1::SetBucketRequest {
     v1::SetBucketRequest {
