@@ -2,7 +2,7 @@
 //! for a while are not among them, and nothing here looks at them.
 
 use dfs_proto::v1;
-use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
+use dfs_types::limits::MAX_LIST_ENTRIES;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION};
 
 use super::files::{head, null_version};
@@ -80,7 +80,7 @@ pub fn bucket_versions(
             }
         }
         cursor = page.next_cursor;
-        let (count, is_spent) = (found.entries.len(), examined >= MAX_LIST_ROWS_EXAMINED);
+        let (count, is_spent) = (found.entries.len(), examined >= params.budget.rows());
         if (count <= limit && cursor.is_empty()) || (count < limit && is_spent) {
             return Ok(VersionsPage { entries: found.entries, next_cursor: cursor });
         }
@@ -179,6 +179,8 @@ impl Found<'_> {
 
 #[cfg(test)]
 mod tests {
+    use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
+
     use super::*;
     use crate::kv::{MemoryKv, Overlay};
     use crate::rows::Tail;

@@ -10,12 +10,12 @@ use dfs_types::{DfsError, ErrorCode};
 use unicase::UniCase;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::{ListParams, Listed, Listing};
+use super::{ListParams, Listed, Listing, RowBudget};
 use crate::authz::Authorized;
 use crate::kv::KvRead;
 
-/// A call ends with the page of the listing that reaches so many rows.
-const FIND_ROW_BUDGET: u32 = 20_000;
+/// A call ends with the page of the listing that reaches so many rows more than its [`RowBudget`].
+const FIND_EXTRA_ROWS: u32 = 12_500;
 
 /// Where a search goes on. It can name a deleted file, so callers get it sealed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,8 +44,9 @@ impl Authorized<Listing> {
         text: &str,
         from: FindCursor,
         limit: usize,
+        budget: RowBudget,
     ) -> Result<FindPage, DfsError> {
-        self.find_bounded(kv, &wanted(text)?, from, limit, FIND_ROW_BUDGET)
+        self.find_bounded(kv, &wanted(text)?, from, limit, budget, budget.rows() + FIND_EXTRA_ROWS)
     }
 
     fn find_bounded(
@@ -54,13 +55,15 @@ impl Authorized<Listing> {
         wanted: &str,
         from: FindCursor,
         limit: usize,
-        budget: u32,
+        budget: RowBudget,
+        most_rows: u32,
     ) -> Result<FindPage, DfsError> {
         let FindCursor { mut last_key, mut list_cursor } = from;
         let (mut found, mut examined) = (FindPage::default(), 0);
         let names_start = self.prefix.rfind('/').map_or(0, |slash| slash + 1);
-        while examined < budget {
-            let params = ListParams { start_after: &last_key, cursor: &list_cursor, ..Default::default() };
+        while examined < most_rows {
+            let params =
+                ListParams { start_after: &last_key, cursor: &list_cursor, budget, ..Default::default() };
             let page = self.files(kv, params)?;
             for listed in page.entries {
                 let Listed::File { key, head } = listed else { continue };
@@ -166,7 +169,9 @@ mod tests {
         let (mut keys, mut calls, mut next) = (Vec::new(), 0, Some(FindCursor::default()));
         while let Some(cursor) = next {
             let cursor = cursor.to_string().parse().unwrap();
-            let page = listing.find_bounded(kv, &wanted(text).unwrap(), cursor, limit, 1).unwrap();
+            let page = listing
+                .find_bounded(kv, &wanted(text).unwrap(), cursor, limit, RowBudget::default(), 1)
+                .unwrap();
             keys.extend(page.entries.into_iter().map(|entry| match entry {
                 Listed::File { key, .. } | Listed::CommonPrefix(key) => key,
             }));

@@ -4,9 +4,10 @@
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::ids::hex;
-use dfs_types::limits::{MAX_CURSOR_BYTES, MAX_KEY_BYTES, MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
+use dfs_types::limits::{MAX_CURSOR_BYTES, MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, DfsError, ErrorCode};
 
+use super::RowBudget;
 use crate::kv::KvRead;
 use crate::rows::heads::Heads;
 use crate::rows::{self, Pair, Part, RowError, Tail};
@@ -31,6 +32,7 @@ pub struct ListParams<'a> {
     pub include_markers: bool,
     /// Only keys behind this one, in the order of their bytes. Empty: all.
     pub start_after: &'a str,
+    pub budget: RowBudget,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -52,7 +54,7 @@ pub struct ListPage {
 /// One page. Errors: `invalid_argument` for a malformed cursor or too long a prefix or delimiter,
 /// `limit_exceeded` for a limit above 1,000.
 pub fn list(kv: &dyn KvRead, bucket: BucketId, params: &ListParams<'_>) -> Result<ListPage, DfsError> {
-    list_bounded(kv, bucket, params, MAX_LIST_ROWS_EXAMINED)
+    list_bounded(kv, bucket, params, params.budget.rows())
 }
 
 fn list_bounded(
@@ -68,46 +70,52 @@ fn list_bounded(
     let limit = if params.limit == 0 { MAX_LIST_ENTRIES } else { params.limit } as usize;
     let Range { mut from, to, key_start } = range(bucket, params)?;
     let mut page = ListPage::default();
+    // A full page gets this cursor once another entry is found. If any row were enough, it would give away deleted names.
+    let mut behind_full_page = None;
     while from < to {
         let left = bound - page.examined;
-        if left == 0 || page.entries.len() == limit {
+        if left == 0 {
             // If no row follows, there is no next page, so there must be no cursor.
-            if kv.scan(rows_space(), &from, &to, 1).map_err(rows::RowError::from)?.is_empty() {
-                break;
+            if !kv.scan(rows_space(), &from, &to, 1).map_err(rows::RowError::from)?.is_empty() {
+                page.next_cursor = behind_full_page.unwrap_or_else(|| write_cursor(&from[key_start..]));
             }
-            page.next_cursor = write_cursor(&from[key_start..]);
             break;
         }
         // The batches are small if keys are folded, because what was read behind a common prefix is of no use.
         let batch = left.min(if params.delimiter.is_empty() { 256 } else { 32 }) as usize;
         let found = heads(kv, &from, &to, batch)?;
-        if found.is_empty() {
-            break;
-        }
         let exhausted = found.len() < batch;
         let mut folded = false;
         for ((_, Tail(key)), head) in found {
-            if page.entries.len() == limit {
-                break;
+            let is_listed = match head.deleted {
+                true => params.include_deleted || params.include_markers && head.marker,
+                false => !params.only_deleted,
+            };
+            if is_listed && let Some(cursor) = behind_full_page.take() {
+                page.next_cursor = cursor;
+                return Ok(page);
             }
             page.examined += 1;
             from = rows::key_bytes::<Heads>(&(bucket, Tail(key.clone())));
             from.push(0);
-            if head.deleted && !(params.include_deleted || params.include_markers && head.marker) {
-                continue;
-            }
-            if params.only_deleted && !head.deleted {
+            if !is_listed {
                 continue;
             }
             if let Some(common) = fold(&key, params) {
                 from = rows::successor(&rows::key_bytes::<Heads>(&(bucket, Tail(common.to_owned()))));
                 page.entries.push(Listed::CommonPrefix(common.to_owned()));
                 folded = true;
+            } else {
+                page.entries.push(Listed::File { key, head });
+            }
+            if page.entries.len() == limit {
+                behind_full_page = Some(write_cursor(&from[key_start..]));
+            }
+            if folded {
                 break;
             }
-            page.entries.push(Listed::File { key, head });
         }
-        if exhausted && !folded && page.entries.len() < limit {
+        if exhausted && !folded {
             break;
         }
     }
@@ -282,6 +290,21 @@ mod tests {
             assert_eq!(words(&page("se")), ["se"]);
             assert_eq!(page("se").next_cursor, "");
             assert_eq!(page("").next_cursor, write_cursor(b"se\0"));
+        }
+    }
+
+    /// With a fixed budget, the `start_after` at which the cursor disappears is the name of a deleted file.
+    #[test]
+    fn with_a_random_budget_no_start_after_decides_whether_there_is_a_cursor() {
+        let keys: BTreeSet<String> = (0..7_600).map(|n| format!("{n:04}")).collect();
+        let kv = store(&keys, &keys);
+        for start_after in ["0099", "0100"] {
+            let goes_on = |_| {
+                let budget = RowBudget::random(&dfs_types::OsEntropy);
+                let params = ListParams { start_after, budget, ..Default::default() };
+                !list(&kv, BUCKET, &params).unwrap().next_cursor.is_empty()
+            };
+            assert!((0..64).any(goes_on) && !(0..64).all(goes_on), "{start_after}");
         }
     }
 

@@ -3,7 +3,9 @@
 use dfs_proto::v1;
 use dfs_types::{DfsError, UploadId};
 
-use super::{ListPage, ListParams, Listing, Numbered, VersionsPage, publications_below, system};
+use super::{
+    ListPage, ListParams, Listing, Numbered, RowBudget, VersionsPage, has_name, publications_below, system,
+};
 use crate::authz::Authorized;
 use crate::kv::KvRead;
 
@@ -51,5 +53,31 @@ impl Authorized<Listing> {
         limit: usize,
     ) -> Result<(Vec<Numbered>, Option<String>), DfsError> {
         publications_below(kv, Authorized::system(self.bucket_id), &self.prefix, after, limit)
+    }
+
+    /// The same without those of deleted files. Like a page of [`Self::files`], a full one ends at its last entry, and a short
+    /// one can end at a deleted file.
+    pub fn live_publications(
+        &self,
+        kv: &dyn KvRead,
+        after: Option<&str>,
+        limit: usize,
+        budget: RowBudget,
+    ) -> Result<(Vec<Numbered>, Option<String>), DfsError> {
+        let (mut found, mut last_found, mut last) = (Vec::new(), None, after.map(str::to_owned));
+        for _ in 0..budget.rows() {
+            let (mut page, next) = self.publications(kv, last.as_deref(), 1)?;
+            let Some(publication) = page.pop() else { return Ok((found, None)) };
+            last = next;
+            if has_name(kv, &publication)? {
+                if found.len() == limit {
+                    break;
+                }
+                found.push(publication);
+                last_found.clone_from(&last);
+            }
+        }
+        let next = if found.len() == limit { last_found } else { last };
+        Ok((found, next))
     }
 }

@@ -29,7 +29,7 @@ impl Session {
         if !request.cursor.is_empty() {
             from = self.opened_cursor(&listing, &request.cursor)?.parse()?;
         }
-        let page = listing.find(view, &request.text, from, limit)?;
+        let page = listing.find(view, &request.text, from, limit, self.random_budget())?;
         let next = page.next.map(|next| self.sealed_cursor(&listing, &next.to_string())).transpose()?;
         Ok(v1::FindNamesResponse {
             entries: self.list_entries(view, &listing.bucket, page.entries)?,

@@ -11,7 +11,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
 use metadata_core::authz::{Action, Authorized, S3Action, ScopeRequest};
-use metadata_core::query::{self, FileView, ListParams};
+use metadata_core::query::{self, FileView, ListParams, RowBudget};
 
 use super::labels::{Etags, seal_etag};
 use super::listed_metadata::page_limit;
@@ -72,6 +72,7 @@ impl Session {
             include_deleted: request.include_deleted,
             only_deleted: request.only_deleted,
             start_after: &request.start_after,
+            budget: if request.include_deleted { RowBudget::default() } else { self.random_budget() },
             ..Default::default()
         };
         let page = listing.files(view, params)?;

@@ -39,6 +39,7 @@ impl Session {
             cursor: &cursor,
             limit: limit as u32,
             start_after: &request.after_key,
+            budget: self.random_budget(),
             ..Default::default()
         };
         let page = listing.versions(view, params, request.after_version)?;

@@ -69,12 +69,6 @@ fn place_in(page: &str) -> Option<PlaceOfRoot> {
     Some((publisher.parse().ok()?, publication.parse().ok()?))
 }
 
-/// Those whose files were not deleted.
-fn with_names(kv: &dyn KvRead, all: Vec<Numbered>) -> Result<Vec<Numbered>, DfsError> {
-    let named = |found: Numbered| query::has_name(kv, &found).map(|is_there| is_there.then_some(found));
-    all.into_iter().filter_map(|found| named(found).transpose()).collect()
-}
-
 /// What one command ends.
 struct ToEnd {
     command: v1::Unpublish,
@@ -272,15 +266,18 @@ impl Session {
         let (found, next) = if request.root.is_empty() {
             let (name, prefix) = split_path(&request.prefix)?;
             let listing = query::listing(view, self.viewer()?, name.as_str(), prefix, Action::List)?;
-            // A page of another list could begin before the names that this caller may see.
-            if after.is_some_and(|page| !page.starts_with(prefix)) {
-                return Err(bad_page());
+            let after = match after {
+                Some(page) => Some(self.opened_publications_cursor(&listing, page)?.ok_or_else(bad_page)?),
+                None => None,
+            };
+            if self.sees_deleted(view, &listing.bucket)? {
+                listing.publications(view, after.as_deref(), limit)?
+            } else {
+                let (page, next) =
+                    listing.live_publications(view, after.as_deref(), limit, self.random_budget())?;
+                let is_full = page.len() == limit;
+                (page, next.map(|next| self.publications_cursor(view, &listing, next, is_full)).transpose()?)
             }
-            let (mut page, next) = listing.publications(view, after, limit)?;
-            if !self.sees_deleted(view, &listing.bucket)? {
-                page = with_names(view, page)?;
-            }
-            (page, next)
         } else {
             let after =
                 after.map_or(Ok(PlaceOfRoot::default()), |page| place_in(page).ok_or_else(bad_page))?;
