@@ -33,6 +33,7 @@ mod principals;
 mod public_files;
 mod published;
 mod read;
+mod row_budget;
 mod sessions;
 mod stripes;
 mod succession;
@@ -129,6 +130,7 @@ pub use published::{
     waiting_to_publish,
 };
 pub use read::{Window, WindowChunk, inline, window};
+pub use row_budget::RowBudget;
 pub use sessions::{
     identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
 };
