@@ -5,6 +5,7 @@ use std::sync::Arc;
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use dfs_types::path::split_path;
+use metadata_core::authz::Action;
 use metadata_core::query;
 
 use crate::pipeline::session::Session;
@@ -18,8 +19,16 @@ impl Session {
         self.scan(move |session| {
             let (bucket, folder) = split_path(&request.path)?;
             let (viewer, tags) = (session.viewer()?, Arc::clone(&session.operations.parts));
-            let folder = (bucket.as_str(), folder);
-            let page = query::public_files(&view, viewer, tags, folder, request.recursive, &request.cursor)?;
+            let listing = || query::listing(&view, viewer, bucket.as_str(), folder, Action::List);
+            let mut cursor = request.cursor.clone();
+            if !cursor.is_empty() {
+                cursor = session.opened_cursor(&*listing()?, &cursor)?;
+            }
+            let place = (bucket.as_str(), folder);
+            let mut page = query::public_files(&view, viewer, tags, place, request.recursive, &cursor)?;
+            if !page.next_cursor.is_empty() {
+                page.next_cursor = session.sealed_cursor(&*listing()?, &page.next_cursor)?;
+            }
             Ok(v1::ListPublicFilesResponse {
                 paths: page.keys.iter().map(|key| format!("/{bucket}/{key}")).collect(),
                 next_cursor: page.next_cursor,
