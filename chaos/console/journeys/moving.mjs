@@ -206,6 +206,27 @@ await journey({
     assert.deepEqual(await names("/team/Tax2/"), ["Receipt.txt"]);
   },
 
+  async "a delete and a merge spare an older file that is renamed in while they ask"() {
+    await putFiles("/team/Late/", { "Deed.txt": "deed", "Will.txt": "will", "A/Box/Note.txt": "note" });
+    await putFiles("/team/Late/", { "Box/Other.txt": "other", "Junk/Flyer.txt": "flyer" });
+    await visit(ann, "files/team/Late/");
+    await choose(ann, "Junk", "Delete");
+    await sees(ann, "with everything in it");
+    await api(bob, "Rename", { from: "/team/Late/Deed.txt", to: "/team/Late/Junk/Deed.txt" });
+    await submit(ann, "Delete");
+    await ended(ann, /Deed.txt: It was put there after/);
+    assert.deepEqual(await names("/team/Late/Junk/"), ["Deed.txt"]);
+
+    await visit(ann, "files/team/Late/A/");
+    await choose(ann, "Box", "Move");
+    await pick(ann, "Move here", "team", "Late");
+    await sees(ann, "Box is already there");
+    await api(bob, "Rename", { from: "/team/Late/Will.txt", to: "/team/Late/Box/Note.txt" });
+    await submit(ann, "Merge", { "When merging": { label: "Replace the one that is there" } });
+    await ended(ann, /Note.txt was put there after you chose to replace/);
+    assert.equal(await cat("/team/Late/Box/Note.txt"), "will");
+  },
+
   async "an editor on a phone moves onto taken names, and Undo spares a later write"() {
     await bob.setViewportSize(PHONE);
     await visit(bob, "files/team/Inbox/");
@@ -367,6 +388,20 @@ await journey({
     await api(bob, "Delete", { file: { path: "/team/Drafts/Letter.txt" } });
     await submit(ann, "Empty trash");
     await ended(ann, "keeps 1 file deleted after you asked");
+    assert.deepEqual(await trashOf("/team/Drafts/"), ["Letter.txt"]);
+  },
+
+  async "a file that is written and deleted again while she is asked is not deleted for good"() {
+    const path = "/team/Drafts/Letter.txt";
+    await visit(ann, "files/team/");
+    await visit(ann, "trash/team/Drafts/");
+    await ann.getByLabel("Select Letter.txt").check();
+    await button(ann, "Delete for good").click();
+    await sees(ann, "Nobody can bring them back");
+    await store(bob, path, "a letter that Ann has not seen");
+    await api(bob, "Delete", { file: { path } });
+    await submit(ann, "Delete for good");
+    await ended(ann, /Letter.txt: It has changed meanwhile/);
     assert.deepEqual(await trashOf("/team/Drafts/"), ["Letter.txt"]);
   },
 

@@ -8,12 +8,11 @@ const [{ advance, settle }, { Operation }, { transfer, undoPlan }, { newReaders 
   ["advance", "operation", "plan", "audience"].map(load),
 );
 
-const DAY_MS = 86_400_000;
 /** Buckets without versioning. Only /b/ has a trash. */
-let files, trash, position, now, unshared, after;
+let files, trash, position, unshared, after;
 
 beforeEach(() => {
-  [files, trash, position, now, unshared, after] = [new Map(), [], 0, DAY_MS, [], {}];
+  [files, trash, position, unshared, after] = [new Map(), [], 0, [], {}];
 });
 
 const refuse = (code, detail = code) => {
@@ -30,7 +29,7 @@ function drop(path) {
 
 function write(path, content, version = String(++position)) {
   drop(path);
-  files.set(path, { path, version, size: String(content.length), contentHash: content, updatedUnixMs: String(now) });
+  files.set(path, { path, version, size: String(content.length), contentHash: content, arrivedPosition: "0" });
   return files.get(path);
 }
 
@@ -38,7 +37,7 @@ function write(path, content, version = String(++position)) {
 function rename(from, to) {
   const { contentHash, version } = files.get(from);
   files.delete(from);
-  return write(to, contentHash, version);
+  return Object.assign(write(to, contentHash, version), { arrivedPosition: String(++position) });
 }
 
 const find = ({ path, version }) =>
@@ -112,14 +111,13 @@ const failed = ({ problems }) => problems.map(({ path }) => path);
 const one = (verb, { path, version, size }, to, over) => ({
   steps: transfer(verb, { from: path, version, size, to, over }),
 });
-const moment = () => ({ position: String(position), unixMs: now });
+const moment = () => ({ position: String(position) });
 
-test("a delete that is finished days later spares what was written or moved there since", async () => {
+test("a delete spares what was written or moved there since the question", async () => {
   write("/c/elsewhere", "moved in");
   write("/c/a/old", "old");
   write("/c/a2/neighbor", "neighbor");
   const operation = begin({ tree: "delete", from: "/c/a/", agreed: moment() });
-  now += DAY_MS;
   write("/c/a/new", "new");
   rename("/c/elsewhere", "/c/a/moved");
   assert.deepEqual(failed(await finish(operation)), ["/c/a/moved", "/c/a/new"]);
@@ -129,7 +127,6 @@ test("a delete that is finished days later spares what was written or moved ther
 test("a merge does not replace a file that was moved there after the question", async () => {
   for (const path of ["/c/a/f", "/c/a/g", "/c/z/g", "/c/other"]) write(path, path);
   const operation = begin({ tree: "move", from: "/c/a/", to: "/c/z/", onTaken: "replace", agreed: moment() });
-  now += DAY_MS;
   rename("/c/other", "/c/z/f");
   await finish(operation);
   assert.deepEqual(contents(), { "/c/a/f": "/c/a/f", "/c/z/f": "/c/other", "/c/z/g": "/c/a/g" });

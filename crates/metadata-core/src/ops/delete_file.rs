@@ -245,6 +245,46 @@ mod tests {
         assert_eq!(world.head(&id, "a").unwrap().version, fresh.version);
     }
 
+    /// `if_version` is 0 for all delete markers. So emptying the trash took a file that was written and deleted after the list.
+    #[test]
+    fn a_purge_that_names_a_delete_marker_spares_what_came_later() {
+        for versioning in [None, Some(v1::Versioning::On)] {
+            let mut world = World::at_level(RELEASE_0_10);
+            let ann = world.user("ann");
+            let id = world.ok(ann, bucket("photos", 3, 1000)).created_id;
+            if let Some(versioning) = versioning {
+                let versioning = versioning.into();
+                let set = v1::SetBucket { name: "photos".into(), versioning, ..Default::default() };
+                world.ok(ann, v1::command::Kind::SetBucket(set));
+            }
+            world.ok(ann, put_inline(&id, "a", b"seen"));
+            let seen = world.ok(ann, delete(&id, "a")).version;
+            let live = world.ok(ann, put_inline(&id, "a", b"unseen")).version;
+            for version in [seen, live] {
+                world.fails(ann, purge_deleted(&id, version), ErrorCode::VersionMismatch);
+            }
+            let later = world.ok(ann, delete(&id, "a")).version;
+            world.fails(ann, purge_deleted(&id, seen), ErrorCode::VersionMismatch);
+            world.ok(ann, purge_deleted(&id, later));
+            assert_eq!(world.head(&id, "a"), None);
+        }
+    }
+
+    #[test]
+    fn a_delete_marker_cannot_be_named_below_level_10() {
+        let mut world = World::at_level(RELEASE_0_10 - 1);
+        let ann = world.user("ann");
+        let id = world.ok(ann, bucket("photos", 3, 1000)).created_id;
+        world.ok(ann, put_inline(&id, "a", b"one"));
+        let marker = world.ok(ann, delete(&id, "a")).version;
+        world.fails(ann, purge_deleted(&id, marker), ErrorCode::FailedPrecondition);
+    }
+
+    fn purge_deleted(bucket: &[u8], marker: u64) -> v1::command::Kind {
+        let v1::command::Kind::DeleteFile(c) = purge(bucket, "a") else { unreachable!() };
+        v1::command::Kind::DeleteFile(v1::DeleteFile { if_marker: Some(marker), ..c })
+    }
+
     #[test]
     fn dropping_the_current_version_brings_the_older_one_back() {
         let mut world = World::new();
