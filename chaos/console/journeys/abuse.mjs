@@ -102,6 +102,7 @@ const METHODS = {
   NewLink: terms,
   ProveFile: { path },
   PublishPath: { path },
+  PurgeDeleted: { path, version: "1" },
   PurgeTrash: { path: "/vault/", position: "0" },
   ReadAudit: {},
   RemoveLink: { linkId },

@@ -63,6 +63,9 @@ cases! {
     check_copies: CheckCopiesRequest, History, |t| { buckets: vec![t.bucket.clone()] };
     verify_copies: VerifyCopiesRequest, Admin, |t| { node_id: "n1".into() };
     delete: DeleteRequest, Delete, |t| { mutation: mutation(), file: t.x() };
+    purge_deleted: PurgeDeletedRequest, Manage, |t| {
+        mutation: mutation(), path: format!("/{}/x", t.bucket), version: 1
+    };
     rename: RenameRequest, Write, |t| {
         mutation: mutation(), from: format!("/{}/x", t.bucket), to: format!("/{}/z", t.bucket)
     };

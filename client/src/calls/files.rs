@@ -189,6 +189,22 @@ impl Client {
         self.change(build).await
     }
 
+    /// Purges a deleted file with all its versions, if `marker` is still the version of its delete marker, as a list with
+    /// deleted files shows it. So what was written after that list stays, also if it is deleted again.
+    ///
+    /// # Errors
+    /// `version_mismatch` if the file has changed. `failed_precondition` below feature level 10, and `unimplemented` from
+    /// servers before release 0.10.
+    pub async fn purge_deleted(&self, path: &str, marker: u64) -> Result<v1::DeleteResponse> {
+        let path: DfsPath = path.parse()?;
+        let build = |mutation| v1::PurgeDeletedRequest {
+            mutation: Some(mutation),
+            path: path.to_string(),
+            version: marker,
+        };
+        self.change(build).await
+    }
+
     /// Gives a file another key in the same bucket. It keeps its history. If there is a file at `to`, that one gets the
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
     /// stay under their key, and where a bucket policy protects them.

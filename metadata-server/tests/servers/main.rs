@@ -4,6 +4,7 @@
 mod absent_copies;
 mod access;
 mod admin_recovery;
+mod arrivals;
 mod audit;
 mod auto_drain;
 mod balance;

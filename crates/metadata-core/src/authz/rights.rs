@@ -71,6 +71,7 @@ operations! {
     Delete: Write,
     Rename: Write,
     RenamePrefix: Write,
+    PurgeDeleted: Write,
     Copy: Write,
     CopyBatch: Write,
     SetLock: Write,

@@ -22,6 +22,7 @@ pub(crate) fn arrive(ctx: &Ctx<'_>, row: &mut v1::VersionRow) -> Result<(), RowE
             row.first_unix_ms = row.unix_ms;
         }
         row.unix_ms = ctx.unix_ms;
+        row.arrived_position = ctx.position;
         // Its time would be shown instead.
         row.origin = None;
     }
@@ -44,6 +45,7 @@ pub(crate) fn revive(ctx: &Ctx<'_>, row: &mut v1::VersionRow) -> Result<(), RowE
         let from_unix_ms = row.displaced.map_or(row.replaced_unix_ms, |span| span.from_unix_ms);
         row.displaced = Some(v1::TimeSpan { from_unix_ms, until_unix_ms: ctx.unix_ms });
         row.replaced_unix_ms = 0;
+        row.arrived_position = ctx.position;
     }
     Ok(())
 }

@@ -127,6 +127,7 @@ pub(crate) fn head_for(
         sealed_etag: row.sealed_etag.clone(),
         marker: row.marker,
         own_id: row.own_id,
+        arrived_position: row.arrived_position,
         origin: row.origin.clone(),
     }
 }
@@ -215,6 +216,7 @@ pub(crate) fn install_with_origin(
         past_since: None,
         written_ms,
         first_unix_ms: 0,
+        arrived_position: 0,
         replaced_unix_ms: 0,
         displaced: None,
         shares_number: false,

@@ -39,6 +39,7 @@ const OPERATIONS = new Map(
     OpenRead: "Read or download a file",
     PlanChunks: "Plan an upload",
     Publish: "Publish to IPFS",
+    PurgeDeleted: "Delete a file in the trash for good",
     PutInline: "Save a small file",
     PutPart: "Upload a part of a file",
     ReadAudit: "Read the audit log",

@@ -37,6 +37,7 @@ impl Session {
                     size: head.size,
                     created_unix_ms: head.created_unix_ms,
                     updated_unix_ms: head.unix_ms,
+                    arrived_position: head.arrived_position,
                     origin: head.origin,
                     owner: head.owner,
                     chunks: head.chunks,

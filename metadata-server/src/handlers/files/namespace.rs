@@ -10,6 +10,7 @@ use chunk_format::root::{open_root, seal_root};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
+use metadata_core::apply::{RELEASE_0_10, require_level};
 use metadata_core::authz::{Action, Authorized, S3Action, ScopeRequest};
 use metadata_core::query::{self, FileView, ListParams, RowBudget};
 
@@ -139,6 +140,28 @@ impl Session {
     }
 
     pub(crate) async fn delete(&self, request: v1::DeleteRequest) -> Result<v1::DeleteResponse, DfsError> {
+        self.delete_file(request, None).await
+    }
+
+    pub(crate) async fn purge_deleted(
+        &self,
+        request: v1::PurgeDeletedRequest,
+    ) -> Result<v1::DeleteResponse, DfsError> {
+        let file = v1::FileSelector { by: Some(v1::file_selector::By::Path(request.path)), version: None };
+        let purge = v1::DeleteRequest {
+            mutation: request.mutation,
+            file: Some(file),
+            purge: true,
+            ..Default::default()
+        };
+        self.delete_file(purge, Some(request.version)).await
+    }
+
+    async fn delete_file(
+        &self,
+        request: v1::DeleteRequest,
+        if_marker: Option<u64>,
+    ) -> Result<v1::DeleteResponse, DfsError> {
         let selector = request.file.clone().unwrap_or_default();
         let whole = Some(v1::FileSelector { version: None, ..selector.clone() });
         // In a bucket without versioning this is the file itself.
@@ -172,6 +195,11 @@ impl Session {
         if request.bypass_retention {
             self.require_scope(ScopeRequest::LiftLock(&bucket.name, &key))?;
         }
+        // Older members would apply the command without this condition.
+        if if_marker.is_some() {
+            require_level(&self.local()?, RELEASE_0_10)
+                .map_err(|error| error.context("purging only what was listed"))?;
+        }
         // Without versioning the command names no version, because below feature level 5 apply would look for one with this
         // number. It would find none, and S3 clients would believe that the file is gone.
         let version = selector.version.filter(|_| !is_null || query::has_versions(&bucket));
@@ -182,6 +210,7 @@ impl Session {
             version,
             if_version: request.if_version,
             purge: request.purge,
+            if_marker,
             mark_missing: request.mark_missing,
             only_kept: request.only_kept,
             origin: self.permitted_origin(request.origin)?,

@@ -56,6 +56,7 @@ pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
         version_id: found.version_id(),
         current: found.current,
         lock: row.and_then(|row| row.lock),
+        arrived_position: row.map_or(0, |row| row.arrived_position),
         ..Default::default()
     }
 }
