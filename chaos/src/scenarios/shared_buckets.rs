@@ -18,8 +18,8 @@ pub const EDIT_LEVEL: Scenario = Scenario {
 
 pub const FOLDER_LINKS: Scenario = Scenario {
     name: "folder-links",
-    about: "`mv -r` ends the share links of all users to a folder, so they do not give a new folder of that name. `rm -r` names \
-            the links that stay.",
+    about: "`mv -r` and `rm -r` end the share links and grants of a folder, so they do not give a new folder of that name. Those \
+            that stay are named, and `mv -r` does not share a folder by them unasked.",
     run: folder_links,
 };
 
@@ -110,8 +110,8 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(!ann.output("mv -r -T --no-clobber dfs://team/Reports dfs://team/Old")?.status.success());
     ensure!(opens(&urls)? == [true; 3], "a move that was refused has ended links");
     let planned = ann.json("rm -r --dry-run dfs://team/Reports")?;
-    ensure!(planned["kept_links"].as_array().map(Vec::len) == Some(2), "{planned}");
-    let removed = said(&writer.output("rm -r dfs://team/Reports")?);
+    ensure!(planned["ended_links"].as_array().map(Vec::len) == Some(2), "{planned}");
+    let removed = said(&writer.output("rm -r --keep-shared dfs://team/Reports")?);
     for text in ["of ann to dfs://team/Reports/ stays", "of bob to dfs://team/Reports/2026/ stays"] {
         ensure!(removed.contains(text) && !removed.contains("Reports2"), "{removed}");
     }
@@ -124,6 +124,55 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(removed.contains("`dfsctl share rm -r dfs://team/Reports/`"), "{removed}");
     writer.run("share rm -r dfs://team/Reports/")?;
     ensure!(opens(&urls)? == [false, false, true]);
+
+    let urls = share()?;
+    let removed = writer.output("rm -r dfs://team/Reports")?;
+    ann.put("team/Reports/2026/a", "private")?;
+    ensure!(opens(&urls)? == [false, false, true], "an old link gives the new folder: {removed:?}");
+    let ended = said(&removed).matches("ended the share link").count();
+    ensure!(removed.status.success() && ended == 2, "{removed:?}");
+    stale_grants(&cluster, &ann, &bob)
+}
+
+/// `rm -r` left the grants of a folder, and a private folder that `mv -r` gave its name became shared.
+fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()> {
+    cluster.raise_feature_level()?;
+    let share = || {
+        ann.put("archive/Plans/a", "shared")?;
+        ann.run("share grant dfs://archive/Plans/ bob --read")
+    };
+    let bob_reads = || anyhow::Ok(bob.output("cat dfs://archive/Plans/a")?.status.success());
+    share()?;
+    ann.run("rm -r --dry-run dfs://archive/Plans")?;
+    ensure!(bob_reads()?, "a dry run has ended a grant");
+    let removed = ann.json("rm -r dfs://archive/Plans")?;
+    ensure!(removed["ended_grants"][0]["name"] == "bob", "{removed}");
+    ann.put("archive/Plans/a", "private")?;
+    ensure!(!bob_reads()?, "an old grant gives the new folder");
+
+    // Without its last file the folder is gone, as after an S3 tool. One move is atomic, and the other is not.
+    share()?;
+    for from in ["archive/Secret", "team/Secret"] {
+        ann.run("rm dfs://archive/Plans/a")?;
+        ann.put(&format!("{from}/a"), "private")?;
+        let refused = ann.output(&format!("mv -r dfs://{from} dfs://archive/Plans"))?;
+        let is_named = said(&refused).contains("the grant of dfs://archive/Plans/ to bob");
+        ensure!(!refused.status.success() && is_named && !bob_reads()?, "{refused:?}");
+        ann.run(&format!("mv -r --allow-shared dfs://{from} dfs://archive/Plans"))?;
+        ensure!(bob_reads()?);
+    }
+
+    std::fs::create_dir(cluster.scratch().join("local"))?;
+    std::fs::write(cluster.scratch().join("local/other"), "other")?;
+    let synced = ann.output("sync --delete --force local dfs://archive/")?;
+    ensure!(said(&synced).contains("the grant of dfs://archive/Plans/ to bob stays"), "{synced:?}");
+
+    // A bucket stays when it is emptied, and so does a link to all of it.
+    ann.run("share dfs://archive/")?;
+    let removed = ann.json("rm -r dfs://archive/")?;
+    let counts =
+        ["ended_grants", "ended_links", "kept_links"].map(|field| removed[field].as_array().map(Vec::len));
+    ensure!(counts == [Some(1), Some(0), Some(1)], "{removed}");
     Ok(())
 }
 

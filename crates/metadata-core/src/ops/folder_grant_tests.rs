@@ -127,6 +127,39 @@ fn a_grant_to_edit_does_not_move_onto_the_trash_of_another_folder() {
     assert_eq!(held(&case, bob), ["/photos/empty/"]);
 }
 
+/// An S3 tool emptied a shared folder. A private folder that was renamed to its name became shared.
+#[test]
+fn a_folder_is_not_renamed_to_a_vacant_name_that_is_shared() {
+    let mut case = shared(Actions::READ);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    for key in ["team/x", "team/sub/y"] {
+        case.world.ok(ann, delete(&photos, key));
+    }
+    case.world.ok(ann, put_inline(&photos, "teams/sub/y", b"private"));
+    for folder in ["old/sub/", "free/other/"] {
+        case.world.ok(ann, grant(&photos, folder, bob, Actions::READ));
+    }
+    for to in ["team/", "team/2027/", "old/"] {
+        case.world.fails(ann, rename_folder(&photos, "teams/", to), ErrorCode::PermissionDenied);
+    }
+    case.world.ok(ann, rename_folder(&photos, "teams/", "free/"));
+    assert_eq!(case.reads(bob, "free/sub/y"), Err(ErrorCode::NotFound));
+}
+
+#[test]
+fn a_folder_is_renamed_into_or_onto_a_shared_one_that_exists() {
+    let mut case = shared(Actions::READ);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    case.world.ok(ann, rename_folder(&photos, "teams/", "team/2027/"));
+    assert_eq!(case.reads(bob, "team/2027/z"), Ok(()));
+
+    case.world.ok(ann, put_inline(&photos, "empty/", b""));
+    case.world.ok(ann, grant(&photos, "empty/", bob, Actions::READ));
+    let Kind::RenamePrefix(c) = rename_folder(&photos, "team/2027/", "empty/") else { unreachable!() };
+    case.world.ok(ann, Kind::RenamePrefix(v1::RenamePrefix { replace_empty: true, ..c }));
+    assert_eq!(case.reads(bob, "empty/z"), Ok(()));
+}
+
 /// A holder moved the shared folder below another one of his, where he could end the grants of all other holders.
 #[test]
 fn a_holder_cannot_carry_away_the_grants_that_he_may_not_end() {
