@@ -23,8 +23,9 @@ impl Client {
     /// tags.
     ///
     /// # Errors
-    /// `not_found` if `from` has no file, `already_exists` if `to` has one, `invalid_argument` if one holds the other, and
-    /// those of renaming any of the files.
+    /// `not_found` if `from` has no file, `already_exists` if `to` has one, `invalid_argument` if one holds the other,
+    /// `permission_denied` if the files would come under the grants of a folder that does not exist, and those of renaming any of
+    /// the files.
     pub async fn rename_prefix(&self, from: &str, to: &str) -> Result<RenamedPrefix> {
         let build = |mutation| v1::RenamePrefixRequest {
             mutation: Some(mutation),

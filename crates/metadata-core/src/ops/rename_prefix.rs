@@ -3,6 +3,8 @@
 //! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
 //! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_RENAMED_FILES, MAX_RENAMED_KEY_BYTES};
 use dfs_types::{Action, Actions, BucketId, DfsError, ErrorCode};
@@ -48,6 +50,21 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
     let targets = live_heads(ctx, bucket_id, &c.to, 2, &mut examined)?;
     if targets.iter().any(|(key, head)| !(c.replace_empty && *key == c.to && head.size == 0)) {
         return refuse(ErrorCode::AlreadyExists, format!("the folder {:?} exists already", c.to));
+    }
+    // Before the other refusals, and with another code: after those, clients move the files one by one without a question.
+    for folder in shared_targets(ctx, c, bucket_id, &bucket, &sources)? {
+        let exists = if folder.starts_with(&c.to) {
+            folder == c.to && !targets.is_empty()
+        } else {
+            !live_heads(ctx, bucket_id, &folder, 1, &mut examined)?.is_empty()
+        };
+        if !exists {
+            let message = format!(
+                "there is no folder {folder:?}, but its name has grants, which would share these files: revoke them, or \
+                 create that folder first if it is to be shared"
+            );
+            return refuse(ErrorCode::PermissionDenied, message);
+        }
     }
     if sources.len() > MAX_RENAMED_FILES {
         return too_large(format!("the folder has more than {MAX_RENAMED_FILES} files"));
@@ -126,6 +143,37 @@ fn live_heads(
             return Ok(live);
         }
     }
+}
+
+/// The folders that the files would enter, and that are shared with others than the caller. If such a folder does not exist, its
+/// grants may be left from a deleted one. A folder that the caller may not list is left out, because the refusal would tell of it.
+fn shared_targets(
+    ctx: &Ctx<'_>,
+    c: &v1::RenamePrefix,
+    bucket_id: BucketId,
+    bucket: &v1::BucketRow,
+    sources: &[(String, v1::HeadRow)],
+) -> Result<BTreeSet<String>, Fault> {
+    let has_files = |subfolder: &str| {
+        let old = format!("{}{subfolder}", c.from);
+        let first = sources.get(sources.partition_point(|(key, _)| *key < old));
+        // The sources of a folder that is too large are not all known.
+        first.map_or(sources.len() > MAX_RENAMED_FILES, |(key, _)| key.starts_with(&old))
+    };
+    let mut folders = BTreeSet::new();
+    for ((_, subject, Tail(folder)), _) in folder_grants::below(ctx.kv(), bucket_id, "")? {
+        let is_entered = match folder.strip_prefix(&c.to) {
+            Some(subfolder) => has_files(subfolder),
+            None => c.to.starts_with(&folder) && !c.from.starts_with(&folder),
+        };
+        if is_entered && subject != ctx.caller && !folders.contains(&folder) {
+            let lists = AccessRequest::Target(Target::file(bucket, &folder), S3Action::ListBucket);
+            if ctx.authorize(lists)?.is_allowed() {
+                folders.insert(folder);
+            }
+        }
+    }
+    Ok(folders)
 }
 
 /// Why these files cannot share a command.
