@@ -1,7 +1,10 @@
 //! What commands do and say about the share links and grants of a folder that goes. They name a prefix, so they would give the
 //! files of a later folder with that name.
 
-use dfs_client::{Client, DfsError, v1};
+use std::collections::BTreeSet;
+use std::mem::take;
+
+use dfs_client::{Client, DfsError, ErrorCode, v1};
 use serde_json::{Value, json};
 
 use super::address::Address;
@@ -23,6 +26,8 @@ pub(crate) struct LinkReport {
     warnings: Vec<String>,
     /// A link that had to end still works, or may.
     failure: Option<CliError>,
+    /// All that stays are links of other users, which a cluster below feature level 10 cannot end.
+    needs_upgrade: bool,
 }
 
 impl LinkReport {
@@ -43,7 +48,10 @@ impl LinkReport {
                 return Self { failure: failure(message), incomplete: true, ..Default::default() };
             }
         };
+        let is_too_old =
+            |why: &DfsError| matches!(why.code, ErrorCode::FailedPrecondition | ErrorCode::Unimplemented);
         let mut report = Self {
+            needs_upgrade: links.kept_grants.is_empty() && links.kept.iter().all(|(_, why)| is_too_old(why)),
             ended: links.ended,
             ended_grants: links.ended_grants,
             incomplete: links.incomplete.is_some(),
@@ -71,8 +79,40 @@ impl LinkReport {
         report
     }
 
+    /// The same for a folder that is deleted. A bucket stays when it is emptied, and so do the links to all of it.
+    pub async fn end_deleted(client: &Client, folder: &Address) -> Self {
+        let (mut report, mut gone) = (Self::default(), BTreeSet::new());
+        if folder.key.is_empty() {
+            report = Self::preview(client, &[folder]).await;
+            let links = take(&mut report.ended).into_iter().map(|link| link.path);
+            for path in links.chain(take(&mut report.ended_grants).into_iter().map(|grant| grant.path)) {
+                gone.extend(path.split('/').nth(2).map(|top| format!("{top}/")));
+            }
+        } else {
+            gone.insert(folder.prefix());
+        }
+        for key in gone {
+            let mut ended = Self::end(client, &Address { bucket: folder.bucket.clone(), key }).await;
+            // Scripts that delete must go on working in such a cluster. The warnings name the links.
+            if ended.needs_upgrade {
+                ended.failure = None;
+            }
+            report.add(ended);
+        }
+        report
+    }
+
+    /// What [`end_deleted`](Self::end_deleted) would do.
+    pub async fn preview(client: &Client, folders: &[&Address]) -> Self {
+        Self::search(client, folders, true).await
+    }
+
     /// Finds the links and grants of these folders and of those below them, and leaves them.
     pub async fn find(client: &Client, folders: &[&Address]) -> Self {
+        Self::search(client, folders, false).await
+    }
+
+    async fn search(client: &Client, folders: &[&Address], would_end: bool) -> Self {
         let mut report = Self::default();
         for folder in folders {
             let (links, grants, why) = match client.folder_links(&folder.folder()).await {
@@ -82,23 +122,25 @@ impl LinkReport {
             report.incomplete |= why.is_some();
             report.warnings.extend(why.map(|why| incomplete(folder, &why)));
             for link in links {
-                if link.ended || report.kept.iter().any(|known| known.link_id == link.link_id) {
+                let is_known = |known: &v1::LinkInfo| known.link_id == link.link_id;
+                if link.ended || report.kept.iter().chain(&report.ended).any(is_known) {
                     continue;
                 }
-                report.warnings.push(format!(
-                    "{} stays, and gives whatever is put there later: `{}` ends it",
-                    describe(&link),
-                    ending_command(folder)
-                ));
-                report.kept.push(link);
+                if would_end && link.path != format!("/{}/", folder.bucket) {
+                    report.ended.push(link);
+                } else {
+                    report.warnings.push(stays(&describe(&link), &ending_command(folder)));
+                    report.kept.push(link);
+                }
             }
             for grant in grants {
-                if !report.kept_grants.contains(&grant) {
-                    report.warnings.push(format!(
-                        "{} stays, and gives whatever is put there later: `{}` ends it",
-                        folder_grant::describe(&grant),
-                        revoking_command(&grant)
-                    ));
+                if report.kept_grants.contains(&grant) || report.ended_grants.contains(&grant) {
+                    continue;
+                }
+                if would_end {
+                    report.ended_grants.push(grant);
+                } else {
+                    report.warnings.push(stays(&folder_grant::describe(&grant), &revoking_command(&grant)));
                     report.kept_grants.push(grant);
                 }
             }
@@ -106,19 +148,24 @@ impl LinkReport {
         report
     }
 
+    pub fn add(&mut self, other: Self) {
+        self.ended.extend(other.ended);
+        self.kept.extend(other.kept);
+        self.ended_grants.extend(other.ended_grants);
+        self.kept_grants.extend(other.kept_grants);
+        self.incomplete |= other.incomplete;
+        self.warnings.extend(other.warnings);
+        self.failure = self.failure.take().or(other.failure);
+    }
+
     pub fn is_complete(&self) -> bool {
         self.failure.is_none() && self.warnings.is_empty()
     }
 
     pub fn ended_and_kept_json(&self) -> Value {
-        let mut value = self.kept_json();
-        value["ended_links"] = links_json(&self.ended).into();
-        value["ended_grants"] = grants_json(&self.ended_grants).into();
-        value
-    }
-
-    pub fn kept_json(&self) -> Value {
         json!({
+            "ended_links": links_json(&self.ended),
+            "ended_grants": grants_json(&self.ended_grants),
             "kept_links": links_json(&self.kept),
             "kept_grants": grants_json(&self.kept_grants),
             "links_incomplete": self.incomplete,
@@ -127,9 +174,13 @@ impl LinkReport {
 
     /// One line for each link and grant that was ended.
     pub fn ended_lines(&self) -> Vec<String> {
+        self.lines("ended")
+    }
+
+    pub fn lines(&self, verb: &str) -> Vec<String> {
         let ended =
             self.ended.iter().map(describe).chain(self.ended_grants.iter().map(folder_grant::describe));
-        ended.map(|what| format::printable(&format!("ended {what}"))).collect()
+        ended.map(|what| format::printable(&format!("{verb} {what}"))).collect()
     }
 
     /// Prints the warnings. Fails if a link that had to end still works.
@@ -145,6 +196,10 @@ pub(crate) fn ending_command(folder: &Address) -> String {
 
 pub(crate) fn describe(link: &v1::LinkInfo) -> String {
     format!("the share link {} of {} to dfs:/{}", format::id(&link.link_id), link.user, link.path)
+}
+
+pub(super) fn stays(what: &str, command: &str) -> String {
+    format!("{what} stays, and gives whatever is put there later: `{command}` ends it")
 }
 
 fn incomplete(folder: &Address, why: &DfsError) -> String {

@@ -7,6 +7,7 @@ use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
+use tokio::sync::OnceCell;
 
 use super::address::{Address, is_folder_marker, is_s3};
 use super::batch::{Failure, Joined, PrintReport as _, Report, files, run_calls};
@@ -32,9 +33,12 @@ pub(crate) struct RmArgs {
     /// dfs://BUCKET/KEY
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Delete everything below a directory. Share links to it stay, and are named
+    /// Delete everything below a directory. Its share links and grants end for good
     #[arg(long, short)]
     recursive: bool,
+    /// Leave the share links and grants of a directory. They give whatever is put there later
+    #[arg(long)]
+    keep_shared: bool,
     /// Do not fail if a file does not exist, and do not ask before a whole bucket is purged
     #[arg(long, short)]
     force: bool,
@@ -103,20 +107,36 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
         if args.purge && address.key.is_empty() && !found.is_empty() && !args.force && !args.dry_run {
             confirm_purge(address, found.len()).await?;
         }
-        if !args.only_deleted && (address.is_directory() || found.iter().any(|job| job.listed.is_some())) {
-            folders.push(address);
+        let is_folder =
+            !args.only_deleted && (address.is_directory() || found.iter().any(|job| job.listed.is_some()));
+        let folder = is_folder.then_some(folders.len());
+        if is_folder {
+            folders.push((address, OnceCell::<LinkReport>::new()));
         }
-        jobs.extend(found);
+        jobs.extend(found.into_iter().map(|job| (job, folder)));
     }
+    let ends_sharing = !args.keep_shared && args.version.is_none();
     let one = jobs.len() + missing.len() == 1;
     let progress = Progress::new();
     let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
     let any_deleted = AtomicBool::new(false);
-    let mut report = run_calls(jobs, async |job: Job| {
+    let mut report = run_calls(jobs, async |(job, folder): (Job, Option<usize>)| {
         let is_early = !any_deleted.load(Ordering::Relaxed);
         let (path, version) = (job.address.to_string(), delete(&client, &job, &args).await);
         progress.add_file();
         any_deleted.fetch_or(matches!(version, Ok(Some(_))), Ordering::Relaxed);
+        // As soon as one file has gone: a delete that is refused leaves the links, and one that stops halfway does not.
+        if let (Ok(Some(_)), Some(folder)) = (&version, folder.filter(|_| ends_sharing)) {
+            let (address, links) = (folders[folder].0, &folders[folder].1);
+            let end = || async {
+                if args.dry_run {
+                    LinkReport::preview(&client, &[address]).await
+                } else {
+                    LinkReport::end_deleted(&client, address).await
+                }
+            };
+            links.get_or_init(end).await;
+        }
         match version {
             Ok(version) => Ok(DeletedFile { path, version, is_early }),
             Err(error) => Err(Failure::new(path, error)),
@@ -129,7 +149,10 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
         return Err(failure.into_error());
     }
     report.files.retain(|file| file.version.is_some());
-    let links = LinkReport::find(&client, &folders).await;
+    let untouched = folders.iter().filter(|(_, ended)| !ended.initialized());
+    let untouched: Vec<&Address> = untouched.map(|(address, _)| *address).collect();
+    let mut links = LinkReport::find(&client, &untouched).await;
+    folders.into_iter().filter_map(|(_, ended)| ended.into_inner()).for_each(|ended| links.add(ended));
     if args.dry_run {
         return print_dry_run(report, &links, &args, context).and(links.outcome(context.output));
     }
@@ -137,12 +160,14 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let outcome = if one && !context.output.is_json() {
         Ok(())
     } else {
-        report.finish_with(context.output, "deleted", links.kept_json())
+        report.finish_with(context.output, "deleted", links.ended_and_kept_json())
     };
+    links.ended_lines().iter().for_each(|line| context.output.note(line));
     if let Some(undo) = undo {
         context.output.note(undo);
     }
-    outcome.and(links.outcome(context.output))
+    // Files that stay were printed, so of two errors that about the links is the one to return.
+    links.outcome(context.output).and(outcome)
 }
 
 /// What is to be deleted at this address. None: a directory that should exist does not.
@@ -231,11 +256,11 @@ fn print_dry_run(
     context: &Context,
 ) -> Result<(), CliError> {
     report.files.sort_by(|a, b| a.path.cmp(&b.path));
-    context.output.result(&Joined { first: &report, second: links.kept_json() }, || {
+    context.output.result(&Joined { first: &report, second: links.ended_and_kept_json() }, || {
         let verb = if args.purge { "purged" } else { "deleted" };
         let summary = format!("{} would be {verb}", files(report.files.len() as u64));
         let paths = report.files.iter().map(|file| format::printable(&file.path));
-        paths.chain([summary]).collect::<Vec<_>>().join("\n")
+        paths.chain(links.lines("would end")).chain([summary]).collect::<Vec<_>>().join("\n")
     })?;
     report.outcome(context.output, "deleted")
 }
