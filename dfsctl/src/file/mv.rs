@@ -15,6 +15,7 @@ use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, is_directory, nothing_under};
+use super::vacant_shares;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
 
@@ -23,7 +24,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along in one step, and end otherwise."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along in one step, and end otherwise.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -39,6 +40,9 @@ pub(crate) struct MvArgs {
     /// Fail if the new name is taken
     #[arg(long, short)]
     no_clobber: bool,
+    /// Move a directory although links or grants that are left on the new name will share it
+    #[arg(long, requires = "recursive")]
+    allow_shared: bool,
     /// Only if the file is at this version now
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
@@ -109,6 +113,7 @@ async fn move_tree(
         let error = CliError::usage(format!("{taken} would be both moved and written over"));
         return Err(error.with_hint("move the directory to a new name first"));
     }
+    vacant_shares::confirm_move(client, &listed, &base, args.allow_shared, context.output).await?;
     // From now on the target is a directory, so the same command would move the rest into it.
     let again = interrupted::words(into || args.no_target_directory, "mv");
     let interrupted =

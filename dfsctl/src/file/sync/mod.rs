@@ -11,6 +11,7 @@ use dfs_sync::{Action, Direction, Exclude, Excludes, SyncOptions, SyncReport, Sy
 
 use super::address::{Address, url_path};
 use super::batch::{PrintReport as _, files};
+use super::vacant_shares;
 use crate::{CliError, Context, format};
 
 const EXAMPLES: &str = "\
@@ -82,10 +83,16 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
     check_local(&local, direction)?;
     let client = context.client().await?;
     context.set_interrupt_message("interrupted; the files that were done stay, and the same command goes on");
+    let target = (matches!(direction, Direction::Upload) && !dry_run).then(|| remote.clone());
     let options =
         SyncOptions { direction, local, remote, excludes, delete, force, forget_mounts, checksum, dry_run };
-    let all = dfs_sync::sync(client, options, Arc::new(context.output)).await?;
+    let all = dfs_sync::sync(client.clone(), options, Arc::new(context.output)).await?;
     context.output.result(&all, || text(&all))?;
+    if let Some(target) = target
+        && all.report.files.iter().chain(&all.directories).any(|file| file.action == Action::Delete)
+    {
+        vacant_shares::warn(&client, &target, context.output).await;
+    }
     all.report.outcome(context.output, "synced")
 }
 
