@@ -13,7 +13,7 @@ use crate::rows::heads::Heads;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Tail};
-use crate::rules::features::RELEASE_0_5;
+use crate::rules::features::{RELEASE_0_5, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
 use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
@@ -45,6 +45,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
         return refuse(ErrorCode::NotFound, "there is no such file");
     }
     imports::check_write(ctx, &bucket, head.as_ref(), c.if_version, c.origin.as_ref())?;
+    check_marker(ctx, head.as_ref(), c.if_marker)?;
     if c.origin.is_some() && !versioning::has_versions(&bucket) {
         return refuse(
             ErrorCode::FailedPrecondition,
@@ -90,6 +91,18 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
         marker: versioning::has_versions(&bucket),
         ..Default::default()
     })
+}
+
+/// To `if_version`, all delete markers are 0. This tells them apart.
+fn check_marker(ctx: &Ctx<'_>, head: Option<&v1::HeadRow>, marker: Option<u64>) -> Result<(), Fault> {
+    let Some(marker) = marker else { return Ok(()) };
+    if ctx.feature_level()? < RELEASE_0_10 {
+        return refuse(ErrorCode::FailedPrecondition, "naming a delete marker needs feature level 10");
+    }
+    if head.is_some_and(|head| head.deleted && head.version == marker) {
+        return Ok(());
+    }
+    refuse(ErrorCode::VersionMismatch, "the file has changed since it was listed, so it stays")
 }
 
 /// The version that the command wants to delete by its number. Where S3 shows no versions, the one that it calls `null` is
