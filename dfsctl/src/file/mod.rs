@@ -19,6 +19,7 @@ pub(crate) mod rm;
 pub(crate) mod stat;
 pub(crate) mod sync;
 pub(crate) mod tag;
+mod vacant_shares;
 pub(crate) mod watch;
 
 pub(crate) use tool_kit::{address, listing, local_tree, not_found};

@@ -12,6 +12,7 @@ use super::shapes::{RenameFolder, RenamedFolder};
 /// Rename a folder
 ///
 /// All its files move in one step, or none does. No file may be under the new name. The folder's share links end.
+/// 403 also if the files would come under the grants of a folder that does not exist.
 /// After 413 or `failed_precondition`, rename the files one by one: one step takes up to 1,024, and no published ones.
 #[utoipa::path(post, path = "/folders/rename", tag = "files", operation_id = "rename_folder", request_body = RenameFolder,
     responses((status = 200, description = "Renamed.", body = RenamedFolder), OfFolderRename))]
