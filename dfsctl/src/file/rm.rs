@@ -119,10 +119,10 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let one = jobs.len() + missing.len() == 1;
     let progress = Progress::new();
     let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
-    let any_deleted = AtomicBool::new(false);
+    let (any_deleted, any_unchecked) = (AtomicBool::new(false), AtomicBool::new(false));
     let mut report = run_calls(jobs, async |(job, folder): (Job, Option<usize>)| {
         let is_early = !any_deleted.load(Ordering::Relaxed);
-        let (path, version) = (job.address.to_string(), delete(&client, &job, &args).await);
+        let (path, version) = (job.address.to_string(), delete(&client, &job, &args, &any_unchecked).await);
         progress.add_file();
         any_deleted.fetch_or(matches!(version, Ok(Some(_))), Ordering::Relaxed);
         // As soon as one file has gone: a delete that is refused leaves the links, and one that stops halfway does not.
@@ -144,6 +144,11 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     })
     .await;
     drop(bar);
+    if any_unchecked.load(Ordering::Relaxed) {
+        context.output.warning(
+            "below feature level 10, a file that was written and deleted again while this ran is purged too",
+        );
+    }
     report.failed.extend(missing);
     if one && let Some(failure) = report.failed.pop() {
         return Err(failure.into_error());
@@ -208,7 +213,14 @@ async fn confirm_purge(bucket: &Address, count: usize) -> Result<(), CliError> {
 }
 
 /// Returns the version that was made or dropped. A dry run returns the one that would go.
-async fn delete(client: &Client, job: &Job, args: &RmArgs) -> Result<Option<u64>, CliError> {
+///
+/// Sets `unchecked` if it has purged a listed file although the cluster cannot compare delete markers.
+async fn delete(
+    client: &Client,
+    job: &Job,
+    args: &RmArgs,
+    unchecked: &AtomicBool,
+) -> Result<Option<u64>, CliError> {
     let mut file = FileRef::from(job.address.path());
     if let Some(version) = args.version {
         file = file.at_version(version);
@@ -224,12 +236,26 @@ async fn delete(client: &Client, job: &Job, args: &RmArgs) -> Result<Option<u64>
     let version = match (args.dry_run, job.listed) {
         (true, Some(listed)) => Ok(listed),
         (true, None) => client.stat(file).await.and_then(|info| would_delete(&info, args)),
+        (false, Some(marker)) if args.only_deleted => {
+            match client.purge_deleted(&job.address.path(), marker).await {
+                // A cluster with full disks must be able to empty its trash before it is upgraded.
+                Err(error)
+                    if matches!(error.code, ErrorCode::Unimplemented | ErrorCode::FailedPrecondition) =>
+                {
+                    let purged = client.delete_as(file, request).await;
+                    unchecked.fetch_or(purged.is_ok(), Ordering::Relaxed);
+                    purged.map(|done| done.version)
+                }
+                purged => purged.map(|done| done.version),
+            }
+        }
         (false, _) => client.delete_as(file, request).await.map(|done| done.version),
     };
     match version {
         Err(error) if args.force && error.code == ErrorCode::NotFound => Ok(None),
         Err(error) if args.only_deleted && error.code == ErrorCode::VersionMismatch => {
-            Err(DfsError::new(error.code, format!("{} is not deleted, so it stays", job.address)).into())
+            let why = if job.listed.is_some() { "has changed since it was listed" } else { "is not deleted" };
+            Err(DfsError::new(error.code, format!("{} {why}, so it stays", job.address)).into())
         }
         version => explained(client, &job.address, version, "use -r to delete all of it").await.map(Some),
     }

@@ -227,6 +227,19 @@ async fn a_deleted_file_is_not_there_but_kept_until_purged() {
     shell.ok(&["bucket", "rm", "bucket"]).await;
 }
 
+/// The fake cluster lacks `PurgeDeleted`, as servers of release 0.9 do.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_trash_of_an_older_cluster_can_be_emptied() {
+    let shell = Shell::new().await;
+    for path in ["/bucket/gone", "/bucket/live"] {
+        shell.cluster.client.put(path, "x", Default::default()).await.unwrap();
+    }
+    shell.ok(&["rm", "dfs://bucket/gone"]).await;
+    shell.ok(&["rm", "-r", "--purge", "--only-deleted", "dfs://bucket/"]).await;
+    shell.fails(3, &["stat", "--deleted", "dfs://bucket/gone"]).await;
+    shell.ok(&["stat", "dfs://bucket/live"]).await;
+}
+
 /// `bucket rm` spoke of deleted files that have to be purged, although most files were not deleted. So people purged all.
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_bucket_says_how_many_files_are_not_deleted() {

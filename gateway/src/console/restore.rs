@@ -8,7 +8,7 @@ use dfs_types::path::split_path;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::trash::delete_all;
+use super::trash::{Removal, delete_all};
 use super::wire::{FileFailure, Version};
 
 #[derive(Deserialize)]
@@ -122,7 +122,7 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
                 failed.push(FileFailure::new(copy.to, error));
             }
         }
-        let kept = delete_all(client, deletes, false).await;
+        let kept = delete_all(client, deletes, Removal::Delete).await;
         deleted -= kept.len();
         failed.extend(kept);
     }

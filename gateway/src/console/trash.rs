@@ -70,11 +70,13 @@ pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
     let (bucket, prefix) = folder(&form.path)?;
     let (files, next_cursor) = trash_page(client, &bucket, prefix, &form.cursor).await?;
     let listed = files.len();
-    // 0 holds while the file is deleted, so one that is put again meanwhile stays.
-    let seen: Vec<(String, u64)> =
-        files.into_iter().filter(|head| head.version <= form.position.0).map(|head| (head.path, 0)).collect();
+    let seen: Vec<(String, u64)> = files
+        .into_iter()
+        .filter(|marker| marker.version.max(marker.arrived_position) <= form.position.0)
+        .map(|marker| (marker.path, marker.version))
+        .collect();
     let count = seen.len();
-    let failed = delete_all(client, seen, true).await;
+    let failed = delete_all(client, seen, Removal::Purge).await;
     Ok(json!({
         "purged": count - failed.len(),
         "newer": listed - count,
@@ -83,17 +85,27 @@ pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
     }))
 }
 
+#[derive(Clone, Copy)]
+pub enum Removal {
+    Delete,
+    /// Of a deleted file. The version is that of its delete marker.
+    Purge,
+}
+
 /// Deletes each path if it has this version. Returns those that stay.
-pub async fn delete_all(client: &Client, files: Vec<(String, u64)>, purge: bool) -> Vec<FileFailure> {
-    let deleting = stream::iter(files).map(|(path, version)| delete(client, path, version, purge));
+pub async fn delete_all(client: &Client, files: Vec<(String, u64)>, removal: Removal) -> Vec<FileFailure> {
+    let deleting = stream::iter(files).map(|(path, version)| delete(client, path, version, removal));
     let failures: Vec<Option<FileFailure>> = deleting.buffered(CONCURRENT_DELETES).collect().await;
     failures.into_iter().flatten().collect()
 }
 
-async fn delete(client: &Client, path: String, version: u64, purge: bool) -> Option<FileFailure> {
+async fn delete(client: &Client, path: String, version: u64, removal: Removal) -> Option<FileFailure> {
     let condition = Condition { if_version: Some(version), ..Condition::default() };
-    let error = client.delete(path.clone(), condition, purge).await.err()?;
-    Some(FileFailure::new(path, error))
+    let removed = match removal {
+        Removal::Delete => client.delete(path.clone(), condition, false).await,
+        Removal::Purge => client.purge_deleted(&path, version).await,
+    };
+    Some(FileFailure::new(path, removed.err()?))
 }
 
 fn folder(path: &str) -> Result<(String, &str)> {

@@ -1,5 +1,5 @@
 // What operations need to know of files, folders and buckets.
-import { call, hasCode, ignoring, request } from "../../lib/api.js";
+import { call, hasCode, ignoring } from "../../lib/api.js";
 import { duration } from "../../lib/format.js";
 import { bucketOf, keyOf } from "../../lib/route.js";
 
@@ -9,12 +9,10 @@ export const isTransient = (error) => hasCode(error, "unavailable", "timeout", "
 /** @param {string} path @param {dfs.Methods["List"][0]} query */
 export const list = (path, query) => call("List", { ...query, bucket: bucketOf(path), prefix: keyOf(path) });
 
-/** By the gateway's clock, because the browser's may be wrong. @param {string} folder @returns {Promise<import("./plan.js").Moment>} */
+/** @param {string} folder @returns {Promise<import("./plan.js").Moment>} */
 export async function momentIn(folder) {
-  const body = JSON.stringify({ bucket: bucketOf(folder), prefix: keyOf(folder), limit: 1 });
-  const response = await request("/api/List", { method: "POST", body });
-  const unixMs = Date.parse(response.headers.get("date") ?? "") || Date.now();
-  return { position: (await response.json()).position, unixMs };
+  const { position } = await list(folder, { limit: 1 });
+  return { position };
 }
 
 /** Null if there is none. @param {string} path @param {string} [version] */

@@ -21,7 +21,7 @@
 
 /** @typedef {"both" | "replace" | "skip"} OnTaken */
 
-/** @typedef {{position: string, unixMs: number}} Moment */
+/** In the cluster's log. @typedef {{position: string}} Moment */
 
 /**
  * All files below a folder, as they are when their turn comes.
@@ -59,12 +59,9 @@
 /** An empty file with a folder's own name keeps that folder in existence. @param {{from: string, size?: string}} file */
 export const isMarker = ({ from, size = "0" }) => from.endsWith("/") && size === "0";
 
-/** The gateway's clock is not that of the metadata servers. */
-const CLOCK_SKEW_MS = 60_000;
-
-/** A renamed file can keep its version, and then only its time tells. @type {(file: dfs.FileInfo, moment: Moment) => boolean} */
-export const isLater = ({ version, updatedUnixMs }, { position, unixMs }) =>
-  BigInt(version) > BigInt(position) || Number(updatedUnixMs) > unixMs + CLOCK_SKEW_MS;
+/** A renamed file can keep its version. @type {(file: dfs.FileInfo, moment: Moment) => boolean} */
+export const isLater = ({ version, arrivedPosition }, { position }) =>
+  BigInt(version) > BigInt(position) || BigInt(arrivedPosition) > BigInt(position);
 
 /** @param {Item} item */
 export function pathOf(item) {

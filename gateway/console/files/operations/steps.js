@@ -28,9 +28,7 @@ export async function perform(step, before) {
     case "delete":
       return (await call("Delete", { file: { path: from }, ifVersion: version })).version;
     case "purge":
-      // To the server, all delete markers have version 0.
-      if ((await head(from))?.version !== version) throw changed();
-      return (await call("Delete", { file: { path: from }, purge: true, ifVersion: "0" })).version;
+      return (await call("PurgeDeleted", { path: from, version })).version;
     case "restore": {
       const deletion = { firstVersion: version, lastVersion: version };
       const { restored, failed } = await call("RestorePath", { path: from, deletion });
