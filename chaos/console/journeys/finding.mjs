@@ -55,6 +55,13 @@ async function press(page, ...keys) {
   for (const key of keys) await page.keyboard.press(key);
 }
 
+/** The second half of a double click, whose first half has put this element under the pointer. */
+async function clickAgain(page, locator) {
+  await locator.hover();
+  await page.mouse.down({ clickCount: 2 });
+  await page.mouse.up({ clickCount: 2 });
+}
+
 /** The labels of a menu. */
 async function offered(page, name) {
   await button(page, name).click();
@@ -415,5 +422,122 @@ await journey({
       page.evaluate(async (url) => (await fetch(url)).status, `/thumbnail?${new URLSearchParams({ path, version })}`);
     assert.equal(await status(ann), 200);
     assert([403, 404].includes(await status(jonas)));
+  },
+
+  async "setup: a folder for slips of the hand"() {
+    await putFiles("/team/Slips/", { "outer/inner/deep.txt": "x", "x.txt": "x", "y.txt": "y", "z.txt": "z" });
+  },
+
+  async "a double click on a folder goes one level down, also in the folder picker"() {
+    await open(bob, "team/Slips/", "x.txt");
+    await link(bob, "outer").click();
+    await clickAgain(bob, link(bob, "inner"));
+    assert.equal(await bob.evaluate("location.hash"), "#/files/team/Slips/outer/");
+    await open(bob, "team/Slips/", "x.txt");
+    await bob.getByLabel("Select x.txt").check();
+    await button(selection(bob), "Move").click();
+    const picker = bob.getByRole("dialog");
+    await button(picker, "outer").click();
+    await clickAgain(bob, button(picker, "inner"));
+    assert.equal((await picker.locator("[aria-current=location]").textContent()).trim(), "outer");
+    await button(picker, "Cancel").click();
+  },
+
+  async "a menu outside of the selection takes the selection with it"() {
+    await open(bob, "team/Slips/", "x.txt");
+    await bob.getByLabel("Select x.txt").check();
+    await link(bob, "z.txt").click({ button: "right" });
+    await menuItem(bob, "Delete").waitFor();
+    assert.deepEqual(await selected(bob), ["z.txt"]);
+    await press(bob, "Escape");
+    await bob.getByRole("grid").press("ArrowUp");
+    await press(bob, "ContextMenu");
+    await menuItem(bob, "Delete").waitFor();
+    assert.deepEqual(await selected(bob), ["y.txt"]);
+    await press(bob, "Escape");
+  },
+
+  async "Delete names its files, and a late question does not replace that of a newer selection"() {
+    await open(bob, "team/Slips/", "x.txt");
+    const { promise: held, resolve: hold } = Promise.withResolvers();
+    await bob.route("**/api/GetBucket", (route) => hold(route), { times: 1 });
+    for (const name of ["x.txt", "y.txt"]) await bob.getByLabel(`Select ${name}`).check();
+    await press(bob, "Delete");
+    const late = await held;
+    await bob.getByLabel("Select x.txt").uncheck();
+    await bob.getByLabel("Select z.txt").check();
+    await press(bob, "Delete");
+    await sees(bob.getByRole("dialog"), "y.txt, z.txt");
+    await late.continue();
+    await (await late.request().response()).finished();
+    await api(bob, "WhoAmI", {});
+    assert.match(await bob.getByRole("dialog").innerText(), /y\.txt, z\.txt/);
+    await submit(bob, "Cancel");
+  },
+
+  async "an Enter that is held chooses nothing in the menu or dialog that it has opened"() {
+    await open(bob, "team/Slips/", "x.txt");
+    await button(bob, "More").focus();
+    for (const opened of [menuItem(bob, "New folder"), bob.getByRole("dialog")]) {
+      await bob.keyboard.down("Enter");
+      await opened.waitFor();
+      // It would create a folder.
+      await bob.keyboard.insertText("held");
+      await bob.keyboard.down("Enter");
+      await bob.keyboard.up("Enter");
+      assert(await opened.isVisible());
+    }
+    assert.equal(await button(bob, "Create").getAttribute("aria-disabled"), "false");
+    await submit(bob, "Cancel");
+  },
+
+  async "Go to name shows the file of that name too"() {
+    await open(bob, "team/Slips/?after=y.txt", "z.txt");
+    assert.deepEqual(await names(bob), ["y.txt", "z.txt"]);
+  },
+
+  async "the photo in the viewer cannot be dropped on its folder as an upload"() {
+    await visit(bob, `files/team/Photos/?open=${photoName(1)}`);
+    assert.equal(await viewerOf(bob).locator(".media img").getAttribute("draggable"), "false");
+  },
+
+  async "the error of a form is scrolled into view above a phone's keyboard"() {
+    await visit(bob, "buckets");
+    await button(bob, "New bucket").click();
+    await bob.setViewportSize({ ...PHONE, height: 220 });
+    await bob.getByRole("dialog").getByLabel("Name").fill("team");
+    await press(bob, "Enter");
+    await sees(bob, "The name team is taken");
+    const [dialog, error] = [bob.getByRole("dialog"), bob.getByRole("dialog").getByRole("alert")];
+    const bottom = (locator) => locator.evaluate((element) => element.getBoundingClientRect().bottom);
+    assert((await bottom(error)) <= (await bottom(dialog)));
+    await bob.setViewportSize(DESKTOP);
+    await submit(bob, "Cancel");
+  },
+
+  async "a question ends with its session, and all tabs follow a logout and the next login"() {
+    const page = await newPage(origin);
+    await logIn(page, "bob");
+    await button(page, "Log out").waitFor();
+    await open(page, "team/Slips/", "x.txt");
+    await page.getByLabel("Select x.txt").check();
+    await press(page, "Delete");
+    await page.getByRole("dialog").waitFor();
+    await page.context().clearCookies();
+    await assert.rejects(api(page, "WhoAmI", {}));
+    await logIn(page, "bob");
+    await link(page, "x.txt").waitFor();
+    assert.equal(await page.getByRole("dialog").count(), 0);
+
+    // This view asks the server nothing by itself.
+    const other = await page.context().newPage();
+    await visit(other, "nothing");
+    await sees(other.locator(".account"), "bob");
+    await button(page, "Log out").click();
+    await sees(other, "Your session has ended");
+    await page.waitForURL(`${origin}/`);
+    await logIn(page, "carla");
+    await sees(other.locator(".account"), "carla");
+    await page.context().close();
   },
 });
