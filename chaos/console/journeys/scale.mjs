@@ -14,6 +14,8 @@ for (let first = 0; first < KEYS; first += BATCH) {
   for (let n = first; n < Math.min(KEYS, first + BATCH); n++) localFile(`keys/${name(n)}`, "");
   await dfsctl("put", "-q", "-r", "keys", "dfs://large/");
   rmSync("keys", { recursive: true });
+  // Each key is a put of its own, so a large run spends nearly all of its time here.
+  console.log(`  ${process.uptime().toFixed(0).padStart(3)} s  ${Math.min(KEYS, first + BATCH)} keys are stored`);
 }
 
 /** The page's clock when its first row shows this key. */
@@ -21,6 +23,10 @@ async function shownAt(n) {
   const shown = (key) => document.querySelector(".list-row")?.textContent.includes(key) && performance.now();
   return (await page.waitForFunction(shown, name(n))).jsonValue();
 }
+
+/** The `limit` of each listing that the page has asked for. */
+const limits = [];
+page.on("request", (request) => request.url().endsWith("/api/List") && limits.push(request.postDataJSON().limit));
 
 await journey({
   async "the first rows appear"() {
@@ -30,13 +36,18 @@ await journey({
   },
 
   async "the folder is loaded whole, or says that it is too large"() {
-    if (KEYS > 10_001) return sees(page, "are shown in pages");
+    if (KEYS > 10_001) {
+      await sees(page, "are shown in pages");
+      const asked = limits.reduce((total, limit) => total + limit, 0);
+      console.log(`${limits.length} listings asked for ${asked} entries`);
+      return assert.ok(asked < 12_000);
+    }
     await sees(page, `${KEYS.toLocaleString("en")} files`);
     await page.keyboard.press("End");
     await link(page, name(KEYS - 1)).waitFor();
   },
 
-  async "a jump shows the keys after a name, and the page stays small"() {
+  async "a jump shows the keys from a name on, and the page stays small"() {
     await visit(page, "files/large/keys/?after=key");
     const times = [];
     for (let jump = 1; jump <= JUMPS; jump++) {
@@ -44,7 +55,7 @@ await journey({
       await page.evaluate("scrollTo(0, 0)");
       const began = await page.evaluate("performance.now()");
       await page.locator("[aria-label='Go to name']").fill(name(n));
-      times.push(Math.round((await shownAt(n + 1)) - began));
+      times.push(Math.round((await shownAt(n)) - began));
       assert.ok((await page.locator(".list-row").count()) <= 200);
     }
     times.sort((one, other) => one - other);
