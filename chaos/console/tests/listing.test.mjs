@@ -38,6 +38,7 @@ test("typing finds the next name that begins so", () => {
     [0, "x", -1],
   ])
     assert.equal(typeAhead(rows, from, typed), found, typed);
+  assert.equal(typeAhead([{ path: "e", name: "E\u0301cole" }], -1, "\u00e9"), 0);
 });
 
 test("what people type becomes a valid name of a bucket", () => {
