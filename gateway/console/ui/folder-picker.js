@@ -98,9 +98,9 @@ function FolderPicker({ action, start, refuse, note, answer }) {
     <button type="button" aria-current=${path === folder && "location"} onClick=${() => go(path)}>
       ${path === TOP ? "All files" : userText(nameOf(path))}
     </button>`;
-  /** @param {string} path */
+  /** The second half of a double click would hit a row of the folder that the first has opened. @param {string} path */
   const row = (path) => html`
-    <button type="button" class="entry" key=${path} onClick=${() => go(path)}>
+    <button type="button" class="entry" key=${path} onClick=${(/** @type {MouseEvent} */ { detail }) => detail < 2 && go(path)}>
       ${fileIcon(path)}${userText(path.slice(folder.length, -1) || "/")}${icon("chevron-right")}
     </button>`;
   const list = hasCode(loaded.error, "permission_denied", "bucket_not_found")

@@ -56,7 +56,7 @@ function onKey(event, items, close) {
   if (event.ctrlKey || event.metaKey || event.altKey) return;
   event.preventDefault();
   if (key === "Escape") return close();
-  if (key === "Enter" || key === " ") return items[at]?.click();
+  if (key === "Enter" || key === " ") return event.repeat ? undefined : items[at]?.click();
   const step = { ArrowDown: (at + 1) % items.length, ArrowUp: Math.max(at, 0) - 1, Home: 0, End: -1 }[key];
   if (step !== undefined) return items.at(step)?.focus();
   if (key.length > 1) return;

@@ -100,6 +100,11 @@ export const copyField = (label, value) => html`
     ${button("Copy", () => report(navigator.clipboard.writeText(value), "Copied"))}
   </div>`;
 
+/** The key that has opened a dialog must not answer it too. @param {KeyboardEvent} event */
+function ignoreHeldEnter(event) {
+  if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+}
+
 export function Overlays() {
   const [open, said] = [useStore(dialog), useStore(message)];
   const element = useRef(/** @type {HTMLDialogElement | null} */ (null));
@@ -107,12 +112,15 @@ export function Overlays() {
     element.current?.close();
     if (open) element.current?.showModal();
   }, [open]);
+  // When the session ends, nobody waits for the answer any more.
+  useLayoutEffect(() => closeDialog, []);
   const dismiss = iconButton("close", "Dismiss", () => message.set(null));
   const action = said?.action && button(said.action.label, runAction, { kind: "quiet" });
   // Nothing outside of a modal dialog can be read or clicked.
   const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.failed ? "bad" : "ok", said.text, action, dismiss)}</div>`;
   return html`
-    <dialog ref=${element} class=${open?.wide ? "large" : undefined} aria-labelledby="dialog-title" onCancel=${closeDialog}>
+    <dialog ref=${element} class=${open?.wide ? "large" : undefined} aria-labelledby="dialog-title" onCancel=${closeDialog}
+      onKeyDown=${ignoreHeldEnter}>
       ${
         open &&
         html`

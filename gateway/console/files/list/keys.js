@@ -74,6 +74,7 @@ export function useListKeys(current) {
       if (!event.repeat) list.act(key);
     } else if (key === "Enter" || (key === " " && !typed)) {
       if (index < 0 || target.matches("a, button, input")) return;
+      if (event.repeat) return event.preventDefault();
       if (key === "Enter") list.open(entries[index]);
       else select(shiftKey ? extended(selection, entries, index) : toggled(selection, entries[index].path));
     } else if (key.length === 1 && key !== "/") {

@@ -103,7 +103,11 @@ export function EntryList({ route, entries: listed, rights, extent, marksOf, not
     const at = target.closest("[data-index]")?.getAttribute("data-index");
     if (at) handle(event, Number(at), target);
   };
+  // The first half of a double click may have opened this folder. The second half is not meant for its rows.
+  const wasClicked = useRef(false);
   const onClick = onRow((/** @type {MouseEvent} */ event, at, target) => {
+    wasClicked.current ||= event.detail < 2;
+    if (!wasClicked.current) return event.preventDefault();
     const { path } = entries[at];
     const isToggle = event.ctrlKey || event.metaKey || Boolean(target.closest(".cell-tick"));
     if (target.closest("button, .list-note")) return select(movedTo(selection, path));
@@ -114,9 +118,14 @@ export function EntryList({ route, entries: listed, rights, extent, marksOf, not
     else select(isLink ? movedTo(selection, path) : only(path));
     focus();
   });
-  const onDblClick = onRow((_, at, target) => target.closest("a, button, .cell-tick") || open(entries[at]));
+  const onDblClick = onRow((_, at, target) => {
+    if (wasClicked.current && !target.closest("a, button, .cell-tick")) open(entries[at]);
+  });
+  /** No rows stay selected that the menu does not act on. @param {Entry} entry */
+  const aimAt = ({ path }) =>
+    select(chosen.length && !selection.paths.has(path) ? only(path) : movedTo(selection, path));
   const onRowMenu = onRow((/** @type {MouseEvent} */ event, at) => {
-    select(movedTo(selection, entries[at].path));
+    aimAt(entries[at]);
     contextMenu(event, "Actions", menuOf(entries[at]));
   });
   /** The menu key fires it at the list. @param {MouseEvent} event */
@@ -124,6 +133,7 @@ export function EntryList({ route, entries: listed, rights, extent, marksOf, not
     const list = element.current;
     if (!list || event.target !== list || index < 0) return onRowMenu(event);
     event.preventDefault();
+    aimAt(entries[index]);
     reveal(rows(), geometry, index);
     const name = list.querySelector(`#${CURSOR_ID} .cell-name`);
     openMenu("Actions", menuOf(entries[index]), list, name?.getBoundingClientRect());
