@@ -67,13 +67,22 @@ async function refreshed(path, before, signal) {
   return readWhole(path, signal);
 }
 
+/** A listing begins after a name, and the one who types a whole name wants to see it. @param {string} name */
+function justBefore(name) {
+  const points = [...name];
+  const last = points.pop()?.codePointAt(0) ?? 0;
+  // Surrogates are no characters.
+  const previous = last === 0xe000 ? 0xd7ff : Math.max(0, last - 1);
+  return points.join("") + String.fromCodePoint(previous, 0x10ffff);
+}
+
 /**
  * `extent`: "whole", "loading" (the rest is on its way), or "page" (of a folder that is too large, in the server's order).
  * @param {string} path
  * @param {{cursor?: string, after?: string}} start
  */
 export function useContents(path, { cursor, after }) {
-  const request = { delimiter: "/", limit: PAGE_ENTRIES, cursor, startAfter: after && keyOf(path) + after };
+  const request = { delimiter: "/", limit: PAGE_ENTRIES, cursor, startAfter: after && keyOf(path) + justBefore(after) };
   const page = useLoad((signal) => listPage(path, request, signal), [request]);
   const [isLarge, setLarge] = useState(() => lastLarge.path === path && Date.now() - lastLarge.at < LARGE_MS);
   const hasMore = Boolean(page.data?.cursor);

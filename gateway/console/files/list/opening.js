@@ -59,12 +59,14 @@ export function useOpening({ view, path, query }, entries, rights, isLoading, on
     if (index >= 0) {
       state.current.lastIndex = index;
       onShown(opened);
+    } else if (isLoading) {
+      // It may be among the rest.
     } else if (lastIndex >= 0) {
       // It was deleted or moved, so its neighbor follows.
       const next = Math.min(lastIndex, entries.length - 1);
       if (entries[next].isFolder) close();
       else onIndex(next);
-    } else if (!isLoading) replaceRoute(href("file", opened));
+    } else replaceRoute(href("file", opened));
   }, [opened, index, isLoading]);
   const actions = (/** @type {Entry} */ entry) => viewerActions(entry, rights);
   return {

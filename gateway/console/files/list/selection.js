@@ -1,4 +1,5 @@
 // What is selected in a list, and where its keyboard cursor is. Both go by path, because rows come and go.
+import { folded } from "../operations/names.js";
 
 /** @typedef {{path: string, name: string}[]} Rows */
 /**
@@ -43,7 +44,7 @@ export const typeAhead = (rows, from, typed) => {
   const find = (text, start) => {
     for (let step = 0; step < rows.length; step++) {
       const index = (Math.max(0, start) + step) % rows.length;
-      if (rows[index].name.toLowerCase().startsWith(text.toLowerCase())) return index;
+      if (folded(rows[index].name).startsWith(folded(text))) return index;
     }
     return -1;
   };
