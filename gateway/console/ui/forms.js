@@ -1,6 +1,6 @@
 // Forms keep what was typed when they fail, and say why.
 import { h } from "preact";
-import { useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { reloadViews } from "../lib/state.js";
@@ -17,9 +17,20 @@ import { button, notice } from "./widgets.js";
  * @property {boolean} [inline]
  */
 
+/** Room for the buttons, and for the navigation that covers the edge of a phone's screen. */
+const ERROR_MARGIN = "72px";
+
 /** @param {FormOptions} options */
 function Form({ action, fields, submit, cancel, danger, inline }) {
-  const [{ busy, error }, setState] = useState({ busy: false, error: "" });
+  const [state, setState] = useState({ busy: false, error: "" });
+  const { busy, error } = state;
+  const buttons = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => {
+    const message = buttons.current?.previousElementSibling;
+    if (!error || !(message instanceof HTMLElement)) return;
+    message.style.scrollMarginBlock = ERROR_MARGIN;
+    message.scrollIntoView({ block: "nearest" });
+  }, [state]);
   /** @param {SubmitEvent & {target: HTMLFormElement}} event */
   const onSubmit = async (event) => {
     event.preventDefault();
@@ -36,7 +47,7 @@ function Form({ action, fields, submit, cancel, danger, inline }) {
   return html`
     <form class=${inline ? "inline" : "stack"} onSubmit=${onSubmit}>
       ${fields}${error && notice("bad", error)}
-      <div class="row end">
+      <div class="row end" ref=${buttons}>
         ${cancel && button("Cancel", cancel)}
         <button class="button ${danger ? "danger" : inline ? "" : "primary"}" aria-disabled=${busy}>${action}</button>
       </div>
