@@ -1,11 +1,12 @@
 // What can be done with files and folders. Each action asks its questions, and then hands a plan to operations/run.js.
 import { account, hasCode } from "../lib/api.js";
-import { errorText, plural } from "../lib/format.js";
+import { count, errorText, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href, nameOf, parentOf } from "../lib/route.js";
 import { pickFolder } from "../ui/folder-picker.js";
 import { field } from "../ui/forms.js";
 import { formDialog, toast } from "../ui/overlays.js";
+import { userText } from "../ui/widgets.js";
 import { askForm, confirm } from "./operations/ask.js";
 import { acceptsReaders } from "./operations/audience.js";
 import { Neighbors, resolveCollisions } from "./operations/collisions.js";
@@ -158,17 +159,30 @@ export const move = async (entries, toFolder) => Boolean(await send("move", entr
 /** @param {Entry[]} entries */
 export const copy = async (entries) => Boolean(await send("copy", entries).catch(reportFailure));
 
+const MAX_NAMED = 5;
+
+/** Selected rows can be far out of sight. @param {Entry[]} entries */
+function firstNames(entries) {
+  const names = entries.slice(0, MAX_NAMED).map(({ name }, index) => [index > 0 && ", ", userText(name)]);
+  return html`<p>${names}${entries.length > MAX_NAMED && ` and ${count(entries.length - MAX_NAMED)} more`}</p>`;
+}
+
+let removals = 0;
+
 /** Whether all are deleted. @param {Entry[]} selection */
 export async function remove(selection) {
   const entries = outermost(selection);
   if (!entries.length) return false;
   const folder = entries.find(({ isFolder }) => isFolder)?.path;
+  const [own, place] = [++removals, location.hash];
   const [{ isFinal, onDelete }, agreed] = await Promise.all([
     termsOf(parentOf(entries[0].path)),
     folder ? momentIn(folder).catch(reportFailure) : undefined,
   ]);
-  if (agreed === null) return false;
+  // A late question would be taken for one about what the user sees now.
+  if (agreed === null || own !== removals || place !== location.hash) return false;
   const effect = [
+    entries.length > 1 && firstNames(entries),
     html`<p>${folder && "A folder is deleted with everything in it. "}${onDelete}</p>`,
     linksNote(entries),
   ];

@@ -45,7 +45,8 @@ export function ImagePreview(props) {
   };
   return html`
     <div ref=${frame} class="media ${isZoomed ? "zoomed scrolls" : ""}" tabindex=${isZoomed ? 0 : undefined} aria-busy=${loaded !== src}>
-      <img key=${key} src=${src} alt=${shown(entry.name)} onLoad=${() => setLoaded(src)} onError=${onError} onDblClick=${zoom} />
+      <img key=${key} src=${src} alt=${shown(entry.name)} draggable=${false}
+        onLoad=${() => setLoaded(src)} onError=${onError} onDblClick=${zoom} />
     </div>
     <div class="preview-tools">${iconButton(isZoomed ? "zoom-out" : "zoom-in", isZoomed ? "Fit to the window" : "Actual size", zoom)}</div>`;
 }
