@@ -11,9 +11,18 @@ const MIN_PASSWORD_LENGTH = 12;
 
 let formerUser = "";
 
+/** All tabs have the same cookies. A message says whose they are now, and is empty after a logout. */
+const otherTabs = new BroadcastChannel("account");
+otherTabs.onmessage = ({ data }) => {
+  if (!formerUser || data === formerUser) return;
+  account.set(null);
+  if (data) location.reload();
+};
+
 /** Drafts and uploads outlast an expired session, but never pass to another user. */
 export async function enter() {
   const user = await call("WhoAmI", {});
+  otherTabs.postMessage(user.principalId);
   if (formerUser && formerUser !== user.principalId) return location.reload();
   formerUser = user.principalId;
   account.set(user);
@@ -21,6 +30,7 @@ export async function enter() {
 
 export async function logOut() {
   await request("/session/logout", { method: "POST", body: "{}" }).catch(ignoring("unauthenticated"));
+  otherTabs.postMessage("");
   location.assign("/");
 }
 
