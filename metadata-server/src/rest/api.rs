@@ -14,8 +14,8 @@ use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
 use super::{
-    Rest, buckets, changes, cluster, docs, files, folders, guard, links, login, quotas, uploads, users,
-    workers,
+    Rest, buckets, changes, cluster, docs, files, folders, guard, links, login, quotas, sharing, uploads,
+    users, workers,
 };
 
 const INTRODUCTION: &str = "\
@@ -100,6 +100,9 @@ pub(super) fn parts() -> Parts {
         .routes(routes!(users::share_bucket))
         .routes(routes!(links::list_links, links::create_link))
         .routes(routes!(links::remove_link))
+        .routes(routes!(sharing::list_folder_grants, sharing::share_folder))
+        .routes(routes!(sharing::create_upload_link))
+        .routes(routes!(sharing::invite_user))
         .routes(routes!(quotas::set_bucket_quota))
         .routes(routes!(quotas::set_user_quota))
         .routes(routes!(login::log_out))

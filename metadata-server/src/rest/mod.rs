@@ -6,7 +6,7 @@
 //! - [`guard`]: checks that every request passes before a handler sees it.
 //! - [`shapes`]: the JSON. [`problems`]: which errors each route can answer. [`asked`]: what a handler takes from a
 //!   request; [`input`]: query strings and bodies. [`conditional`]: etags.
-//! - `files`, `uploads`, `buckets`, `links`, `users`, `quotas`, `login`, `cluster`: the handlers, by area.
+//! - `files`, `uploads`, `buckets`, `links`, `sharing`, `users`, `quotas`, `login`, `cluster`: the handlers, by area.
 
 mod api;
 mod asked;
@@ -26,6 +26,7 @@ pub mod openapi_markdown;
 mod problems;
 mod quotas;
 mod shapes;
+mod sharing;
 mod uploads;
 mod users;
 mod workers;

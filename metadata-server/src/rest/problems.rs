@@ -132,6 +132,10 @@ sets! {
     OfKeyCreate: true, CHANGES, [InvalidName, PrincipalNotFound, BucketNotFound, AlreadyExists, NotFound, FailedPrecondition];
     OfKeyRevoke: false, CHANGES, [NotFound, FailedPrecondition];
     OfLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded];
+    OfUploadLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded,
+        Unimplemented];
+    OfGrantLook: false, &[], [InvalidName, BucketNotFound, NotFound, Unimplemented];
+    OfInvite: true, CHANGES, [InvalidName, PrincipalNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded, Unimplemented];
     OfLinkRemove: false, CHANGES, [NotFound, FailedPrecondition];
     /// For callers without a credential.
     OfLogin: true, CHANGES, [FailedPrecondition];

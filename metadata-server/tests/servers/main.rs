@@ -52,6 +52,7 @@ mod reserve;
 mod rest;
 mod rest_calls;
 mod rest_docs;
+mod rest_sharing;
 mod rest_wire;
 mod restart;
 mod restart_leases;
