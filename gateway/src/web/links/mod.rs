@@ -8,7 +8,7 @@
 //! - `GET /s/SECRET?unlock`: a cookie for the password.
 //! - `PUT /s/SECRET/NAME`: a file for an upload link ([`upload`], [`reservations`]).
 //!
-//! [`asked`]: the request. [`visitor`], [`password`]: who comes, and what the link gives. [`shell`], [`facts`]: the page for
+//! [`request`]: what is asked for. [`visitor`], [`password`]: who comes, and what the link gives. [`shell`], [`facts`]: the page for
 //! browsers, and its JSON. [`pages`]: HTML without scripts, and errors. [`files`]: content. [`listed`]: what is in a folder.
 //! [`zip`]: all of it in one file, whose bytes are in `archive` and whose names in `names`.
 //!
@@ -16,13 +16,13 @@
 //! pass them on.
 
 mod archive;
-mod asked;
 mod facts;
 mod files;
 mod listed;
 mod names;
 mod pages;
 mod password;
+mod request;
 mod reservations;
 mod shell;
 mod upload;
@@ -41,10 +41,10 @@ use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use server_kit::problem;
 
-use self::asked::{Asked, View};
 use self::facts::LinkFacts;
 use self::listed::Listed;
 use self::pages::ErrorPage;
+use self::request::{LinkRequest, View};
 use self::upload::Uploads;
 use self::visitor::Visitor;
 use super::html::Line;
@@ -91,7 +91,9 @@ async fn open(State(links): State<Links>, head: Parts) -> Response {
 
 async fn receive(State(links): State<Links>, head: Parts, body: Body) -> Response {
     kept_private(match links.visit(&head).await {
-        Ok((asked, visitor)) => upload::receive(&links.uploads, &visitor, &asked, &head.headers, body).await,
+        Ok((request, visitor)) => {
+            upload::receive(&links.uploads, &visitor, &request, &head.headers, body).await
+        }
         // It comes from the page, which has a form for the password.
         Err(error) if head.headers.contains_key(ORIGIN) => error.as_text(),
         Err(error) => pages::with_challenge(error.as_text()),
@@ -108,10 +110,10 @@ fn kept_private(mut response: Response) -> Response {
 }
 
 impl Links {
-    async fn visit(&self, head: &Parts) -> Result<(Asked, Visitor), ErrorPage> {
-        let asked = Asked::read(head).ok_or_else(ErrorPage::nothing)?;
-        let visitor = Visitor::open(&self.client, head, asked.secret).await?;
-        Ok((asked, visitor))
+    async fn visit(&self, head: &Parts) -> Result<(LinkRequest, Visitor), ErrorPage> {
+        let request = LinkRequest::read(head).ok_or_else(ErrorPage::nothing)?;
+        let visitor = Visitor::open(&self.client, head, request.secret).await?;
+        Ok((request, visitor))
     }
 
     async fn answer(&self, head: Parts, view: &View) -> Answer {
@@ -122,29 +124,29 @@ impl Links {
         if *view == View::Unlock {
             return self.unlock(head).await;
         }
-        let (asked, visitor) = self.visit(&head).await?;
+        let (request, visitor) = self.visit(&head).await?;
         if let Some(allowance) = &visitor.upload {
             return match view {
-                _ if !asked.path.is_empty() || asked.zip => Err(ErrorPage::nothing()),
+                _ if !request.path.is_empty() || request.zip => Err(ErrorPage::nothing()),
                 View::Page => Ok(shell::page()),
                 View::Json => Ok(json(LinkFacts::upload(allowance))),
                 _ => Ok(pages::upload(allowance)),
             };
         }
         let key = match visitor.is_folder {
-            true => format!("{}{}", visitor.key, asked.path),
+            true => format!("{}{}", visitor.key, request.path),
             false => visitor.key.clone(),
         };
-        if asked.path.is_empty() || asked.path.ends_with('/') {
+        if request.path.is_empty() || request.path.ends_with('/') {
             return match view {
-                _ if !visitor.is_folder => about_file(&visitor, &asked, view).await,
-                _ if asked.zip => zip::answer(&visitor, &self.memory, &head.method, &key).await,
+                _ if !visitor.is_folder => about_file(&visitor, &request, view).await,
+                _ if request.zip => zip::answer(&visitor, &self.memory, &head.method, &key).await,
                 View::Page => Ok(shell::page()),
-                View::Json => LinkFacts::folder(&visitor, &asked.path, &asked.place).await.map(json),
-                _ => folder(&visitor, &asked, &key).await,
+                View::Json => LinkFacts::folder(&visitor, &request.path, &request.place).await.map(json),
+                _ => folder(&visitor, &request, &key).await,
             };
         }
-        if !visitor.is_folder && asked.path != visitor.name_of(&key) {
+        if !visitor.is_folder && request.path != visitor.name_of(&key) {
             return Err(ErrorPage::nothing());
         }
         match view {
@@ -157,9 +159,9 @@ impl Links {
     async fn unlock(&self, mut head: Parts) -> Answer {
         // The password that was typed is to be checked, whatever was unlocked before.
         head.headers.remove(COOKIE);
-        let (asked, visitor) = self.visit(&head).await?;
+        let (request, visitor) = self.visit(&head).await?;
         let mut response = (StatusCode::NO_CONTENT, [(CACHE_CONTROL, "no-store")]).into_response();
-        if let Some(cookie) = password::cookie(&head, &asked.link, &asked.secret, &visitor.unlock_token) {
+        if let Some(cookie) = password::cookie(&head, &request.link, &request.secret, &visitor.unlock_token) {
             response.headers_mut().insert(SET_COOKIE, cookie);
         }
         Ok(response)
@@ -171,7 +173,7 @@ fn json(facts: LinkFacts) -> Response {
 }
 
 /// The page of a link to one file.
-async fn about_file(visitor: &Visitor, asked: &Asked, view: &View) -> Answer {
+async fn about_file(visitor: &Visitor, request: &LinkRequest, view: &View) -> Answer {
     let info = visitor.client.stat(visitor.file(&visitor.key)).await?;
     if info.deleted {
         return Err(ErrorPage::nothing());
@@ -180,13 +182,13 @@ async fn about_file(visitor: &Visitor, asked: &Asked, view: &View) -> Answer {
     Ok(match view {
         View::Page => shell::page(),
         View::Json => json(LinkFacts::file(visitor, &info)),
-        _ => pages::file(name, info.size, &asked.href(name)),
+        _ => pages::file(name, info.size, &request.href(name)),
     })
 }
 
 /// A page without scripts, with the files and folders right in a folder.
-async fn folder(visitor: &Visitor, asked: &Asked, key: &str) -> Answer {
-    let mut listed = Listed::one_level(&visitor.client, &visitor.bucket, key, asked.place.clone());
+async fn folder(visitor: &Visitor, request: &LinkRequest, key: &str) -> Answer {
+    let mut listed = Listed::one_level(&visitor.client, &visitor.bucket, key, request.place.clone());
     let entries = listed.next().await?;
     let lines = entries.iter().filter_map(|entry| {
         let name = facts::name_in(key, entry)?;
@@ -194,9 +196,9 @@ async fn folder(visitor: &Visitor, asked: &Asked, key: &str) -> Answer {
             Kind::File(info) => Some(info.size),
             Kind::CommonPrefix(_) => None,
         };
-        Some(Line { name: name.to_owned(), href: asked.href(&format!("{}{name}", asked.path)), size })
+        Some(Line { name: name.to_owned(), href: request.href(&format!("{}{name}", request.path)), size })
     });
-    let here = asked.href(&asked.path);
+    let here = request.href(&request.path);
     let more = format!("{here}?page={}", percent::encode(listed.place(), true));
     let more = (!listed.place().is_empty()).then_some(more.as_str());
     let lines: Vec<_> = lines.collect();

@@ -11,7 +11,7 @@ use dfs_types::path::{FILE_NAME_RULE, check_file_name};
 use http::header::{CACHE_CONTROL, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, StatusCode};
 
-use super::asked::Asked;
+use super::request::LinkRequest;
 use super::reservations::Reservations;
 use super::visitor::Visitor;
 use crate::Gateway;
@@ -39,11 +39,11 @@ impl Uploads {
 pub async fn receive(
     uploads: &Uploads,
     visitor: &Visitor,
-    asked: &Asked,
+    request: &LinkRequest,
     headers: &HeaderMap,
     body: Body,
 ) -> Response {
-    let (status, text) = match put(uploads, visitor, asked, headers, body).await {
+    let (status, text) = match put(uploads, visitor, request, headers, body).await {
         Ok(()) => return StatusCode::CREATED.into_response(),
         Err(fault) => refusal(&fault),
     };
@@ -57,13 +57,13 @@ pub async fn receive(
 async fn put(
     Uploads { gateway, reservations }: &Uploads,
     visitor: &Visitor,
-    asked: &Asked,
+    request: &LinkRequest,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(), Fault> {
     let allowance =
         visitor.upload.ok_or_else(|| DfsError::new(ErrorCode::NotFound, "this link only reads"))?;
-    let name = &asked.path;
+    let name = &request.path;
     check_file_name(name)?;
     let incoming = Incoming::plain(headers, body)?;
     let length = incoming.length().ok_or(Fault::NoLength)?;
@@ -73,7 +73,7 @@ async fn put(
     // The rest of an interrupted upload must not be stored as if it were the file.
     ranges::check_whole(headers, Some(length))?;
     let _reservation = reservations
-        .reserve(asked.secret, length, &allowance)
+        .reserve(request.secret, length, &allowance)
         .ok_or_else(|| DfsError::new(ErrorCode::Overloaded, "other uploads may fill the link"))?;
     let path = format!("/{}/{}{name}", visitor.bucket, visitor.key);
     store::put(gateway, &visitor.client, &path, incoming, &Claims::default(), PutOptions::default()).await?;

@@ -51,7 +51,7 @@ impl View {
     }
 }
 
-pub struct Asked {
+pub struct LinkRequest {
     /// The path of the link itself: `/s/SECRET`.
     pub link: String,
     pub secret: [u8; 16],
@@ -62,7 +62,7 @@ pub struct Asked {
     pub place: String,
 }
 
-impl Asked {
+impl LinkRequest {
     /// None: no link looks like this.
     pub fn read(head: &Parts) -> Option<Self> {
         let rest = head.uri.path().strip_prefix("/s/")?;
@@ -102,13 +102,13 @@ mod tests {
 
     #[test]
     fn a_link_has_a_secret_and_perhaps_a_path() {
-        let read = |target: &str| Asked::read(&head(target, &[]));
+        let read = |target: &str| LinkRequest::read(&head(target, &[]));
         let link = format!("/s/{}", "ab".repeat(16));
-        let asked = read(&format!("{link}?utm_source=mail&x=%zz")).unwrap();
-        assert_eq!((asked.secret, asked.path.as_str(), asked.zip), ([0xab; 16], "", false));
-        let asked = read(&format!("{link}/a%20b/c?zip&page=x")).unwrap();
-        assert_eq!((asked.path.as_str(), asked.zip, asked.place.as_str()), ("a b/c", true, "x"));
-        assert_eq!(asked.href("a b/"), format!("{link}/a%20b/"));
+        let request = read(&format!("{link}?utm_source=mail&x=%zz")).unwrap();
+        assert_eq!((request.secret, request.path.as_str(), request.zip), ([0xab; 16], "", false));
+        let request = read(&format!("{link}/a%20b/c?zip&page=x")).unwrap();
+        assert_eq!((request.path.as_str(), request.zip, request.place.as_str()), ("a b/c", true, "x"));
+        assert_eq!(request.href("a b/"), format!("{link}/a%20b/"));
         for bad in ["/s/ab", &link[..link.len() - 1], &format!("{link}/%ff"), "/x/"] {
             assert!(read(bad).is_none(), "{bad}");
         }
