@@ -80,6 +80,8 @@ pub struct State {
     pub links: BTreeMap<Bytes, Link>,
     /// Makes all of them upload links.
     pub link_allowance: Option<UploadAllowance>,
+    /// When all of them say that they expire. 0: never.
+    pub links_expire_unix_ms: u64,
     pub published: Vec<Published>,
     /// A file that nobody may publish.
     pub stays_private: String,

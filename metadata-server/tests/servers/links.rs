@@ -121,6 +121,21 @@ async fn a_link_opens_one_folder_until_it_is_taken_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_link_tells_its_expiry_only_to_those_who_open_it() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let (lasting, _) = share(&mut ann, of("/photos/a")).await;
+    assert_eq!(open(&server, &lasting, "").await.expires_unix_ms, 0);
+    let wanted =
+        v1::CreateLinkRequest { password: "sesame".into(), lifetime_ms: 3_600_000, ..of("/photos/sub/") };
+    let (secret, link) = share(&mut ann, wanted).await;
+    assert_eq!(open(&server, &secret, "").await.expires_unix_ms, 0);
+    let told = open(&server, &secret, "sesame").await.expires_unix_ms;
+    assert!(told != 0 && told.abs_diff(link.expires_unix_ms) < 60_000, "{told} {link:?}");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn passwords_and_limits_hold() {
     let server = TestServer::start().await;
     let mut ann = ann(&server).await;

@@ -111,6 +111,7 @@ impl Gateway for Service {
             key: link.key.clone(),
             folder: link.key.is_empty() || link.key.ends_with('/'),
             limited: link.limit.is_some(),
+            expires_unix_ms: world.metadata.links_expire_unix_ms,
             unlock_token: if is_unlocked { Default::default() } else { token.into() },
             upload: world.metadata.link_allowance.filter(|_| request.knows_upload_links),
             ..Default::default()

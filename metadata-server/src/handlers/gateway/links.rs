@@ -124,6 +124,7 @@ impl Operations {
             limited: row.max_uses != 0,
             upload,
             unlock_token,
+            expires_unix_ms,
             ..Default::default()
         }))
     }
