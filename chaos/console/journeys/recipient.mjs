@@ -169,6 +169,16 @@ await journey({
     await check(page, "used-up");
   },
 
+  async "a link says when it expires, if it does"() {
+    const page = await recipient(await shareLink(ann, "/team/Lisbon/"));
+    await link(page, "Papers").waitFor();
+    assert.doesNotMatch(await page.locator("body").innerText(), /Link expires/);
+    for (const path of ["/team/Lisbon/", "/team/inbox/note.txt"]) {
+      await page.goto(await shareLink(ann, path, { lifetimeMs: 86_400_000 }));
+      await sees(page, /Link expires .*\d{4}/);
+    }
+  },
+
   async "a link that has ended says so"() {
     const page = await recipient(await shareLink(ann, "/team/Lisbon/"));
     await heading(page, "Lisbon");

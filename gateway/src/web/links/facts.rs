@@ -21,12 +21,14 @@ pub enum LinkFacts {
     File {
         name: String,
         limited: bool,
+        expires_at: Option<String>,
         file: SharedFile,
     },
     Folder {
         /// Of the shared folder, whichever `path` in it is listed.
         name: String,
         limited: bool,
+        expires_at: Option<String>,
         path: String,
         folders: Vec<String>,
         files: Vec<SharedFile>,
@@ -65,6 +67,7 @@ impl LinkFacts {
         Self::File {
             name: name.to_owned(),
             limited: visitor.is_limited,
+            expires_at: expiry(visitor.expires_unix_ms),
             file: SharedFile::new(visitor, name, info),
         }
     }
@@ -73,7 +76,7 @@ impl LinkFacts {
         Self::Upload {
             bytes_left: allowance.bytes_left,
             files_left: allowance.files_left,
-            expires_at: (allowance.expires_unix_ms != 0).then(|| dates::iso(allowance.expires_unix_ms)),
+            expires_at: expiry(allowance.expires_unix_ms),
         }
     }
 
@@ -107,12 +110,17 @@ impl LinkFacts {
         Ok(Self::Folder {
             name: visitor.name_of(&visitor.key).to_owned(),
             limited: visitor.is_limited,
+            expires_at: expiry(visitor.expires_unix_ms),
             path: path.to_owned(),
             folders,
             files,
             next_page: Some(listed.place().to_owned()).filter(|cursor| !cursor.is_empty()),
         })
     }
+}
+
+fn expiry(unix_ms: u64) -> Option<String> {
+    (unix_ms != 0).then(|| dates::iso(unix_ms))
 }
 
 /// The name of an entry in the folder with this prefix. None: it is the empty file that some tools keep for the folder itself.

@@ -33,6 +33,8 @@ pub struct Visitor {
     pub is_folder: bool,
     /// The link has a limit of downloads.
     pub is_limited: bool,
+    /// 0: never.
+    pub expires_unix_ms: u64,
     /// Of an upload link, whose client can read nothing.
     pub upload: Option<UploadAllowance>,
     /// For the cookie. Empty unless a password was checked.
@@ -74,6 +76,7 @@ impl Visitor {
             key: answer.key,
             is_folder: answer.folder,
             is_limited: answer.limited,
+            expires_unix_ms: answer.expires_unix_ms,
             upload: answer.upload,
             unlock_token: answer.unlock_token,
         })
