@@ -83,6 +83,7 @@ async fn a_folder_is_listed_as_json_in_bounded_pages() {
     let file = json!({ "name": "a.gif", "size": GIF.len(), "updated_at": null, "thumbnail": true });
     let want = json!({
         "kind": "folder", "name": "d", "limited": false, "path": "", "folders": ["sub"], "files": [file], "next_page": null,
+        "expires_at": null,
     });
     assert_eq!(root, want);
 
@@ -100,6 +101,17 @@ async fn a_folder_is_listed_as_json_in_bounded_pages() {
     assert_eq!((missing.status, &missing.json()["code"]), (404, &json!("not_found")));
     assert_eq!(used(&bench), 0);
     bench.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_page_of_a_file_or_folder_learns_when_the_link_expires() {
+    for key in ["d/", "d/a.gif"] {
+        let bench = bench(link(key), &[("d/a.gif", GIF)]).await;
+        bench.cluster.world.lock().metadata.links_expire_unix_ms = 4_102_444_800_000;
+        let facts = get(&bench, "?json", "").await.json();
+        assert!(facts["expires_at"].as_str().unwrap().starts_with("2100-01-01T00:00:00"), "{facts}");
+        bench.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
