@@ -106,6 +106,7 @@ await journey({
   async "versions say how long they are kept, and where"() {
     await visit(bob, "file/team/Office/Plan.txt?tab=versions");
     await sees(bob, "History goes back 1 day");
+    for (const author of ["by ann", "by bob"]) await sees(bob.locator(".versions"), author);
     await button(bob, "Restore").waitFor();
     await checkBoth(bob, "versions");
     await bob.getByRole("button", { name: "More for the version" }).last().click();

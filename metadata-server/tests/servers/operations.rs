@@ -106,7 +106,9 @@ async fn small_files_there_and_back() {
     assert_eq!((info.size, info.content_type.as_str()), (4, "text/plain"));
     assert_eq!(read_inline(&mut admin, "/photos/a b").await, b"once");
     let versions = v1::ListVersionsRequest { file: by_path("/photos/a b"), ..Default::default() };
-    assert_eq!(admin.list_versions(versions).await.unwrap().into_inner().versions.len(), 4);
+    let versions = admin.list_versions(versions).await.unwrap().into_inner().versions;
+    let authors: Vec<_> = versions.iter().map(|version| version.owner_name.as_str()).collect();
+    assert_eq!(authors, ["admin"; 4]);
     server.stop().await;
 }
 
