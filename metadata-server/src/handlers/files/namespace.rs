@@ -124,17 +124,17 @@ impl Session {
         };
         let position = view.position().0;
         let mut etags = Etags::of(self, &found.bucket);
+        let hides_users = self.viewer()?.is_stranger() || self.viewer()?.has_link();
+        let mut names = OwnerNames::new(view);
         let mut versions = Vec::with_capacity(page.len());
         let mut next = before;
         for version in &page {
             let succession = Some(query::succession(view, &found, version.version, next)?);
             next = Some(version.version);
             let sealed = version.row.as_ref().map_or(&[][..], |row| &row.sealed_etag[..]);
-            versions.push(v1::FileInfo {
-                etag: etags.open(sealed)?,
-                succession,
-                ..history_info(version, position)
-            });
+            let info = history_info(version, position);
+            let owner_name = if hides_users { String::new() } else { names.of(&info.owner)? };
+            versions.push(v1::FileInfo { etag: etags.open(sealed)?, succession, owner_name, ..info });
         }
         Ok(v1::ListVersionsResponse { versions, next_cursor, position })
     }
