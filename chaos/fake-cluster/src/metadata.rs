@@ -74,6 +74,8 @@ pub struct State {
     pub tickets: usize,
     /// How often a gateway has asked for CORS rules.
     pub cors_questions: u32,
+    /// As if the caller's token had expired during a download: `OpenRead` takes only a read ticket.
+    pub reads_need_ticket: bool,
     /// A file that is listed, and that nobody may read.
     pub forbidden: String,
     /// Share links by their secrets.

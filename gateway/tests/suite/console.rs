@@ -59,6 +59,18 @@ async fn a_part_of_a_file_is_as_inert_as_the_whole() {
     bench.stop().await;
 }
 
+/// It ran on the access token, and broke off when that expired.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_runs_on_a_read_ticket() {
+    let (bench, content) = (Bench::with_console().await, data(100_000, 1));
+    put(&bench, "film", &content).await;
+    bench.cluster.world.lock().metadata.reads_need_ticket = true;
+    let download = get(&bench, "/content?path=/bucket/film", "").await;
+    assert_eq!(download.status, 200);
+    assert_eq!(download.body, content);
+    bench.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cached_thumbnail_needs_the_right_to_read_and_follows_the_version() {
     let (bench, url) = (Bench::with_console().await, "/thumbnail?path=/bucket/a.png");

@@ -96,6 +96,11 @@ async fn a_read_ticket_reads_one_bucket_until_its_session_ends() {
     assert_eq!(zip.list(list).await.unwrap().into_inner().entries.len(), 1);
     assert!(zip.open_read(read("/photos/a")).await.is_ok());
     assert!(zip.open_read(read("/letters/a")).await.is_err());
+    let version = zip.open_read(read("/photos/a")).await.unwrap().into_inner().info.unwrap().version;
+    ann.put_inline(v1::PutInlineRequest { content: "newer".into(), ..put("photos") }).await.unwrap();
+    let mut older = read("/photos/a");
+    older.file.as_mut().unwrap().version = Some(version);
+    assert_eq!(zip.open_read(older).await.unwrap().into_inner().info.unwrap().size, 2);
     assert_eq!(code(zip.put_inline(put("photos")).await), ErrorCode::PermissionDenied);
 
     ann.logout(v1::LogoutRequest { mutation: mutation(), everywhere: false }).await.unwrap();

@@ -225,6 +225,10 @@ impl Shared {
         &self,
         request: Request<OpenReadRequest>,
     ) -> Result<Response<OpenReadResponse>, Status> {
+        let shown = request.metadata().get("authorization");
+        if self.lock().metadata.reads_need_ticket && shown.is_none_or(|shown| shown != "Bearer dfst_read") {
+            return Err(error(ErrorCode::Unauthenticated));
+        }
         let request = request.into_inner();
         let path = path_of(&request.file);
         let mut world = self.enter()?;

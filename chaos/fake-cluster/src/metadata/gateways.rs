@@ -58,6 +58,16 @@ impl Gateway for Service {
         Ok(Response::new(ReadBatchResponse { outcomes }))
     }
 
+    async fn issue_read_ticket(
+        &self,
+        _: Request<IssueReadTicketRequest>,
+    ) -> Result<Response<IssueReadTicketResponse>, Status> {
+        if !self.0.lock().metadata.reads_need_ticket {
+            return Err(Status::unimplemented(""));
+        }
+        Ok(Response::new(IssueReadTicketResponse { ticket: "dfst_read".to_owned() }))
+    }
+
     async fn find_cors(&self, request: Request<FindCorsRequest>) -> Result<Response<CorsRules>, Status> {
         let mut world = self.0.enter()?;
         world.metadata.cors_questions += 1;
@@ -129,7 +139,9 @@ impl Shared {
             let answer = self.stat(Request::new(codec::decode(read.request).unwrap())).await;
             answer.map(|answer| answer.get_ref().encode_to_vec())
         } else {
-            let answer = self.open_read(Request::new(codec::decode(read.request).unwrap())).await;
+            let mut request = Request::new(codec::decode(read.request).unwrap());
+            request.metadata_mut().insert("authorization", read.authorization.parse().unwrap());
+            let answer = self.open_read(request).await;
             answer.map(|answer| answer.get_ref().encode_to_vec())
         };
         let error = response.as_ref().err().map(|status| (&from_status(status)).into());
