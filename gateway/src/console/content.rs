@@ -16,7 +16,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::ChosenPart;
-use dfs_client::{Client, PutOptions, UploadId};
+use dfs_client::{Client, DfsError, ErrorCode, PutOptions, UploadId};
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
     VARY,
@@ -25,7 +25,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use server_kit::Problem;
+use server_kit::{Problem, bearer};
 
 use super::Console;
 use crate::content::store::{self, Claims, PartOf};
@@ -43,6 +43,16 @@ pub async fn download(State(console): State<Arc<Console>>, head: Parts) -> Resul
     let (info, mut response) = read::answer(&client, file, &head, None).await?;
     *response.headers_mut() = inert(&info.path, response.headers());
     Ok(response)
+}
+
+/// The same caller with a read ticket for the bucket, which ends with the session and not with the access token.
+pub async fn outlasting_token(client: Client, head: &Parts, bucket: &str) -> Result<Client, DfsError> {
+    match client.issue_read_ticket(bearer(&head.headers)?, bucket).await {
+        Ok(ticket) => client.acting_for(&ticket),
+        // A member of an older release.
+        Err(error) if error.code == ErrorCode::Unimplemented => Ok(client),
+        Err(error) => Err(error),
+    }
 }
 
 /// Drops all headers that the writer of the file has chosen. `guard.rs` adds the sandbox.

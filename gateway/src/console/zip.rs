@@ -12,9 +12,10 @@ use dfs_client::{Client, DfsError, ErrorCode};
 use dfs_types::path::split_path;
 use http::request::Parts;
 use quick_xml::escape::escape;
-use server_kit::{Problem, bearer};
+use server_kit::Problem;
 
 use super::Console;
+use super::content::outlasting_token;
 use crate::content::document;
 use crate::fault::Fault;
 use crate::percent;
@@ -63,15 +64,6 @@ async fn respond(
 fn error_page(error: DfsError) -> Response {
     let text = format!("<p>{}</p>", escape(html::shown(&error.message)));
     (Problem::from(error).status(), html::page("The zip cannot be made", &text)).into_response()
-}
-
-async fn outlasting_token(client: Client, head: &Parts, bucket: &str) -> Result<Client, DfsError> {
-    match client.issue_read_ticket(bearer(&head.headers)?, bucket).await {
-        Ok(ticket) => client.acting_for(&ticket),
-        // A member of an older release.
-        Err(error) if error.code == ErrorCode::Unimplemented => Ok(client),
-        Err(error) => Err(error),
-    }
 }
 
 /// Sorted, and each once.
