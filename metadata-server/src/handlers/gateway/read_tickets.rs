@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::limits::TICKET_MS;
-use dfs_types::{Actions, BucketName, DfsError, ErrorCode};
+use dfs_types::{Action, Actions, BucketName, DfsError, ErrorCode};
 
 use super::tickets;
 use crate::pipeline::{Operations, Who, auth};
@@ -23,7 +23,8 @@ impl Operations {
         let Who::Principal(principal, credential) = call.who else {
             return Err(DfsError::new(ErrorCode::PermissionDenied, "only users get read tickets"));
         };
-        let place = v1::ScopePlace { bucket, actions: Actions::READ.bits(), ..Default::default() };
+        let actions = Actions::READ.with(Action::History).bits();
+        let place = v1::ScopePlace { bucket, actions, ..Default::default() };
         let claims = v1::TicketClaims {
             principal_id: principal.to_vec().into(),
             credential_id: credential.to_vec().into(),
