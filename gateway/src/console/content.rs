@@ -4,8 +4,8 @@
 //! sandbox, and its type is `image/svg+xml` or `application/octet-stream`.
 //!
 //! Downloads come from this origin so that the cookie authorizes them: no URL holds a secret, and previews work where the
-//! browser does not trust the web port's certificate. Isolation rests on those headers, and a download can outlast its access
-//! token.
+//! browser does not trust the web port's certificate. Isolation rests on those headers. A download can outlast its access
+//! token, so it runs on a read ticket.
 
 use std::sync::Arc;
 
@@ -17,6 +17,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::ChosenPart;
 use dfs_client::{Client, DfsError, ErrorCode, PutOptions, UploadId};
+use dfs_types::path::split_path;
 use http::header::{
     ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
     VARY,
@@ -39,8 +40,17 @@ use crate::web::{at_version, query};
 pub async fn download(State(console): State<Arc<Console>>, head: Parts) -> Result<Response, Problem> {
     let (client, _) = console.caller(&head).await?;
     let [path, version] = query(&head, ["path", "version"])?;
-    let file = at_version(path.unwrap_or_default().into(), version)?;
-    let (info, mut response) = read::answer(&client, file, &head, None).await?;
+    let path = path.unwrap_or_default();
+    let (bucket, _) = split_path(&path)?;
+    let file = at_version(path.into(), version)?;
+    let with_ticket = outlasting_token(client.clone(), &head, bucket.as_str()).await?;
+    let (info, mut response) = match read::answer(&with_ticket, file.clone(), &head, None).await {
+        // A ticket is refused as in S3, which tells a foreign bucket from a missing one. The token is refused as in other calls.
+        Err(Fault::Cluster(error)) if error.code == ErrorCode::PermissionDenied => {
+            read::answer(&client, file, &head, None).await?
+        }
+        outcome => outcome?,
+    };
     *response.headers_mut() = inert(&info.path, response.headers());
     Ok(response)
 }
