@@ -18,7 +18,7 @@ test("only administrators are told commands", () => {
   for (const [message, text] of [
     [
       'bob may not write files in bucket "team": its owner can allow it with `dfsctl bucket share team bob --write`',
-      'Bob may not write files in bucket "team": ask its owner for access',
+      'bob may not write files in bucket "team": ask its owner for access',
     ],
     ["too many uploads: end some (`dfsctl upload ls` lists them)", "Too many uploads: end some"],
     ["it is too old: upgrade them all, then `dfsctl cluster raise`", "It is too old: ask an administrator"],
@@ -28,6 +28,13 @@ test("only administrators are told commands", () => {
     assert.equal(textFor("ROLE_USER", "failed_precondition", message), text);
   }
   assert.match(textFor("ROLE_ADMIN", "node_conflict", "empty it first: dfsctl node drain n1"), /dfsctl node drain n1/);
+});
+
+test("a name at the start of an error keeps its case", () => {
+  for (const message of ["m1 answers", "b-meta answers", "n.east answers", "east, west: late", "vault is damaged"])
+    assert.equal(textFor("ROLE_ADMIN", "failed_precondition", message), message);
+  for (const text of ["This is no zip", "Nothing has moved", "Too many scans", "Refused: wait", "Canceled"])
+    assert.equal(textFor("ROLE_ADMIN", "failed_precondition", text.toLowerCase()), text);
 });
 
 test("a server that is away is no os error", () => {
