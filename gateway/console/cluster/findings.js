@@ -1,5 +1,5 @@
 // The leader's findings, which are those of `dfsctl cluster check`, and what stands in their place when it does not answer.
-import { capitalized, date, errorText, plural, shown } from "../lib/format.js";
+import { capitalized, date, errorText, plural, sentenceCase, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href } from "../lib/route.js";
 import { icon } from "../ui/icons.js";
@@ -21,8 +21,7 @@ function viewLink(code) {
 
 /** @param {dfs.HealthFinding} finding */
 function item({ code, warning, message, remedy }) {
-  // That one begins with a name, which keeps its case.
-  const title = code === "maintenance" ? message : capitalized(message);
+  const title = sentenceCase(message);
   return html`
     <li>
       ${warning ? mark("warning", "Warning", "warn") : mark("alert", "Problem", "bad")}

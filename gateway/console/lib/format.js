@@ -39,6 +39,16 @@ export const date = (unixMs) => (Number(unixMs) ? DATE.format(Number(unixMs)) : 
 /** @param {string} text */
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+const PLAIN_WORD = /^[a-z']+(:? |\.?$)/;
+const BARE_SUBJECT = /^(?!(it|this|that|there|nothing|nobody) )\S+ (is|has|does|may|knows|logs|runs|still) /;
+
+/**
+ * A server's message as a sentence. It may begin with a name, which keeps its case: that is a first word with more than letters,
+ * or one that a verb follows.
+ * @param {string} text
+ */
+export const sentenceCase = (text) => (PLAIN_WORD.test(text) && !BARE_SUBJECT.test(text) ? capitalized(text) : text);
+
 /** `NODE_STATE_UP` becomes `Up`. @param {string} value */
 export const stateName = (value) =>
   capitalized(
@@ -51,8 +61,8 @@ export const stateName = (value) =>
 /** @param {unknown} error */
 export function errorText(error) {
   const isFromServer = error instanceof ApiError && error.cause !== "gateway_unreachable";
-  if (isFromServer) return capitalized(shown(reworded(error, isAdmin())));
-  return capitalized(shown(error instanceof Error ? error.message : String(error)));
+  if (isFromServer) return sentenceCase(shown(reworded(error, isAdmin())));
+  return sentenceCase(shown(error instanceof Error ? error.message : String(error)));
 }
 
 /** @param {dfs.Policy | undefined} policy */

@@ -1,6 +1,6 @@
 // Redundancy, history and usage of a bucket.
 import { call, isAdmin } from "../../lib/api.js";
-import { bytes, capitalized, count, DAY_MS, duration, plural, policyName, shown } from "../../lib/format.js";
+import { bytes, count, DAY_MS, duration, plural, policyName, sentenceCase, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
 import { formDialog } from "../../ui/overlays.js";
@@ -99,7 +99,7 @@ function editRedundancy({ name, policy: now }) {
             "Survives the loss of": plural(estimate.nodesMayFail, "disk"),
           }),
         isWeaker && notice("warn", `This survives fewer failures than ${policyName(now)}, also for the stored files.`),
-        estimate?.warnings.map((warning) => notice("warn", capitalized(shown(warning)))),
+        estimate?.warnings.map((warning) => notice("warn", sentenceCase(shown(warning)))),
       ];
       const submit = () => call("SetBucket", { name, policy });
       formDialog(`Convert ${name}`, { action: "Convert", danger: isWeaker, fields, submit });
@@ -128,7 +128,7 @@ const figures = ({ stored, quota, kept, uploads }) => html`
 export function General({ bucket }) {
   const { name, usage, conversion } = bucket;
   const redundancy = [
-    bucket.codingObstacles.map(({ message }) => notice("warn", capitalized(shown(message)))),
+    bucket.codingObstacles.map(({ message }) => notice("warn", sentenceCase(shown(message)))),
     settings(
       ["Stored as", tradeOff(bucket.policy), policyName(bucket.policy)],
       conversion && [
