@@ -90,6 +90,29 @@ fn concealed(finding: Finding) -> Finding {
 mod tests {
     use super::*;
 
+    /// The console said "No problems" beside "Survives the loss of 0 disks".
+    #[test]
+    fn a_cluster_that_needs_each_disk_gets_a_warning_with_the_cause() {
+        let (chunks, metadata) = ("makes files unreadable", "stops the metadata service");
+        for (machines, chunk_disks, causes) in [
+            (&["a", "b", "c"][..], 2, &[""; 0][..]),
+            (&["a", "b", "c"][..], 0, &[chunks][..]),
+            (&["a"][..], 2, &[metadata][..]),
+            (&["a"][..], 0, &[chunks, metadata][..]),
+        ] {
+            let mut status = crate::machines::tests::joined(machines);
+            status.fault_tolerance.as_mut().unwrap().disks = chunk_disks;
+            let report = evaluate(&status, &HealthFacts::default(), Audience::Observer, 1);
+            assert_eq!(report.failures_survived.unwrap().disks == 0, !causes.is_empty());
+            let found: Vec<_> =
+                report.findings.iter().filter(|one| one.code == "no_fault_tolerance").collect();
+            assert_eq!(found.len(), causes.len(), "{found:?}");
+            for (finding, cause) in found.iter().zip(causes) {
+                assert!(finding.warning && finding.message.contains(*cause), "{finding:?}");
+            }
+        }
+    }
+
     #[test]
     fn an_observer_gets_the_same_codes_without_the_details() {
         let report = Some(v1::CertificateReport { has_recovery_kit: true, ..Default::default() });
