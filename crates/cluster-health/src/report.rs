@@ -52,6 +52,7 @@ pub fn evaluate(
         Audience::Observer => found.extend(restricted.into_iter().map(concealed)),
     }
     found.extend(cluster::of_rotation(&facts.rotation_trouble));
+    found.extend(survival::findings(status, &facts.host_names));
     found.extend(backups::findings(status, now_ms));
     found.extend(maintenance::findings(status, now_ms));
     found.extend(versions::findings(status));

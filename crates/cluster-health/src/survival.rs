@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use dfs_proto::v1;
 
+use crate::Finding;
+
 /// The machine of each server that has named one, by the server's name.
 pub type HostNames = BTreeMap<String, String>;
 
@@ -13,6 +15,42 @@ pub(crate) fn failures_survived(
     status: &v1::ClusterStatusResponse,
     host_names: &HostNames,
 ) -> Option<v1::FailuresSurvived> {
+    let quorum = quorum_survives(status, host_names);
+    match &status.fault_tolerance {
+        Some(chunks) => Some(v1::FailuresSurvived {
+            disks: quorum.disks.min(chunks.disks),
+            machines: quorum.machines.min(chunks.machines),
+            zones: quorum.zones.map(|zones| zones.min(chunks.zones)),
+            ..quorum
+        }),
+        None if status.chunks > status.trash_chunks => None,
+        None => Some(quorum),
+    }
+}
+
+/// Only warnings, because a cluster on one machine, or a bucket with one copy, can be what the operator wants.
+pub(crate) fn findings(status: &v1::ClusterStatusResponse, host_names: &HostNames) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if status.fault_tolerance.as_ref().is_some_and(|chunks| chunks.disks == 0) {
+        found.push(Finding::warning(
+            "no_fault_tolerance",
+            "the loss of one disk makes files unreadable: some chunks have no spare copy on another disk",
+            "run chunk servers on separate disks, start those that are down, and give each bucket two or more copies: \
+             `dfsctl bucket set BUCKET --copies 3`",
+        ));
+    }
+    if quorum_survives(status, host_names).disks == 0 {
+        found.push(Finding::warning(
+            "no_fault_tolerance",
+            "the loss of one disk stops the metadata service: its quorum depends on one machine",
+            "run three metadata servers on three machines, and start those that are down",
+        ));
+    }
+    found
+}
+
+/// The figures of the members alone.
+fn quorum_survives(status: &v1::ClusterStatusResponse, host_names: &HostNames) -> v1::FailuresSurvived {
     let voters = status.members.iter().filter(|member| member.voter);
     let running: Vec<&v1::Member> = voters.clone().filter(|member| member.reachable).collect();
     let spare = running.len().saturating_sub(voters.count() / 2 + 1);
@@ -44,17 +82,12 @@ pub(crate) fn failures_survived(
     // Members on one machine may share a disk.
     let by_machine = by_address.min(by_name);
 
-    let (disks, machines, zones) = match &status.fault_tolerance {
-        Some(chunks) => (chunks.disks, chunks.machines, chunks.zones),
-        None if status.chunks > status.trash_chunks => return None,
-        None => (u32::MAX, u32::MAX, u32::MAX),
-    };
-    Some(v1::FailuresSurvived {
-        disks: disks.min(by_machine),
-        machines: machines.min(by_machine).min(by_domain),
-        zones: nodes().any(|node| !node.zone.is_empty()).then_some(zones.min(by_zone)),
+    v1::FailuresSurvived {
+        disks: by_machine,
+        machines: by_machine.min(by_domain),
+        zones: nodes().any(|node| !node.zone.is_empty()).then_some(by_zone),
         metadata_servers: spare as u32,
-    })
+    }
 }
 
 fn host(address: &str) -> &str {
