@@ -69,7 +69,8 @@ class Cluster:
     def await_findings(self, *expected):
         def are_shown():
             found = self.json("cluster status")["findings"]
-            assert {finding["code"] for finding in found} == set(expected), found
+            # That one depends on the devices of the host, which the containers share.
+            assert {finding["code"] for finding in found} - {"no_fault_tolerance"} == set(expected), found
 
         until(f"the findings {expected}", are_shown)
 

@@ -71,7 +71,8 @@ await journey({
 
   async "the mark leads to the findings, and other users see neither"() {
     await admin.getByRole("link", { name: /^Health: / }).click();
-    await sees(admin, "No problems.");
+    await sees(admin, "Running, with warnings.");
+    await sees(region(admin, "Findings"), "The loss of one disk stops the metadata service");
     await sees(region(admin, "Findings"), "dfsctl");
     await sees(mark(admin), /\d warning/);
     await sees(region(admin, "Survives the loss of"), "0 machines");

@@ -45,7 +45,7 @@ export function healthCard(health) {
   return html`
     <section class="card" aria-label="Findings">
       <p class="findings-headline ${problems ? "bad" : "warn"}" role=${problems ? "alert" : "status"}>
-        <strong>${problems ? "Needs attention." : "No problems."}</strong> ${counts.join(", ")}
+        <strong>${problems ? "Needs attention." : "Running, with warnings."}</strong> ${counts.join(", ")}
       </p>
       ${findingList(findings)}
     </section>`;
