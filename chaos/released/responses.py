@@ -42,6 +42,9 @@ def differences(recorded: Any, today: Any, path: str = "") -> Iterator[str]:
     elif isinstance(recorded, list) and isinstance(today, list) and len(recorded) == len(today):
         for index, (old, new) in enumerate(zip(recorded, today, strict=True)):
             yield from differences(old, new, f"{path}[{index}]")
+    elif recorded is None and isinstance(today, str) and ".versions[" in path and path.endswith(".owner_name"):
+        # The releases did not name the authors of versions.
+        return
     elif recorded != today:
         yield f"{path} was {recorded!r} and is {today!r}"
 
