@@ -18,8 +18,8 @@ pub const EDIT_LEVEL: Scenario = Scenario {
 
 pub const FOLDER_LINKS: Scenario = Scenario {
     name: "folder-links",
-    about: "`mv -r` and `rm -r` end the share links and grants of a folder, so they do not give a new folder of that name. Those \
-            that stay are named, and `mv -r` does not share a folder by them unasked.",
+    about: "`mv -r` ends the share links and grants of a folder, so they do not give a new folder of that name. `rm -r` ends \
+            its grants and upload links. Those that stay are named, and `mv -r` does not share a folder by them unasked.",
     run: folder_links,
 };
 
@@ -110,8 +110,8 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(!ann.output("mv -r -T --no-clobber dfs://team/Reports dfs://team/Old")?.status.success());
     ensure!(opens(&urls)? == [true; 3], "a move that was refused has ended links");
     let planned = ann.json("rm -r --dry-run dfs://team/Reports")?;
-    ensure!(planned["ended_links"].as_array().map(Vec::len) == Some(2), "{planned}");
-    let removed = said(&writer.output("rm -r --keep-shared dfs://team/Reports")?);
+    ensure!(planned["kept_links"].as_array().map(Vec::len) == Some(2), "{planned}");
+    let removed = said(&writer.output("rm -r dfs://team/Reports")?);
     for text in ["of ann to dfs://team/Reports/ stays", "of bob to dfs://team/Reports/2026/ stays"] {
         ensure!(removed.contains(text) && !removed.contains("Reports2"), "{removed}");
     }
@@ -124,13 +124,6 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(removed.contains("`dfsctl share rm -r dfs://team/Reports/`"), "{removed}");
     writer.run("share rm -r dfs://team/Reports/")?;
     ensure!(opens(&urls)? == [false, false, true]);
-
-    let urls = share()?;
-    let removed = writer.output("rm -r dfs://team/Reports")?;
-    ann.put("team/Reports/2026/a", "private")?;
-    ensure!(opens(&urls)? == [false, false, true], "an old link gives the new folder: {removed:?}");
-    let ended = said(&removed).matches("ended the share link").count();
-    ensure!(removed.status.success() && ended == 2, "{removed:?}");
     stale_grants(&cluster, &ann, &bob)
 }
 
@@ -145,8 +138,13 @@ fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()>
     share()?;
     ann.run("rm -r --dry-run dfs://archive/Plans")?;
     ensure!(bob_reads()?, "a dry run has ended a grant");
+    ann.run("rm -r --keep-shared dfs://archive/Plans")?;
+    ann.put("archive/Plans/a", "again")?;
+    ensure!(bob_reads()?, "--keep-shared has ended a grant");
+    ann.run("share --upload dfs://archive/Plans/")?;
     let removed = ann.json("rm -r dfs://archive/Plans")?;
     ensure!(removed["ended_grants"][0]["name"] == "bob", "{removed}");
+    ensure!(removed["ended_links"].as_array().map(Vec::len) == Some(1), "{removed}");
     ann.put("archive/Plans/a", "private")?;
     ensure!(!bob_reads()?, "an old grant gives the new folder");
 
