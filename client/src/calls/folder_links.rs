@@ -65,7 +65,13 @@ impl Client {
     /// Removes the links and grants that [`folder_links`](Self::folder_links) finds. Call it when you move or delete a folder.
     /// Below feature level 10 it removes only what [`remove_link`](Self::remove_link) can.
     pub async fn end_folder_links(&self, folder: &str) -> Result<EndedLinks> {
-        let FolderLinks { links, incomplete, grants } = self.folder_links(folder).await?;
+        let found = self.folder_links(folder).await?;
+        Ok(self.end_links(found).await)
+    }
+
+    /// Removes these links and grants. Take those that are to stay out of the result of [`folder_links`](Self::folder_links).
+    pub async fn end_links(&self, found: FolderLinks) -> EndedLinks {
+        let FolderLinks { links, incomplete, grants } = found;
         let mut result = EndedLinks { incomplete, ..Default::default() };
         let mut removals = futures::stream::iter(links)
             .map(|link| async move { (self.end_folder_link(&link).await, link) })
@@ -89,7 +95,7 @@ impl Client {
                 _ => result.ended_grants.push(grant),
             }
         }
-        Ok(result)
+        result
     }
 
     async fn links_of_all_users(&self, folder: &str) -> Result<Vec<v1::LinkInfo>> {

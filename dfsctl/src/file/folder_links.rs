@@ -1,10 +1,7 @@
 //! What commands do and say about the share links and grants of a folder that goes. They name a prefix, so they would give the
 //! files of a later folder with that name.
 
-use std::collections::BTreeSet;
-use std::mem::take;
-
-use dfs_client::{Client, DfsError, ErrorCode, v1};
+use dfs_client::{Client, DfsError, EndedLinks, v1};
 use serde_json::{Value, json};
 
 use super::address::Address;
@@ -26,32 +23,24 @@ pub(crate) struct LinkReport {
     warnings: Vec<String>,
     /// A link that had to end still works, or may.
     failure: Option<CliError>,
-    /// All that stays are links of other users, which a cluster below feature level 10 cannot end.
-    needs_upgrade: bool,
 }
 
 impl LinkReport {
     /// Ends the links and grants of this folder and of the folders below it.
     pub async fn end(client: &Client, folder: &Address) -> Self {
-        let failure = |message| {
-            let hint = format!(
-                "a link or grant gives whatever is put under its name later. Its maker or an administrator can end it with `{}`",
-                ending_command(folder)
-            );
-            Some(CliError::failed(message).with_hint(hint))
-        };
-        let links = match client.end_folder_links(&folder.folder()).await {
-            Ok(links) => links,
+        match client.end_folder_links(&folder.folder()).await {
+            Ok(links) => Self::of(links, folder),
             Err(error) => {
                 let message =
                     format!("the share links to {folder} were not ended, nor its grants: {}", error.message);
-                return Self { failure: failure(message), incomplete: true, ..Default::default() };
+                Self { failure: Some(not_ended(folder, message)), incomplete: true, ..Default::default() }
             }
-        };
-        let is_too_old =
-            |why: &DfsError| matches!(why.code, ErrorCode::FailedPrecondition | ErrorCode::Unimplemented);
+        }
+    }
+
+    fn of(links: EndedLinks, folder: &Address) -> Self {
+        let failure = |message| Some(not_ended(folder, message));
         let mut report = Self {
-            needs_upgrade: links.kept_grants.is_empty() && links.kept.iter().all(|(_, why)| is_too_old(why)),
             ended: links.ended,
             ended_grants: links.ended_grants,
             incomplete: links.incomplete.is_some(),
@@ -79,27 +68,32 @@ impl LinkReport {
         report
     }
 
-    /// The same for a folder that is deleted. A bucket stays when it is emptied, and so do the links to all of it.
+    /// Ends the grants and upload links of a folder that is deleted, and names the other links. A search that fails is only a
+    /// warning, because the files are gone and most folders have none.
     pub async fn end_deleted(client: &Client, folder: &Address) -> Self {
-        let (mut report, mut gone) = (Self::default(), BTreeSet::new());
-        if folder.key.is_empty() {
-            report = Self::preview(client, &[folder]).await;
-            let links = take(&mut report.ended).into_iter().map(|link| link.path);
-            for path in links.chain(take(&mut report.ended_grants).into_iter().map(|grant| grant.path)) {
-                gone.extend(path.split('/').nth(2).map(|top| format!("{top}/")));
+        let mut found = match client.folder_links(&folder.folder()).await {
+            Ok(found) => found,
+            Err(why) => {
+                return Self {
+                    incomplete: true,
+                    warnings: vec![incomplete(folder, &why)],
+                    ..Default::default()
+                };
             }
-        } else {
-            gone.insert(folder.prefix());
-        }
-        for key in gone {
-            let mut ended = Self::end(client, &Address { bucket: folder.bucket.clone(), key }).await;
-            // Scripts that delete must go on working in such a cluster. The warnings name the links.
-            if ended.needs_upgrade {
-                ended.failure = None;
-            }
-            report.add(ended);
+        };
+        let (ending, staying): (Vec<_>, Vec<_>) =
+            found.links.drain(..).filter(|link| !link.ended).partition(|link| ends_on_delete(link, folder));
+        found.links = ending;
+        let mut report = Self::of(client.end_links(found).await, folder);
+        for link in staying {
+            report.keep(link, folder);
         }
         report
+    }
+
+    fn keep(&mut self, link: v1::LinkInfo, folder: &Address) {
+        self.warnings.push(stays(&describe(&link), &ending_command(folder)));
+        self.kept.push(link);
     }
 
     /// What [`end_deleted`](Self::end_deleted) would do.
@@ -126,11 +120,10 @@ impl LinkReport {
                 if link.ended || report.kept.iter().chain(&report.ended).any(is_known) {
                     continue;
                 }
-                if would_end && link.path != format!("/{}/", folder.bucket) {
+                if would_end && ends_on_delete(&link, folder) {
                     report.ended.push(link);
                 } else {
-                    report.warnings.push(stays(&describe(&link), &ending_command(folder)));
-                    report.kept.push(link);
+                    report.keep(link, folder);
                 }
             }
             for grant in grants {
@@ -188,6 +181,18 @@ impl LinkReport {
         self.warnings.iter().for_each(|warning| output.warning(warning));
         self.failure.map_or(Ok(()), Err)
     }
+}
+
+/// Scripts delete a folder and put it again behind the link that reads it. A bucket stays when it is emptied.
+fn ends_on_delete(link: &v1::LinkInfo, folder: &Address) -> bool {
+    link.upload.is_some() && link.path != format!("/{}/", folder.bucket)
+}
+
+fn not_ended(folder: &Address, message: String) -> CliError {
+    CliError::failed(message).with_hint(format!(
+        "a link or grant gives whatever is put under its name later. Its maker or an administrator can end it with `{}`",
+        ending_command(folder)
+    ))
 }
 
 pub(crate) fn ending_command(folder: &Address) -> String {

@@ -33,10 +33,10 @@ pub(crate) struct RmArgs {
     /// dfs://BUCKET/KEY
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Delete everything below a directory. Its share links and grants end for good
+    /// Delete everything below a directory. Its grants and upload links end for good. Links that read it stay, and are named
     #[arg(long, short)]
     recursive: bool,
-    /// Leave the share links and grants of a directory. They give whatever is put there later
+    /// Also leave the grants and upload links of a directory. They apply to whatever is put there later
     #[arg(long)]
     keep_shared: bool,
     /// Do not fail if a file does not exist, and do not ask before a whole bucket is purged
