@@ -148,7 +148,7 @@ await journey({
     await sees(ann, "1 file already there");
     assert.equal(await cat("dropped/inner/note.txt"), "first");
     await button(ann, "Replace").click();
-    await sees(ann, "2 files uploaded");
+    await sees(ann, "1 file uploaded");
     assert.equal(await cat("dropped/inner/note.txt"), "second");
     await button(ann, "Close uploads").click();
   },

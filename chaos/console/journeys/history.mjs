@@ -144,6 +144,7 @@ await journey({
   async "a folder is browsed as of a moment, and an old version is downloaded"() {
     await visit(bob, "history/team/Office/");
     await sees(bob, "This bucket did not exist yet");
+    assert.equal(await button(bob, "Restore to this moment").or(link(bob, "Contracts")).count(), 0);
     await button(bob, "Go back to").click();
     await menuItem(bob, "1 day ago").waitFor();
     assert.equal(await menuItem(bob, "7 days ago").count(), 0);

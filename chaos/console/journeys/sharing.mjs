@@ -144,6 +144,22 @@ await journey({
     assert(!isOpen("/b/team/plan.txt"));
   },
 
+  async "the dialog says when a share link gives away requested files"() {
+    await api(ann, "CreateBucket", { name: "jobs" });
+    await store(ann, "/jobs/Applications/a.txt", "a");
+    await newLink(ann, "/jobs/");
+    await visit(ann, "files/jobs/");
+    await choose(ann, "Applications", "Share");
+    await tab(ann, "Request files").click();
+    await sees(ann, "Anyone with the share link to jobs can see the files that visitors send to Applications");
+    await submit(ann, "Create upload link");
+    await ann.getByLabel("Upload link").waitFor();
+    await tab(ann, "Link").click();
+    await sees(ann, "A link made here also gives the files that visitors send to Applications");
+    await check(ann, "requested-and-linked");
+    await submit(ann, "Close");
+  },
+
   async "a folder that is renamed, moved or deleted loses its links"() {
     const ways = {
       async renamed() {

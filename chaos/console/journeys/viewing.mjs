@@ -100,6 +100,7 @@ await journey({
       "Export.csv": Buffer.from("\ufeffStadt\tZahl\r\nŁódź\t7\r\n", "utf16le"),
       "server.log": Array.from({ length: 100_000 }, (_, line) => `line ${line}: nothing to report\n`).join(""),
       "Memo.wav": silence(),
+      "Payslip.pdf": readFileSync(new URL("password.pdf", import.meta.url)),
       "Empty.txt": "",
     });
   },
@@ -191,6 +192,18 @@ await journey({
     await sees(shown, "Chapter 40");
     await sees(shown, "Page 40 of 40");
     assert((await paintedPages(shown)).every((number) => number >= 38));
+  },
+
+  async "a PDF asks for its password again, with the focus in the field"() {
+    const shown = await open(viewer, "office", "Payslip.pdf");
+    await shown.getByLabel("Password of the PDF").fill("guess");
+    await viewer.keyboard.press("Enter");
+    await sees(shown, "This password is wrong");
+    await shown.locator("input:focus").waitFor();
+    await checkBoth(viewer, "pdf-password");
+    await viewer.keyboard.insertText("geheim");
+    await viewer.keyboard.press("Enter");
+    await sees(shown, "Payslip December");
   },
 
   async "Markdown, CSV in Windows-1252 and UTF-16, text and audio are shown"() {

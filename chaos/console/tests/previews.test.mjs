@@ -1,7 +1,7 @@
 // What Markdown and CSV become, also when they are hostile.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { csvTable } from "../../../gateway/console/files/viewer/csv.js";
+import { csvTable, isNumber } from "../../../gateway/console/files/viewer/csv.js";
 import { formatOf } from "../../../gateway/console/files/viewer/formats.js";
 import { markdownNodes } from "../../../gateway/console/files/viewer/markdown.js";
 
@@ -45,6 +45,17 @@ test("a CSV's delimiter is found, also beside decimal commas", () => {
   assert.deepEqual(csvTable("a.csv", "a;b\r\n1,5;2,5\r\n"), table);
   assert.deepEqual(csvTable("a.csv", "sep=|\r\na|b\r\n1,5|2,5"), table);
   assert.deepEqual(csvTable("a.tsv", "a\tb\n1,5\t2,5"), table);
+});
+
+test("amounts are numbers, and dates are not", () => {
+  for (const cell of ["7", "-1.234,50 €", "$1,200.00", "-£3", "1.234.567", "12 %"]) assert(isNumber(cell), cell);
+  for (const cell of ["01.12.2026", "2026-12-01", "€", "7 days"]) assert(!isNumber(cell), cell);
+});
+
+test("a task list has boxes, and other brackets stay", () => {
+  const items = elementsOf("- [x] a\n- [ ] b\n- c [x] d\n- `[x] e`").filter(({ type }) => type !== "ul");
+  const texts = items.map(({ props }) => [props.children].flat(Infinity)[0]).filter((text) => typeof text === "string");
+  assert.deepEqual(texts, ["☑ a", "☐ b", "c [x] d", "[x] e"]);
 });
 
 test("a CSV's table is bounded, and says so", () => {
