@@ -80,24 +80,29 @@ const fileActions = ({ path, version, now }, at, { bucket, rights }) => [
     </a>`,
 ];
 
+/** @param {string} title @param {string} path */
+const nothingThen = (title, path) =>
+  emptyState(
+    "history",
+    title,
+    "The activity shows when something happened here.",
+    html`<a class="button" href=${href("activity", path)}>Show activity</a>`,
+  );
+
 /** @param {{path: string, at: number, cursor?: string, access: Access}} props */
 function EarlierFolder({ path, at, cursor, access }) {
   const loaded = useLoad((signal) => loadPage(path, at, cursor, signal), [at, cursor]);
   /** @param {string} [cursor] */
   const page = (cursor) => href("history", path, { at: String(at), cursor });
-  const isBeforeBucket = at < Number(access.bucket.createdUnixMs);
   // A step back by exactly the retention is a little further when it is drawn.
-  const isTooEarly = !isBeforeBucket && at < Date.now() - retentionMs(access.bucket) - 60_000;
+  const isTooEarly = at < Date.now() - retentionMs(access.bucket) - 60_000;
   return whenLoaded(loaded, ({ rows, partial, nextCursor }) => [
-    isBeforeBucket && notice("info", "This bucket did not exist yet. Choose a later moment."),
     isTooEarly
       ? notice(
           "warn",
           "This is further back than the history goes. Files that changed or were deleted since may be missing.",
         )
-      : partial &&
-        !isBeforeBucket &&
-        notice("warn", "Files that were renamed or deleted for good since then may be missing here."),
+      : partial && notice("warn", "Files that were renamed or deleted for good since then may be missing here."),
     rows.length
       ? h(
           RovingRows,
@@ -109,12 +114,7 @@ function EarlierFolder({ path, at, cursor, access }) {
             ["Actions", ({ file }) => file && fileActions(file, at, access), "actions"],
           ]),
         )
-      : emptyState(
-          "history",
-          cursor || nextCursor ? "Nothing of then is on this page" : "No files of that time",
-          "The activity shows when something happened here.",
-          html`<a class="button" href=${href("activity", path)}>Show activity</a>`,
-        ),
+      : nothingThen(cursor || nextCursor ? "Nothing of then is on this page" : "No files of that time", path),
     pager(cursor && page(), nextCursor && page(nextCursor)),
   ]);
 }
@@ -127,6 +127,7 @@ export function History({ path: typed, query }) {
   const { bucket, rights } = loaded.data ?? {};
   const named = Math.floor(Number(query.at));
   const at = named > 0 && named < LAST_DATE_MS ? named : opened - Math.min(HOUR_MS, bucket ? retentionMs(bucket) : 0);
+  const isBeforeBucket = at < Number(bucket?.createdUnixMs);
   const root = useRoot(path);
   /** @param {number} unixMs */
   const choose = (unixMs) => replaceRoute(href("history", path, { at: String(unixMs) }));
@@ -142,6 +143,7 @@ export function History({ path: typed, query }) {
     bucket &&
       rights?.versions &&
       rights.write &&
+      !isBeforeBucket &&
       button("Restore to this moment", () => openRestore({ path, at, bucket, rights }), {
         icon: "restore",
         kind: "primary",
@@ -152,7 +154,7 @@ export function History({ path: typed, query }) {
       ? html`
         <div class="card">
           ${h(MomentPicker, { at, reachMs: retentionMs(access.bucket), choose })}
-          ${h(EarlierFolder, { path, at, cursor: query.cursor, access })}
+          ${isBeforeBucket ? nothingThen("This bucket did not exist yet", path) : h(EarlierFolder, { path, at, cursor: query.cursor, access })}
         </div>
         <small>${retentionText(access.bucket)} Renamed files have today's names, and folders that were made later are listed empty.</small>`
       : emptyState(

@@ -3,7 +3,7 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { errorText } from "../lib/format.js";
 import { toast } from "../ui/overlays.js";
 import { DRAG_TYPE } from "./list/dragging.js";
-import { enqueue } from "./uploads.js";
+import { enqueue, restartCount } from "./uploads.js";
 
 /** @param {string} folder @param {boolean} webkitdirectory */
 export function pickFiles(folder, webkitdirectory) {
@@ -16,6 +16,7 @@ export function pickFiles(folder, webkitdirectory) {
   input.oncancel = () => input.remove();
   input.onchange = () => {
     const files = [...(input.files ?? [])];
+    restartCount();
     enqueue(files.map((file) => ({ path: folder + (file.webkitRelativePath || file.name), file, replace: false })));
     input.remove();
   };
@@ -60,7 +61,9 @@ export function useDrop(folder, isAllowed) {
         return;
       }
       setDragging(event.type === "dragover");
-      for (const item of event.type === "drop" ? event.dataTransfer.items : []) {
+      if (event.type !== "drop") return;
+      restartCount();
+      for (const item of event.dataTransfer.items) {
         const [entry, file] = [item.webkitGetAsEntry(), item.getAsFile()];
         if (entry) enqueueEntry(folder, entry);
         else if (file) enqueue([{ path: folder + file.name, file, replace: false }]);

@@ -30,6 +30,12 @@ addEventListener("beforeunload", (event) => uploads.value.running.size && event.
 // The next user of this tab must neither see nor finish them.
 account.listeners.add(() => account.value && account.value.principalId !== uploads.value.user && clearUploads());
 
+/** Before files are chosen or dropped. The count goes on while anything earlier still runs or is listed in the tray. */
+export function restartCount() {
+  const { running, conflicts, failures, skipped } = uploads.value;
+  if (!(running.size + conflicts.length + failures.length + skipped.length)) uploads.value.done = 0;
+}
+
 /** @param {Source[]} sources */
 export function enqueue(sources) {
   const queue = uploads.value;
