@@ -242,7 +242,13 @@ await journey({
     await checkBoth(admin, "outage");
     await sees(mark(carla), "Files cannot be opened or changed right now");
     await checkBoth(carla, "outage-user");
+    await sees(admin, "Metadata servers at that time");
+    await carla.reload();
+    await sees(carla, "This page keeps trying");
+    assert.equal(await carla.getByLabel("Password").count(), 0);
+    await check(carla, "outage-reload");
     await start("m1");
+    await link(carla, "Files").waitFor();
     await sees(region(admin, "Capacity"), "free");
     await gone(mark(carla));
   },

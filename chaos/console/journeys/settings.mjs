@@ -280,6 +280,14 @@ await journey({
     assert.deepEqual((await api(dana, "ListApiKeys", {})).keys, []);
   },
 
+  async "a new service account leads to its S3 keys"() {
+    await visit(admin, "users");
+    await button(admin, "New service account").click();
+    await submit(admin, "Create", { Name: "nightly-job" });
+    await link(admin, "Keys of nightly-job").click();
+    await button(admin, "New S3 key").waitFor();
+  },
+
   async "a revoked invitation is refused, also in a browser that is logged in"() {
     await visit(admin, "users");
     await button(admin, "Add person").click();

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { detailPairs } from "../../../gateway/console/admin/audit/details.js";
 import { exportFile } from "../../../gateway/console/admin/audit/export.js";
 import { readAudit } from "../../../gateway/console/admin/audit/read.js";
-import { flatRecord, operationName } from "../../../gateway/console/admin/audit/record.js";
+import { flatRecord, operationName, whatHappened } from "../../../gateway/console/admin/audit/record.js";
 import { policyChanges, ruleEffects, ruleScope } from "../../../gateway/console/admin/bucket/wording.js";
 import { parseCsv } from "../../../gateway/console/lib/csv.js";
 
@@ -93,7 +93,17 @@ test("a record has the words of dfsctl, also for what this page does not know", 
   );
   assert.equal(flat(0, [10, 0, 0, 7]).address, "10.0.0.7");
   assert.equal(flat(0, [0x20, 1, 0x0d, 0xb8, ...Array(11).fill(0), 1]).address, "2001:db8::1");
-  assert.equal(operationName("DrainNode"), "Drain node");
+  assert.equal(operationName("ListNodes"), "List nodes");
+});
+
+test("the end of a pause or a maintenance is named, although its record leaves out false and 0", () => {
+  const what = (operation, details) => whatHappened({ event: "", operation, details });
+  assert.equal(what("SetWorker", 'name="repair" paused=true'), "Pause a worker");
+  assert.equal(what("SetWorker", 'name="repair"'), "Resume a worker");
+  assert.equal(what("SetMaintenance", 'name="c" lifetime_ms=7200000'), "Begin a maintenance");
+  assert.equal(what("SetMaintenance", 'name="c lifetime_ms=1"'), "End a maintenance");
+  for (const details of ["", 'name="cut off'])
+    assert.equal(what("SetWorker", details), "Pause or resume a worker");
 });
 
 test("details get units, and a user's text never becomes a detail of its own", () => {
