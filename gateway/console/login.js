@@ -1,6 +1,7 @@
 // Logging in, also by an invitation, and logging out.
+import { render } from "preact";
 import { account, call, hasCode, ignoring, options, request, session } from "./lib/api.js";
-import { shown } from "./lib/format.js";
+import { errorText, shown } from "./lib/format.js";
 import { html } from "./lib/html.js";
 import { href, replaceRoute } from "./lib/route.js";
 import { useTitle } from "./lib/state.js";
@@ -8,6 +9,9 @@ import { field, form } from "./ui/forms.js";
 import { notice } from "./ui/widgets.js";
 
 const MIN_PASSWORD_LENGTH = 12;
+/** A cluster that works answers sooner, so nothing flickers. */
+const CONNECTING_MS = 1500;
+const RETRY_MS = 3000;
 
 let formerUser = "";
 
@@ -26,6 +30,30 @@ export async function enter() {
   if (formerUser && formerUser !== user.principalId) return location.reload();
   formerUser = user.principalId;
   account.set(user);
+}
+
+/** @param {unknown} [error] */
+const waiting = (error) => html`
+  <main class="login admin-login stack">
+    <img src="/assets/logo.svg" alt="" width="44" height="44" />
+    <h1>${error ? "Outage" : "Connecting…"}</h1>
+    ${!!error && [notice("bad", errorText(error)), html`<small>This page keeps trying.</small>`]}
+  </main>`;
+
+/** Goes on with the browser's session, if it has one. An outage is waited out: no login would work either. */
+export async function resumeSession() {
+  const late = setTimeout(() => render(waiting(), document.body), CONNECTING_MS);
+  for (;;) {
+    try {
+      return await enter().catch(ignoring("unauthenticated"));
+    } catch (error) {
+      if (!(error instanceof Error) || error.cause !== "metadata_unavailable") throw error;
+      render(waiting(error), document.body);
+    } finally {
+      clearTimeout(late);
+    }
+    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+  }
 }
 
 export async function logOut() {
