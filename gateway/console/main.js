@@ -1,10 +1,10 @@
 // Finishes a login that the URL carries, and shows the console or the login form.
 import { h, render } from "preact";
-import { account, ignoring, options, renew, session } from "./lib/api.js";
+import { account, options, renew, session } from "./lib/api.js";
 import { errorText } from "./lib/format.js";
 import { replaceRoute } from "./lib/route.js";
 import { useStore } from "./lib/state.js";
-import { enter, Invitation, Login } from "./login.js";
+import { Invitation, Login, resumeSession } from "./login.js";
 import { Shell } from "./shell.js";
 
 /** Images and downloads cannot retry with a new token, so the cookie is kept fresh. A token lasts 15 minutes. */
@@ -40,7 +40,7 @@ await finishLogin().catch(remember);
 await Promise.all([
   session("options").then((found) => Object.assign(options, found), remember),
   // An invitation is for its own user, whoever is logged in.
-  invitation || enter().catch(ignoring("unauthenticated")).catch(remember),
+  invitation || resumeSession().catch(remember),
 ]);
 
 // If this fails, the next call says why.
