@@ -8,7 +8,11 @@ const MAX_CHARACTERS = 256 << 10;
 const MAX_ROWS = 1000;
 const MAX_COLUMNS = 100;
 const MAX_CELLS = 20_000;
-const NUMBER = /^[-+]?[\d.,' ]*\d%?$/;
+const NUMBER = /^[-+]?\p{Sc}?[\d.,'\s]*\d\s?[%\p{Sc}]?$/u;
+const DATE = /^\d\d?\.\d\d?\./;
+
+/** An empty cell fits a column of numbers. @param {string} cell */
+export const isNumber = (cell) => !cell || (cell.length < 32 && NUMBER.test(cell) && !DATE.test(cell));
 
 /** All rows have the same length. @param {string} name @param {string} text */
 export function csvTable(name, text) {
@@ -30,8 +34,6 @@ export function csvTable(name, text) {
 export function Csv({ name, text }) {
   return useMemo(() => {
     const { header, rows, isCut } = csvTable(name, text);
-    /** @param {string} cell */
-    const isNumber = (cell) => !cell || (cell.length < 32 && NUMBER.test(cell));
     const classes = header.map((_, column) => (rows.every((row) => isNumber(row[column])) ? "number" : undefined));
     /** @type {(tag: string, cells: string[]) => import("preact").ComponentChild} */
     const line = (tag, cells) =>

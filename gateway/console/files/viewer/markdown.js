@@ -51,11 +51,18 @@ function leaf(token) {
   return content;
 }
 
+/** An item of a task list gets its box. @param {Token} token @param {number} index @param {Token[]} blocks */
+function inlineTokens(token, index, blocks) {
+  if (token.type !== "inline") return [token];
+  const first = token.children?.[0];
+  if (first?.type === "text" && blocks[index - 2]?.type === "list_item_open")
+    first.content = first.content.replace(/^\[[ x]\] /i, (box) => (box === "[ ] " ? "☐ " : "☑ "));
+  return token.children ?? [];
+}
+
 /** @param {string} text */
 export function markdownNodes(text) {
-  const tokens = parser
-    .parse(text.slice(0, MAX_CHARACTERS), {})
-    .flatMap((token) => (token.type === "inline" ? (token.children ?? []) : [token]));
+  const tokens = parser.parse(text.slice(0, MAX_CHARACTERS), {}).flatMap(inlineTokens);
   /** The elements that are open, below the document's own children. @type {{token?: Token, children: ComponentChild[]}[]} */
   const open = [{ children: [] }];
   let tooDeep = 0;

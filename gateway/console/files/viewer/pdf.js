@@ -6,6 +6,7 @@ import { count, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { openPdf, TextLayer } from "../../lib/pdf.js";
 import { field, form } from "../../ui/forms.js";
+import { icon } from "../../ui/icons.js";
 import { iconButton, notice, skeleton } from "../../ui/widgets.js";
 import { notLoaded, useContent, withoutPreview } from "./loading.js";
 
@@ -153,6 +154,23 @@ async function open({ entry, source, url }, password, signal) {
   return { pdf, usualShape: shapeOf(await pdf.getPage(1)) };
 }
 
+/** @param {{wasWrong: boolean, submit: (values: Record<string, string>) => void}} props */
+function PasswordForm({ wasWrong, submit }) {
+  const box = useRef(/** @type {HTMLElement | null} */ (null));
+  useLayoutEffect(() => {
+    // Not at first: the arrow keys must still lead past this file.
+    if (wasWrong) box.current?.querySelector("input")?.focus();
+  }, []);
+  const fields = [
+    field("Password of the PDF", "password", { type: "password", required: true }),
+    wasWrong && notice("bad", "This password is wrong."),
+  ];
+  return html`
+    <div ref=${box} class="empty pdf-password">
+      ${icon("lock")}<strong>This PDF has a password</strong>${form({ action: "Open", fields, submit })}
+    </div>`;
+}
+
 /** @param {PreviewProps} props */
 export function PdfPreview(props) {
   const [attempt, setAttempt] = useState(/** @type {{password?: string}} */ ({}));
@@ -160,14 +178,8 @@ export function PdfPreview(props) {
   if (data) return h(Pages, { ...data, name: props.entry.name });
   if (!error) return skeleton();
   const cause = error instanceof Error ? error.name : "";
-  if (cause === "PasswordException") {
-    const fields = [
-      html`<strong>This PDF has a password</strong>`,
-      field("Password of the PDF", "password", { type: "password", required: true }),
-      attempt.password && notice("bad", "This password is wrong."),
-    ];
-    return html`<div class="pdf-password">${form({ action: "Open", fields, submit: setAttempt })}</div>`;
-  }
+  if (cause === "PasswordException")
+    return h(PasswordForm, { wasWrong: Boolean(attempt.password), submit: setAttempt });
   if (cause === "InvalidPDFException" || cause === "UnknownErrorException")
     return withoutPreview(props, "No preview", "This PDF is damaged, or is no PDF.");
   return notLoaded(props, error, retry);
