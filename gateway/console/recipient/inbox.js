@@ -111,7 +111,7 @@ export function Inbox({ allowance, ended }) {
     </div>`;
   return html`
     <div class="inbox stack">
-      ${pageHeader("Send files", "They go to the person who gave you this link. Other visitors cannot see them.")}
+      ${pageHeader("Send files", "They go to the person who gave you this link. The link shows them to no other visitor.")}
       ${ended ? notice("info", `${why}. To send more, ask the person who gave it to you for another one.`) : area}
       ${all.length > 0 && progress(all)}
     </div>`;

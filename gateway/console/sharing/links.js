@@ -128,6 +128,22 @@ function MadeLink({ link, label, another }) {
     </div>`;
 }
 
+/** Those who send files expect that no other visitor sees them. @param {LinkProps} props @param {dfs.LinkInfo[]} links */
+function overlapWarning({ path, isUpload }, links) {
+  const other = links.find(
+    (link) =>
+      !link.ended && (isUpload ? !link.upload && covers(link.path, path) : link.upload && covers(path, link.path)),
+  );
+  if (!other) return null;
+  const [here, there] = [path, other.path].map((folder) => userText(nameOf(folder)));
+  return notice(
+    "warn",
+    isUpload
+      ? html`Anyone with the share link to ${there} can see the files that visitors send to ${here}.`
+      : html`A link made here also gives the files that visitors send to ${there}.`,
+  );
+}
+
 /** @typedef {{path: string, isUpload: boolean, made: Store<NewLink | null>}} LinkProps */
 
 /** @param {LinkProps} props */
@@ -154,6 +170,7 @@ export function Links(props) {
             : [`Link to the whole ${isBucket(link.path) ? "bucket" : "folder"} `, userText(nameOf(link.path))],
       });
       return [
+        overlapWarning(props, links),
         !fresh && linkForm(props, terms),
         titledList("Existing links", relevant.map(item)),
         gaps.map(({ text }) => notice("warn", text)),
