@@ -77,7 +77,9 @@ function Row({ symbol, title, details = [], controls, ending }) {
     const target = element.current?.querySelector(isAsking ? "form button" : ".share-end");
     if (isAsking !== null && target instanceof HTMLElement) target.focus();
   }, [isAsking]);
-  const said = details.filter(Boolean).map((detail, index) => [index > 0 && " · ", detail]);
+  const said = details
+    .filter(Boolean)
+    .map((detail, index, all) => [html`<span>${detail}${index < all.length - 1 && " ·"}</span>`, " "]);
   const question =
     ending &&
     isAsking &&
