@@ -56,7 +56,7 @@ export function Prove({ file: { path, version, size, verifiedUnixMs }, wanted })
     setState({});
   };
   const isRunning = provenBytes !== undefined;
-  const verified = Number(verifiedUnixMs) ? date(verifiedUnixMs) : "Not known";
+  const verified = Number(verifiedUnixMs) ? `${date(verifiedUnixMs)} or later` : "Not known";
   const about = isRunning
     ? html`<div>Proving<small>${bytes(provenBytes)} of ${bytes(size)}</small></div>`
     : html`<div title="All that is online was verified then or later">Last verified<small>${verified}</small></div>`;

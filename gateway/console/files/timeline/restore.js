@@ -110,6 +110,9 @@ function Question({ restore, counted }) {
       ),
     failures > 0 && group("warning", "warn", `${plural(failures, "file")} cannot be restored`, reasons, failures),
     renamed > 0 && group("edit", "plain", `${plural(renamed, "renamed file")} will keep today's name`, [], 0),
+    renamed > 0 &&
+      failures > 0 &&
+      html`<small>A renamed file is not lost, although its old name is listed as one that cannot be restored.</small>`,
     partial && html`<small>Files that were renamed or deleted for good since then may be missing here.</small>`,
   ];
   if (!restored && !(newer && rights.delete))
