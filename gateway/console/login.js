@@ -1,7 +1,7 @@
 // Logging in, also by an invitation, and logging out.
 import { render } from "preact";
 import { account, call, hasCode, ignoring, options, request, session } from "./lib/api.js";
-import { errorText, shown } from "./lib/format.js";
+import { shown } from "./lib/format.js";
 import { html } from "./lib/html.js";
 import { href, replaceRoute } from "./lib/route.js";
 import { useTitle } from "./lib/state.js";
@@ -32,23 +32,23 @@ export async function enter() {
   account.set(user);
 }
 
-/** @param {unknown} [error] */
-const waiting = (error) => html`
+/** @param {boolean} isOutage */
+const waiting = (isOutage) => html`
   <main class="login admin-login stack">
     <img src="/assets/logo.svg" alt="" width="44" height="44" />
-    <h1>${error ? "Outage" : "Connecting…"}</h1>
-    ${!!error && [notice("bad", errorText(error)), html`<small>This page keeps trying.</small>`]}
+    <h1>${isOutage ? "Outage" : "Connecting…"}</h1>
+    ${isOutage && notice("bad", "The storage cannot be reached right now. This page keeps trying.")}
   </main>`;
 
 /** Goes on with the browser's session, if it has one. An outage is waited out: no login would work either. */
 export async function resumeSession() {
-  const late = setTimeout(() => render(waiting(), document.body), CONNECTING_MS);
+  const late = setTimeout(() => render(waiting(false), document.body), CONNECTING_MS);
   for (;;) {
     try {
       return await enter().catch(ignoring("unauthenticated"));
     } catch (error) {
       if (!(error instanceof Error) || error.cause !== "metadata_unavailable") throw error;
-      render(waiting(error), document.body);
+      render(waiting(true), document.body);
     } finally {
       clearTimeout(late);
     }

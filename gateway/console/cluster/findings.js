@@ -65,14 +65,21 @@ const TROUBLES = {
 };
 
 /** @param {import("./status.js").Reading} reading */
-export function troubleNotice({ trouble, error, answeredUnixMs }) {
+export function troubleNotice({ trouble, error, answered }) {
   if (!trouble) return null;
   const [title, advice] = TROUBLES[trouble];
-  const since = answeredUnixMs ? `Last answer: ${date(answeredUnixMs)}. ` : "";
+  const since = answered ? `Last answer: ${date(answered.unixMs)}. ` : "";
+  const members = trouble === "outage" ? (answered?.members ?? []) : [];
+  const named = members.map(
+    ({ name, address, reachable }) => `${name} (${address}${reachable ? "" : ", unreachable"})`,
+  );
   const isLate = trouble === "late";
   return html`
     <div class="cluster-trouble ${isLate ? "warn" : "bad"}" role=${isLate ? "status" : "alert"}>
       ${icon(isLate ? "clock" : "alert")}
-      <div><h2>${title}</h2><p>${advice || errorText(error)}</p><small>${since}This page keeps trying.</small></div>
+      <div>
+        <h2>${title}</h2><p>${advice || errorText(error)}</p><small>${since}This page keeps trying.</small>
+        ${named.length > 0 && html`<div><small>Metadata servers at that time: ${shown(named.join(", "))}.</small></div>`}
+      </div>
     </div>`;
 }

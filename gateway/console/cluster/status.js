@@ -15,7 +15,7 @@ const EXPIRY_MS = 20_000;
  * @property {dfs.ClusterStatusResponse} [status] Only while it is current, and only for administrators.
  * @property {"outage" | "offline" | "failed" | "late"} [trouble] Why there is none. Absent before the first response.
  * @property {unknown} [error]
- * @property {number} [answeredUnixMs] The time of the last success.
+ * @property {{unixMs: number, members: dfs.Member[]}} [answered] The last success. Its members are those to start in an outage.
  */
 
 const reading = new Store(/** @type {Reading} */ ({}));
@@ -28,8 +28,8 @@ account.listeners.add(() => {
 });
 
 function withhold() {
-  const { trouble, answeredUnixMs } = reading.value;
-  if (!trouble) reading.set({ trouble: "late", answeredUnixMs });
+  const { trouble, answered } = reading.value;
+  if (!trouble) reading.set({ trouble: "late", answered });
 }
 
 /** @param {unknown} error */
@@ -46,9 +46,9 @@ async function refresh(spacingMs) {
   try {
     // Other users learn only whether the cluster answers.
     const status = await (isAdmin() ? call("ClusterStatus", {}) : call("WhoAmI", {}).then(() => undefined));
-    reading.set({ status, answeredUnixMs: Date.now() });
+    reading.set({ status, answered: { unixMs: Date.now(), members: status?.members ?? [] } });
   } catch (error) {
-    reading.set({ trouble: troubleOf(error), error, answeredUnixMs: reading.value.answeredUnixMs });
+    reading.set({ trouble: troubleOf(error), error, answered: reading.value.answered });
   }
   clearTimeout(timer);
   isAsking = false;
