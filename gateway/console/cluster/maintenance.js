@@ -20,18 +20,20 @@ const LIFETIMES = [
 ];
 
 /** @param {string} stopping */
-const stopObstacles = async (stopping) => (await call("ListMachines", { stopping })).stopObstacles;
+const checkStop = (stopping) => call("ListMachines", { stopping });
 
 /** @param {{machine: dfs.MachineInfo}} props */
 function BeginMaintenance({ machine: { name, nodeIds } }) {
   return whenLoaded(
-    useLoad(() => stopObstacles(name), [name]),
-    (obstacles) => {
+    useLoad(() => checkStop(name), [name]),
+    ({ machines, stopObstacles: obstacles }) => {
+      const others = machines.filter((other) => other.name !== name && other.maintenanceUntilUnixMs !== "0");
+      const overlap = `Already in maintenance: ${shown(others.map((other) => other.name).join(", "))}. This check counts on all servers that run now, so stop one machine at a time.`;
       const isOk = !obstacles.length;
       /** @param {Record<string, string>} values */
       const submit = async ({ lifetimeMs }) => {
         // SetMaintenance checks nothing, and the dialog may have been open for long. A failed form reloads the obstacles.
-        const now = await stopObstacles(name);
+        const now = (await checkStop(name)).stopObstacles;
         if (now.some(({ code }) => !obstacles.some((seen) => seen.code === code)))
           throw new Error(
             "the cluster has changed, so the maintenance was not begun: read the new result of the check",
@@ -42,6 +44,7 @@ function BeginMaintenance({ machine: { name, nodeIds } }) {
       };
       const fields = html`
         ${isOk ? notice("ok", "It is OK to stop this machine.") : notice("bad", "It is not OK to stop this machine.")}
+        ${others.length > 0 && notice("warn", overlap)}
         ${!isOk && findingList(obstacles)}
         <p>
           While it is away, its chunks are not copied elsewhere, unless one more failure would lose them. This stops no server:
