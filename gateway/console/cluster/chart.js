@@ -7,9 +7,10 @@ import { clockTime, isolated, peakOf, summary } from "./series.js";
 /** @import { Metric, Point, Series } from "./series.js" */
 
 const POWERS_OF_TWO = Array.from({ length: 60 }, (_, power) => 2 ** power);
+const WHOLE_STEPS = Array.from({ length: 12 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
 
 /** @param {Metric} metric @param {HTMLElement} box @param {(index: number | null) => void} point @returns {uPlot.Options} */
-function plotOptions({ format, inBytes, lines }, box, point) {
+function plotOptions({ format, inBytes, isCount, lines }, box, point) {
   const font = "12px system-ui, sans-serif";
   // A canvas takes no CSS variables.
   const text = () => getComputedStyle(box).color;
@@ -45,6 +46,7 @@ function plotOptions({ format, inBytes, lines }, box, point) {
         grid,
         values: (_, ticks) => ticks.map(format),
         ...(inBytes && { incrs: POWERS_OF_TWO }),
+        ...(isCount && { incrs: WHOLE_STEPS }),
       },
     ],
     series: [{}, ...lines.map(line)],

@@ -32,7 +32,7 @@ function machineCard(machine, nodes, status) {
   );
   const rows = [
     ...status.members.filter((member) => machine.members.includes(member.name)).map(memberRow),
-    ...disks.map((node) => nodeRow(node, diskMenu(node))),
+    ...disks.map((node) => nodeRow(node, name, diskMenu(node))),
     ...gateways.map(gatewayRow),
   ];
   const space = disks.length > 0 && `${bytes(machine.used)} used, ${bytes(machine.free)} free`;

@@ -4,7 +4,7 @@ import { bytes, duration } from "../lib/format.js";
 /** @typedef {"gateways" | "metadata" | "chunks"} Source */
 /** @typedef {number | null} Point */
 /** @typedef {(sample: dfs.HistorySample, source: Source) => Point} Measure */
-/** @typedef {{title: string, format: (value: number) => string, inBytes?: boolean, lines: [label: string, Measure][]}} Metric */
+/** @typedef {{title: string, format: (value: number) => string, inBytes?: boolean, isCount?: boolean, lines: [label: string, Measure][]}} Metric */
 /** @typedef {{times: number[], stepMs: number, lines: {label: string, points: Point[]}[]}} Series */
 
 const NUMBER = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
@@ -64,7 +64,12 @@ export const METRICS = [
       ["Free", level("free")],
     ],
   },
-  { title: "Repair queue", format: (value) => NUMBER.format(value), lines: [["Chunks", level("deficits")]] },
+  {
+    title: "Repair queue",
+    isCount: true,
+    format: (value) => NUMBER.format(value),
+    lines: [["Chunks", level("deficits")]],
+  },
 ];
 
 /** One point for every step of the span. @type {(history: dfs.GetHistoryResponse, spanMs: number, metric: Metric, source: Source) => Series} */

@@ -52,12 +52,16 @@ function scrub({ chunks, scrubbedChunks, scrubbedUnixMs, scrubbingSinceUnixMs })
   return html`${percent} % read<small>began ${age(scrubbingSinceUnixMs)} ago</small>`;
 }
 
-/** @param {dfs.NodeInfo} node @param {Children} [actions] @returns {ServerRow} */
-export function nodeRow(node, actions) {
+/** @param {dfs.NodeInfo} node @param {string} [machine] @param {Children} [actions] @returns {ServerRow} */
+export function nodeRow(node, machine, actions) {
   const { nodeId, address, zone, domain, chunks } = node;
   const about = [
     `Chunk server · ${plural(chunks, "chunk")}`,
-    whereabouts(address, zone && `zone ${zone}`, domain && domain !== nodeId ? `domain ${domain}` : ""),
+    whereabouts(
+      address,
+      zone && `zone ${zone}`,
+      domain && domain !== nodeId && domain !== machine ? `domain ${domain}` : "",
+    ),
     node.isAlive && node.free !== undefined && html`<span class="server-free"> ${bytes(node.free)} free</span>`,
   ];
   return {
