@@ -1,5 +1,6 @@
 // An audit record in plain words, and as `dfsctl audit search --output json` prints it.
 import { capitalized } from "../../lib/format.js";
+import { detailPairs } from "./details.js";
 
 /** Where the method's name says too little. No two are alike, because the picker maps them back. */
 const OPERATIONS = new Map(
@@ -24,6 +25,7 @@ const OPERATIONS = new Map(
     CreateUploadLink: "Create an upload link",
     Delete: "Delete a file",
     DeleteBucket: "Delete a bucket",
+    DrainNode: "Drain a chunk server",
     EndFolderLink: "End a folder's link",
     FindNames: "Search by name",
     FinishOidc: "Log in with single sign-on",
@@ -44,12 +46,15 @@ const OPERATIONS = new Map(
     PutPart: "Upload a part of a file",
     ReadAudit: "Read the audit log",
     RemoveLink: "Remove a link",
+    RemoveNode: "Remove a chunk server",
     RemovePrincipal: "Remove a user or group",
     Rename: "Rename or move a file",
     RenamePrefix: "Rename or move a folder",
     RenewSession: "Renew a session",
     Request: "Anonymous request",
+    ResumeNode: "End a drain",
     RevokeApiKey: "Revoke a key or an invitation",
+    SetBalance: "Start, pause or resume rebalancing",
     SetBucket: "Change a bucket's settings",
     SetBucketAccess: "Change a bucket's policy or public access",
     SetBucketTags: "Change a bucket's tags",
@@ -57,20 +62,29 @@ const OPERATIONS = new Map(
     SetFileAccess: "Change a file's ACL",
     SetLifecycle: "Change lifecycle rules",
     SetLock: "Change a file's lock",
+    SetMaintenance: "Begin or end a maintenance",
     SetMembership: "Change a group's members",
     SetNotifications: "Change notification rules",
     SetPassword: "Set a password",
     SetPrincipal: "Change a user's role or status",
     SetQuota: "Change a quota",
     SetTags: "Change a file's tags",
+    SetWorker: "Pause or resume a worker",
     ShareBucket: "Change who has a bucket",
     ShareFolder: "Change who has a folder",
     Stat: "Look at a file's details",
+    TrustNode: "Trust a chunk server again",
     UseLink: "Download through a link",
     VerifyAudit: "Verify the audit log",
     WhoAmI: "Check the login",
   }),
 );
+
+/** A record leaves out false and 0, so only the lack of a detail tells these apart. */
+const SWITCHES = new Map([
+  ["SetMaintenance", { detail: "Lifetime", on: "Begin a maintenance", off: "End a maintenance" }],
+  ["SetWorker", { detail: "Paused", on: "Pause a worker", off: "Resume a worker" }],
+]);
 
 const EVENTS = new Map(
   Object.entries({
@@ -105,9 +119,13 @@ export const operationName = (operation) =>
 /** @param {string} code */
 export const codeName = (code) => capitalized(code.replaceAll("_", " "));
 
-/** @param {{event: string, operation: string}} record */
-export const whatHappened = ({ event, operation }) =>
-  event ? (EVENTS.get(event) ?? codeName(event)) : operationName(operation);
+/** @param {{event: string, operation: string, details: string}} record */
+export function whatHappened({ event, operation, details }) {
+  if (event) return EVENTS.get(event) ?? codeName(event);
+  const [names, labels] = [SWITCHES.get(operation), detailPairs(details).map(([label]) => label)];
+  if (!names || !labels.includes("Name")) return operationName(operation);
+  return labels.includes(names.detail) ? names.on : names.off;
+}
 
 const octetsOf = (base64 = "") => [...atob(base64)].map((octet) => octet.charCodeAt(0));
 
