@@ -1,6 +1,7 @@
 // The dialogs that create, change and remove users and groups. A person is added in invitations.js.
 import { call } from "../lib/api.js";
 import { html } from "../lib/html.js";
+import { href } from "../lib/route.js";
 import { field, select } from "../ui/forms.js";
 import { confirmByName, formDialog } from "../ui/overlays.js";
 import { checkbox, namesField, namesOf } from "./fields.js";
@@ -21,7 +22,12 @@ export const addServiceAccount = () =>
     async submit({ name, role }) {
       const request = { name: name.trim().toLowerCase(), role: /** @type {dfs.Role} */ (role) };
       const user = await call("CreatePrincipal", request);
-      return () => showApiKey(`${user.name} was created`, user.apiKey);
+      const forS3 = html`
+        <p>
+          This key is for dfsctl, the SDK and REST. S3 tools need an S3 key, which you create
+          under <a href=${href("keys", "", { user: user.name })}>Keys of ${user.name}</a>.
+        </p>`;
+      return () => showApiKey(`${user.name} was created`, user.apiKey, forS3);
     },
   });
 
@@ -91,7 +97,11 @@ export const removePrincipal = ({ name, group }) =>
   confirmByName({
     action: "Remove",
     name,
-    effect: group ? "Its members lose what was shared with the group." : "The user's keys, sessions and links end.",
+    effect: group
+      ? "Its members lose what was shared with the group."
+      : isSelf(name)
+        ? "This is your own account. You are logged out, and your keys and links end."
+        : "The user's keys, sessions and links end. A user who owns a bucket cannot be removed, only disabled.",
     command: `dfsctl ${group ? "group" : "user"} rm ${name}`,
     run: () => call("RemovePrincipal", { name }),
   });

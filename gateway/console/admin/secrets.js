@@ -9,8 +9,8 @@ import { clientSettings } from "./s3-settings.js";
 
 const once = () => notice("warn", "Copy this now: it cannot be shown again.");
 
-/** @type {(title: string, apiKey: string) => void} */
-export const showApiKey = (title, apiKey) => openDialog(title, [copyField("API key", apiKey), once()]);
+/** @type {(title: string, apiKey: string, next?: import("../lib/html.js").Children) => void} */
+export const showApiKey = (title, apiKey, next) => openDialog(title, [copyField("API key", apiKey), once(), next]);
 
 /** @param {ReturnType<typeof clientSettings>["aws"]} settings */
 function settingsPanel({ file, lines, command, caFlag }) {
@@ -20,7 +20,7 @@ function settingsPanel({ file, lines, command, caFlag }) {
     ${textArea(`Add this to ${file}`, "", text, { readonly: true, rows: lines.length + 1, wrap: "off" })}
     <div class="row end">${button("Copy settings", copy, { icon: "copy" })}</div>
     ${copyField("Then try", command)}
-    <small>If the certificate is not trusted, get the cluster's ca.pem from an administrator and add ${caFlag} ca.pem.</small>`;
+    <small>If the certificate is not trusted, ask an administrator for the file of its CA, and add ${caFlag} FILE.</small>`;
 }
 
 /** @param {dfs.S3KeyInfo} key */

@@ -1,6 +1,7 @@
 // The webhooks that are told of changes in a bucket.
 import { call, isAdmin } from "../../lib/api.js";
-import { date, shown } from "../../lib/format.js";
+import { reworded } from "../../lib/errors.js";
+import { capitalized, date, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
 import { field, select } from "../../ui/forms.js";
@@ -49,7 +50,8 @@ function describe({ target, events, prefix, suffix }, queues) {
   const queue = queues.find((queue) => queue.target === target);
   const waitsSince = Number(queue?.pendingSinceUnixMs ?? 0);
   const limits = [prefix && `begin with “${prefix}”`, suffix && `end with “${suffix}”`].filter(Boolean).join(" and ");
-  const state = [waitsSince > 0 && `Events wait since ${date(waitsSince)}`, queue?.error].filter(Boolean).join(": ");
+  const failure = queue?.error && capitalized(reworded({ code: "", message: queue.error }, true));
+  const state = [waitsSince > 0 && `Events wait since ${date(waitsSince)}`, failure].filter(Boolean).join(". ");
   return html`
     <div class="admin-words"><strong>${userText(target)}</strong>${queue?.error && badge("Failing", "bad")}</div>
     <p class="muted">${events.map(eventName).join(" · ")}</p>
