@@ -292,6 +292,14 @@ await journey({
     await checkBoth(bob, "missing");
   },
 
+  async "the address above all buckets shows them"() {
+    for (const route of ["files/", "files"]) {
+      await open(bob, "team/", "Budget.xlsx");
+      await visit(bob, route);
+      await link(region(bob, "Shared with you"), "team").waitFor();
+    }
+  },
+
   async "a search finds names at any depth and in any case, also on a phone"() {
     await carla.setViewportSize(PHONE);
     await open(carla, "team/", "Contracts");

@@ -124,6 +124,13 @@ test("a delete spares what was written or moved there since the question", async
   assert.deepEqual(below("/c/"), ["/c/a/moved", "/c/a/new", "/c/a2/neighbor"]);
 });
 
+test("a delete takes files that are listed without a position of arrival", async () => {
+  delete write("/c/a/old", "old").arrivedPosition;
+  const operation = begin({ tree: "delete", from: "/c/a/", agreed: moment() });
+  delete write("/c/a/new", "new").arrivedPosition;
+  assert.deepEqual([failed(await finish(operation)), below("/c/")], [["/c/a/new"], ["/c/a/new"]]);
+});
+
 test("a merge does not replace a file that was moved there after the question", async () => {
   for (const path of ["/c/a/f", "/c/a/g", "/c/z/g", "/c/other"]) write(path, path);
   const operation = begin({ tree: "move", from: "/c/a/", to: "/c/z/", onTaken: "replace", agreed: moment() });
