@@ -60,7 +60,7 @@
 export const isMarker = ({ from, size = "0" }) => from.endsWith("/") && size === "0";
 
 /** A renamed file can keep its version. @type {(file: dfs.FileInfo, moment: Moment) => boolean} */
-export const isLater = ({ version, arrivedPosition }, { position }) =>
+export const isLater = ({ version, arrivedPosition = "0" }, { position }) =>
   BigInt(version) > BigInt(position) || BigInt(arrivedPosition) > BigInt(position);
 
 /** @param {Item} item */
