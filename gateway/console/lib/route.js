@@ -7,6 +7,7 @@ import { Store } from "./state.js";
 /** @returns {Route} */
 function parse() {
   const [, view = "buckets", path = "", query] = location.hash.match(/^#\/(\w+)([^?]*)\??(.*)/) ?? [];
+  if (view === "files" && (path === "" || path === "/")) return { view: "buckets", path: "", query: {} };
   try {
     return { view, path: decodeURIComponent(path), query: Object.fromEntries(new URLSearchParams(query)) };
   } catch {
