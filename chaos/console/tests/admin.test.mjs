@@ -102,8 +102,7 @@ test("the end of a pause or a maintenance is named, although its record leaves o
   assert.equal(what("SetWorker", 'name="repair"'), "Resume a worker");
   assert.equal(what("SetMaintenance", 'name="c" lifetime_ms=7200000'), "Begin a maintenance");
   assert.equal(what("SetMaintenance", 'name="c lifetime_ms=1"'), "End a maintenance");
-  for (const details of ["", 'name="cut off'])
-    assert.equal(what("SetWorker", details), "Pause or resume a worker");
+  for (const details of ["", 'name="cut off']) assert.equal(what("SetWorker", details), "Pause or resume a worker");
 });
 
 test("details get units, and a user's text never becomes a detail of its own", () => {
