@@ -33,6 +33,10 @@ await journey({
     await page.goto("about:blank");
     await page.goto(`${origin}/#/files/large/keys/`, { waitUntil: "commit" });
     console.log(`first rows of ${KEYS} keys: ${(await shownAt(0)).toFixed(0)} ms after navigation`);
+    // Asking again for each of about 100 modules made the first rows twice as late.
+    const loaded = await page.evaluate(() => performance.getEntriesByType("resource").map((entry) => entry.toJSON()));
+    const main = loaded.find(({ name }) => name.endsWith("/main.js"));
+    if (!process.env.CONSOLE_PAGE) assert.equal(main.transferSize, 0, "the login has loaded it already");
   },
 
   async "the folder is loaded whole, or says that it is too large"() {
