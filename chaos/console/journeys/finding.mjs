@@ -98,7 +98,7 @@ await journey({
     const bytes = await page.evaluate(() =>
       performance
         .getEntries()
-        .filter(({ name }) => name.includes("/assets/") || name === `${location.origin}/`)
+        .filter(({ name }) => /\/(assets|static)\//.test(name) || name === `${location.origin}/`)
         .reduce((total, { transferSize }) => total + (transferSize ?? 0), 0),
     );
     await page.context().close();

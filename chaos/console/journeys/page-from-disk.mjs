@@ -19,7 +19,6 @@ export async function servePageFrom(folder, context, origin) {
   );
 
   const body = readFileSync(join(folder, "index.html"), "utf8");
-  if (body === (await embedded.text())) return;
   const [, importMap] = body.match(/<script type="importmap">(.*?)<\/script>/s);
   const hash = createHash("sha256").update(importMap).digest("base64");
   const headers = { "content-security-policy": policyOf(embedded).replace(/sha256-[^']*/, `sha256-${hash}`) };

@@ -2,7 +2,8 @@
 //! them too, for the page of a link's recipient.
 //!
 //! The page has no build step, so a gateway needs only Rust, and what runs in the browser is what was reviewed. The price is
-//! one request for each module, and tsc does not check the attributes in templates.
+//! one request for each module, and tsc does not check the attributes in templates. So that only the first load pays for those
+//! requests, the console names its assets by `/static/BUILD/`, which a browser may keep for good.
 
 use std::sync::LazyLock;
 
@@ -18,19 +19,36 @@ use http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG,
     IF_NONE_MATCH, VARY, X_CONTENT_TYPE_OPTIONS,
 };
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use server_kit::Problem;
 
 /// Path, content type, content, and the content with gzip.
 type Asset = (&'static str, &'static str, &'static [u8], &'static [u8]);
 
 static ASSETS: &[Asset] = include!(concat!(env!("OUT_DIR"), "/console_assets.rs"));
-const PAGE: &str = include_str!("../../console/index.html");
+
+/// Changes with any asset.
+static BUILD: LazyLock<String> = LazyLock::new(|| {
+    let mut hasher = blake3::Hasher::new();
+    for (path, _, content, _) in ASSETS {
+        hasher.update(path.as_bytes()).update(blake3::hash(content).as_bytes());
+    }
+    // The headers are cached too.
+    hasher.update(ASSET_POLICY.as_bytes()).finalize().to_hex()[..16].to_owned()
+});
+
+/// Attributes and the values of the import map get the build. Its key `/assets/` stays, so that a module is one instance by either URL.
+static PAGE: LazyLock<String> = LazyLock::new(|| {
+    let build = BUILD.as_str();
+    include_str!("../../console/index.html")
+        .replace("=\"/assets/", &format!("=\"/static/{build}/"))
+        .replace(": \"/assets/", &format!(": \"/static/{build}/"))
+});
 
 /// A worker runs under the policy of its own script. That of pdf.js parses users' files, so it may only import its decoders.
 const ASSET_POLICY: &str = "default-src 'none'; script-src 'self'; frame-ancestors 'none'";
 
-static PAGE_POLICY: LazyLock<String> = LazyLock::new(|| page_policy(PAGE));
+static PAGE_POLICY: LazyLock<String> = LazyLock::new(|| page_policy(&PAGE));
 
 /// The policy for a document made of these assets. With Trusted Types no string can become markup or code: the one policy that
 /// may exist gives the URL of one worker (`lib/pdf.js`).
@@ -49,16 +67,29 @@ pub fn page_policy(page: &str) -> String {
 
 /// A provider sends the browser back to the page, which finishes the login with a POST. So no GET changes anything.
 pub fn router() -> Router {
-    let page = get(async || ([(CONTENT_SECURITY_POLICY, PAGE_POLICY.as_str())], Html(PAGE)));
+    let page = get(async || ([(CONTENT_SECURITY_POLICY, PAGE_POLICY.as_str())], Html(PAGE.as_str())));
     Router::new()
         .route("/", page.clone())
         .route("/oidc/{provider}", page)
         .route("/assets/{*path}", get(asset))
+        .route("/static/{build}/{*path}", get(asset_of_build))
         .fallback(async || not_found())
 }
 
 async fn asset(Path(path): Path<String>, request: HeaderMap) -> Result<Response, Problem> {
     response(&path, &request).ok_or_else(not_found)
+}
+
+/// During an upgrade, a page of another build can ask. It gets our file, but must not keep that under its own build's name.
+async fn asset_of_build(
+    Path((build, path)): Path<(String, String)>,
+    request: HeaderMap,
+) -> Result<Response, Problem> {
+    let mut response = response(&path, &request).ok_or_else(not_found)?;
+    if build == *BUILD {
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("max-age=31536000, immutable"));
+    }
+    Ok(response)
 }
 
 /// `path` is relative to `gateway/console/`.
@@ -133,12 +164,24 @@ mod tests {
         assert_eq!(again.headers()[CONTENT_SECURITY_POLICY], ASSET_POLICY);
     }
 
+    #[tokio::test]
+    async fn a_browser_keeps_only_the_assets_of_this_build() {
+        for (build, caching) in [(BUILD.as_str(), "max-age=31536000, immutable"), ("0123", "no-cache")] {
+            let path = Path((build.to_owned(), "main.js".to_owned()));
+            let Ok(response) = asset_of_build(path, HeaderMap::new()).await else { panic!("{build}") };
+            assert_eq!(response.headers()[CACHE_CONTROL], caching);
+        }
+    }
+
     #[test]
     fn the_page_names_only_embedded_files() {
-        for rest in PAGE.split("\"/assets/").skip(1) {
-            let (path, _) = rest.split_once('"').unwrap();
+        let prefix = format!("\"/static/{}/", *BUILD);
+        let paths: Vec<_> = PAGE.split(&prefix).skip(1).map(|rest| rest.split_once('"').unwrap().0).collect();
+        assert!(paths.contains(&"main.js") && paths.contains(&"vendor/preact.js"), "{paths:?}");
+        for path in paths.into_iter().filter(|path| !path.is_empty()) {
             assert!(response(path, &HeaderMap::new()).is_some(), "{path}");
         }
+        assert_eq!(PAGE.matches("/assets/").count(), 1, "only the key of the import map");
         assert!(response("index.html", &HeaderMap::new()).is_none());
     }
 }
