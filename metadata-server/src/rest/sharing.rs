@@ -58,7 +58,10 @@ pub async fn create_upload_link(
         path: wanted.path,
         lifetime_ms: lifetime(wanted.lifetime_ms)?,
         password: wanted.password.unwrap_or_default(),
-        upload: Some(v1::UploadLimits { max_bytes: wanted.max_bytes, max_files: wanted.max_files }),
+        upload: Some(v1::UploadLimits {
+            max_bytes: int64("max_bytes", wanted.max_bytes)?,
+            max_files: int64("max_files", wanted.max_files)?,
+        }),
     };
     let made = Link::from(asked.call(request).await?);
     let url_path = link.url_path().to_string();
@@ -90,6 +93,14 @@ pub async fn invite_user(
 fn lifetime(given: Option<u64>) -> Result<u64, Problem> {
     match given {
         Some(0) => Err(invalid("lifetime_ms is at least 1; leave it out for the default")),
-        given => Ok(given.unwrap_or(0)),
+        given => int64("lifetime_ms", given.unwrap_or(0)),
+    }
+}
+
+/// OpenAPI's integers are signed, so a generated client could not read a larger one back.
+fn int64(field: &str, value: u64) -> Result<u64, Problem> {
+    match i64::try_from(value) {
+        Ok(_) => Ok(value),
+        Err(_) => Err(invalid(format!("{field} is at most {}", i64::MAX))),
     }
 }

@@ -34,6 +34,7 @@ async fn an_upload_link_has_its_limits() {
     send(&server, "POST", "/buckets", json!({"name": "data"}), 201).await;
     let link = |max_files: u64| json!({"path": "/data/inbox/", "max_bytes": 9, "max_files": max_files});
     send(&server, "POST", "/upload_links", link(0), 400).await;
+    send(&server, "POST", "/upload_links", link(1 << 63), 400).await;
     let made = send(&server, "POST", "/upload_links", link(2), 201).await;
     let limits = ["max_upload_bytes", "max_upload_files"].map(|field| made.json["link"][field].as_u64());
     assert_eq!(limits, [Some(9), Some(2)]);
