@@ -286,6 +286,25 @@ def empty_directories(s):
 
 
 @case("folders")
+def emptied_as_its_marker_goes(s):
+    """Nobody has removed these directories: the cluster lost only their markers, and the folder only their content."""
+    for key in ["files/", "files/file", "nested/", "nested/inner/"]:
+        s.put(key, b"")
+    write(s.a / "stays")
+    process = s.start(s.a)
+    until(lambda: sorted(tree(s.a)), ["files", "files/file", "nested", "nested/inner", "stays"])
+    s.settle(s.a)
+    with paused(process):
+        s.delete("files/")
+        s.delete("nested/")
+        (s.a / "files/file").unlink()
+        (s.a / "nested/inner").rmdir()
+    until(s.keys, ["files/", "nested/", "stays"])
+    s.settle(s.a)
+    assert sorted(tree(s.a)) == ["files", "nested", "stays"]
+
+
+@case("folders")
 def directory_modes(s):
     for name, mode in [("private", 0o700), ("read-only", 0o555), ("usual", 0o755)]:
         write(s.a / name / "file")
