@@ -208,6 +208,13 @@ impl Baseline {
         self.state().directories.clone()
     }
 
+    /// Whether a directory inside this `directory/` is `wanted`.
+    pub fn has_directory_below(&self, directory: &str, wanted: impl Fn(&str) -> bool) -> bool {
+        let state = self.state();
+        let from_here = state.directories.range(directory.to_owned()..).map(|(key, _)| key);
+        from_here.take_while(|key| key.starts_with(directory)).any(|key| key != directory && wanted(key))
+    }
+
     pub fn set_directory(&self, key: &str, entry: Option<DirectoryEntry>) {
         if self.directory(key) != entry {
             self.state().record(Record::Directory(key.to_owned(), entry));

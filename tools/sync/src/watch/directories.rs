@@ -58,7 +58,7 @@ impl DirectoryPass {
 
 impl SyncSession<'_> {
     /// Takes the keys of directories out of `keys`, and adds the directories above all keys. A marker of the baseline is read again
-    /// only if the cluster has `announced` a change, so a pass does not learn that it is gone before it learns the same of the files.
+    /// here only if the cluster has `announced` a change, so a pass does not learn that it is gone before it learns the same of the files.
     pub(super) async fn read_directories(
         &mut self,
         keys: &mut BTreeSet<String>,
@@ -255,11 +255,24 @@ impl SyncSession<'_> {
     }
 
     async fn directory_state(&self, pass: &DirectoryPass, key: &str) -> Result<DirectoryState, CliError> {
-        let (marker, synced) = (pass.markers.get(key).copied().flatten(), self.synced_marker(key));
+        let (mut marker, synced) = (pass.markers.get(key).copied().flatten(), self.synced_marker(key));
         let path = key[..key.len() - 1].to_owned();
-        let local = match self.in_folder(move |folder| folder.directory(&path)).await? {
+        let local = self.in_folder(move |folder| folder.directory(&path)).await?;
+        let has_synced_files = self.baseline.read(|entries| {
+            entries.range(key.to_owned()..).next().is_some_and(|(below, _)| below.starts_with(key))
+        });
+        let is_stored = |below: &str| pass.markers.get(below).is_none_or(Option::is_some);
+        let was_emptied_here = matches!(local, Ok(LocalDirectory::Present { is_empty: true, .. }))
+            && !pass.awaited.contains(key)
+            && (has_synced_files || self.baseline.has_directory_below(key, is_stored));
+        // Only the marker will keep the directory in the cluster, and its delete may not be announced yet.
+        if was_emptied_here && marker.is_some() {
+            marker = self.read_marker(key, None).await?;
+        }
+        let local = match local {
             Ok(LocalDirectory::Present { is_empty, .. }) if !self.folder.keeps_modes() => {
-                let mode = marker.and_then(|marker| marker.mode.or(synced.map(|synced| synced.mode)));
+                let synced = synced.filter(|_| marker.is_some() || was_emptied_here);
+                let mode = marker.and_then(|marker| marker.mode).or(synced.map(|synced| synced.mode));
                 LocalDirectory::Present { mode: mode.unwrap_or(USUAL_MODE), is_empty }
             }
             Ok(local) => local,
@@ -269,12 +282,11 @@ impl SyncSession<'_> {
         };
         let mut markers_below =
             pass.markers.range(key.to_owned()..).skip(1).take_while(|(below, _)| below.starts_with(key));
-        let is_implied = self.baseline.read(|entries| {
-            entries.range(key.to_owned()..).next().is_some_and(|(below, _)| below.starts_with(key))
-        }) || markers_below.any(|(_, marker)| marker.is_some());
+        let is_implied = has_synced_files || markers_below.any(|(_, marker)| marker.is_some());
         // It was probably made for a download that has failed.
-        let is_waiting =
-            matches!(local, LocalDirectory::Present { is_empty: true, .. }) && self.retries.has_below(key);
+        let is_waiting = matches!(local, LocalDirectory::Present { is_empty: true, .. })
+            && !was_emptied_here
+            && self.retries.has_below(key);
         // A new directory inside a deleted one would bring that back with the usual mode, which then counts as a local chmod.
         let comes_back = self.deletes
             && local == LocalDirectory::Missing
@@ -288,6 +300,7 @@ impl SyncSession<'_> {
             is_awaited: comes_back || pass.awaited.contains(key),
             is_claimed: is_waiting || directories_of(key).any(|above| pass.claimed.contains(above)),
             was_emptied: pass.emptied.contains(key),
+            was_emptied_here,
             is_written: pass.written.contains(key),
         })
     }

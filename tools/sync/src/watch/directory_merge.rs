@@ -79,6 +79,8 @@ pub(super) struct DirectoryState {
     pub is_claimed: bool,
     /// This pass has deleted something in it, because the cluster had.
     pub was_emptied: bool,
+    /// It is empty here, and the cluster still has what was in it. So the cluster has the directory too, even without a marker.
+    pub was_emptied_here: bool,
     /// This pass may make or remove something below it.
     pub is_written: bool,
 }
@@ -127,9 +129,10 @@ impl DirectoryState {
             },
             (LocalDirectory::Present { mode, is_empty }, None) => {
                 let is_empty = is_empty && !self.is_awaited;
-                if is_empty && (self.was_emptied || (deletes && self.synced.is_some())) {
+                let may_be_deleted = self.synced.is_some() && !self.was_emptied_here;
+                if is_empty && (self.was_emptied || (deletes && may_be_deleted)) {
                     Some(Remove)
-                } else if self.is_claimed || (self.synced.is_some() && !is_late) {
+                } else if self.is_claimed || (may_be_deleted && !is_late) {
                     None
                 } else if is_empty || !is_usual(mode) {
                     Some(PutMarker)
@@ -189,6 +192,7 @@ mod tests {
             is_awaited: false,
             is_claimed: false,
             was_emptied: false,
+            was_emptied_here: false,
             is_written: false,
         }
     }
@@ -210,6 +214,14 @@ mod tests {
         ] {
             let steps = [true, false].map(|deletes| state.step(Stage::AfterFiles, deletes));
             assert_eq!(steps, [with_delete, without], "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_directory_that_is_emptied_as_its_marker_goes_stays() {
+        let emptied = DirectoryState { was_emptied_here: true, ..state(EMPTY, None, Some(0o755)) };
+        for stage in [Stage::BeforeFiles, Stage::AfterFiles] {
+            assert_eq!(emptied.step(stage, true), Some(PutMarker), "{stage:?}");
         }
     }
 
