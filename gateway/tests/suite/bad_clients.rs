@@ -1,7 +1,9 @@
 //! Clients that stop, lie or go away. They cost a place and a little memory, and nobody else notices them.
 
+use std::time::Duration;
+
 use futures::future::join_all;
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::bench::{Answer, Bench, KEY, data, wait};
@@ -87,10 +89,37 @@ async fn a_body_may_go_on_while_the_gateway_stops() {
     let mut stream = begin(&bench, "/b/bucket/f", content.len(), &content[..MIB]).await;
     bench.uploads(1).await;
     bench.shutdown.trigger();
-    // From then on nobody else gets in.
-    wait(async { while TcpStream::connect(bench.address).await.is_ok() {} }).await;
+    // Soon nobody else gets in.
+    wait(async {
+        while TcpStream::connect(bench.address).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
     stream.write_all(&content[MIB..]).await.unwrap();
     assert_eq!(Answer::read(stream).await.status, 201);
     assert!(bench.cluster.client.read("/bucket/f").await.unwrap() == content);
+    bench.stop().await;
+}
+
+/// On one thread, so that the gateway has seen its shutdown before the second request is sent.
+#[tokio::test]
+async fn a_gateway_that_stops_answers_the_next_request_of_an_idle_connection() {
+    const REQUEST: &[u8] = b"GET /minio/health/live HTTP/1.1\r\nhost: x\r\n\r\n";
+    let bench = Bench::start().await;
+    let mut stream = TcpStream::connect(bench.s3_address).await.unwrap();
+    stream.write_all(REQUEST).await.unwrap();
+    let mut first = String::new();
+    while !first.ends_with("\r\n\r\n") {
+        first.push(wait(stream.read_u8()).await.unwrap().into());
+    }
+    assert!(!first.contains("connection: close"), "{first}");
+    bench.shutdown.trigger();
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+    stream.write_all(REQUEST).await.unwrap();
+    let last = Answer::read(stream).await;
+    assert_eq!((last.status, last.header("connection")), (200, Some("close")));
     bench.stop().await;
 }
