@@ -3,6 +3,7 @@
 mod access_log;
 mod proxies;
 pub(crate) mod requests;
+mod stopping;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -32,6 +33,7 @@ use server_kit::{GrpcMethods, Health, Next, Problem, Shutdown, Work, Workers};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
+use tower::util::MapResponseLayer;
 use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
 pub use self::access_log::AccessLog;
@@ -216,9 +218,11 @@ impl Server {
         workers.start("metrics", MetricsUpkeep);
         ports.extend([(for_s3, s3_routes, tls.is_some()), (for_web, web_routes, tls.is_some())]);
         for (listener, routes, has_tls) in ports {
-            let routes = routes
-                .layer(from_fn_with_state((setup.trusted_proxies.clone(), has_tls), proxies::middleware));
-            let stopping = stopping(shutdown.clone(), health.clone());
+            let routes = routes.layer((
+                MapResponseLayer::new(stopping::close_connections(shutdown.clone())),
+                from_fn_with_state((setup.trusted_proxies.clone(), has_tls), proxies::middleware),
+            ));
+            let stopping = stopping::after_notice(shutdown.clone(), health.clone(), setup.drain);
             serving.spawn(transport::serve(listener, routes, stopping, options.clone()));
         }
         if setup.plain_http && setup.trusted_proxies.is_empty() {
@@ -318,11 +322,6 @@ fn by_host(ipfs: &Arc<Ipfs>, own_sites: Router, others: Router) -> Router {
             answer
         }
     })
-}
-
-async fn stopping(shutdown: Shutdown, health: Health) {
-    shutdown.wait().await;
-    health.draining();
 }
 
 /// Keeps saying whether the cluster is there. A request that shows nothing is refused, and that is an answer.
