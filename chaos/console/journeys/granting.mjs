@@ -393,4 +393,43 @@ await journey({
       ["bob"],
     );
   },
+
+  async "Publish warns of hidden files, and Unpublish names what keeps the content public"() {
+    await api(ann, "CreateBucket", { name: "twins", policy: { target: 1 } });
+    await putFiles("/twins/", { "site/<b>one.txt": "twin", "site/.env": "hidden", "copy.txt": "twin" });
+    await openShare(ann, "twins/", "site");
+    await tab(ann, "Publish").click();
+    await sees(dialog(ann), "hidden files such as .env");
+    await submit(ann, "Publish");
+    assert.equal(status(`${await ann.getByLabel("Gateway address").inputValue()}/.env`), "200");
+    await close(ann);
+
+    const still = "Still published as twins/site/<b>one.txt";
+    await openShare(ann, "twins/", "copy.txt");
+    await tab(ann, "Publish").click();
+    await submit(ann, "Publish");
+    const address = await ann.getByLabel("Gateway address").inputValue();
+    await submit(ann, "Unpublish");
+    await sees(dialog(ann), still);
+    assert.equal(status(address), "200");
+    await button(ann, "Dismiss").click();
+    await close(ann);
+
+    const unpublishCopy = async (before) => {
+      await api(ann, "PublishPath", { path: "/twins/copy.txt" });
+      await revisit(ann, "exposed");
+      await button(ann, "Unpublish: copy.txt").waitFor();
+      await before?.();
+      await end(region(ann, "Published on IPFS"), "Unpublish", "copy.txt");
+    };
+    await unpublishCopy();
+    await sees(ann, still);
+    await checkBoth(ann, "still-published");
+    const failByRoot = (route) => (route.request().postDataJSON().root ? route.abort() : route.fallback());
+    await unpublishCopy(() => ann.route("**/api/ListPublications", failByRoot));
+    await sees(ann, /^Unpublished\. The search .* was not complete/);
+    await ann.unroute("**/api/ListPublications");
+    await end(region(ann, "Published on IPFS"), "Unpublish", "site");
+    await sees(ann, /^Unpublished$/);
+  },
 });

@@ -1,6 +1,6 @@
 // sso.mjs PASSWORD: logins through an OpenID Connect provider, which is on another site than the console.
 import assert from "node:assert/strict";
-import { api, button, checkBoth, journey, newPage, origin, sees, submit } from "./harness.mjs";
+import { administrator, api, button, checkBoth, journey, newPage, origin, sees, submit, visit } from "./harness.mjs";
 
 async function throughProvider(page, label, user) {
   await button(page, `${label} with company`).click();
@@ -27,6 +27,23 @@ await journey({
     await button(ann, "New API key").click();
     await submit(ann, "Create", { Label: "laptop" });
     await sees(ann, "Key created");
+  },
+
+  async "no key is offered that never expires, because the server would shorten it"() {
+    const admin = await administrator();
+    const longest = async (page) => {
+      await button(page, "New S3 key").click();
+      const choices = page.getByRole("dialog").getByLabel(/^Expires/);
+      await sees(page, "With single sign-on, a key lasts at most 90 days");
+      return choices.locator("option").last().textContent();
+    };
+    await ann.reload();
+    assert.equal(await longest(ann), "In 90 days");
+    await visit(admin, "keys?user=ann");
+    assert.equal(await longest(admin), "In 90 days");
+    await visit(admin, "keys");
+    await button(admin, "New S3 key").click();
+    await admin.locator("option", { hasText: "Never" }).waitFor({ state: "attached" });
   },
 
   async "the callback logs no other browser in, and a refusal is shown"() {

@@ -30,6 +30,14 @@ test("only administrators are told commands", () => {
   assert.match(textFor("ROLE_ADMIN", "node_conflict", "empty it first: dfsctl node drain n1"), /dfsctl node drain n1/);
 });
 
+test("a key that needs a recent login names the console's button", () => {
+  const message =
+    "a new key needs a login at your provider within the last five minutes: run `dfsctl login --sso --reauthenticate` " +
+    "first. If the provider then asks for no password, use a private browser window";
+  for (const role of ["ROLE_USER", "ROLE_ADMIN"])
+    assert.match(textFor(role, "permission_denied", message), /: choose "Log in again" under Account first\. If the/);
+});
+
 test("a name at the start of an error keeps its case", () => {
   for (const message of ["m1 answers", "b-meta answers", "n.east answers", "east, west: late", "vault is damaged"])
     assert.equal(textFor("ROLE_ADMIN", "failed_precondition", message), message);
