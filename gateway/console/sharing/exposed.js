@@ -70,7 +70,6 @@ function publishedItems({ bucket, publications, rights }) {
         action: "Unpublish",
         of: nameOf(path),
         effect: `This ends the publication of ${folder ? "the folder and of all that is in it" : "all versions of the file"}. Copies that others have fetched stay.`,
-        done: "Unpublished",
         run: () => unpublish(path),
       },
     }));

@@ -18,7 +18,7 @@ import { granteeIcon } from "./roles.js";
  * @property {string} action
  * @property {string} of Tells its button from those of other rows.
  * @property {Children} effect
- * @property {string} done
+ * @property {string} [done] Without it, `run` tells the user.
  * @property {() => Promise<unknown>} run
  */
 /**
@@ -92,7 +92,7 @@ function Row({ symbol, title, details = [], controls, ending }) {
         await ending.run();
         keepFocus();
         ask(null);
-        toast(ending.done);
+        if (ending.done) toast(ending.done);
       },
     });
   const end = ending && !isAsking && endButton(ending.action, `${ending.action}: ${ending.of}`, () => ask(true));

@@ -3,21 +3,28 @@ import { call } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { form } from "../ui/forms.js";
-import { copyField } from "../ui/overlays.js";
+import { copyField, toast, warningToast } from "../ui/overlays.js";
 import { notice, whenLoaded } from "../ui/widgets.js";
 import { isBucket, keepFocus } from "./items.js";
 import { publicUrl } from "./links.js";
+import { rootsAt, stillPublished } from "./still-published.js";
 
-/** A folder with all that is in it. @param {string} path */
+/** A folder with all that is in it. Tells the user how it ended. @param {string} path */
 export async function unpublish(path) {
+  const roots = await rootsAt(path);
   for (let page = { more: true, searchedTo: "0" }; page.more; ) {
     page = await call("Unpublish", { path, below: path.endsWith("/"), after: page.searchedTo });
   }
+  const warning = await stillPublished(roots);
+  if (warning) warningToast(`Unpublished. ${warning}`);
+  else toast("Unpublished");
 }
 
 /** @param {string} path */
 const whatOf = (path) =>
-  path.endsWith("/") ? `all files of this ${isBucket(path) ? "bucket" : "folder"}, with its subfolders,` : "this file";
+  path.endsWith("/")
+    ? `all files of this ${isBucket(path) ? "bucket" : "folder"}, with its subfolders and hidden files such as .env,`
+    : "this file";
 
 /** @param {{path: string}} props */
 export function Publication({ path }) {

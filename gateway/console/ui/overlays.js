@@ -15,7 +15,9 @@ const ACTION_MS = 20_000;
 /** @typedef {{label: string, act: () => unknown}} ToastAction */
 
 const dialog = new Store(/** @type {{title: string, body: Children, wide: boolean} | null} */ (null));
-const message = new Store(/** @type {{text: string, failed: boolean, action?: ToastAction} | null} */ (null));
+const message = new Store(
+  /** @type {{text: string, tone: "ok" | "warn" | "bad", action?: ToastAction} | null} */ (null),
+);
 
 /** @type {(title: string, body: Children, look?: {wide?: boolean}) => void} */
 export const openDialog = (title, body, { wide = false } = {}) => dialog.set({ title, body, wide });
@@ -24,7 +26,7 @@ addEventListener("hashchange", closeDialog);
 
 /** A failure stays until it is dismissed. @param {string} text @param {ToastAction} [action] */
 export function toast(text, failed = false, action = undefined) {
-  const own = { text: shown(text), failed, action };
+  const own = { text: shown(text), tone: /** @type {"bad" | "ok"} */ (failed ? "bad" : "ok"), action };
   const expire = () => {
     if (message.value !== own) return;
     if (document.querySelector(".toast:hover, .toast:focus-within")) setTimeout(expire, TOAST_MS);
@@ -33,6 +35,9 @@ export function toast(text, failed = false, action = undefined) {
   message.set(own);
   if (!failed) setTimeout(expire, action ? ACTION_MS : TOAST_MS);
 }
+
+/** For a change that was made but did less than the user may think. It stays until it is dismissed. @param {string} text */
+export const warningToast = (text) => message.set({ text: shown(text), tone: "warn" });
 
 /** Ctrl+Z does it too, while the toast is shown. @type {(text: string, act: () => unknown) => void} */
 export const undoToast = (text, act) => toast(text, false, { label: "Undo", act });
@@ -117,7 +122,7 @@ export function Overlays() {
   const dismiss = iconButton("close", "Dismiss", () => message.set(null));
   const action = said?.action && button(said.action.label, runAction, { kind: "quiet" });
   // Nothing outside of a modal dialog can be read or clicked.
-  const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.failed ? "bad" : "ok", said.text, action, dismiss)}</div>`;
+  const toasts = html`<div class="toast" aria-live="polite">${said && notice(said.tone, said.text, action, dismiss)}</div>`;
   return html`
     <dialog ref=${element} class=${open?.wide ? "large" : undefined} aria-labelledby="dialog-title" onCancel=${closeDialog}
       onKeyDown=${ignoreHeldEnter}>
