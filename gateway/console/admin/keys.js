@@ -1,18 +1,18 @@
 // The password, S3 keys and API keys: the user's own, or for an administrator those of `?user=`.
 import { h } from "preact";
 import { account, call } from "../lib/api.js";
-import { DAY_MS, date, shown } from "../lib/format.js";
+import { DAY_MS, date, plural, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { providerButtons } from "../login.js";
 import { accessHint, accessName, accessSelect } from "../sharing/access.js";
-import { expirySelect, field } from "../ui/forms.js";
+import { field, select } from "../ui/forms.js";
 import { formDialog } from "../ui/overlays.js";
 import { badge, button, card, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
 import { namesField, namesOf } from "./fields.js";
 import { settings, symbol } from "./parts.js";
 import { changePassword, isSelf, passwordProof } from "./password.js";
-import { roleName } from "./principals.js";
+import { allPrincipals, roleName } from "./principals.js";
 import { showApiKey, showS3Key } from "./secrets.js";
 
 /** @typedef {dfs.ApiKeyInfo | dfs.S3KeyInfo} Key */
@@ -24,6 +24,24 @@ function BucketsField() {
   return namesField("Only these buckets (optional)", "buckets", { choices, placeholder: "Choose a bucket" });
 }
 
+/** The server gives a user with single sign-on this long in place of "Never". */
+const MAX_SSO_DAYS = 90;
+
+/** The value is in days. @param {{user: string}} props */
+function ExpiryField({ user }) {
+  const { data: owner } = useLoad(
+    async (signal) => (isSelf(user) ? account.value : (await allPrincipals(signal)).find(({ name }) => name === user)),
+    [user],
+  );
+  /** @type {[number, string][]} */
+  const choices = [1, 7, 30, MAX_SSO_DAYS].map((days) => [days, `In ${plural(days, "day")}`]);
+  if (owner && !owner.oidcIssuer) choices.push([0, "Never"]);
+  return [
+    select("Expires", "days", choices, MAX_SSO_DAYS),
+    owner?.oidcIssuer && html`<small>With single sign-on, a key lasts at most ${MAX_SSO_DAYS} days.</small>`,
+  ];
+}
+
 /** @param {string} user @param {"S3" | "API"} kind */
 function createKey(user, kind) {
   formDialog(`New ${kind} key`, {
@@ -33,7 +51,7 @@ function createKey(user, kind) {
       accessSelect([0, "All rights of the user"]),
       accessHint(),
       h(BucketsField, null),
-      expirySelect(90),
+      h(ExpiryField, { user }),
       account.value?.byLogin && passwordProof(user),
     ],
     async submit(values) {

@@ -28,6 +28,7 @@ function withoutCommands(message) {
 export function reworded({ code, message }, forAdmin) {
   const text = message
     .replace(/ ?\(os error \d+\)/g, "")
+    .replace("run `dfsctl login --sso --reauthenticate`", 'choose "Log in again" under Account')
     .replace(/its owner can allow it with `[^`]*`/, "ask its owner for access");
   if (Object.hasOwn(BY_CODE, code)) return forAdmin ? `${BY_CODE[code]} (${text})` : BY_CODE[code];
   return forAdmin ? text : withoutCommands(text);

@@ -72,18 +72,3 @@ export const select = (label, name, choices, chosen) => html`
       ${choices.map(([value, text]) => html`<option value=${value} defaultSelected=${value === chosen}>${text}</option>`)}
     </select>
   </label>`;
-
-/** The value is in days. @param {number} days */
-export const expirySelect = (days) =>
-  select(
-    "Expires",
-    "days",
-    [
-      [1, "In 1 day"],
-      [7, "In 7 days"],
-      [30, "In 30 days"],
-      [90, "In 90 days"],
-      [0, "Never"],
-    ],
-    days,
-  );
