@@ -72,7 +72,9 @@ def odd_keys():
         create(bucket, versioned)
         model = {}
         for key in keys + (rng.choices(keys, k=12) if versioned else []):
-            content = None if versioned and key in model and rng.random() < 0.4 else rng.randbytes(9)
+            # Unlike S3, neither Ceph nor MinIO puts a delete marker on top of another.
+            can_delete = versioned and key in model and model[key][-1] is not None
+            content = None if can_delete and rng.random() < 0.4 else rng.randbytes(9)
             if content is None:
                 source.delete_object(Bucket=bucket, Key=key)
             else:
