@@ -206,6 +206,16 @@ await journey({
     assert.equal((await refusal(jonas, "List", { bucket: "team", prefix: "Design/" })).code, "permission_denied");
     await button(admin, "Undo").click();
     await button(item(dialog(admin), "designers"), "Can upload").waitFor();
+
+    // Undo gives back what was removed, and not what the row still showed.
+    const share = (actions) => api(ann, "ShareFolder", { path: "/team/Design/", with: "designers", actions });
+    await share(3);
+    await button(admin, "Remove designers").click();
+    await gone(button(admin, "Remove designers"));
+    await button(admin, "Undo").click();
+    await button(admin, "Remove designers").waitFor();
+    assert.equal((await list(jonas, "Design/")).rights.write, false);
+    await share(15);
     await close(admin);
   },
 
