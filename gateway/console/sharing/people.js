@@ -30,12 +30,23 @@ export const allGrants = (bucket, folders) => [
   ...folders,
 ];
 
+/** 0 if there is no such grant. @type {(path: string, name: string) => Promise<number>} */
+async function currentAccess(path, name) {
+  const grants = isBucket(path)
+    ? allGrants(await call("GetBucket", { name: bucketOf(path) }), [])
+    : (await call("ListFolderGrants", { path })).grants;
+  return grants.find((grant) => grant.path === path && grant.name === name)?.actions ?? 0;
+}
+
 /** For those who manage the bucket, and so can undo it. @param {Grant} grant */
-export async function revoke({ path, name, actions }) {
+export async function revoke({ path, name }) {
   try {
+    // The row can be older than the last change, and Undo must not give more than was removed.
+    const actions = await currentAccess(path, name).catch(() => 0);
     await setAccess(path, name, 0);
     keepFocus();
-    undoToast("Access removed", () => setAccess(path, name, actions));
+    if (actions) undoToast("Access removed", () => setAccess(path, name, actions));
+    else toast("Access removed");
   } catch (error) {
     toast(errorText(error), true);
   }
