@@ -20,8 +20,8 @@ use crate::turns::Turns;
 const TIME_LIMIT: Duration = Duration::from_secs(900);
 /// The same for [`LONGEST`]. They start together and share the processors, so each can take a quarter of an hour.
 const LONG_TIME_LIMIT: Duration = Duration::from_secs(1800);
-/// The same at full size, where scenarios do up to ten times as much.
-const FULL_TIME_LIMIT: Duration = Duration::from_secs(3600);
+/// The same at full size. `mount-posix` and `mount-programs` then do fifty times as much, which takes over an hour on two busy cores.
+const FULL_TIME_LIMIT: Duration = Duration::from_secs(3 * 3600);
 /// The time a scenario has to end what it started: its servers, a container engine.
 const GRACE: Duration = Duration::from_secs(85);
 /// So many lines of a scenario that failed are repeated at the end.
