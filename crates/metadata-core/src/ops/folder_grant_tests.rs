@@ -226,6 +226,16 @@ fn grants_end_with_their_bucket_and_their_subject() {
 }
 
 #[test]
+fn rights_offer_sharing_a_folder_and_purging_from_level_10_on() {
+    for (level, is_offered) in [(RELEASE_0_9, false), (RELEASE_0_10, true)] {
+        let case = Case::at_level(level);
+        let bucket = case.world.bucket("photos");
+        let rights = query::rights_in(&case.world.kv, &case.viewer(case.ann), &bucket, "a/").unwrap();
+        assert_eq!((rights.delete, rights.share, rights.purge), (true, is_offered, is_offered), "{level}");
+    }
+}
+
+#[test]
 fn grants_need_level_10_and_are_bounded() {
     let mut old = Case::at_level(RELEASE_0_9);
     old.world.fails(old.ann, grant(&old.photos, "a/", old.bob, Actions::READ), ErrorCode::FailedPrecondition);

@@ -181,19 +181,23 @@ mod tests {
     }
 
     #[test]
-    fn case_normalization_and_spaces_do_not_count() {
+    fn case_normalization_joiners_and_spaces_do_not_count() {
         for (name, text, is_found) in [
             ("Report.PDF", " port.pd\t", true),
             ("Stra\u{df}e", "STRASSE", true),
             ("Caf\u{e9}", "CAFE\u{301}", true),
             ("Cafe\u{301}", "caf\u{c9}", true),
             ("\u{39f}\u{394}\u{39f}\u{3a3}", "\u{3bf}\u{3b4}\u{3bf}\u{3c2}", true),
+            ("نامه\u{200c}ها", "نامهها", true),
+            ("نامهها", "نامه\u{200c}ها", true),
+            ("ශ්\u{200d}රී", "ශ්රී", true),
+            ("I \u{2764} you", "\u{2764}\u{fe0f}", true),
             ("Cafe\u{301}", "cafe", false),
             ("a b", "ab", false),
         ] {
             assert_eq!(search(&store([name]), "", text, 10).0.len(), usize::from(is_found), "{name} {text}");
         }
-        for text in ["", "  ", "a/b", "a".repeat(MAX_KEY_BYTES + 1).as_str()] {
+        for text in ["", "  ", "\u{200c} \u{200d}", "a/b", "a".repeat(MAX_KEY_BYTES + 1).as_str()] {
             assert_eq!(wanted(text).unwrap_err().code, ErrorCode::InvalidArgument);
         }
     }
