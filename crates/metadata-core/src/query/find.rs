@@ -16,6 +16,8 @@ use crate::kv::KvRead;
 
 /// A call ends with the page of the listing that reaches so many rows more than its [`RowBudget`].
 const FIND_EXTRA_ROWS: u32 = 12_500;
+/// Joiners and variation selectors only change how their neighbours look, and many keyboards lack them or add them unasked.
+const SHAPING: [char; 4] = ['\u{200c}', '\u{200d}', '\u{fe0e}', '\u{fe0f}'];
 
 /// Where a search goes on. It can name a deleted file, so callers get it sealed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,7 +101,7 @@ impl Authorized<Listing> {
 }
 
 fn wanted(text: &str) -> Result<String, DfsError> {
-    let text = text.trim();
+    let text = text.trim_matches(|c: char| c.is_whitespace() || SHAPING.contains(&c));
     let problem = if text.is_empty() {
         "give a part of a name to search for".to_owned()
     } else if text.contains('/') {
@@ -112,12 +114,13 @@ fn wanted(text: &str) -> Result<String, DfsError> {
     Err(DfsError::new(ErrorCode::InvalidArgument, problem))
 }
 
-/// Unicode's canonical caseless form, composed again so that `e` is no part of `é`.
+/// Unicode's canonical caseless form without [`SHAPING`], composed again so that `e` is no part of `é`.
 fn caseless(name: &str) -> String {
     if name.is_ascii() {
         return name.to_ascii_lowercase();
     }
-    let folded = UniCase::new(name.nfd().collect::<String>()).to_folded_case();
+    let decomposed: String = name.chars().filter(|c| !SHAPING.contains(c)).nfd().collect();
+    let folded = UniCase::new(decomposed).to_folded_case();
     folded.as_str().nfc().collect()
 }
 
