@@ -28,7 +28,8 @@ pub fn rights_in(
         write: may(Operation::PutInline, here(S3Action::PutObject))?,
         delete: may(Operation::Delete, here(S3Action::DeleteObject))?,
         versions: may(Operation::ListVersions, here(S3Action::ListBucketVersions))?,
-        purge: may(Operation::Delete, here(S3Action::DeleteObjectVersion))?,
+        // Offered with a list of deleted files, and `PurgeDeleted` needs this level.
+        purge: level >= RELEASE_0_10 && may(Operation::Delete, here(S3Action::DeleteObjectVersion))?,
         share: manage && (prefix.is_empty() || level >= RELEASE_0_10),
         link: may(Operation::CreateLink, here(S3Action::GetObject))?,
         publish: level >= RELEASE_0_6
