@@ -10,7 +10,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 # Folders that count, each in a crate. Others can be given as arguments.
 parts=("$@")
-if [ ${#parts[@]} -eq 0 ]; then parts=(crates/metadata-core/src/ crates/chunk-format/src/ chunk-server/src/store/); fi
+if [ ${#parts[@]} -eq 0 ]; then parts=(metadata-server/core/src/ crates/chunk-format/src/ chunk-server/src/store/); fi
 
 # Debian's llvm-N with all libraries that it needs, beside those of the system.
 debian_llvm() { # VERSION

@@ -16,7 +16,7 @@ pub struct Job {
     pub epoch: u64,
 }
 
-/// File names are those in `crates/replica-manager/src/workers/`.
+/// File names are those in `metadata-server/replica-manager/src/workers/`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Task {
     /// A client stores replicas or shards, or none if the plan says that they are stored already.

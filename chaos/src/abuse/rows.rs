@@ -49,7 +49,7 @@ pub const ROWS: &[Row] = &[
         &[
             "metadata-server/src/handlers/users/login/forged.rs::the_time_of_the_state_decides",
             "metadata-server/src/handlers/users/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
-            "crates/metadata-raft/src/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
+            "metadata-server/raft/src/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
         ],
     ),
     row(
@@ -306,7 +306,7 @@ pub const ROWS: &[Row] = &[
         &[
             "ipfs/content/tests/suite/content.rs::a_publisher_who_lies_harms_nobody",
             "ipfs/content/tests/suite/content.rs::one_publisher_cannot_hide_what_another_one_has_published",
-            "crates/metadata-core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
+            "metadata-server/core/src/ops/published_data_tests.rs::nobody_hides_a_block_of_another_one_behind_many_lies",
             "ipfs/content/src/folder.rs::folders_without_entries_end_soon",
             "ipfs/content/src/foreign.rs::a_file_that_lies_about_its_parts_ends_there",
             "gateway/tests/suite/ipfs.rs::readers_who_never_read_do_not_stop_users",
@@ -334,7 +334,7 @@ pub const ROWS: &[Row] = &[
             "chaos/sso/checks.py::a_callback_belongs_to_one_login",
             "chaos/sso/checks.py::names_and_unmapped_groups_give_no_rights",
             "chaos/sso/checks.py::temporary_credentials_cannot_be_stretched",
-            "crates/metadata-core/src/ops/identity_tests.rs::a_name_never_leads_into_the_account_of_another_identity",
+            "metadata-server/core/src/ops/identity_tests.rs::a_name_never_leads_into_the_account_of_another_identity",
         ],
     ),
     row(

@@ -1,4 +1,4 @@
-//! Object lock: versions that nobody may delete yet. The rules are in the cluster (`crates/metadata-core/src/rules/locks.rs`), and
+//! Object lock: versions that nobody may delete yet. The rules are in the cluster (`metadata-server/core/src/rules/locks.rs`), and
 //! this file only translates.
 
 use axum::body::Body;

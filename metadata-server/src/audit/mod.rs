@@ -1,5 +1,5 @@
 //! This member's own part of the audit log: what it answered without changing anything, what it refused, and security events.
-//! The changes are in the replicated state (`crates/metadata-core/src/audit/changes.rs`).
+//! The changes are in the replicated state (`metadata-server/core/src/audit/changes.rs`).
 //!
 //! - [`file`]: the files. [`writer`]: the one thread that writes them.
 //! - [`refusals`]: refusals of strangers and those at chunk servers are only counted, and so are uses of share links

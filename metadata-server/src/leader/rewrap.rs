@@ -42,7 +42,7 @@ async fn one_step(operations: &Operations, timing: Timing) -> Result<Next, DfsEr
     Ok(Next::Now)
 }
 
-/// The secret of the shared realm has this place in the state (`crates/metadata-core/src/rules/wrapped_keys.rs`).
+/// The secret of the shared realm has this place in the state (`metadata-server/core/src/rules/wrapped_keys.rs`).
 const SHARED_REALM: u32 = 1;
 
 /// # Errors

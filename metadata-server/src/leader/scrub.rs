@@ -1,5 +1,5 @@
 //! Paces the scrub of the state, in which every member hashes all its rows, one slice per command
-//! (`crates/metadata-core/src/ops/scrub_state.rs`).
+//! (`metadata-server/core/src/ops/scrub_state.rs`).
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Recognizes retries. A retry gets the first response, and any other request under the same request id is refused.
 //!
-//! Apply decides that by the fingerprint in the command (`crates/metadata-core/src/rules/requests.rs`). The leader checks it before
+//! Apply decides that by the fingerprint in the command (`metadata-server/core/src/rules/requests.rs`). The leader checks it before
 //! the operation runs too, because some operations respond without a command.
 
 use bytes::Bytes;

@@ -362,7 +362,7 @@ fn the_replica_manager_has_no_source_of_nondeterminism() {
         ("spawn_blocking", "ReplicaManager::scan"),
         ("fs::", "the seam"),
     ];
-    let lines = lines_outside_tests(&root().join("crates/replica-manager/src"));
+    let lines = lines_outside_tests(&root().join("metadata-server/replica-manager/src"));
     assert!(lines.len() > 1000, "only {} lines were found", lines.len());
     let mut wrong = Vec::new();
     for (file, line, text) in lines {

@@ -1,5 +1,5 @@
 //! Rebalancing as operators see it: shares, dry runs, pause and start.
-//! The moves are in `crates/replica-manager/src/workers/rebalance.rs`.
+//! The moves are in `metadata-server/replica-manager/src/workers/rebalance.rs`.
 
 use dfs_proto::v1;
 use dfs_proto::v1::BalanceState;

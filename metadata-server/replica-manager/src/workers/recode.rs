@@ -4,7 +4,7 @@
 //! Owner: [`Recode`]. The list is in the state, so a new leader goes on with it. The worker stays at one page of the list
 //! until nothing more can be done there, so only that many chunks have both forms at a time. It shares each node's rate
 //! with repair, and stands still while a recovery is open or a metadata disk is down to its reserve, because shards add rows.
-//! `crates/replica-manager/src/coding_obstacles.rs` tells operators why it stands still.
+//! `metadata-server/replica-manager/src/coding_obstacles.rs` tells operators why it stands still.
 
 use std::sync::Arc;
 use std::time::Duration;

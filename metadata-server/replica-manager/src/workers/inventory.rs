@@ -5,7 +5,7 @@
 //! candidates, which are checked again:
 //!
 //! - A node has a chunk that the state does not list there, with an epoch below the floor: the chunk is proposed as an
-//!   orphan. crates/metadata-core/src/ops/purge_orphans.rs explains why this deletes nothing that is wanted.
+//!   orphan. metadata-server/core/src/ops/purge_orphans.rs explains why this deletes nothing that is wanted.
 //!   A copy or shard of a chunk that a file refers to is no orphan yet ([`super::unlisted_copies`], [`super::stray_shards`]).
 //! - A node has such a chunk, and the chunk lacks copies: the copy is probed, touched and listed.
 //! - A listed copy is doubted or quarantined, or has an older epoch than the state has seen: the node is asked about it
@@ -21,7 +21,7 @@
 //! believed, the second one strikes these off in batches, and goes through the list again for the others. So all chunks
 //! that a node has lost are struck off in one walk, however many they are.
 //!
-//! While a recovery is open (crates/metadata-core/src/ops/begin_recovery.rs) there are no orphans; they are only counted.
+//! While a recovery is open (metadata-server/core/src/ops/begin_recovery.rs) there are no orphans; they are only counted.
 //! There are none either in a cluster that never stored anything, because its nodes may be waiting for the restore of a
 //! backup.
 //!

@@ -2,7 +2,7 @@
 //! plans, `moving.rs` copies, and `trim.rs` takes the old copy off.
 //!
 //! Owner: [`Rebalance`] has the cursors of a pass, in memory. Whether a run is on is shared with the calls that show and start
-//! it (`crates/replica-manager/src/rebalancing.rs`). Each step plans again from the state's byte counts, and does one round.
+//! it (`metadata-server/replica-manager/src/rebalancing.rs`). Each step plans again from the state's byte counts, and does one round.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

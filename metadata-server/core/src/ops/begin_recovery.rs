@@ -1,5 +1,5 @@
 //! BeginRecovery: the first command after a new group of members was made out of an older state, because
-//! the others were lost or because a backup was restored (`crates/metadata-raft/src/recovery/new_group.rs`).
+//! the others were lost or because a backup was restored (`metadata-server/raft/src/recovery/new_group.rs`).
 //!
 //! The older state does not know what came after it: uploads, deletes, purges. Its position is far above
 //! every position of that lost time, and three rules follow from it:

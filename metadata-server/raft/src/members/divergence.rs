@@ -2,7 +2,7 @@
 //!
 //! The hash is a chain over all writes, so a difference stays in it for good, and any later entry shows it. What a store has
 //! lost gets into the chain when a command depends on it, or when the scrub reads that range
-//! (`crates/metadata-core/src/ops/scrub_state.rs`).
+//! (`metadata-server/core/src/ops/scrub_state.rs`).
 //!
 //! Each member compares once a second ([`watch`]), and the leader also before it sends delete tickets
 //! ([`Consensus::confirm_state`]). A member that a majority outvotes is rebuilt (`rebuild.rs`). Without a majority nobody
