@@ -56,7 +56,7 @@ pub fn damage(file: &Path) -> Result<[Fault; 3]> {
     Ok(faults)
 }
 
-/// The blocks of a file, each with the number of its first record. `metadata-server/src/audit/file.rs` describes the format.
+/// The blocks of a file, each with the number of its first record. `metadata-server/service/src/audit/file.rs` describes the format.
 fn blocks(mut bytes: &[u8]) -> Result<Vec<(u64, Vec<u8>)>> {
     let mut found = Vec::new();
     while let Some((length, rest)) = bytes.split_first_chunk::<4>() {

@@ -1,4 +1,4 @@
-//! Holds the modules of this crate to their order: each uses only those that stand before it.
+//! Holds the modules of this crate and of `service/` to their order: each uses only those that stand before it.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ const ORDER: &[&[&str]] = &[
     &["audit"],
     &["pipeline", "handlers"],
     &["gauges", "bootstrap", "self_renewal", "backup_inspection"],
-    &["leader", "rest"],
+    &["leader"],
     &["config"],
     &["server"],
     &["program"],
@@ -46,12 +46,13 @@ fn a_server_reads_for_itself_through_one_door() {
 
 #[test]
 fn modules_use_only_those_below_them() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let folders = ["src", "service/src"].map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder));
     let mut checked = 0;
     for (layer, modules) in ORDER.iter().enumerate() {
         for module in *modules {
-            let folded = folder.join(module);
-            let source = source(&if folded.is_dir() { folded } else { folder.join(format!("{module}.rs")) });
+            let paths =
+                folders.iter().flat_map(|folder| [folder.join(module), folder.join(format!("{module}.rs"))]);
+            let source: String = paths.filter(|path| path.exists()).map(|path| source(&path)).collect();
             assert!(!source.is_empty(), "there is no module {module}");
             for above in ORDER[layer..].iter().flat_map(|modules| *modules).filter(|above| *above != module) {
                 let name = format!("crate::{above}");
@@ -65,6 +66,6 @@ fn modules_use_only_those_below_them() {
             checked += 1;
         }
     }
-    let modules = std::fs::read_dir(&folder).unwrap().count();
-    assert_eq!(checked, modules - 3, "every module but lib.rs, main.rs and layers.rs is in the table");
+    let modules: usize = folders.iter().map(|folder| std::fs::read_dir(folder).unwrap().count()).sum();
+    assert_eq!(checked, modules - 4, "every module but lib.rs, main.rs and layers.rs is in the table");
 }

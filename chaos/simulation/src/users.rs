@@ -1,4 +1,4 @@
-//! Users put, read and delete files. A put is planned as `metadata-server/src/handlers/uploads/plan.rs` does it, and always
+//! Users put, read and delete files. A put is planned as `metadata-server/service/src/handlers/uploads/plan.rs` does it, and always
 //! writes replicas: shards come from conversions.
 
 use std::collections::BTreeSet;

@@ -26,29 +26,29 @@ pub const ROWS: &[Row] = &[
         "access tokens without an algorithm or a signature",
         true,
         &[
-            "metadata-server/src/handlers/users/login/forged.rs::no_other_algorithm_is_taken",
-            "metadata-server/src/handlers/users/login/forged.rs::the_good_token_is_taken",
+            "metadata-server/service/src/handlers/users/login/forged.rs::no_other_algorithm_is_taken",
+            "metadata-server/service/src/handlers/users/login/forged.rs::the_good_token_is_taken",
         ],
     ),
     row(
         2,
         "access tokens that are signed with the public key as a secret",
         true,
-        &["metadata-server/src/handlers/users/login/forged.rs::the_public_key_is_no_secret"],
+        &["metadata-server/service/src/handlers/users/login/forged.rs::the_public_key_is_no_secret"],
     ),
     row(
         3,
         "access tokens that name or bring a key of their own",
         true,
-        &["metadata-server/src/handlers/users/login/forged.rs::a_header_cannot_choose_the_key"],
+        &["metadata-server/service/src/handlers/users/login/forged.rs::a_header_cannot_choose_the_key"],
     ),
     row(
         4,
         "expired access tokens, those from the future, and clocks that are wrong",
         true,
         &[
-            "metadata-server/src/handlers/users/login/forged.rs::the_time_of_the_state_decides",
-            "metadata-server/src/handlers/users/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
+            "metadata-server/service/src/handlers/users/login/forged.rs::the_time_of_the_state_decides",
+            "metadata-server/service/src/handlers/users/login/tokens.rs::either_clock_ends_a_token_and_the_leeway_is_bounded",
             "metadata-server/raft/src/members/wall_clocks.rs::one_wrong_clock_decides_nothing",
         ],
     ),
@@ -57,7 +57,7 @@ pub const ROWS: &[Row] = &[
         "good tokens of another cluster or for another purpose",
         true,
         &[
-            "metadata-server/src/handlers/users/login/forged.rs::claims_must_be_those_of_this_cluster",
+            "metadata-server/service/src/handlers/users/login/forged.rs::claims_must_be_those_of_this_cluster",
             "metadata-server/tests/servers/login.rs::a_session_from_its_beginning_to_its_end",
         ],
     ),
@@ -127,7 +127,7 @@ pub const ROWS: &[Row] = &[
         true,
         &[
             "metadata-server/tests/servers/login.rs::guessing_gets_slow_and_tells_nothing",
-            "metadata-server/src/handlers/users/login/attempts.rs::an_address_that_tries_many_names_waits_too",
+            "metadata-server/service/src/handlers/users/login/attempts.rs::an_address_that_tries_many_names_waits_too",
         ],
     ),
     row(
@@ -144,10 +144,10 @@ pub const ROWS: &[Row] = &[
         "webhooks that lead into the cluster's own network",
         true,
         &[
-            "metadata-server/src/audit/webhook.rs::only_public_addresses_are_called",
-            "metadata-server/src/audit/webhook.rs::a_name_that_also_leads_inside_is_refused",
-            "metadata-server/src/audit/webhook.rs::addresses_that_will_not_do_are_refused_at_the_start",
-            "metadata-server/src/audit/webhook.rs::one_request_and_the_status_of_its_answer",
+            "metadata-server/service/src/audit/webhook.rs::only_public_addresses_are_called",
+            "metadata-server/service/src/audit/webhook.rs::a_name_that_also_leads_inside_is_refused",
+            "metadata-server/service/src/audit/webhook.rs::addresses_that_will_not_do_are_refused_at_the_start",
+            "metadata-server/service/src/audit/webhook.rs::one_request_and_the_status_of_its_answer",
         ],
     ),
     row(
@@ -174,7 +174,7 @@ pub const ROWS: &[Row] = &[
         false,
         &[
             "crates/s3-protocol/src/post_policy.rs::a_form_has_what_the_policy_names_and_nothing_else",
-            "metadata-server/src/handlers/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
+            "metadata-server/service/src/handlers/gateway/decide.rs::a_form_gets_a_ticket_for_the_file_that_its_policy_allows",
             "gateway/tests/suite/browsers.rs::a_form_that_is_not_as_it_must_be_stores_nothing",
             "gateway/src/signed/form.rs::forms_that_are_cut_short_or_too_long_are_refused",
         ],
@@ -213,8 +213,8 @@ pub const ROWS: &[Row] = &[
         true,
         &[
             "chunk-server/tests/program.rs::it_refuses_what_an_operator_got_wrong",
-            "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
-            "metadata-server/src/keyring.rs::the_newest_key_must_not_be_zeros",
+            "metadata-server/service/src/keyring.rs::reads_only_a_private_well_formed_file",
+            "metadata-server/service/src/keyring.rs::the_newest_key_must_not_be_zeros",
             "crates/server-kit/src/secret_file.rs::what_is_not_a_key_file_is_refused",
         ],
     ),
@@ -265,8 +265,8 @@ pub const ROWS: &[Row] = &[
         "wrong and missing master keys, and keys where others can read them",
         true,
         &[
-            "metadata-server/src/keyring.rs::a_wrapped_secret_opens_only_under_its_id_and_master",
-            "metadata-server/src/keyring.rs::reads_only_a_private_well_formed_file",
+            "metadata-server/service/src/keyring.rs::a_wrapped_secret_opens_only_under_its_id_and_master",
+            "metadata-server/service/src/keyring.rs::reads_only_a_private_well_formed_file",
             "crates/server-kit/src/hardening.rs::hardened_means_no_core_and_no_reader",
         ],
     ),
@@ -275,8 +275,8 @@ pub const ROWS: &[Row] = &[
         "changed audit logs, and names that look like records",
         true,
         &[
-            "metadata-server/src/audit/file.rs::damage_is_named_with_its_place",
-            "metadata-server/src/audit/file.rs::a_log_that_was_written_again_leaves_a_trace",
+            "metadata-server/service/src/audit/file.rs::damage_is_named_with_its_place",
+            "metadata-server/service/src/audit/file.rs::a_log_that_was_written_again_leaves_a_trace",
             "dfsctl/src/audit/record.rs::a_record_is_one_line_whatever_its_names_are",
         ],
     ),

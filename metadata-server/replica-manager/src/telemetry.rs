@@ -1,4 +1,4 @@
-//! Records the metrics of the workers. The metadata server's table describes them (`metadata-server/src/telemetry.rs`).
+//! Records the metrics of the workers. The metadata server's table describes them (`metadata-server/service/src/telemetry.rs`).
 //! No decision reads one.
 
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! Webhooks that lead into the cluster's own network. An address is refused at the start, and a name when it is called.
 //!
 //! Every address here leads to the scenario's own listener, so that a broken guard reaches no other host. Which addresses
-//! count as public, what a webhook gets, and that a redirect is not followed, is tested in `metadata-server/src/audit/webhook.rs`.
+//! count as public, what a webhook gets, and that a redirect is not followed, is tested in `metadata-server/service/src/audit/webhook.rs`.
 
 use std::io::ErrorKind;
 use std::net::{TcpListener, TcpStream};

@@ -1,5 +1,5 @@
 //! Statements of bucket policies: what can be in one, and whether it holds for a request. A document of S3 becomes such
-//! statements before it is proposed (`metadata-server/src/handlers/buckets/policy_document.rs`).
+//! statements before it is proposed (`metadata-server/service/src/handlers/buckets/policy_document.rs`).
 
 // The type alone: `std::net` has sockets too.
 use core::net::IpAddr;

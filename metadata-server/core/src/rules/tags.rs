@@ -1,5 +1,5 @@
 //! Tags of versions and buckets. They are sealed with the key of the bucket, because users can write anything into them. So
-//! nothing in this crate can read them; `metadata-server/src/handlers/files/tags.rs` can.
+//! nothing in this crate can read them; `metadata-server/service/src/handlers/files/tags.rs` can.
 //!
 //! Tags are in the version's row, which they can lengthen by 16 KiB, so they are copied, kept and dropped with it. The sealed
 //! root cannot hold them, because they change later. Policies and lifecycle rules thus need not open the root.

@@ -1,0 +1,313 @@
+//! Buckets: create, get, list, set, delete.
+
+use chunk_format::keys::Kek;
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_ERASE_POSTPONEMENT_MS, MAX_LIST_ENTRIES};
+use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
+use metadata_core::authz::{
+    AccessRequest, Action, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer, authorize,
+};
+use metadata_core::coding_obstacles::RecodeDemand;
+use metadata_core::kv::KvRead;
+use metadata_core::{policy, query};
+
+use super::access::{check_level, is_public};
+use crate::handlers::users::principals::{grantee, name_of, named};
+use crate::keyring::FIRST_KEK_GENERATION;
+use crate::pipeline::session::{Session, cluster_row};
+
+/// From this feature level on, members erase the keys of deleted buckets from their logs and older files.
+const ERASES_SINCE_LEVEL: u32 = 3;
+const VERSIONING_SINCE_LEVEL: u32 = 5;
+/// Erasing may take so long once it is due.
+const ERASING_TAKES_MS: u64 = 60_000;
+
+fn message(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    row: &v1::BucketRow,
+    position: u64,
+) -> Result<v1::Bucket, DfsError> {
+    let managed = query::as_manager(kv, viewer, row)?;
+    let mut conversion = query::conversion(kv, BucketId::from_slice(&row.bucket_id)?)?;
+    // It counts the files of the whole bucket, which the holder of a folder grant must not learn.
+    let lists = AccessRequest::Permission(row, Action::List);
+    if conversion.is_some() && managed.is_none() && !authorize(kv, viewer, lists)?.is_allowed() {
+        conversion = None;
+    }
+    Ok(v1::Bucket {
+        bucket_id: row.bucket_id.clone(),
+        name: row.name.clone(),
+        policy: row.policy,
+        keep_ms: row.keep_ms,
+        realm: row.realm,
+        owner: row.owner.clone(),
+        created_unix_ms: row.created_unix_ms,
+        position,
+        conversion: conversion
+            .map(|row| v1::BucketConversion { files: row.files, files_done: row.files_done }),
+        owner_name: if viewer.is_stranger() { String::new() } else { name_of(kv, &row.owner)? },
+        permissions: Vec::new(),
+        import: row.import.clone().filter(|_| managed.is_some()),
+        usage: managed.map_or(Ok(None), |id| query::bucket_usage(kv, id))?,
+        versioning: match row.versioning() {
+            v1::Versioning::Unspecified => v1::Versioning::Off.into(),
+            known => known.into(),
+        },
+        object_lock: row.object_lock,
+        public: false,
+        public_files: false,
+        publish: row.publish,
+        publishing_refused: String::new(),
+        estimate: None,
+        chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
+        coding_obstacles: Vec::new(),
+    })
+}
+
+/// Refuses below feature level 6 that a bucket publishes its files: there members ignore what a command says about it.
+fn check_publishing(kv: &dyn KvRead) -> Result<(), DfsError> {
+    let command = v1::Command { kind: Some(Kind::Publish(v1::Publish::default())), ..Default::default() };
+    metadata_core::apply::permit(kv, &command)
+}
+
+/// With whom a bucket is shared, ordered by name.
+fn permissions(
+    kv: &dyn KvRead,
+    id: Authorized<BucketId>,
+    bucket: &v1::BucketRow,
+) -> Result<Vec<v1::Permission>, DfsError> {
+    let mut found = Vec::new();
+    for (subject, row) in query::permissions_of(kv, id)? {
+        let group = query::principal(kv, subject)?.is_some_and(|row| row.group);
+        found.push(v1::Permission { name: name_of(kv, subject.as_bytes())?, group, actions: row.actions });
+    }
+    let everyone = query::bucket_rules(kv, bucket)?.map_or(0, |rules| rules.0.everyone);
+    if everyone != 0 {
+        found.push(v1::Permission { name: EVERYONE_NAME.to_owned(), group: false, actions: everyone });
+    }
+    found.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(found)
+}
+
+impl Session {
+    pub async fn create_bucket(&self, request: v1::CreateBucketRequest) -> Result<v1::Bucket, DfsError> {
+        let name = BucketName::new(request.name.as_str())?;
+        self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Create))?;
+        let wanted = policy::complete(request.policy.as_ref(), &policy::DEFAULT)?;
+        let estimate = match wanted.erasure() {
+            Some(_) => Some(self.estimate(&self.view().await?, None, wanted)?),
+            None => None,
+        };
+        let realm = match v1::RealmKind::try_from(request.realm) {
+            Ok(v1::RealmKind::Unspecified) => v1::RealmKind::Private,
+            Ok(realm) => realm,
+            Err(_) => return Err(DfsError::new(ErrorCode::InvalidArgument, "there is no such realm kind")),
+        };
+        self.check_versioning(request.versioning)?;
+        self.locks_are_there(request.object_lock.as_ref())?;
+        let versioning = match request.versioning() {
+            v1::Versioning::Unspecified if request.object_lock.is_some() => v1::Versioning::On.into(),
+            _ => request.versioning,
+        };
+        let id = BucketId::generate(&*self.parts().clock, &*self.parts().entropy);
+        let kek = Kek { generation: FIRST_KEK_GENERATION, secret: self.parts().keyring.draw() };
+        let kind = Kind::PutBucket(v1::PutBucket {
+            bucket_id: id.to_vec().into(),
+            name: name.to_string(),
+            policy: Some(wanted),
+            keep_ms: request.keep_ms.unwrap_or(DEFAULT_KEEP_MS),
+            realm: realm.into(),
+            wrapped_kek: self.parts().keyring.wrap_bucket_kek(&id, &kek).into(),
+            kek_generation: kek.generation,
+            versioning,
+            object_lock: request.object_lock,
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        // A repeated call has drawn another id. The state has the id of the first call.
+        Ok(v1::Bucket { estimate, ..self.bucket_after(&name, result.position)? })
+    }
+
+    pub async fn get_bucket(&self, request: v1::GetBucketRequest) -> Result<v1::Bucket, DfsError> {
+        let name = BucketName::new(request.name.as_str())?;
+        let view = self.view().await?;
+        self.full_message(&view, &name, view.position().0)
+    }
+
+    /// The bucket, and for those who may manage it also with whom it is shared.
+    fn full_message(
+        &self,
+        kv: &dyn KvRead,
+        name: &BucketName,
+        position: u64,
+    ) -> Result<v1::Bucket, DfsError> {
+        let viewer = self.viewer()?;
+        let row = query::bucket_seen(kv, viewer, name.as_str())?;
+        let publishing_refused = match check_publishing(kv) {
+            Ok(()) => query::publishing_refusal(kv, viewer, &row)?.unwrap_or_default().to_owned(),
+            Err(error) => error.message,
+        };
+        let bucket = v1::Bucket { publishing_refused, ..message(kv, viewer, &row, position)? };
+        let Some(id) = query::as_manager(kv, viewer, &row)? else { return Ok(bucket) };
+        let (public, public_files) = is_public(kv, &row)?;
+        let mut demand = RecodeDemand::default();
+        if let Some(code) = row.policy.and_then(|policy| policy.erasure()) {
+            demand.add_code(code);
+        }
+        let coding_obstacles = self.replicas().coding_obstacles(kv, &demand, bucket.conversion.is_some())?;
+        Ok(v1::Bucket {
+            permissions: permissions(kv, id, &row)?,
+            public,
+            public_files,
+            coding_obstacles,
+            ..bucket
+        })
+    }
+
+    pub async fn list_buckets(
+        &self,
+        request: v1::ListBucketsRequest,
+    ) -> Result<v1::ListBucketsResponse, DfsError> {
+        let limit = list_limit(request.limit)?;
+        let view = self.view().await?;
+        let looked_at = view.clone();
+        let looking = self.scan(move |session| {
+            let after = (!request.cursor.is_empty()).then_some(request.cursor.as_str());
+            query::buckets_page(&looked_at, session.viewer()?, after, limit)
+        });
+        let page = looking.await?;
+        let viewer = self.viewer()?;
+        let position = view.position().0;
+        Ok(v1::ListBucketsResponse {
+            buckets: page
+                .buckets
+                .iter()
+                .map(|row| message(&view, viewer, row, position))
+                .collect::<Result<_, _>>()?,
+            next_cursor: page.next_after.unwrap_or_default(),
+            position,
+        })
+    }
+
+    pub async fn set_bucket(&self, request: v1::SetBucketRequest) -> Result<v1::Bucket, DfsError> {
+        let name = BucketName::new(request.name.as_str())?;
+        let others = request.policy.is_some()
+            || request.dry_run.is_some()
+            || request.keep_ms.is_some()
+            || !request.owner.is_empty()
+            || request.publish.is_some();
+        let changes = [
+            others.then_some(BucketChange::Native),
+            (request.versioning != v1::Versioning::Unspecified as i32).then_some(BucketChange::Versioning),
+            request.object_lock.map(|_| BucketChange::ObjectLock),
+        ];
+        let changes: Vec<_> = changes.into_iter().flatten().collect();
+        let (bucket, view) = self.bucket_to_change(&name, &changes).await?;
+        self.check_versioning(request.versioning)?;
+        self.locks_are_there(request.object_lock.as_ref())?;
+        if request.publish.is_some() {
+            check_publishing(&view)?;
+        }
+        let before = bucket.policy.unwrap_or(policy::DEFAULT);
+        if let Some(given) = request.dry_run {
+            let (mutation, name) = (request.mutation.clone(), name.to_string());
+            if request
+                != (v1::SetBucketRequest { mutation, name, dry_run: Some(given), ..Default::default() })
+            {
+                let message =
+                    "a dry run is about the policy alone: change the other settings in another request";
+                return Err(DfsError::new(ErrorCode::InvalidArgument, message));
+            }
+            let estimate =
+                Some(self.estimate(&view, Some(&bucket), policy::complete(Some(&given), &before)?)?);
+            return Ok(v1::Bucket {
+                estimate,
+                ..message(&view, self.viewer()?, &bucket, view.position().0)?
+            });
+        }
+        let wanted = request.policy.map(|given| policy::complete(Some(&given), &before)).transpose()?;
+        let recoded = wanted.filter(|wanted| wanted.erasure() != before.erasure());
+        let estimate = recoded.map(|wanted| self.estimate(&view, Some(&bucket), wanted)).transpose()?;
+        let kind = Kind::SetBucket(v1::SetBucket {
+            name: name.to_string(),
+            policy: wanted,
+            keep_ms: request.keep_ms,
+            owner: match request.owner.as_str() {
+                "" => Default::default(),
+                owner => named(&view, owner)?.principal_id,
+            },
+            versioning: request.versioning,
+            object_lock: request.object_lock,
+            publish: request.publish,
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        Ok(v1::Bucket { estimate, ..self.bucket_after(&name, result.position)? })
+    }
+
+    pub async fn share_bucket(&self, request: v1::ShareBucketRequest) -> Result<v1::Bucket, DfsError> {
+        let name = BucketName::new(request.bucket.as_str())?;
+        let (_, view) = self.bucket_to_change(&name, &[BucketChange::Native]).await?;
+        let subject = grantee(&view, &request.with)?;
+        if subject == EVERYONE {
+            check_level(&view)?;
+        }
+        let kind = Kind::SetPermission(v1::SetPermission {
+            bucket: name.to_string(),
+            subject_id: subject.to_vec().into(),
+            actions: request.actions,
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        self.bucket_after(&name, result.position)
+    }
+
+    /// Refuses versioning below feature level 5: there members ignore what a command says about it.
+    fn check_versioning(&self, versioning: i32) -> Result<(), DfsError> {
+        let level = cluster_row(&self.local()?)?.feature_level;
+        if versioning == v1::Versioning::Unspecified as i32 || level >= VERSIONING_SINCE_LEVEL {
+            return Ok(());
+        }
+        let message = format!(
+            "versioning needs feature level {VERSIONING_SINCE_LEVEL}, the cluster is at {level}: upgrade all metadata \
+             servers, then `dfsctl cluster feature-level raise`"
+        );
+        Err(DfsError::new(ErrorCode::FailedPrecondition, message))
+    }
+
+    /// The bucket as it is after a command at this position.
+    fn bucket_after(&self, name: &BucketName, position: u64) -> Result<v1::Bucket, DfsError> {
+        self.full_message(&self.local()?, name, position)
+    }
+
+    pub async fn delete_bucket(
+        &self,
+        request: v1::DeleteBucketRequest,
+    ) -> Result<v1::DeleteBucketResponse, DfsError> {
+        let name = BucketName::new(request.name.as_str())?;
+        self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Delete))?;
+        // The bucket is not looked up first, because a repeated call must get the stored answer although it is gone.
+        let result = self
+            .propose(&request.mutation, Kind::DropBucket(v1::DropBucket { name: name.to_string() }))
+            .await?;
+        let erased = cluster_row(&self.local()?)?.feature_level >= ERASES_SINCE_LEVEL;
+        let parts = self.parts();
+        let postponed_ms = if parts.consensus.postpones_erasure() { MAX_ERASE_POSTPONEMENT_MS } else { 0 };
+        let by = parts.clock.unix_millis() + parts.erase_delay_ms + postponed_ms + ERASING_TAKES_MS;
+        Ok(v1::DeleteBucketResponse {
+            position: result.position,
+            erased_unix_ms: if erased { by } else { 0 },
+        })
+    }
+}
+
+/// A list's limit with its default, or `invalid_argument`.
+pub(crate) fn list_limit(limit: u32) -> Result<usize, DfsError> {
+    match limit {
+        0 => Ok(MAX_LIST_ENTRIES as usize),
+        1..=MAX_LIST_ENTRIES => Ok(limit as usize),
+        _ => Err(DfsError::new(
+            ErrorCode::InvalidArgument,
+            format!("limit {limit} is not 1 to {MAX_LIST_ENTRIES}"),
+        )),
+    }
+}

@@ -1,0 +1,12 @@
+//! Buckets and their settings.
+
+pub mod access;
+pub(crate) mod manage;
+pub mod quotas;
+
+mod cors;
+mod folder_grants;
+mod import;
+mod lifecycle;
+mod policy_document;
+mod policy_estimate;

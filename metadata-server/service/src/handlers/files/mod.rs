@@ -1,0 +1,16 @@
+//! Files and their versions: reading, naming, locks and tags.
+
+pub(crate) mod labels;
+pub(crate) mod namespace;
+pub mod read;
+pub mod tags;
+
+mod cursors;
+mod earlier_versions;
+mod find;
+mod list_entries;
+mod listed_metadata;
+mod locks;
+mod read_token;
+mod rename_prefix;
+mod versions;

@@ -1,0 +1,17 @@
+//! Uploads, from the first plan to the commit.
+
+pub mod plan;
+
+pub mod inline;
+pub(crate) mod stripes;
+pub(crate) mod transaction;
+
+mod deferred;
+mod degraded_stripe;
+mod full_nodes;
+mod listed_copies;
+mod multipart;
+mod pages;
+mod realms;
+mod restore;
+mod sampled_placement;
