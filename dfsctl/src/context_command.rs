@@ -8,6 +8,7 @@ use dfs_client::config::contexts_file;
 use dfs_client::contexts::Contexts;
 use serde_json::json;
 
+use crate::context::find;
 use crate::{CliError, Context, table};
 
 /// Give clusters names, and choose the one that commands use
@@ -77,11 +78,6 @@ pub(crate) async fn run(args: ContextArgs, context: &Context) -> Result<(), CliE
                 .result(&json!({ "name": name, "removed": true }), || format!("the name {name} is removed"))
         }
     }
-}
-
-/// The hint that errors of this kind usually have is about files, so it is left out.
-pub(super) fn find(contexts: &Contexts, name: &str) -> Result<PathBuf, CliError> {
-    contexts.get(name).map_err(|error| CliError { hint: None, ..error.into() })
 }
 
 fn list(contexts: &Contexts, context: &Context) -> Result<(), CliError> {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::s3key::{ACCESS_KEY, SECRET_KEY, values};
 use crate::{CliError, text_file};
+use dfsctl_kit::s3_environment::{ACCESS_KEY, SECRET_KEY, values};
 
 /// The access key and the secret key.
 pub(crate) fn read(file: &Path) -> Result<(String, Zeroizing<String>), CliError> {

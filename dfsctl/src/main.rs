@@ -1,58 +1,39 @@
 //! `dfsctl`, the command line of a cluster. Each command has a file of its own.
 
 mod access_level;
-mod admin_recovery;
 mod apikey;
 mod audit;
 mod bench;
 mod bucket;
-mod bucket_conversion;
 mod chunk;
-mod cluster;
 mod command_groups;
-mod context;
 mod context_command;
 mod cors;
 mod curl;
-mod dev;
 mod erasure_choice;
 mod examples;
 mod explain;
 mod file;
-mod flag_values;
 mod folder_grant;
 mod import;
 mod invitation;
 mod ipfs;
-mod join_token;
 mod key;
-mod key_file;
 mod key_pair;
-mod known_servers;
-mod kubernetes;
 mod lifecycle;
 mod link;
 mod login;
-mod machine;
 mod mirror;
 mod moment;
 mod mount;
-mod node;
 mod notifications;
-mod output;
+#[cfg(test)]
+mod parser_tests;
 mod password;
-mod pki;
-mod private_file;
-mod progress;
-mod quick_builds;
 mod quota;
-mod rest_connection;
 mod rule_file;
-mod s3_flags;
 mod s3key;
 mod shell;
-mod signals;
-mod table;
 mod upload;
 mod user;
 
@@ -62,6 +43,12 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use dfs_types::{Clock as _, SystemClock};
+use dfsctl_kit::{
+    bucket_conversion, context, flag_values, key_file, output, private_file, progress, quick_builds,
+    rest_connection, s3_flags, signals, table,
+};
+use dfsctl_kubernetes as kubernetes;
+use dfsctl_setup::{admin_recovery, cluster, dev, machine, node, pki};
 use tool_kit::{blocking, error, format, safe_write, text_file};
 use tracing::Instrument;
 use tracing_subscriber::layer::{Layer, SubscriberExt};

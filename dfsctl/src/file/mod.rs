@@ -8,7 +8,6 @@ pub(crate) mod du;
 pub(crate) mod find;
 pub(crate) mod folder_links;
 pub(crate) mod get;
-pub(crate) mod interrupted;
 pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;
@@ -22,4 +21,5 @@ pub(crate) mod tag;
 mod vacant_shares;
 pub(crate) mod watch;
 
+pub(crate) use dfsctl_kit::interrupted;
 pub(crate) use tool_kit::{address, listing, local_tree, not_found};

@@ -32,7 +32,13 @@ fn readers(folder: &Path, found: &mut Vec<String>) {
 fn only_authz_reads_the_scope_of_a_ticket() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut found = Vec::new();
-    for folder in ["metadata-server/core/src", "metadata-server/replica-manager/src", "metadata-server/src"] {
+    for folder in [
+        "metadata-server/core/src",
+        "metadata-server/replica-manager/src",
+        "metadata-server/service/src",
+        "metadata-server/rest/src",
+        "metadata-server/src",
+    ] {
         readers(&root.join(folder), &mut found);
     }
     assert!(matches!(&found[..], [only] if only.ends_with("authz/scope.rs")), "call `authorize`: {found:?}");

@@ -5,7 +5,16 @@ use std::fs;
 use std::path::Path;
 
 /// Where users copy commands from: documents, and what programs print.
-const SOURCES: &[&str] = &["README.md", "docs", "dfsctl/src", "examples", "scripts"];
+const SOURCES: &[&str] = &[
+    "README.md",
+    "docs",
+    "dfsctl/src",
+    "dfsctl/kit",
+    "dfsctl/setup",
+    "dfsctl/kubernetes",
+    "examples",
+    "scripts",
+];
 
 /// Whether the line has a command with arguments and no endpoint. A bare name in backticks, such as `aws s3 cp`, is prose.
 fn addresses_amazon(line: &str) -> bool {

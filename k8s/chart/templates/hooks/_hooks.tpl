@@ -24,7 +24,7 @@ hosts: {{ toJson (last .) }}
 https://{{ $host }}:9000
 {{- end }}
 
-{{/* ROOT. As dfsctl/src/kubernetes/release.rs reads it. */}}
+{{/* ROOT. As dfsctl/kubernetes/src/release.rs reads it. */}}
 {{- define "dfs.hooks.release" -}}
 namespace: {{ .Release.Namespace | quote }}
 authoritySecret: {{ include "dfs.name" (list . "authority") | quote }}

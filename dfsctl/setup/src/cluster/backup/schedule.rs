@@ -1,0 +1,325 @@
+//! `dfsctl cluster backup-schedule`: backups that a systemd timer of this machine runs.
+
+use std::path::{Path, PathBuf};
+
+use dfs_client::v1::{self, BackupEvent};
+use dfs_client::{ApiKeyOptions, Client};
+use dfs_transfer::backup::BackupFolder;
+use dfs_types::ids::{from_hex, hex};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::record::{self, parse_name, parse_period, records};
+use super::target::{mount_point, try_bucket, try_folder};
+use super::{BackupJobArgs, KEEP};
+use crate::machine::backup_timer::{LocalSchedule, S3Files, calendar, require_systemd};
+use crate::pki::kit::RecoveryKit;
+use crate::pki::kit_check;
+use crate::s3_flags::S3Flags;
+use crate::{CliError, Context, Exit, Output, format};
+
+/// Where `dfsctl cluster init` has the metadata backed up.
+pub(crate) const DEFAULT_FOLDER: &str = "/var/backups/dfs";
+const DAY_MS: u64 = 86_400_000;
+
+const ADD_EXAMPLES: &str = "\
+Examples:
+  dfsctl cluster backup-schedule add --content s3://backups/dfs --s3-credentials offsite.env --keep-last 14
+  dfsctl cluster backup-schedule add /mnt/backup/dfs --every 1h";
+
+#[derive(clap::Subcommand, Debug)]
+pub(crate) enum ScheduleCommand {
+    Add(Box<AddArgs>),
+    /// List the schedules of all machines, and the last backups
+    #[command(after_help = "Example: dfsctl cluster backup-schedule ls")]
+    Ls,
+    /// End a schedule. Its backups stay
+    ///
+    /// On the schedule's machine this removes the timer and the keys. Elsewhere it only makes the cluster forget the
+    /// schedule, as for a machine that is gone.
+    #[command(after_help = "Example: dfsctl cluster backup-schedule rm content")]
+    Rm {
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+    /// Run a schedule of this machine now, as its timer does
+    #[command(after_help = "Example: dfsctl cluster backup-schedule run metadata")]
+    Run {
+        #[arg(value_parser = parse_name)]
+        name: String,
+    },
+}
+
+/// Back up regularly from this machine, beginning now. It replaces a schedule of the same name. Needs root
+///
+/// The schedule gets an API key of its own and a copy of the S3 credentials, which only root can read.
+#[derive(clap::Args, Debug)]
+#[command(after_help = ADD_EXAMPLES)]
+pub struct AddArgs {
+    /// Folder for the backup; with --content, s3://BUCKET[/PREFIX]
+    target: PathBuf,
+    /// Also back up the chunks
+    #[arg(long)]
+    content: bool,
+    /// Minutes that divide an hour, hours that divide a day, 1d or 7d
+    #[arg(long, value_name = "PERIOD", default_value = "1d", value_parser = parse_period)]
+    every: u64,
+    /// The name of the schedule [default: metadata, or content]
+    #[arg(long, value_parser = parse_name)]
+    name: Option<String>,
+    /// After each run delete all but the newest N complete snapshots [default: keep all]
+    #[arg(long, value_name = "N", requires = "content", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    keep_last: Option<u16>,
+    #[command(flatten)]
+    s3: S3Flags,
+}
+
+pub async fn run(command: ScheduleCommand, context: &Context) -> Result<(), CliError> {
+    match command {
+        ScheduleCommand::Add(args) => add(&args, context).await,
+        ScheduleCommand::Ls => super::list::run(context).await,
+        ScheduleCommand::Rm { name } => remove(&name, context).await,
+        ScheduleCommand::Run { name } => run_now(&name, context).await,
+    }
+}
+
+/// For `dfsctl cluster init`: schedules the daily metadata backup, and records the recovery kit. The cluster works without
+/// both, so a failure is a warning. Returns a paragraph for the result.
+pub(crate) async fn set_up(client: &Client, kit: &RecoveryKit, output: Output) -> String {
+    if let Err(error) = kit_check::confirm(kit, client).await {
+        output.warning(format!(
+            "the recovery kit is not recorded, which `dfsctl pki check-kit` does: {}",
+            error.message
+        ));
+    }
+    let args = AddArgs {
+        target: DEFAULT_FOLDER.into(),
+        content: false,
+        every: DAY_MS,
+        name: None,
+        keep_last: None,
+        s3: S3Flags::default(),
+    };
+    // It may be the backup from which this cluster is being restored.
+    let has_backup = BackupFolder::whole(&args.target).is_ok();
+    match install(&args, client, output).await {
+        Ok(schedule) => {
+            if !has_backup && let Err(error) = schedule.start(true).await {
+                output.warning(format!("the first backup has failed: {}", error.message));
+            }
+            format!(
+                "The metadata is backed up daily into {DEFAULT_FOLDER}, which is lost with this machine. For a copy of everything\n\
+                 elsewhere: dfsctl cluster backup-schedule add --content s3://BUCKET/PREFIX --s3-credentials FILE"
+            )
+        }
+        Err(error) => {
+            output.warning(format!("no backup is scheduled: {}", error.message));
+            "No backup is scheduled: dfsctl cluster backup-schedule add FOLDER".to_owned()
+        }
+    }
+}
+
+async fn add(args: &AddArgs, context: &Context) -> Result<(), CliError> {
+    super::must_fit_kind(&args.target, args.content, &args.s3)?;
+    let job = record::job(&args.target, args.content, Some(args.every), args.name.as_deref());
+    let (name, times) = (&job.name, calendar(&job.name, job.period_ms)?);
+    require_systemd().await?;
+    let client = context.client().await?;
+    let known = records(&client).await?.unwrap_or_default();
+    let former = known
+        .iter()
+        .map(v1::BackupRecord::job)
+        .find(|former| former.name == *name && !former.has_target_of(&job));
+    if let Some(former) = former.filter(|_| !LocalSchedule::read(name).is_ok_and(|local| local.is_some())) {
+        let message =
+            format!("the schedule {name} exists on {}, and backs up to {}", former.machine, former.target);
+        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
+            "give this one another --name, or end that one with `dfsctl cluster backup-schedule rm {name}`"
+        )));
+    }
+    context.set_interrupt_message("interrupted; give the same command again");
+    let schedule = install(args, &client, context.output).await?;
+    // The first content backup can take days.
+    schedule.start(!args.content).await.map_err(|error| CliError {
+        message: format!("{name} is scheduled, but its first run has failed: {}", error.message),
+        ..error
+    })?;
+    let unit = schedule.unit("service");
+    let value = json!({
+        "name": name,
+        "content": job.content,
+        "target": job.target,
+        "every_seconds": job.period_ms / 1000,
+        "calendar": times,
+        "unit": unit,
+    });
+    context.output.result(&value, || {
+        let instead = former.map(|former| format!(", and not to {} any more", former.target)).unwrap_or_default();
+        let first = if job.content { format!("has begun: `journalctl -fu {unit}` follows it") } else { "is complete".to_owned() };
+        format!("The schedule {name} backs up to {} every {} ({times}){instead}.\nThe first backup {first}.\n{KEEP}", job.target, job.period())
+    })
+}
+
+/// Tries the target, and then writes the schedule.
+async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<LocalSchedule, CliError> {
+    let job = record::job(&args.target, args.content, Some(args.every), args.name.as_deref());
+    let mut schedule = LocalSchedule {
+        name: job.name.clone(),
+        target: record::full_target(&args.target),
+        content: args.content,
+        period_ms: args.every,
+        keep_last: args.keep_last,
+        s3_virtual_hosted: args.s3.s3_virtual_hosted,
+        s3_retry_time: args.s3.s3_retry_time,
+        ..LocalSchedule::default()
+    };
+    let s3 =
+        if args.content { Some(try_bucket(&schedule.target, &args.s3, client, output).await?) } else { None };
+    if !args.content {
+        try_folder(&schedule.target, client)?;
+        schedule.mount_point = mount_point(Path::new(&schedule.target));
+    }
+    let former = LocalSchedule::read(&job.name).ok().flatten();
+    let label = format!("backup schedule {}", job.name);
+    let key =
+        client.create_api_key(&ApiKeyOptions { label, ..Default::default() }, "").await.map_err(|error| {
+            CliError::from(error)
+                .with_hint("a schedule gets an API key of its own: run this with an administrator's API key")
+        })?;
+    if key.expires_unix_ms != 0 {
+        output.warning(format!(
+            "the backups end at {}, because the schedule's API key expires with yours: add it with a key that does not expire",
+            format::time(key.expires_unix_ms)
+        ));
+    }
+    schedule.credential_id = hex(&key.credential_id);
+    let api_key = Zeroizing::new(key.api_key);
+    let files = s3
+        .as_ref()
+        .map(|(credentials, ca)| S3Files { credentials, ca_pem: ca.as_ref().map(|pem| pem.as_str()) });
+    if let Some(former) = &former {
+        // A run would lose its key, and take the place of the first run with the new settings.
+        former.stop().await?;
+    }
+    schedule.install(client, &api_key, files).await?;
+    if let Some(former) = former {
+        revoke_key(client, &former, output).await;
+    }
+    record::tell(client, &job, BackupEvent::Scheduled, "", output).await;
+    Ok(schedule)
+}
+
+async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
+    let Some(id) = from_hex::<16>(&schedule.credential_id) else { return };
+    match client.revoke_api_key(&id).await {
+        Err(error) if Exit::from(error.code) != Exit::NotFound => {
+            output.warning(format!(
+                "the API key {} of the schedule is not revoked: {}",
+                format::id(&id),
+                error.message
+            ));
+        }
+        _ => {}
+    }
+}
+
+async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
+    let (client, local) = (context.client().await, LocalSchedule::read(name)?);
+    let Some(local) = local else {
+        let job = forget(&client?, name).await?.ok_or_else(|| no_schedule(name))?;
+        return context.output.result(&json!({ "name": name, "timer_removed": false }), || {
+            format!(
+                "The cluster has forgotten the schedule {name}, which ran on {}. If its timer, cron job or CronJob still exists, end\n\
+                 it there, or its next run brings the schedule back. If that machine is gone, revoke the API key \"backup schedule {name}\".",
+                format::printable(&job.machine)
+            )
+        });
+    };
+    require_systemd().await?;
+    let name_it = || format!("name the schedule's cluster with --config {}", local.config_file().display());
+    let client = client.map_err(|error| error.with_hint(name_it()))?;
+    if context.read_config(&local.config_file()).is_ok_and(|own| own.cluster_id != client.config().cluster_id)
+    {
+        let error = CliError::failed(format!("this machine's schedule {name} is of another cluster"));
+        return Err(CliError { exit: Exit::Conflict, ..error }.with_hint(name_it()));
+    }
+    // First, because the cluster may be gone.
+    local.uninstall().await?;
+    withdraw(&client, &local, context.output).await.map_err(|error| {
+        let message =
+            format!("the timer and its keys are removed, but the cluster was not told: {}", error.message);
+        CliError { message, ..error }
+            .with_hint("if the cluster still exists, give the same command again as its administrator")
+    })?;
+    context.output.result(&json!({ "name": name, "timer_removed": true }), || {
+        format!("The schedule {name} has ended. Its backups stay.")
+    })
+}
+
+/// Tells the cluster that a schedule of this machine has ended, and revokes its key.
+pub(crate) async fn withdraw(client: &Client, local: &LocalSchedule, output: Output) -> Result<(), CliError> {
+    let (name, known) = (&local.name, records(client).await?.unwrap_or_default());
+    match taken_over_by(&known, name, &record::this_machine()) {
+        Some(other) => output.warning(format!(
+            "the cluster goes on watching {name}, because {} has that schedule too. If it has not: `dfsctl cluster \
+             backup-schedule rm {name}`",
+            format::printable(other)
+        )),
+        None => drop(forget(client, name).await?),
+    }
+    revoke_key(client, local, output).await;
+    Ok(())
+}
+
+/// The other machine that has last reported under this name. A schedule is often added there before it ends here.
+fn taken_over_by<'r>(known: &'r [v1::BackupRecord], name: &str, this_machine: &str) -> Option<&'r str> {
+    let job = known.iter().filter_map(|record| record.job.as_ref()).find(|job| job.name == name)?;
+    (job.machine != this_machine).then_some(job.machine.as_str())
+}
+
+/// Returns what the cluster had under this name.
+async fn forget(client: &Client, name: &str) -> Result<Option<v1::BackupJob>, CliError> {
+    let known = records(client).await?.unwrap_or_default();
+    let job = known.into_iter().filter_map(|record| record.job).find(|job| job.name == name);
+    if let Some(job) = &job {
+        client.record_backup(job, BackupEvent::Unscheduled, "").await?;
+    }
+    Ok(job)
+}
+
+fn no_schedule(name: &str) -> CliError {
+    CliError { exit: Exit::NotFound, ..CliError::failed(format!("this machine has no schedule {name}")) }
+        .with_hint("`dfsctl cluster backup-schedule ls` shows the schedules and their machines")
+}
+
+async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
+    let schedule = LocalSchedule::read(name)?.ok_or_else(|| no_schedule(name))?;
+    let args = BackupJobArgs {
+        // Each run builds on the files of earlier ones, so one that has rotted would spoil all later backups.
+        verify: !schedule.content && schedule.period_ms >= DAY_MS,
+        content: schedule.content,
+        keep_last: schedule.keep_last,
+        every: Some(schedule.period_ms),
+        name: Some(schedule.name.clone()),
+        mount_point: schedule.mount_point.clone(),
+        s3: schedule.s3_flags(),
+    };
+    let own = context.of_cluster(Some(schedule.config_file()), None);
+    let outcome = super::back_up_and_record(Path::new(&schedule.target), &args, &own).await;
+    own.keep_known_servers();
+    outcome
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_schedule_that_has_moved_stays_watched() {
+        let job = v1::BackupJob { name: "content".into(), machine: "b".into(), ..Default::default() };
+        let known = [v1::BackupRecord { job: Some(job), ..Default::default() }];
+        assert_eq!(taken_over_by(&known, "content", "a"), Some("b"));
+        assert_eq!(taken_over_by(&known, "content", "b"), None);
+        assert_eq!(taken_over_by(&known, "metadata", "a"), None);
+    }
+}

@@ -1,0 +1,47 @@
+//! Commands that root runs on a machine of a cluster: `cluster init`, `join` and `pki renew` (docs/operations/joining.md).
+//! Beside them are `disk` and `leave`, and `machine`, which an administrator runs anywhere (docs/operations/nodes.md).
+//!
+//! ```text
+//! /etc/dfs/
+//!   metadata-server.toml  gateway.toml  chunk-server-NAME.toml     each written last, when its server is complete
+//!   NAME/          ca.pem cert.pem key.pem, and master.key         root's; the group dfs reads
+//!   setup/ID/      the keys of a set-up that is under way, so that the same command goes on after an interruption
+//!   dfsctl.toml    the cluster, without a key                      every user reads it
+//!   admin/         dfsctl.toml ca.pem api.key s3.env               on the first machine
+//!   backups/NAME/  the settings and keys of a backup schedule     root's alone
+//!   recovery-kit/  as `dfsctl pki init` makes it                   on the first machine, until the operator moves it
+//! ```
+
+pub(crate) mod backup_timer;
+pub mod client_config;
+pub mod command;
+pub mod disk_command;
+pub(crate) mod disks;
+pub(crate) mod enrollment;
+pub mod init;
+pub mod installed;
+pub mod join;
+pub mod leave;
+pub mod offer;
+pub mod renew;
+pub mod restart;
+
+mod admin;
+mod adoption;
+mod install;
+mod leave_checks;
+mod local;
+mod network;
+mod plan;
+mod removal_plan;
+mod remove;
+mod restore;
+mod select;
+mod staging;
+mod stop;
+mod system;
+
+pub(crate) use dfsctl_kit::machine_config::SETTINGS_DIR;
+pub(crate) const RECOVERY_KIT: &str = cluster_health::RECOVERY_KIT;
+/// The unit's `StateDirectory`.
+const METADATA_DIR: &str = "/var/lib/dfs/metadata-server";
