@@ -196,7 +196,7 @@ def images(podman, binaries, base, work):
     for target in ("metadata-server", "chunk-server", "gateway", "dfsctl", "ipfs-bridge"):
         podman("build", "-q", "-f", str(dockerfile), "--build-arg", "BINARIES=prebuilt",
                "--build-arg", "BASE=docker.io/library/debian:bookworm-slim", "--target", target, "--format", "docker",
-               "-t", f"localhost/distribute/{target}:0.10.0", str(binaries.resolve()))
+               "-t", f"localhost/distribute/{target}:0.11.0", str(binaries.resolve()))
         say(f"image {target}")
 
 

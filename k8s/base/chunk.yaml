@@ -94,7 +94,7 @@ spec:
               app.kubernetes.io/component: chunk-server
       containers:
         - name: chunk-server
-          image: "distribute/chunk-server:0.10.0"
+          image: "distribute/chunk-server:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -112,7 +112,7 @@ spec:
               app.kubernetes.io/component: metadata-server
       containers:
         - name: metadata-server
-          image: "distribute/metadata-server:0.10.0"
+          image: "distribute/metadata-server:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

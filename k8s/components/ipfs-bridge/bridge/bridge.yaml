@@ -108,7 +108,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: ipfs-bridge
-          image: "distribute/ipfs-bridge:0.10.0"
+          image: "distribute/ipfs-bridge:0.11.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
