@@ -43,6 +43,7 @@ mod published;
 mod readers;
 mod revocation;
 pub mod s3_server;
+pub mod scenario;
 pub mod scenarios;
 mod scrape;
 mod shapes;
@@ -54,6 +55,5 @@ mod transcript;
 pub mod wait;
 
 pub use cluster::{Cluster, ClusterOptions, Process};
-pub use scenarios::{
-    ALONE, BUSY, CONTAINERS, Context, LONGEST, SCENARIOS, Scenario, UPGRADES, is_full_size, is_usual, run,
-};
+pub use scenario::{Need, Scenario, Tier, Weight};
+pub use scenarios::{Context, SCENARIOS, is_full_size, run};

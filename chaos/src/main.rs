@@ -1,17 +1,14 @@
 //! `chaos list` names the scenarios, `chaos run NAME [--seed N]` runs some of them, and `chaos test` runs them as a suite of tests.
 
 mod suite;
-mod tiers;
 mod turns;
 
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use chaos::{Context, SCENARIOS, Scenario, is_usual};
+use chaos::{Context, SCENARIOS, Scenario, Tier};
 use clap::{Parser, Subcommand};
 use rustix::process::{Signal, set_parent_process_death_signal};
-
-use crate::tiers::Tier;
 
 /// Runs fault scenarios on clusters of real processes.
 #[derive(Parser)]
@@ -57,7 +54,7 @@ enum Commands {
 }
 
 fn scenarios_of(set: Option<Tier>) -> impl Iterator<Item = &'static Scenario> {
-    SCENARIOS.iter().filter(move |scenario| set.unwrap_or(Tier::All).has(scenario.name))
+    SCENARIOS.iter().filter(move |scenario| set.unwrap_or(Tier::All).has(scenario))
 }
 
 fn main() -> ExitCode {
@@ -72,7 +69,7 @@ fn main() -> ExitCode {
         }
         Commands::Test { filters, set, seed, at_once } => {
             let chosen = |scenario: &&Scenario| match filters.is_empty() {
-                true => is_usual(scenario),
+                true => scenario.is_usual(),
                 false => filters.iter().any(|filter| scenario.name.contains(filter.as_str())),
             };
             suite::run(scenarios_of(set).filter(chosen).collect(), seed, at_once)
@@ -93,7 +90,7 @@ fn main() -> ExitCode {
             }
             let (mut passed, mut failed) = (0, 0);
             let chosen = |scenario: &&Scenario| match names.is_empty() {
-                true => is_usual(scenario),
+                true => scenario.is_usual(),
                 false => names.iter().any(|name| name == scenario.name),
             };
             for scenario in SCENARIOS.iter().filter(chosen) {

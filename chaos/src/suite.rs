@@ -1,6 +1,7 @@
 //! Runs scenarios as tests: they can be chosen by name, and are counted like the tests of any Rust project. Each runs in its
 //! own process, which is ended when it takes too long. Several run side by side (`turns.rs`).
 
+use std::cmp::Reverse;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -10,17 +11,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use chaos::wait::{PATIENCE, ended};
-use chaos::{ALONE, Context, LONGEST, Scenario, is_full_size};
+use chaos::{Context, Scenario, Weight, is_full_size};
 use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::turns::Turns;
 
-/// A scenario that takes longer than this hangs.
-const TIME_LIMIT: Duration = Duration::from_secs(900);
-/// The same for [`LONGEST`]. They start together and share the processors, so each can take a quarter of an hour.
-const LONG_TIME_LIMIT: Duration = Duration::from_secs(1800);
-/// The same at full size. `mount-posix` and `mount-programs` then do fifty times as much, which takes over an hour on two busy cores.
+/// The time limit at full size. `mount-posix` and `mount-programs` then do fifty times as much, which takes over an hour on two busy cores.
 const FULL_TIME_LIMIT: Duration = Duration::from_secs(3 * 3600);
 /// The time a scenario has to end what it started: its servers, a container engine.
 const GRACE: Duration = Duration::from_secs(85);
@@ -33,14 +30,14 @@ const CAUSE_CHARS: usize = 900;
 /// Runs these scenarios, `at_once` side by side.
 pub fn run(chosen: Vec<&'static Scenario>, seed: Option<u64>, at_once: usize) -> ExitCode {
     let planned = in_order(chosen);
-    let turns = Arc::new(Turns::new(planned.iter().map(|scenario| scenario.name), at_once));
+    let turns = Arc::new(Turns::new(planned.clone(), at_once));
     let (failures, causes) = mpsc::channel();
     let trial = |scenario: &'static Scenario| {
         let (turns, failures) = (Arc::clone(&turns), failures.clone());
         let seed = Context::new(seed).seed;
         Trial::test(scenario.name, move || {
             let _turn = turns.wait(scenario.name);
-            in_its_own_process(scenario.name, seed).inspect_err(|failed| {
+            in_its_own_process(scenario, seed).inspect_err(|failed| {
                 let _ = failures.send((scenario.name, cause(failed.message().unwrap_or_default())));
             })
         })
@@ -65,16 +62,16 @@ fn cause(report: &str) -> String {
 
 /// The longest come first, and those that run alone come last.
 fn in_order(mut chosen: Vec<&'static Scenario>) -> Vec<&'static Scenario> {
-    let rank = |name: &str| LONGEST.iter().position(|long| *long == name).unwrap_or(LONGEST.len());
-    chosen.sort_by_key(|scenario| (ALONE.contains(&scenario.name), rank(scenario.name)));
+    chosen.sort_by_key(|scenario| (scenario.weight == Weight::Alone, Reverse(scenario.time_limit)));
     chosen
 }
 
-fn in_its_own_process(name: &str, seed: u64) -> Result<(), Failed> {
+fn in_its_own_process(scenario: &Scenario, seed: u64) -> Result<(), Failed> {
+    let name = scenario.name;
     let run = || -> Result<()> {
         // A file and not a pipe, because a process that a scenario leaves behind would keep a pipe open.
         let printed = tempfile::tempfile()?;
-        let outcome = start(name, seed, &printed).and_then(|child| wait(name, child));
+        let outcome = start(name, seed, &printed).and_then(|child| wait(scenario, child));
         let last = show(printed)?;
         outcome.with_context(|| format!("{name} ended with these lines:\n{last}"))
     };
@@ -94,12 +91,9 @@ fn start(name: &str, seed: u64, printed: &File) -> Result<Child> {
 }
 
 /// Waits for the end of a scenario, and ends it after the time limit.
-fn wait(name: &str, mut child: Child) -> Result<()> {
-    let limit = match (is_full_size(), LONGEST.contains(&name)) {
-        (true, _) => FULL_TIME_LIMIT,
-        (false, true) => LONG_TIME_LIMIT,
-        (false, false) => TIME_LIMIT,
-    };
+fn wait(scenario: &Scenario, mut child: Child) -> Result<()> {
+    let name = scenario.name;
+    let limit = if is_full_size() { FULL_TIME_LIMIT } else { scenario.time_limit };
     let Some(status) = ended(&mut child, limit)? else {
         // It first ends what it has started.
         kill_process(Pid::from_child(&child), Signal::TERM)?;
@@ -127,8 +121,6 @@ fn show(mut printed: File) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use chaos::SCENARIOS;
-
     use super::*;
 
     #[test]
@@ -140,10 +132,11 @@ mod tests {
 
     #[test]
     fn the_longest_come_first_and_those_alone_last() {
-        let order: Vec<&str> = in_order(SCENARIOS.iter().collect()).iter().map(|one| one.name).collect();
-        assert_eq!(order.len(), SCENARIOS.len());
-        let first: Vec<&str> = LONGEST.iter().copied().filter(|name| !ALONE.contains(name)).collect();
-        assert_eq!(order[..first.len()], *first);
-        assert!(order[order.len() - ALONE.len()..].iter().all(|name| ALONE.contains(name)));
+        const LONG: Scenario =
+            Scenario { name: "long", time_limit: Scenario::LONG_TIME_LIMIT, ..Scenario::DEFAULT };
+        const ALONE: Scenario = Scenario { name: "alone", weight: Weight::Alone, ..LONG };
+        const SHORT: Scenario = Scenario { name: "short", ..Scenario::DEFAULT };
+        let order: Vec<&str> = in_order(vec![&ALONE, &SHORT, &LONG]).iter().map(|one| one.name).collect();
+        assert_eq!(order, ["long", "short", "alone"]);
     }
 }

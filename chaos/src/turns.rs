@@ -3,71 +3,44 @@
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
-use chaos::{ALONE, BUSY, CONTAINERS};
+use chaos::{Need, Scenario, Weight};
 
-/// What a scenario takes of the machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Share {
-    /// It mostly waits, for example for an election.
-    One,
-    /// It keeps the processors busy.
-    Two,
-    /// The same, with a container engine. There is one at a time.
-    Containers,
-    /// Nothing may run beside it.
-    All,
+fn slots_of(scenario: &Scenario) -> usize {
+    match scenario.weight {
+        Weight::Light => 1,
+        Weight::Busy => 2,
+        Weight::Alone => usize::MAX,
+    }
 }
 
-impl Share {
-    pub fn of(name: &str) -> Self {
-        if ALONE.contains(&name) {
-            Self::All
-        } else if CONTAINERS.contains(&name) {
-            Self::Containers
-        } else if BUSY.contains(&name) {
-            Self::Two
-        } else {
-            Self::One
-        }
-    }
-
-    fn places(self) -> usize {
-        match self {
-            Self::One => 1,
-            Self::Two | Self::Containers => 2,
-            Self::All => usize::MAX,
-        }
-    }
-
-    fn fits(self, running: &[Self], places: usize) -> bool {
-        let taken = running.iter().fold(0, |sum: usize, one| sum.saturating_add(one.places()));
-        let waits_for_engine = self == Self::Containers && running.contains(&self);
-        running.is_empty() || !waits_for_engine && taken.saturating_add(self.places()) <= places
-    }
+fn fits(next: &Scenario, running: &[&Scenario], slots: usize) -> bool {
+    let wanted = running.iter().fold(slots_of(next), |sum, one| sum.saturating_add(slots_of(one)));
+    let has_engine = |scenario: &Scenario| scenario.needs.contains(&Need::ContainerEngine);
+    let waits_for_engine = has_engine(next) && running.iter().copied().any(has_engine);
+    running.is_empty() || !waits_for_engine && wanted <= slots
 }
 
 pub struct Turns {
-    places: usize,
+    slots: usize,
     state: Mutex<State>,
     changed: Condvar,
 }
 
 struct State {
-    waiting: Vec<(&'static str, Share)>,
-    running: Vec<Share>,
+    waiting: Vec<&'static Scenario>,
+    running: Vec<&'static Scenario>,
 }
 
 /// The scenario runs until this is dropped.
 pub struct Turn<'a> {
     turns: &'a Turns,
-    share: Share,
+    name: &'static str,
 }
 
 impl Turns {
-    /// Each of these names must come to [`Turns::wait`] once, in a thread of its own.
-    pub fn new(names: impl Iterator<Item = &'static str>, places: usize) -> Self {
-        let waiting = names.map(|name| (name, Share::of(name))).collect();
-        Self { places, state: Mutex::new(State { waiting, running: Vec::new() }), changed: Condvar::new() }
+    /// Each of these scenarios must come to [`Turns::wait`] once, in a thread of its own.
+    pub fn new(waiting: Vec<&'static Scenario>, slots: usize) -> Self {
+        Self { slots, state: Mutex::new(State { waiting, running: Vec::new() }), changed: Condvar::new() }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -78,13 +51,13 @@ impl Turns {
     pub fn wait(&self, name: &str) -> Turn<'_> {
         let mut state = self.state();
         loop {
-            let next = state.waiting.iter().position(|(_, share)| share.fits(&state.running, self.places));
-            if let Some(next) = next.filter(|next| state.waiting[*next].0 == name) {
-                let (_, share) = state.waiting.remove(next);
-                state.running.push(share);
+            let next = state.waiting.iter().position(|one| fits(one, &state.running, self.slots));
+            if let Some(next) = next.filter(|next| state.waiting[*next].name == name) {
+                let scenario = state.waiting.remove(next);
+                state.running.push(scenario);
                 // There may be room for another one.
                 self.changed.notify_all();
-                return Turn { turns: self, share };
+                return Turn { turns: self, name: scenario.name };
             }
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -94,9 +67,7 @@ impl Turns {
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let mut state = self.turns.state();
-        if let Some(place) = state.running.iter().position(|share| *share == self.share) {
-            state.running.swap_remove(place);
-        }
+        state.running.retain(|scenario| scenario.name != self.name);
         self.turns.changed.notify_all();
     }
 }
@@ -105,35 +76,38 @@ impl Drop for Turn<'_> {
 mod tests {
     use super::*;
 
+    const LIGHT: &Scenario = &Scenario { name: "light", ..Scenario::DEFAULT };
+    const BUSY: &Scenario = &Scenario { name: "busy", weight: Weight::Busy, ..Scenario::DEFAULT };
+    const ALONE: &Scenario = &Scenario { name: "alone", weight: Weight::Alone, ..Scenario::DEFAULT };
+    const ENGINE: &Scenario = &Scenario { name: "engine", needs: &[Need::ContainerEngine], ..*BUSY };
+
     #[test]
     fn who_fits_beside_whom() {
-        use Share::{All, Containers, One, Two};
-        let cases: [(Share, &[Share], bool); 10] = [
-            (All, &[], true),
-            (All, &[One], false),
-            (One, &[All], false),
-            (One, &[Two, Two, One], true),
-            (Two, &[Two, Two, One], false),
-            (Two, &[Two, Two], true),
-            (One, &[Two, Two, Two], false),
-            (Containers, &[Two, One], true),
-            (Containers, &[Containers], false),
-            (Two, &[Containers], true),
+        let cases: [(&Scenario, &[&Scenario], bool); 10] = [
+            (ALONE, &[], true),
+            (ALONE, &[LIGHT], false),
+            (LIGHT, &[ALONE], false),
+            (LIGHT, &[BUSY, BUSY, LIGHT], true),
+            (BUSY, &[BUSY, BUSY, LIGHT], false),
+            (BUSY, &[BUSY, BUSY], true),
+            (LIGHT, &[BUSY, BUSY, BUSY], false),
+            (ENGINE, &[BUSY, LIGHT], true),
+            (ENGINE, &[ENGINE], false),
+            (BUSY, &[ENGINE], true),
         ];
-        for (next, running, fits) in cases {
-            assert_eq!(next.fits(running, 6), fits, "{next:?} beside {running:?}");
+        for (case, (next, running, expected)) in cases.into_iter().enumerate() {
+            assert_eq!(fits(next, running, 6), expected, "case {case}");
         }
-        assert!(Two.fits(&[], 1), "one at a time");
+        assert!(fits(BUSY, &[], 1), "one at a time");
     }
 
     #[test]
     fn all_get_their_turn() {
-        let names = [ALONE[0], BUSY[0], CONTAINERS[0], CONTAINERS[1], "another", "one more"];
-        let turns = Turns::new(names.into_iter(), 3);
+        let turns = Turns::new(chaos::SCENARIOS.iter().collect(), 3);
         std::thread::scope(|scope| {
-            for name in names {
+            for scenario in chaos::SCENARIOS {
                 let turns = &turns;
-                scope.spawn(move || drop(turns.wait(name)));
+                scope.spawn(move || drop(turns.wait(scenario.name)));
             }
         });
         let state = turns.state();

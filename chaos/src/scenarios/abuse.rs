@@ -19,6 +19,7 @@ pub const ABUSE: Scenario = Scenario {
     about: "Every route and method is called by everybody who may not, and with bad input. All is refused, nothing changes, \
             and the audit log has it.",
     run: abuse,
+    ..Scenario::DEFAULT
 };
 
 fn abuse(context: &Context) -> Result<()> {

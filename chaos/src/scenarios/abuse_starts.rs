@@ -12,6 +12,7 @@ pub const ABUSE_STARTS: Scenario = Scenario {
     about: "Servers are started with bad keys, changed segments, and webhooks that lead inside. They refuse or notice \
             it, and all files stay as they are.",
     run: abuse_starts,
+    ..Scenario::DEFAULT
 };
 
 fn abuse_starts(context: &Context) -> Result<()> {

@@ -12,6 +12,7 @@ pub const ALERT_RULES: Scenario = Scenario {
     name: "alert-rules",
     about: "Every alert has a promtool test in which it is silent and one in which it fires, and all of them pass.",
     run,
+    ..Scenario::DEFAULT
 };
 
 fn run(_: &Context) -> Result<()> {

@@ -24,6 +24,7 @@ pub const ALERTS_WALK: Scenario = Scenario {
     about: "A real Prometheus with our rules is silent while the cluster is healthy, and reports a dead \
             member, a dead node, and a leader whose followers are both dead.",
     run: alerts_walk,
+    ..Scenario::DEFAULT
 };
 
 pub const ALERTS_OF_SERVERS: Scenario = Scenario {
@@ -31,6 +32,7 @@ pub const ALERTS_OF_SERVERS: Scenario = Scenario {
     about: "A real Prometheus reports certificates that expire soon, the first damaged chunk after a start, and a node \
             that lacks many chunks. Each alert but that of the chunk ends when the operator has acted.",
     run: alerts_of_servers,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -26,6 +26,7 @@ pub const AUDIT_JOINS: Scenario = Scenario {
     about: "The audit log and the ledgers of clients join by request id, one to one, also when leaders are killed. A mass \
             delete is a security event, and records that were changed, deleted or moved are named.",
     run: audit_joins,
+    ..Scenario::DEFAULT
 };
 
 const CLIENTS: u64 = 3;

@@ -12,12 +12,15 @@ use crate::cluster::{Cluster, checked};
 use crate::coded;
 use crate::faults::needs;
 use crate::minio::Minio;
+use crate::scenario::Tier;
 
 pub const BAD_CHUNKS: Scenario = Scenario {
     name: "content-backup-bad-chunks",
     about: "Of 103 chunks at MinIO some are refused, damaged or cut short. A restore brings back all others and lists the \
             files that stay lost, and --verify sends them again.",
     run: |context| at_minio(context, "verify_sends_bad_chunks_again restore_passes_bad_chunks"),
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const REFUSALS: Scenario = Scenario {
@@ -30,6 +33,7 @@ pub const REFUSALS: Scenario = Scenario {
             "backup_passes_refused_chunks a_bad_snapshot_stops_no_backup prune_deletes_nothing_on_a_guess",
         )
     },
+    ..Scenario::DEFAULT
 };
 
 pub const OUTAGE: Scenario = Scenario {
@@ -37,12 +41,14 @@ pub const OUTAGE: Scenario = Scenario {
     about: "A restore from a server that gives no chunk ends early and calls no file lost. It gets past 40 bad chunks in \
             a row.",
     run: |context| at_minio(context, "restore_tells_an_outage_from_a_loss"),
+    ..Scenario::DEFAULT
 };
 
 pub const THROTTLED: Scenario = Scenario {
     name: "backup-throttled",
     about: "A backup and a restore each outlast 15 s of 503 SlowDown.",
     run: |context| at_minio(context, "throttling_is_waited_for"),
+    ..Scenario::DEFAULT
 };
 
 pub const CEPH: Scenario = Scenario {
@@ -53,6 +59,7 @@ pub const CEPH: Scenario = Scenario {
         let ceph = Ceph::start()?;
         run(context, &ceph.credentials_file(), "listings_have_several_pages restore_passes_bad_chunks")
     },
+    ..Scenario::DEFAULT
 };
 
 fn at_minio(context: &Context, cases: &str) -> Result<()> {

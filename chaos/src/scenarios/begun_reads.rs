@@ -18,6 +18,7 @@ pub const READS_COMPLETE: Scenario = Scenario {
     about: "Downloads by dfsctl, S3 and a share link, with no right to see older versions, complete while their file is \
             overwritten, deleted or renamed. A purge and a revocation end them.",
     run,
+    ..Scenario::DEFAULT
 };
 
 /// A read plans 32 chunks at a time. The last plan must lie behind all that pipes and sockets hold.

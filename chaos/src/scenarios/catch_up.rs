@@ -14,6 +14,7 @@ use crate::content;
 use crate::ledger::Ledger;
 use crate::membership::{bring_back, ensure_votes, other_member, raft_id, until_blank};
 use crate::net::{Net, Trouble, links};
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const WIPED_MEMBER_CATCHES_UP: Scenario = Scenario {
@@ -21,6 +22,9 @@ pub const WIPED_MEMBER_CATCHES_UP: Scenario = Scenario {
     about: "A wiped member is added again over a throttled link, under steady writes and reads. The link pauses and \
             the sender is killed. It catches up, and at most 1.3 times the state is sent.",
     run: wiped_member_catches_up,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// The largest file whose content is part of the state.

@@ -15,6 +15,7 @@ pub const CHECK_CONFIG: Scenario = Scenario {
     about: "--check-config of each server refuses the settings with which its start fails, changes nothing, and passes beside \
             the running server.",
     run,
+    ..Scenario::DEFAULT
 };
 
 /// A program, its name, and good settings. `own` is the folder of a cluster that has run, and `other` has the keys of another.

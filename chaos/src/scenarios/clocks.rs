@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::clock::WallClock;
 use crate::ledger::Ledger;
 use crate::membership::victim;
+use crate::scenario::Weight;
 use crate::wait::until;
 
 pub const CLOCK_JUMPS: Scenario = Scenario {
@@ -16,6 +17,8 @@ pub const CLOCK_JUMPS: Scenario = Scenario {
     about: "The wall clock of a metadata server jumps by hours and days. No put fails, and nothing expires \
             early.",
     run: clock_jumps,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const HOUR: i64 = 3600;

@@ -15,6 +15,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::load::Load;
 use crate::net::{Fault, Net, OUTSIDE, Trouble, both_ways};
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const COMBINED: Scenario = Scenario {
@@ -22,6 +23,9 @@ pub const COMBINED: Scenario = Scenario {
     about: "Kills, pauses, partitions and bad links under load. Afterwards every acknowledged file can be \
             read and has all its copies, and no node has failed a proof of possession.",
     run: combined,
+    tier: Tier::Mandatory,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 const SECONDS: u64 = 35;

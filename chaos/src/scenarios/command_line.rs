@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
+use crate::scenario::Tier;
 use crate::shapes::Shapes;
 use crate::wait::until;
 
@@ -19,6 +20,9 @@ pub const COMMAND_LINE: Scenario = Scenario {
     name: "command-line",
     about: "dfsctl's JSON, exit codes, contexts, completions and manual pages are as documented.",
     run: command_line,
+    tier: Tier::Ci,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);

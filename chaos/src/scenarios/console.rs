@@ -6,12 +6,16 @@ use super::{Context, Scenario, amount};
 use crate::browser::Browser;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::identity_provider::{IdentityProvider, NAME, PASSWORD};
+use crate::scenario::{Tier, Weight};
 
 pub const CONSOLE_FILES: Scenario = Scenario {
     name: "console-files",
     about: "A folder is uploaded across a reload and a killed gateway, and shared. A second browser sees changes, both edit one \
             file, and neither edit is lost. Files are moved, deleted, restored, zipped and published.",
     run: files,
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_SHARING: Scenario = Scenario {
@@ -19,12 +23,16 @@ pub const CONSOLE_SHARING: Scenario = Scenario {
     about: "An editor restores versions and cannot purge them. Sharing one file asks before it opens the bucket. A folder that is \
             moved or deleted loses its share links.",
     run: |_| journey("sharing", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_OPERATOR: Scenario = Scenario {
     name: "console-operator",
     about: "The console's first load is small, and uploads keep to a quota that is set in the browser.",
     run: |_| journey("operator", &watchful_cluster()),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_ABUSE: Scenario = Scenario {
@@ -32,66 +40,86 @@ pub const CONSOLE_ABUSE: Scenario = Scenario {
     about: "Hostile names, HTML and SVG uploads and a page on another port achieve nothing. Every route of the console refuses \
             other origins and callers without the right.",
     run: abuse,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_SSO: Scenario = Scenario {
     name: "console-sso",
     about: "A browser logs in to the console through a real OpenID Connect provider.",
     run: sso,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_SCALE: Scenario = Scenario {
     name: "console-scale",
     about: "The page stays small in a folder of many keys, and jumps to any name.",
     run: scale,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_FINDING: Scenario = Scenario {
     name: "console-finding",
     about: "Folders are sorted, searched and selected in, by mouse and by keyboard, also with thousands of entries.",
     run: |_| journey("finding", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_VIEWING: Scenario = Scenario {
     name: "console-viewing",
     about: "Photos get thumbnails and a viewer. PDF, Markdown, CSV and text are shown, and hostile files run no script.",
     run: |_| journey("viewing", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_MOVING: Scenario = Scenario {
     name: "console-moving",
     about: "Selections are moved, copied, deleted, restored and purged. An interrupted operation is finished or undone.",
     run: |_| journey("moving", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_GRANTING: Scenario = Scenario {
     name: "console-granting",
     about: "Folders are shared with users and groups, who see nothing else and no button that they may not use.",
     run: |_| journey("granting", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_RECIPIENT: Scenario = Scenario {
     name: "console-recipient",
     about: "Visitors without an account open share links, and send files through upload links.",
     run: |_| journey("recipient", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_RUNNING: Scenario = Scenario {
     name: "console-running",
     about: "An administrator watches the cluster while chunk servers and the only metadata server die and return.",
     run: |_| journey("running", &watchful_cluster()),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_SETTINGS: Scenario = Scenario {
     name: "console-settings",
     about: "The rules of a bucket, invitations, keys and the audit log are managed in the browser.",
     run: |_| journey("settings", &small_cluster()),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CONSOLE_HISTORY: Scenario = Scenario {
     name: "console-history",
     about: "An erasure-coded file shows its copies and is proven. A folder is browsed and restored as of a moment.",
     run: |_| journey("history", &watchful_cluster()),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 fn small_cluster() -> ClusterOptions {

@@ -13,6 +13,7 @@ use super::{Context, Scenario};
 use crate::cluster::binaries;
 use crate::ended::{processes_naming, remember_script};
 use crate::faults::needs;
+use crate::scenario::{Need, Tier, Weight};
 use crate::wait::until;
 
 pub const COMPOSE_WALK: Scenario = Scenario {
@@ -20,6 +21,10 @@ pub const COMPOSE_WALK: Scenario = Scenario {
     about: "A cluster runs in containers from our images. A file goes in and out, two containers are \
             killed, and everything is deleted at the end.",
     run: |_: &Context| script("docker-test.sh", &[]),
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    needs: &[Need::ContainerEngine],
+    ..Scenario::DEFAULT
 };
 
 pub const KUBERNETES_WALK: Scenario = Scenario {
@@ -30,6 +35,10 @@ pub const KUBERNETES_WALK: Scenario = Scenario {
         script("k8s.sh", &["check"])?;
         script("k8s.sh", &["test"])
     },
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    needs: &[Need::ContainerEngine],
 };
 
 pub const HELM_WALK: Scenario = Scenario {
@@ -37,6 +46,9 @@ pub const HELM_WALK: Scenario = Scenario {
     about: "On a real Kubernetes, as the manual says: the chart is installed, upgraded and scaled under load, a \
             node dies, and after an uninstall and a new install every object reads back.",
     run: |_: &Context| script("helm-walk.sh", &[]),
+    weight: Weight::Alone,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 pub const SYSTEMD_WALK: Scenario = Scenario {
@@ -44,6 +56,9 @@ pub const SYSTEMD_WALK: Scenario = Scenario {
     about: "Three Debian machines with systemd follow the manual: set-up, a reboot, new disks, a dead machine, an upgrade from \
             release 0.9 under load without a failed request, backups, and the loss of all machines.",
     run: systemd_walk,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 fn systemd_walk(context: &Context) -> Result<()> {

@@ -12,6 +12,7 @@ use super::{Context, Scenario};
 use crate::cluster::Cluster;
 use crate::membership::{PATIENCE, replace_all_members};
 use crate::minio::Minio;
+use crate::scenario::Tier;
 use crate::shapes::Shapes;
 use crate::wait::{throughout, until};
 use crate::{coded, content, disks};
@@ -21,6 +22,8 @@ pub const TOTAL_LOSS: Scenario = Scenario {
     about: "After a content backup to MinIO every disk is deleted. Inline, replicated and erasure-coded files and old \
             versions are restored. A backup without changes sends no chunk, and MinIO sees no name.",
     run: total_loss,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const UPKEEP: Scenario = Scenario {
@@ -28,6 +31,8 @@ pub const UPKEEP: Scenario = Scenario {
     about: "A lease holds back garbage collection. Pruning spares what kept snapshots need and what is not ours. Damage \
             on either side is reported, also by a drill, and mended from the other.",
     run: upkeep,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// With characters that must be encoded in paths, queries and XML.

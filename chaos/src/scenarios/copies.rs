@@ -20,6 +20,7 @@ pub const COPIES_CHANGED: Scenario = Scenario {
     about: "A bucket changes from two copies to three and back. Stored files follow although the leader \
             changes, and fsck counts what is missing.",
     run: copies_changed,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks;
 use crate::disks::good_copies;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const ALL_COPIES_DAMAGED: Scenario = Scenario {
@@ -20,6 +21,8 @@ pub const ALL_COPIES_DAMAGED: Scenario = Scenario {
     about: "All three copies of every chunk are damaged, each at another place. The good parts are put \
             together, and three good copies are stored.",
     run: all_copies_damaged,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 9 << 20;

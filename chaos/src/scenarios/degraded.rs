@@ -12,12 +12,15 @@ use crate::coded::{LENGTH, at_rest, node_where, options, put, read_back};
 use crate::content;
 use crate::curl::signed_s3;
 use crate::net::{Net, OUTSIDE, Trouble, both_ways, links};
+use crate::scenario::Weight;
 
 pub const DEGRADED_NODE: Scenario = Scenario {
     name: "degraded-node",
     about: "One chunk server of five has 1 Mbit/s. It alone becomes degraded, gets no chunk and serves none, and comes \
             back. Prints how long puts and reads take.",
     run: degraded_node,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 pub const DEGRADED_ENCODER: Scenario = Scenario {
@@ -25,6 +28,7 @@ pub const DEGRADED_ENCODER: Scenario = Scenario {
     about: "Large packets vanish between one chunk server and the others. The leader names it, and conversions end \
             without it.",
     run: degraded_encoder,
+    ..Scenario::DEFAULT
 };
 
 /// The first name, because that wins a tie between sources.

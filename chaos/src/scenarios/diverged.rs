@@ -15,6 +15,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::ledger::Ledger;
 use crate::membership::{PATIENCE, answering_members, other_member, raft_id};
+use crate::scenario::Tier;
 use crate::scrape::Scrape;
 use crate::wait::until;
 use crate::{census, disks};
@@ -24,6 +25,8 @@ pub const DIVERGED_LEADER: Scenario = Scenario {
     about: "Rows of chunks are removed from one member's state, and it leads. No chunk is deleted, and the \
             member is rebuilt. The same with delete tickets that only it has.",
     run: diverged_leader,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const DIVERGED_FOLLOWER: Scenario = Scenario {
@@ -31,6 +34,8 @@ pub const DIVERGED_FOLLOWER: Scenario = Scenario {
     about: "A row that no command reads is removed from a follower's state. The scrub finds that, and the \
             member is rebuilt. Chunks are deleted while one member is down.",
     run: diverged_follower,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// What to write into a member's state.

@@ -12,6 +12,7 @@ use crate::coded::{FILE, LENGTH, PATIENCE, at_rest, options, put, read_back, ref
 use crate::curl::Curl;
 use crate::ledger::Ledger;
 use crate::membership::{lose_others, replace_all_members};
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{census, content, disks, is_full_size, stranger};
 
@@ -20,6 +21,8 @@ pub const ERASURE_LOSSES: Scenario = Scenario {
     about: "A file is written as 4+2 on six nodes, in at most 1.55 times its size. It can be read with any two nodes dead, and \
             with a rotten shard in every stripe. With three dead there is an error, and no wrong byte.",
     run: losses,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ERASURE_CONVERSION: Scenario = Scenario {
@@ -27,6 +30,8 @@ pub const ERASURE_CONVERSION: Scenario = Scenario {
     about: "Stored files become 2+1, 2+2 and three copies again under load, while the leader and a node are killed. A dead \
             node's shards are rebuilt, and a live one is drained. Nothing acknowledged is lost.",
     run: conversion,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ERASURE_RESTORE: Scenario = Scenario {
@@ -34,12 +39,16 @@ pub const ERASURE_RESTORE: Scenario = Scenario {
     about: "A backup lists replicas that have become shards since. After its restore the cluster finds the shards, also if the \
             recovery is ended at once.",
     run: restore,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ERASURE_LOST_MAJORITY: Scenario = Scenario {
     name: "erasure-lost-majority",
     about: "The only member that is left missed a conversion, and lists replicas that are gone. The cluster finds the shards.",
     run: lost_majority,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 fn losses(context: &Context) -> Result<()> {

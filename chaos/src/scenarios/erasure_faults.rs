@@ -11,6 +11,7 @@ use crate::coded::{FILE, MIB, PATIENCE, at_rest, options, put, read_back, refuse
 use crate::faults::images::{Disk, FileSystem, private_mounts};
 use crate::faults::shim::{Action, Op, Rule, Shim, shimmed};
 use crate::ledger::Ledger;
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{census, content, disks, is_full_size};
 
@@ -19,6 +20,8 @@ pub const ERASURE_CRASHES: Scenario = Scenario {
     about: "Sources and targets are killed at their n-th fsync while a file is encoded, rebuilt, moved and decoded. Each step \
             ends after a restart, and the file is whole.",
     run: crashes,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ERASURE_POWER_LOSS: Scenario = Scenario {
@@ -26,6 +29,8 @@ pub const ERASURE_POWER_LOSS: Scenario = Scenario {
     about: "The power of all servers goes during a conversion, right after a put of shards, and during the conversion back. \
             Nothing acknowledged is lost.",
     run: power_loss,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ERASURE_BAD_DISKS: Scenario = Scenario {
@@ -33,6 +38,8 @@ pub const ERASURE_BAD_DISKS: Scenario = Scenario {
     about: "2+1 on three machines of two disks. Files are read and written without one machine, and with a disk that hangs. \
             Full disks refuse puts and a conversion to copies.",
     run: bad_disks,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// A node that takes part in a step has at least so many fsyncs in it, or another node has.

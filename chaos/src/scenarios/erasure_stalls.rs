@@ -10,6 +10,7 @@ use super::{Context, Scenario};
 use crate::cluster::Cluster;
 use crate::coded::{PATIENCE, at_rest, options, put, read_back};
 use crate::content;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const ERASURE_STALLS: Scenario = Scenario {
@@ -17,6 +18,8 @@ pub const ERASURE_STALLS: Scenario = Scenario {
     about: "A code needs a node that is down. Status, check, bucket show and --wait name the node, the wait for another \
             bucket ends, and the conversion goes on when the node is back.",
     run: stalls,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 fn stalls(context: &Context) -> Result<()> {

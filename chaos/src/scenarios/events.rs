@@ -13,11 +13,13 @@ use crate::census;
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::minio::Minio;
+use crate::scenario::Need;
 
 pub const STREAMS: Scenario = Scenario {
     name: "events-streams",
     about: "REST, SSE, WebSocket, dfsctl watch and mc watch show the same changes, resume, and end with a revocation.",
     run: |context| run_script(context, "streams.py", ClusterOptions::default().patient_members().gateways(1)),
+    ..Scenario::DEFAULT
 };
 
 pub const WEBHOOKS: Scenario = Scenario {
@@ -28,12 +30,14 @@ pub const WEBHOOKS: Scenario = Scenario {
         let options = ClusterOptions::default().patient_members().gateways(1).set("DFS_AUDIT_BYTES", 4 << 20);
         run_script(context, "webhooks.py", options)
     },
+    ..Scenario::DEFAULT
 };
 
 pub const FAILOVER: Scenario = Scenario {
     name: "events-failover",
     about: "Watchers and a webhook get every change in order while leaders and gateways are killed.",
     run: |context| run_script(context, "failover.py", ClusterOptions::default().gateways(2)),
+    ..Scenario::DEFAULT
 };
 
 pub const PARITY: Scenario = Scenario {
@@ -43,12 +47,15 @@ pub const PARITY: Scenario = Scenario {
         let options = ClusterOptions::default().patient_members().gateways(1);
         run_script(context, PARITY_SCRIPT, options.set("DFS_LIFECYCLE_DAY_MS", 1000))
     },
+    ..Scenario::DEFAULT
 };
 
 pub const UPGRADE: Scenario = Scenario {
     name: "events-upgrade",
     about: "A rule that a former release has stored keeps its events, and members of both releases keep the same feed.",
     run: |context| run_script(context, UPGRADE_SCRIPT, ClusterOptions::default().patient_members()),
+    needs: &[Need::FormerPrograms],
+    ..Scenario::DEFAULT
 };
 
 /// It also needs MinIO and Powertools.

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::ledger::Ledger;
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{census, content, disks};
 
@@ -15,6 +16,8 @@ pub const FLAT_STORE: Scenario = Scenario {
     about: "Chunk servers with flat stores are killed under load, a chunk rots, and a file is purged. Nothing \
             acknowledged is lost, and the purged chunks leave the disks.",
     run: flat_store,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

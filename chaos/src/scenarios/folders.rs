@@ -20,6 +20,7 @@ pub const SYNC: Scenario = Scenario {
     about: "dfsctl sync copies what changed in either direction, keeps times, modes and edits, writes nothing the second \
             time, and refuses to delete over half.",
     run: sync,
+    ..Scenario::DEFAULT
 };
 
 pub const RESTORE: Scenario = Scenario {
@@ -27,6 +28,7 @@ pub const RESTORE: Scenario = Scenario {
     about: "Folders that were deleted or overwritten come back with dfsctl restore, with and without versioning. The trash \
             can be purged alone.",
     run: restore,
+    ..Scenario::DEFAULT
 };
 
 /// Hash, mode and time of each file.

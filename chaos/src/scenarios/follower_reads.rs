@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::curl::signed_s3;
 use crate::net::Net;
+use crate::scenario::Tier;
 use crate::scrape::Scrape;
 use crate::wait::until;
 
@@ -20,6 +21,8 @@ pub const FOLLOWER_READS: Scenario = Scenario {
     about: "A gateway reads from all members while one is slow, cut off, paused or stopped. No read is older than the \
             last put.",
     run,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -21,6 +21,7 @@ pub const CHUNK_DISK_FULL: Scenario = Scenario {
     about: "Disks of chunk servers fill up, run out of inodes, or have a limit. Nothing is acknowledged \
             that is not stored, and reads and deletes go on.",
     run: chunk_disk_full,
+    ..Scenario::DEFAULT
 };
 
 pub const READ_ONLY_DISK: Scenario = Scenario {
@@ -28,6 +29,7 @@ pub const READ_ONLY_DISK: Scenario = Scenario {
     about: "The file system of a node becomes read-only. The node says so and goes on reading, and catches \
             up when the disk is repaired.",
     run: read_only_disk,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 3 << 20;

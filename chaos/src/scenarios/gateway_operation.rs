@@ -19,6 +19,7 @@ pub const GATEWAY_OPERATION: Scenario = Scenario {
     about: "A gateway shows the operator's certificate, also with TLS 1.2, and takes a new one and new log files at SIGHUP. Its \
             access log has request ids and no secrets. MinIO's health paths and cluster check tell when servers are down.",
     run,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);

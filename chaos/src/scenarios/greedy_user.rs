@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks;
 use crate::greedy::{self, Greedy};
+use crate::scenario::Weight;
 use crate::wait::until;
 
 pub const GREEDY_USER: Scenario = Scenario {
@@ -18,6 +19,8 @@ pub const GREEDY_USER: Scenario = Scenario {
     about: "One user opens thousands of requests, plans chunks that never come and holds puts open. Another \
             user's puts and gets go on, and so does the repair of lost copies.",
     run: greedy_user,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 /// Three chunks.

@@ -5,12 +5,16 @@ use serde_json::Value;
 
 use super::{Context, Scenario, rounds};
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::scenario::Weight;
 
 pub const GROWTH: Scenario = Scenario {
     name: "growth",
     about: "100,000 small files are put and read. The rows that a put writes, the look-ups of each \
             operation, and the memory stay within bounds.",
     run: growth,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 /// What an operation may cost at most. There are no times here, because they depend on the machine.

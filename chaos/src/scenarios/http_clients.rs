@@ -19,6 +19,7 @@ pub const HTTP_CLIENTS: Scenario = Scenario {
     name: "http-clients",
     about: "wget, Python's urllib, Node's https, Java's HttpsURLConnection and nginx list files over REST.",
     run,
+    ..Scenario::DEFAULT
 };
 
 const LIMIT: Duration = Duration::from_secs(20);

@@ -9,11 +9,14 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
+use crate::scenario::Weight;
 
 pub const LARGE_FILE: Scenario = Scenario {
     name: "large-file",
     about: "A large file and an empty one go in and come out identical.",
     run: large_file,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const SMALL_FILES: Scenario = Scenario {
@@ -21,12 +24,15 @@ pub const SMALL_FILES: Scenario = Scenario {
     about: "Thousands of files of 0 to 64 KiB with awkward names go in with put -r and come out identical \
             with get -r.",
     run: small_files,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const PIPES_AND_RANGES: Scenario = Scenario {
     name: "pipes",
     about: "Put reads standard input, and get and cat write to standard output.",
     run: pipes,
+    ..Scenario::DEFAULT
 };
 
 fn large_file(context: &Context) -> Result<()> {

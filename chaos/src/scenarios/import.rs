@@ -20,6 +20,7 @@ pub const IMPORT: Scenario = Scenario {
         let server = Minio::start()?;
         run("moving_in.py", &server.credentials_file(), context)
     },
+    ..Scenario::DEFAULT
 };
 
 pub const FAULTS: Scenario = Scenario {
@@ -30,6 +31,7 @@ pub const FAULTS: Scenario = Scenario {
         let server = Minio::start()?;
         run("import_faults.py", &server.credentials_file(), context)
     },
+    ..Scenario::DEFAULT
 };
 
 pub const CEPH: Scenario = Scenario {
@@ -39,6 +41,7 @@ pub const CEPH: Scenario = Scenario {
         let server = Ceph::start()?;
         run("import_faults.py", &server.credentials_file(), context)
     },
+    ..Scenario::DEFAULT
 };
 
 pub const CLIENT: Scenario = Scenario {
@@ -49,6 +52,7 @@ pub const CLIENT: Scenario = Scenario {
         let server = Minio::start()?;
         run("remote_client.py", &server.credentials_file(), context)
     },
+    ..Scenario::DEFAULT
 };
 
 fn run(script: &str, credentials: &Path, context: &Context) -> Result<()> {

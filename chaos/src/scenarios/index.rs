@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks;
 use crate::ledger::Ledger;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const FLIPPED_INDEX: Scenario = Scenario {
@@ -19,6 +20,8 @@ pub const FLIPPED_INDEX: Scenario = Scenario {
     about: "One byte is flipped in each kind of file of a node's index, while it is stopped and while it \
             runs. The node repairs its index by itself.",
     run: flipped_index,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

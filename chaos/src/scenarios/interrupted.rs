@@ -10,6 +10,7 @@ use super::{Context, Scenario};
 use crate::cluster::binaries;
 use crate::ended::processes_naming;
 use crate::faults::needs::root;
+use crate::scenario::Weight;
 use crate::wait::{ended, until};
 
 pub const INTERRUPTED_SCENARIO: Scenario = Scenario {
@@ -17,6 +18,7 @@ pub const INTERRUPTED_SCENARIO: Scenario = Scenario {
     about: "A scenario that is interrupted while its cluster runs exits with 130 and leaves no process and \
             no file.",
     run: interrupted_scenario,
+    ..Scenario::DEFAULT
 };
 
 pub const INTERRUPTED_WALKS: Scenario = Scenario {
@@ -24,6 +26,8 @@ pub const INTERRUPTED_WALKS: Scenario = Scenario {
     about: "The container and Kubernetes scenarios are interrupted. They leave no engine, container, mount \
             or file.",
     run: interrupted_walks,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -11,12 +11,15 @@ use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::peers::{Programs, Script};
 use crate::published::{add, same_files};
+use crate::scenario::Weight;
 
 pub const IPFS_BROWSER: Scenario = Scenario {
     name: "ipfs-browser",
     about: "Helia in Chromium gets a large file from the bridge over WebSocket, and with CHAOS_WEBRTC=1 over WebRTC-direct. \
             Browsers that come and go leave the bridge's memory flat.",
     run,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const BRIDGE: &str = "b1";

@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::published::{add, digests, write_site};
 use crate::readers::Readers;
+use crate::scenario::{Tier, Weight};
 use crate::shapes::Shapes;
 use crate::wait::until;
 use crate::{content, stranger};
@@ -23,6 +24,9 @@ pub const IPFS_GATEWAY: Scenario = Scenario {
     about: "Added files and folders have the CIDs that all programs for IPFS compute, and everybody gets them and each block \
             from every gateway. A bucket can publish all it gets.",
     run,
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// How long a gateway may give out what is not published any more.

@@ -15,6 +15,7 @@ pub const IPFS_HELIA: Scenario = Scenario {
     name: "ipfs-helia",
     about: "Helia, which knows nothing but a gateway's address, reads a file and a folder and verifies all blocks.",
     run,
+    ..Scenario::DEFAULT
 };
 
 const LARGE: u64 = 10 << 20;

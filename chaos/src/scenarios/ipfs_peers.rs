@@ -18,6 +18,7 @@ use crate::cluster::{Cluster, ClusterOptions, Process, binaries};
 use crate::faults::needs;
 use crate::peers::{Kubo, Programs, Script};
 use crate::published::{add, blocks, digests, same_files, write_site};
+use crate::scenario::Weight;
 use crate::scrape::Scrape;
 use crate::shapes::Shapes;
 use crate::wait::until;
@@ -29,6 +30,8 @@ pub const IPFS_PEERS: Scenario = Scenario {
             them. They find each other through the DHT, also by a name of IPNS. A peer that floods the bridge and sends damaged \
             blocks takes bounded memory, and others are served. What is in the denylist is neither announced nor given out.",
     run,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 /// The bridge may take so much, whatever others do.

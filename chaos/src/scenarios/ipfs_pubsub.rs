@@ -24,6 +24,7 @@ pub const IPFS_PUBSUB: Scenario = Scenario {
     about: "Kubo and `dfsctl pubsub sub` hear of new roots, but not of denied ones, nor of old ones after a restart. The bridge \
             forwards only messages of configured publishers. PubSub is off by default.",
     run,
+    ..Scenario::DEFAULT
 };
 
 const BRIDGE: &str = "b1";

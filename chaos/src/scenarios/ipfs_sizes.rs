@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::disks::files_below;
 use crate::faults::needs;
+use crate::scenario::Weight;
 use crate::shapes::Shapes;
 
 pub const IPFS_SIZES: Scenario = Scenario {
@@ -19,6 +20,8 @@ pub const IPFS_SIZES: Scenario = Scenario {
     about: "Publishing a file of 100 MiB takes less than 0.05 % more disk. A folder with 10,000 files such as 1.json is \
             published, and everybody reads them by their names. Prints what a small file takes.",
     run,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const LARGE: u64 = 100 << 20;

@@ -13,12 +13,15 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::published::digests;
+use crate::scenario::Weight;
 
 pub const IPFS_STRANGERS: Scenario = Scenario {
     name: "ipfs-strangers",
     about: "People who mean harm ask for odd CIDs, paths and parts, and for a folder that has no end. The gateway refuses what \
             is wrong, serves the rest, and stays under 512 MiB.",
     run,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const PROFILE: Profile = Profile::V1Raw256K174;

@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::published::{blocks, digests};
 use crate::readers::{Readers, raw};
+use crate::scenario::Weight;
 use crate::wait::{ended, until};
 
 pub const IPFS_UNPUBLISHED: Scenario = Scenario {
@@ -21,6 +22,8 @@ pub const IPFS_UNPUBLISHED: Scenario = Scenario {
     about: "What is not published cannot be had, and what is unpublished is gone within five seconds, also for a download in \
             the middle. A publisher who lies harms nobody.",
     run,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// How long a gateway may give out what is not published any more.

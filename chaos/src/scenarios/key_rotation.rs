@@ -14,6 +14,7 @@ use super::{Context, Scenario, amount, rounds};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks::files_below;
+use crate::scenario::Weight;
 use crate::stored_keys::wrapped_keys;
 use crate::wait::until;
 
@@ -22,6 +23,9 @@ pub const KEY_ROTATION: Scenario = Scenario {
     about: "The master key is replaced while the leader is killed again and again. Thousands of files can be \
             read all the time. Then the old key is destroyed, and no file of any server has anything that it opens.",
     run: key_rotation,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 /// Each has a key that is to be wrapped again. With one row in each step there are enough steps to be killed in.

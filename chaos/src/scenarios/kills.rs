@@ -10,6 +10,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::disks;
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 const MIB: u64 = 1 << 20;
@@ -22,12 +23,18 @@ pub const CHUNK_SERVER_MID_PUT: Scenario = Scenario {
     name: "kill-chunk-server-mid-put",
     about: "A chunk server is killed during a large put. The put succeeds, and the file is identical.",
     run: chunk_server_mid_put,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const LEADER_MID_PUT: Scenario = Scenario {
     name: "kill-leader-mid-put",
     about: "The Raft leader is killed during a large put. The put succeeds, and the file is identical.",
     run: leader_mid_put,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const EVERYTHING_MID_PUT: Scenario = Scenario {
@@ -35,12 +42,17 @@ pub const EVERYTHING_MID_PUT: Scenario = Scenario {
     about: "All servers are killed during an upload and started again. Nothing acknowledged is lost, no \
             half file is there, and the upload goes on.",
     run: everything_mid_put,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 pub const READS_WITH_ONE_DEAD: Scenario = Scenario {
     name: "reads-with-one-dead",
     about: "Every file can be read while any one chunk server is dead.",
     run: reads_with_one_dead,
+    ..Scenario::DEFAULT
 };
 
 /// Bytes of a file whose put takes some seconds, so that something can happen meanwhile.

@@ -11,6 +11,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Process, checked};
 use crate::content;
 use crate::net::{Net, Trouble, both_ways};
+use crate::scenario::Tier;
 use crate::wait::{throughout, until};
 
 pub const LARGE_PACKETS_VANISH: Scenario = Scenario {
@@ -18,6 +19,8 @@ pub const LARGE_PACKETS_VANISH: Scenario = Scenario {
     about: "Packets above 1,000 bytes vanish between the leader and its followers. Another member takes over, \
             and later commands do not wait for the old leader.",
     run: large_packets_vanish,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const NODES_FOLLOW_THE_LEADER: Scenario = Scenario {
@@ -25,6 +28,8 @@ pub const NODES_FOLLOW_THE_LEADER: Scenario = Scenario {
     about: "The leader that all chunk servers report to loses large packets to its followers, and later one \
             loses all packets. The chunk servers find each successor, and no put fails there.",
     run: nodes_follow_the_leader,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// The metadata servers keep a file of this size themselves, so each put is one large message to the followers.

@@ -13,6 +13,7 @@ use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::curl::Curl;
 use crate::disks;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const LATE_DELETE_TICKETS: Scenario = Scenario {
@@ -20,6 +21,8 @@ pub const LATE_DELETE_TICKETS: Scenario = Scenario {
     about: "A chunk is purged and put again while orders to delete it are late. It is kept, and old \
             receipts are refused.",
     run: late_delete_tickets,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 9 << 20;

@@ -19,6 +19,7 @@ pub const LOGIN: Scenario = Scenario {
     about: "A session of dfsctl is renewed by parallel commands, by killed ones, by another leader and with new keys. A \
             copy of it and a logout end it on all servers.",
     run: login,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);

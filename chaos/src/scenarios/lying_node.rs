@@ -12,6 +12,7 @@ use crate::cluster::Cluster;
 use crate::coded::{self, PATIENCE, node_where};
 use crate::content;
 use crate::liar::LyingNode;
+use crate::scenario::Tier;
 use crate::scrape::Scrape;
 use crate::stopped_state::open_state;
 
@@ -20,6 +21,8 @@ pub const LYING_NODE: Scenario = Scenario {
     about: "A node loses 5 % of its replicas and shards, and vouches for them in probes and inventories. Its first round of \
             challenges catches it. The loss stays listed for the operator, also under the next leader, and is repaired on other nodes.",
     run: lying_node,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 17_000;

@@ -9,6 +9,7 @@ use dfs_types::ChunkId;
 use super::{Context, Scenario};
 use crate::cluster::Cluster;
 use crate::coded::{self, PATIENCE, node_where};
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{content, disks};
 
@@ -17,6 +18,8 @@ pub const ABSENT_SHARDS: Scenario = Scenario {
     about: "One of three nodes goes back to a disk without its shards. The status says that no node may fail, also under the \
             next leader. The shards are rebuilt without an operator, and the file survives another node.",
     run: absent_shards,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ADMITTED_ROT: Scenario = Scenario {
@@ -24,12 +27,16 @@ pub const ADMITTED_ROT: Scenario = Scenario {
     about: "Two of three nodes have several rotten copies, and admit it when they are challenged. The copies are repaired, \
             no node is distrusted, and puts go on.",
     run: admitted_rot,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ROTTEN_MARGIN: Scenario = Scenario {
     name: "rotten-margin",
     about: "Two of the three copies of each chunk are rotten, and the bucket is lowered to one copy. The good one stays.",
     run: rotten_margin,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const FILES: usize = 9;

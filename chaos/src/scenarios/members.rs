@@ -15,6 +15,7 @@ use crate::membership::{
     Outcome, PATIENCE, bring_back, ensure_out, ensure_votes, is_blank, members, other_member, raft_id,
     until_blank, victim,
 };
+use crate::scenario::Tier;
 use crate::wait::{throughout, until};
 
 pub const WIPED_MEMBER: Scenario = Scenario {
@@ -22,6 +23,8 @@ pub const WIPED_MEMBER: Scenario = Scenario {
     about: "A metadata member loses its disk. It does not vote while it is blank, and one command brings it \
             back.",
     run: wiped_member,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const CUT_LOG: Scenario = Scenario {
@@ -29,6 +32,8 @@ pub const CUT_LOG: Scenario = Scenario {
     about: "The log of a metadata member goes back in time, then its whole disk. It does not vote from what \
             it lost.",
     run: cut_log,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const MEMBERS_CHANGE: Scenario = Scenario {
@@ -36,6 +41,8 @@ pub const MEMBERS_CHANGE: Scenario = Scenario {
     about: "Metadata members are removed and added again, the leader first. Then two are removed for good. \
             All files stay.",
     run: members_change,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// Kills one more member. Now there is a majority only if the blank member votes, which it must not.

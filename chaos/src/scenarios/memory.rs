@@ -10,12 +10,15 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
+use crate::scenario::Weight;
 
 pub const BOUNDED_MEMORY: Scenario = Scenario {
     name: "bounded-memory",
     about: "8 large puts run at once, then many small files are made and listed. Every server stays under \
             300 MiB.",
     run: bounded_memory,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 const CLIENTS: usize = 8;

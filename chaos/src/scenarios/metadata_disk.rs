@@ -16,6 +16,7 @@ pub const METADATA_DISK_FULL: Scenario = Scenario {
     about: "The disk of a metadata follower is filled to the last byte. New data is refused with the \
             server's name, reads and deletes go on, and it heals when there is room.",
     run: metadata_disk_full,
+    ..Scenario::DEFAULT
 };
 
 const MIB: u64 = 1 << 20;

@@ -16,6 +16,7 @@ use crate::ledger::Ledger;
 use crate::membership::{
     Outcome, PATIENCE, bring_back, ensure_out, is_blank, other_member, raft_id, start_damaged, victim,
 };
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const FLIPPED_METADATA: Scenario = Scenario {
@@ -23,6 +24,9 @@ pub const FLIPPED_METADATA: Scenario = Scenario {
     about: "One byte of a metadata member's log, state or witness is flipped. The member finds out, one \
             command brings it back, and nothing is lost.",
     run: flipped_metadata,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// A folder or file of the data directory, and how the name of the file begins and ends.

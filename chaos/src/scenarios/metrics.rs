@@ -18,6 +18,7 @@ pub const WALK: Scenario = Scenario {
     about: "Every server exports the metrics in its table and no others. Alerts and dashboard name only \
             metrics that exist.",
     run: walk,
+    ..Scenario::DEFAULT
 };
 
 /// On every server, with these types.

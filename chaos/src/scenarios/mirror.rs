@@ -20,6 +20,7 @@ pub const MIRROR: Scenario = Scenario {
     about: "A second cluster follows writes, tags, renames and deletes, also through an outage, which the lag shows. \
             Files written there stay, and a source that is restored or empty takes nothing away.",
     run: mirror,
+    ..Scenario::DEFAULT
 };
 
 pub const FAIL_BACK: Scenario = Scenario {
@@ -27,6 +28,7 @@ pub const FAIL_BACK: Scenario = Scenario {
     about: "Site and standby change, also at random, and a fail-back loses nothing. A mirror stops if its source was restored, \
             rolled back, emptied or made anew, and its health says so.",
     run: fail_back,
+    ..Scenario::DEFAULT
 };
 
 fn fail_back(context: &Context) -> Result<()> {

@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 
-use crate::faults::needs::{ALLOW_SKIP, FORMER_PROGRAMS, Missing};
+use crate::faults::needs::{ALLOW_SKIP, Missing};
+use crate::scenario::Scenario;
 
 mod abuse;
 mod abuse_starts;
@@ -141,12 +142,6 @@ fn amount(variable: &str, few: u64, all: u64) -> u64 {
 /// Whether scenarios do all that they can.
 pub fn is_full_size() -> bool {
     std::env::var("CHAOS_FULL").is_ok_and(|text| text == "1")
-}
-
-pub struct Scenario {
-    pub name: &'static str,
-    pub about: &'static str,
-    pub run: fn(&Context) -> Result<()>,
 }
 
 /// All scenarios that `chaos run` and `chaos test` know.
@@ -337,95 +332,6 @@ pub const SCENARIOS: &[Scenario] = &[
     wire::SLOW_NODE,
 ];
 
-/// These get more time. Unless they run alone they begin first, because a suite lasts until its last scenario ends.
-pub const LONGEST: &[&str] = &[
-    "compose-walk",
-    "kubernetes-walk",
-    "helm-walk",
-    "growth",
-    "key-rotation",
-    "command-line",
-    "kill-everything-mid-put",
-    "s3",
-    "s3-tools",
-    "systemd-walk",
-];
-
-/// Scenarios that run alone, because they measure memory or time, or need what they start to be undisturbed.
-pub const ALONE: &[&str] = &[
-    "bounded-memory",
-    "combined",
-    "degraded-node",
-    "greedy-user",
-    "helm-walk",
-    "interrupted-walks",
-    "ipfs-peers",
-    "openapi-walk",
-    "rest-walk",
-    "slow-node",
-    "upgrade",
-    "upgrade-raised-early",
-];
-
-/// Scenarios that need the programs of a former release. `make test-upgrade` builds these first.
-pub const UPGRADES: &[&str] = &["events-upgrade", "upgrade", "upgrade-raised-early"];
-
-/// Whether a run that names no scenarios has this one.
-pub fn is_usual(scenario: &Scenario) -> bool {
-    !UPGRADES.contains(&scenario.name) || std::env::var_os(FORMER_PROGRAMS).is_some()
-}
-
-/// Scenarios that start a container engine. Two engines at a time would change the same rules of the kernel's firewall.
-pub const CONTAINERS: &[&str] = &["compose-walk", "kubernetes-walk"];
-
-/// Scenarios that keep the processors busy, where others mostly wait.
-pub const BUSY: &[&str] = &[
-    "bit-flips-on-the-wire",
-    "clock-jumps",
-    "console-abuse",
-    "console-files",
-    "console-finding",
-    "console-granting",
-    "console-history",
-    "console-moving",
-    "console-operator",
-    "console-recipient",
-    "console-running",
-    "console-settings",
-    "console-sharing",
-    "console-viewing",
-    "crash-at-each-sync",
-    "flipped-metadata",
-    "fsync-fails",
-    "growth",
-    "ipfs-browser",
-    "ipfs-gateway",
-    "ipfs-peers",
-    "ipfs-sizes",
-    "ipfs-strangers",
-    "ipfs-unpublished",
-    "key-rotation",
-    "kill-chunk-server-mid-put",
-    "kill-everything-mid-put",
-    "kill-leader-mid-put",
-    "large-file",
-    "mount-faults",
-    "mount-posix",
-    "mount-programs",
-    "nothing-in-the-clear",
-    "power-loss",
-    "prove-evm",
-    "quota-edge",
-    "reads-spread",
-    "released-data",
-    "s3-tools",
-    "silent-peer",
-    "small-files",
-    "snapshot-install-killed",
-    "systemd-walk",
-    "wiped-member-catches-up",
-];
-
 /// Runs one scenario, printing its seed so that a failure can be run again.
 pub fn run(scenario: &Scenario, context: &Context) -> Result<()> {
     let start = Instant::now();
@@ -456,9 +362,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scenarios_in_lists_exist() {
-        for name in [LONGEST, ALONE, CONTAINERS, BUSY, UPGRADES].concat() {
-            assert!(SCENARIOS.iter().any(|scenario| scenario.name == name), "{name}");
+    fn each_scenario_has_a_description_and_a_name_of_its_own() {
+        let mut names = std::collections::BTreeSet::new();
+        for Scenario { name, about, .. } in SCENARIOS {
+            assert!(!name.is_empty() && !about.is_empty() && names.insert(name), "{name}: {about}");
         }
     }
 }

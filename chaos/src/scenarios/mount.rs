@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::needs;
+use crate::scenario::Weight;
 
 /// A script's exit code if no case has failed, but this machine cannot run one.
 const LACKS: i32 = 69;
@@ -20,6 +21,8 @@ pub const POSIX: Scenario = Scenario {
         let tools = needs::installed("crates.sh", "chaos/mount/crates.txt")?;
         run_script(context, "conformance.py", 1, Some(&tools))
     },
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const PROGRAMS: Scenario = Scenario {
@@ -32,6 +35,8 @@ pub const PROGRAMS: Scenario = Scenario {
         needs::file(&["/usr/bin/ffmpeg"], "ffmpeg")?;
         run_script(context, "programs.py", 1, None)
     },
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const SHARING: Scenario = Scenario {
@@ -43,6 +48,7 @@ pub const SHARING: Scenario = Scenario {
         needs::file(&["/usr/bin/fusermount3", "/bin/fusermount3"], "fuse3")?;
         run_script(context, "sharing.py", 1, None)
     },
+    ..Scenario::DEFAULT
 };
 
 pub const FAULTS: Scenario = Scenario {
@@ -50,6 +56,8 @@ pub const FAULTS: Scenario = Scenario {
     about: "Closed files survive kills of the mount, the leader and a node. An outage, a full quota and a revoked key give \
             their errno, and what was written is committed later.",
     run: |context| run_script(context, "faults.py", 3, None),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// The script has a mount namespace of its own, so no mount outlives it.

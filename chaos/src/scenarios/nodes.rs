@@ -21,6 +21,7 @@ pub const ORPHANS_COLLECTED: Scenario = Scenario {
     about: "A put is killed halfway, and the cluster removes its bytes. A put that was only stopped sends \
             its bytes again.",
     run: orphans_collected,
+    ..Scenario::DEFAULT
 };
 
 pub const DRAIN_AND_REMOVE: Scenario = Scenario {
@@ -28,12 +29,14 @@ pub const DRAIN_AND_REMOVE: Scenario = Scenario {
     about: "A node is drained and removed while files are read. Three copies of everything are on the other \
             nodes.",
     run: drain_and_remove,
+    ..Scenario::DEFAULT
 };
 
 pub const REMOVE_DEAD_NODE: Scenario = Scenario {
     name: "remove-dead-node",
     about: "A node that is gone for good is drained and removed after its chunks were copied elsewhere.",
     run: remove_dead_node,
+    ..Scenario::DEFAULT
 };
 
 const MIB: u64 = 1 << 20;

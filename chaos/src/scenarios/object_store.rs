@@ -24,6 +24,7 @@ pub const BEHAVIOUR: Scenario = Scenario {
     about: "The object_store crate's own integration tests pass through the SDK, and so do races, aborts \
             and lost uploads.",
     run: behaviour,
+    ..Scenario::DEFAULT
 };
 
 type Check = fn(Arc<DfsObjectStore>) -> BoxFuture<'static, ()>;

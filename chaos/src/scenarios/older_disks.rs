@@ -10,6 +10,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks::copy_tree;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const OLDER_DISKS: Scenario = Scenario {
@@ -17,6 +18,8 @@ pub const OLDER_DISKS: Scenario = Scenario {
     about: "All chunk servers go back to older data directories. What is put again then is sent again, and \
             can be read.",
     run: older_disks,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 9_000_000;

@@ -17,6 +17,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::curl::Curl;
+use crate::scenario::Weight;
 use crate::wait::ended;
 
 pub const WALK: Scenario = Scenario {
@@ -24,6 +25,8 @@ pub const WALK: Scenario = Scenario {
     about: "At least 2,000 requests are generated from /openapi.json. No answer is undocumented or an \
             internal error, and none hangs.",
     run: walk,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 const HOOKS: &str = include_str!("../../openapi-walk/hooks.py");

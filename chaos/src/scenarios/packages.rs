@@ -9,12 +9,15 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::faults::needs;
+use crate::scenario::Tier;
 
 pub const PACKAGES: Scenario = Scenario {
     name: "packages",
     about: "The tarball and the .deb have the same programs, which run a cluster. The units are valid, and their checks pass \
             with the settings files of the package and the keys of dfsctl pki.",
     run,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
 };
 
 /// Each server's program, and the name that its settings file has for it.

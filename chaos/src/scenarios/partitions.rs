@@ -11,6 +11,7 @@ use crate::ledger::Ledger;
 use crate::load::Load;
 use crate::net::Net;
 use crate::revocation::Revocation;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const LEADER_CUT_OFF: Scenario = Scenario {
@@ -18,12 +19,16 @@ pub const LEADER_CUT_OFF: Scenario = Scenario {
     about: "The leader is cut off together with its clients. They get no stale answer, and the majority \
             goes on writing. No server takes an API key that was revoked before or meanwhile.",
     run: |context| leader_cut_off(context, &ClusterOptions::default()),
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const LEADER_CUT_OFF_WITH_LEASE: Scenario = Scenario {
     name: "leader-cut-off-with-lease",
     about: "The same as leader-cut-off while reads rely on a leader lease.",
     run: |context| leader_cut_off(context, &ClusterOptions::default().set("DFS_READ_LEASE", true)),
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ONE_WAY_PARTITION: Scenario = Scenario {
@@ -31,6 +36,8 @@ pub const ONE_WAY_PARTITION: Scenario = Scenario {
     about: "Messages pass in only one direction between the leader and a follower. Writes go on, and terms \
             do not climb.",
     run: one_way_partition,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ISOLATED_MEMBER_RETURNS: Scenario = Scenario {
@@ -38,12 +45,16 @@ pub const ISOLATED_MEMBER_RETURNS: Scenario = Scenario {
     about: "A member that was isolated for a while returns. The leader stays, and writes do not pause for \
             an election.",
     run: isolated_member_returns,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const FIVE_VOTERS: Scenario = Scenario {
     name: "five-voters",
     about: "Two of five metadata servers die, the leader among them. Writes go on.",
     run: five_voters,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// How long a fault may stop writes if it needs an election, after which clients must find the new leader.

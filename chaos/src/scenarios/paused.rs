@@ -10,6 +10,7 @@ use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
 use crate::curl::Curl;
 use crate::ledger::Ledger;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const PAUSED_LEADER: Scenario = Scenario {
@@ -17,6 +18,8 @@ pub const PAUSED_LEADER: Scenario = Scenario {
     about: "The leader is paused for three election timeouts. Writes go on, and when it wakes it gives no \
             stale answer.",
     run: paused_leader,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const READERS: usize = 8;

@@ -17,6 +17,7 @@ pub const PLAIN_GATEWAY: Scenario = Scenario {
     about: "At a gateway without TLS, a policy that demands TLS holds on every route unless a trusted proxy vouches for it. \
             Virtual-hosted buckets may have dots. A response to Expect without a 100 closes the connection on every port.",
     run,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(30);

@@ -12,6 +12,7 @@ use crate::faults::needs;
 use crate::faults::shim::{Action, Op, Rule, Shim};
 use crate::ledger::Ledger;
 use crate::membership::{PATIENCE, answering_members};
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const POWER_LOSS: Scenario = Scenario {
@@ -19,6 +20,9 @@ pub const POWER_LOSS: Scenario = Scenario {
     about: "The power of two or all servers goes under load, so everything that was not fsynced is gone. \
             Nothing acknowledged is lost.",
     run: power_loss,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// What a start after a power loss writes again is at most what an unsealed segment holds, out of a reserve

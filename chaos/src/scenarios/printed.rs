@@ -22,6 +22,7 @@ pub const PRINTED_COMMANDS: Scenario = Scenario {
     name: "printed-commands",
     about: "Every command that README.md, `make run` and `make run-metadata` print works as it is printed.",
     run: printed_commands,
+    ..Scenario::DEFAULT
 };
 
 const README: &str = include_str!("../../../README.md");

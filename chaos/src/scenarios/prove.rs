@@ -16,6 +16,7 @@ pub const PROVE: Scenario = Scenario {
     about: "dfsctl prove passes on good copies and shards, names the node of a damaged or absent one, and does not \
             accuse a node that is down.",
     run: prove,
+    ..Scenario::DEFAULT
 };
 
 /// Each has two chunks, and one copy or shard of both on every node. With the copies that this is worth.

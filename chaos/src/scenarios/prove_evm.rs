@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::{Context, Scenario};
 use crate::cluster::Cluster;
 use crate::faults::needs;
+use crate::scenario::Weight;
 use crate::{coded, content};
 
 pub const PROVE_EVM: Scenario = Scenario {
@@ -23,6 +24,8 @@ pub const PROVE_EVM: Scenario = Scenario {
     about: "The Solidity verifier accepts the calldata of dfsctl prove --evm and chunks of every shape, rejects wrong, \
             replayed and late proofs, and stays within its gas.",
     run: prove_evm,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const FORMATS: &str = include_str!("../../../docs/reference/formats.md");

@@ -12,12 +12,15 @@ use super::{Context, Scenario, rounds};
 use crate::census;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
+use crate::scenario::Weight;
 
 pub const QUOTA_EDGE: Scenario = Scenario {
     name: "quota-edge",
     about: "64 clients put files into a bucket that is nearly full, many times, and sometimes the leader is killed. The \
             usage is always that of the files, and never more than the quota.",
     run: quota_edge,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const CLIENTS: u64 = 64;

@@ -10,6 +10,7 @@ use futures::future::try_join_all;
 
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::scenario::Weight;
 use crate::scrape::Scrape;
 use crate::{content, wait};
 
@@ -17,6 +18,8 @@ pub const READS_SPREAD: Scenario = Scenario {
     name: "reads-spread",
     about: "Three nodes share the reads of a large file, and of a file that many clients read at once.",
     run: reads_spread,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const MIB: u64 = 1 << 20;

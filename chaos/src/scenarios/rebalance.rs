@@ -18,6 +18,7 @@ pub const REBALANCE: Scenario = Scenario {
     about: "Three full nodes and a new one: puts work again, the nodes end evenly filled, little more than the \
             minimum moves, and the old disks get their space back.",
     run: rebalance,
+    ..Scenario::DEFAULT
 };
 
 const MIB: u64 = 1 << 20;

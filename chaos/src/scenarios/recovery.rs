@@ -16,6 +16,7 @@ use crate::content;
 use crate::disks;
 use crate::ledger::Ledger;
 use crate::membership::{PATIENCE, answering_members, lose_others, replace_all_members, until_blank};
+use crate::scenario::Tier;
 use crate::shapes::Shapes;
 use crate::wait::until;
 
@@ -24,6 +25,8 @@ pub const LOST_MAJORITY: Scenario = Scenario {
     about: "Two of three metadata members are lost for good. One command makes a working cluster out of the \
             third, with all that it knew.",
     run: lost_majority,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const BACKUP_AND_RESTORE: Scenario = Scenario {
@@ -31,6 +34,8 @@ pub const BACKUP_AND_RESTORE: Scenario = Scenario {
     about: "All metadata members are lost after a backup. Its files can be read after a restore, and newer \
             chunks are kept until an operator lets them go.",
     run: backup_and_restore,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const RESTORE_WITH_REPLACED_KEY: Scenario = Scenario {
@@ -38,6 +43,8 @@ pub const RESTORE_WITH_REPLACED_KEY: Scenario = Scenario {
     about: "A backup in which the first admin key is revoked is restored, with that key and with its successor. All \
             members are back, and the audit log is sound until a record is changed.",
     run: restore_with_replaced_key,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// Always loses the same node, so that the others must have copies of everything.

@@ -20,6 +20,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::faults::needs;
 use crate::ledger::Ledger;
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 use crate::{census, content};
 
@@ -28,24 +29,33 @@ pub const DATA: Scenario = Scenario {
     about: "The data directories and the backup that each release wrote open whole, before and after the feature level is \
             raised, and take new files.",
     run: data,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const INTERFACE: Scenario = Scenario {
     name: "released-interface",
     about: "Every flag, setting, route, JSON field, metric and error code of each release still exists.",
     run: interface,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const PROTO: Scenario = Scenario {
     name: "released-proto",
     about: "`buf breaking` finds no new break against the .proto files of each release.",
     run: proto,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const MULTIPART: Scenario = Scenario {
     name: "released-multipart",
     about: "`Client::put_multipart` of the first SDK completes parts in any order on a real cluster, also at a second try.",
     run: multipart,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -16,6 +16,7 @@ use crate::content;
 use crate::curl::signed_s3;
 use crate::faults::needs;
 use crate::faults::shim::{Action, Op, Rule, Shim, compile};
+use crate::scenario::Tier;
 use crate::scrape::Scrape;
 use crate::wait::call_seconds;
 
@@ -24,6 +25,8 @@ pub const REQUEST_COSTS: Scenario = Scenario {
     about: "Counts the calls, proposals and fsyncs of S3 puts of 4 KiB, 64 KiB and 1 MiB, of gets and of a head, \
             and the messages and allocations of each process.",
     run,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const COUNTER: &str = include_str!("../../../scripts/peers/counter.c");

@@ -7,12 +7,16 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::curl::Curl;
+use crate::scenario::{Tier, Weight};
 
 pub const WALK: Scenario = Scenario {
     name: "rest-walk",
     about: "An upload, lists, locations and a delete work with curl. Wrong requests get a 4xx answer that \
             says why.",
     run: walk,
+    tier: Tier::Ci,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 fn walk(context: &Context) -> Result<()> {

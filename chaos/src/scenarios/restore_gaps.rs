@@ -10,6 +10,7 @@ pub const RESTORE_GAPS: Scenario = Scenario {
     about: "A version that arrives by a rename has the time of the rename. A restore names each file whose version is gone, and \
             installs no older one.",
     run,
+    ..Scenario::DEFAULT
 };
 
 /// Its name, the options of its bucket, and its steps. `mark` notes the restore point, `A=x` puts, and `A?x` checks content.

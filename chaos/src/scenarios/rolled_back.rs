@@ -14,6 +14,7 @@ use crate::disks::copy_tree;
 use crate::ledger::Ledger;
 use crate::membership::start_damaged;
 use crate::membership::{Outcome, PATIENCE, bring_back, ensure_votes, other_member, raft_id};
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const ROLLED_BACK_MEMBER: Scenario = Scenario {
@@ -21,6 +22,8 @@ pub const ROLLED_BACK_MEMBER: Scenario = Scenario {
     about: "All metadata servers die, and one starts from an old copy of its directory. Nothing \
             acknowledged is lost.",
     run: rolled_back_member,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 fn rolled_back_member(context: &Context) -> Result<()> {

@@ -10,6 +10,7 @@ use dfs_types::limits::{ELECTION_MAX_MS, ELECTION_MIN_MS};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health, checked};
 use crate::content;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const ROLLING_RESTART: Scenario = Scenario {
@@ -17,6 +18,8 @@ pub const ROLLING_RESTART: Scenario = Scenario {
     about: "All servers are restarted one after the other under load. No put fails, and a leader that \
             leaves costs less than an election.",
     run: rolling_restart,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// Inline, and one chunk.

@@ -11,6 +11,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::disks::{self, DataRecord, flip, good_copies};
+use crate::scenario::Tier;
 use crate::shapes::Shapes;
 use crate::wait::until;
 
@@ -19,12 +20,16 @@ pub const FLIPPED_BYTES: Scenario = Scenario {
     about: "One byte is flipped in each region of a segment. No read returns a wrong byte, and the copy is \
             replaced.",
     run: flipped_bytes,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const FLIPPED_AND_VERIFIED: Scenario = Scenario {
     name: "flipped-and-verified",
     about: "A byte is flipped between two passes of the scrub. `fsck --verify` names the copy, and it is replaced.",
     run: flipped_and_verified,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 9 << 20;

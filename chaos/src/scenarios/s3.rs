@@ -14,6 +14,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Process, checked};
 use crate::curl::Curl;
 use crate::faults::needs;
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{content, stranger};
 
@@ -23,6 +24,8 @@ pub const S3: Scenario = Scenario {
             whose parts went to a gateway that was killed goes on through another one. A presigned URL works until it \
             expires. Who has no key gets what is public, and nothing else.",
     run,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 pub const REAL_CLIENTS: Scenario = Scenario {
@@ -30,6 +33,8 @@ pub const REAL_CLIENTS: Scenario = Scenario {
     about: "Requests as real tools send them work (chaos/s3/real_clients.py). A customer's key is stored nowhere, and folder \
             markers are folders to dfsctl.",
     run: real_clients,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
 };
 
 pub const MODEL: Scenario = Scenario {
@@ -37,6 +42,7 @@ pub const MODEL: Scenario = Scenario {
     about: "Each operation, header, query parameter and XML element in botocore's model of S3 is honoured or answers \
             NotImplemented (chaos/s3/model.py).",
     run: model,
+    ..Scenario::DEFAULT
 };
 
 const LIMIT: Duration = Duration::from_secs(30);

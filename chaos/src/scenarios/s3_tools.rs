@@ -14,18 +14,23 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::faults::needs::{self, Missing};
+use crate::scenario::Weight;
 
 pub const S3_TOOLS: Scenario = Scenario {
     name: "s3-tools",
     about: "rclone, restic, s5cmd, s3cmd, mc, s3fs, OpenTofu, minio-py and pyarrow work as docs/guides/s3-clients.md says: what they store, change, \
             move and read back has the same bytes. On a machine without FUSE, s3fs is left out.",
     run,
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
 };
 
 pub const DELTA_LAKE: Scenario = Scenario {
     name: "delta-lake",
     about: "Four writers of delta-rs append to one table while the leader is killed. Each commit is there exactly once.",
     run: delta_lake,
+    ..Scenario::DEFAULT
 };
 
 const DOCUMENT: &str = include_str!("../../../docs/guides/s3-clients.md");

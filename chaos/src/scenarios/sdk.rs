@@ -13,6 +13,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
 use crate::faults::needs;
+use crate::scenario::Tier;
 
 #[allow(dead_code)] // their main functions
 #[path = "../../../examples/list_prefix.rs"]
@@ -32,12 +33,15 @@ pub const EXAMPLES: Scenario = Scenario {
     about: "The examples of the SDK work: a folder is put and listed, a file is read by ranges, and a put \
             is watched.",
     run: examples,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
 };
 
 pub const PYTHON_CLIENT: Scenario = Scenario {
     name: "python-client",
     about: "A Python client that grpcio-tools generates from the .proto files lists and shows files.",
     run: python_client,
+    ..Scenario::DEFAULT
 };
 
 fn examples(context: &Context) -> Result<()> {

@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
 use crate::disks::{self, files_below};
 use crate::needles::{Needles, public_words};
+use crate::scenario::Weight;
 use crate::stored_keys::{OWN_REALM, stored_keys};
 use crate::wait::until;
 
@@ -18,6 +19,8 @@ pub const NOTHING_IN_THE_CLEAR: Scenario = Scenario {
     name: "nothing-in-the-clear",
     about: "No file, log, environment or core dump of a server contains readable content or an unwrapped key.",
     run: nothing_in_the_clear,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const NAME: &str = "a-name-that-is-found-on-disk";

@@ -15,6 +15,7 @@ use crate::content;
 use crate::disks::files_below;
 use crate::faults::needs;
 use crate::needles::Needles;
+use crate::scenario::Tier;
 use crate::stranger;
 use crate::wait::until;
 
@@ -23,6 +24,8 @@ pub const SHARE_LINKS: Scenario = Scenario {
     about: "People without an account get what `dfsctl share` gives them, through every gateway, until the link ends. Python \
             reads the zip of a folder. No disk and no log has the secret of a link.",
     run: share_links,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
 };
 
 /// Longer than the shortest link lasts.

@@ -14,6 +14,7 @@ pub const EDIT_LEVEL: Scenario = Scenario {
     name: "edit-level",
     about: "A group, an API key and an S3 key with the access level `edit` see and restore versions, and cannot purge them.",
     run: edit_level,
+    ..Scenario::DEFAULT
 };
 
 pub const FOLDER_LINKS: Scenario = Scenario {
@@ -21,6 +22,7 @@ pub const FOLDER_LINKS: Scenario = Scenario {
     about: "`mv -r` ends the share links and grants of a folder, so they do not give a new folder of that name. `rm -r` ends \
             its grants and upload links. Those that stay are named, and `mv -r` does not share a folder by them unasked.",
     run: folder_links,
+    ..Scenario::DEFAULT
 };
 
 fn start() -> Result<Cluster> {

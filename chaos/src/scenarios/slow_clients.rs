@@ -27,6 +27,7 @@ pub const SLOW_S3_CLIENTS: Scenario = Scenario {
     about: "500 clients send a byte a second to a gateway, 50 never read, and others announce terabytes and go away. Puts and \
             gets go on beside them, and the gateway stays under 512 MiB.",
     run: slow_clients,
+    ..Scenario::DEFAULT
 };
 
 const MIB: u64 = 1 << 20;

@@ -9,6 +9,7 @@ use super::{Context, Scenario};
 use crate::cluster::{ClusterOptions, Health};
 use crate::content;
 use crate::net::{Net, Trouble, links};
+use crate::scenario::Tier;
 use crate::scrape::Scrape;
 use crate::wait::until;
 
@@ -17,6 +18,8 @@ pub const SLOW_FOLLOWER: Scenario = Scenario {
     about: "A follower returns with a backlog, behind a link on which a batch takes many heartbeat intervals. \
             It catches up, and is not ready before it has.",
     run: slow_follower,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 /// Files of this size are stored in the log.

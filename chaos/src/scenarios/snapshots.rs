@@ -9,6 +9,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
 use crate::ledger::Ledger;
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const SNAPSHOT_INSTALL_KILLED: Scenario = Scenario {
@@ -16,6 +17,9 @@ pub const SNAPSHOT_INSTALL_KILLED: Scenario = Scenario {
     about: "A member is killed several times while it installs a snapshot under load. It lacks no entry \
             afterwards.",
     run: snapshot_install_killed,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 /// More than the log keeps, so that a member this far behind needs a snapshot.

@@ -23,6 +23,7 @@ pub const SSO_PROVIDERS: Scenario = Scenario {
     about: "Users log in at oidc-provider and Glewlwyd by code flow and device flow, and the leader is killed halfway. boto3 \
             and rclone work with credentials from STS until the user is disabled.",
     run: real_providers,
+    ..Scenario::DEFAULT
 };
 
 pub const SSO_CHECKS: Scenario = Scenario {
@@ -30,6 +31,7 @@ pub const SSO_CHECKS: Scenario = Scenario {
     about: "A mock provider breaks each check of a login, rotates its keys and hangs. 1,000 STS calls write one log entry, \
             and no token of the provider is stored.",
     run: |_| drive(python("checks.py")?),
+    ..Scenario::DEFAULT
 };
 
 pub const SSO_DIALECTS: Scenario = Scenario {
@@ -37,6 +39,7 @@ pub const SSO_DIALECTS: Scenario = Scenario {
     about: "Users log in at strict mocks of Okta, Google, Dex, Keycloak and Entra, also through an outage. boto3 presigns with \
             temporary credentials, and asks who it is. CHAOS_CASES names single cases.",
     run: dialects,
+    ..Scenario::DEFAULT
 };
 
 #[derive(Deserialize)]

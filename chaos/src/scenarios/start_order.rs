@@ -15,6 +15,7 @@ pub const START_ORDER: Scenario = Scenario {
     name: "start-order",
     about: "Servers start in any order, and one gets its certificate late. All become ready by themselves.",
     run: start_order,
+    ..Scenario::DEFAULT
 };
 
 const LENGTH: u64 = 5_000_000;

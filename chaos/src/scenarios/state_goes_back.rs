@@ -12,6 +12,7 @@ use crate::coded::{PATIENCE, at_rest};
 use crate::membership::{
     answering_members, lose_others, put_disks_back, replace_all_members, snapshot_disks,
 };
+use crate::scenario::Tier;
 use crate::wait::until;
 use crate::{census, content, disks, is_full_size};
 
@@ -20,6 +21,8 @@ pub const STATE_GOES_BACK: Scenario = Scenario {
     about: "Rebalancing, a drain, repair or a conversion moves chunks. Then a restore, `recover --lost` or a snapshot of \
             the metadata disk undoes that in the state, and the recovery is ended at once. No file is lost.",
     run: state_goes_back,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 pub const ROLLED_BACK_CLUSTER: Scenario = Scenario {
@@ -27,6 +30,8 @@ pub const ROLLED_BACK_CLUSTER: Scenario = Scenario {
     about: "One chunk server that claims a later state is only a finding. Then the disks of all three members go back to a \
             snapshot: a recovery opens, all members come back, and repair works.",
     run: rolled_back_cluster,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const FILES: usize = 8;

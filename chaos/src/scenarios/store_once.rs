@@ -13,6 +13,7 @@ pub const SAME_CONTENT_TWICE: Scenario = Scenario {
     name: "same-content-twice",
     about: "Content that is put a second time sends no chunk bytes, unless another user puts it.",
     run: same_content_twice,
+    ..Scenario::DEFAULT
 };
 
 fn same_content_twice(context: &Context) -> Result<()> {

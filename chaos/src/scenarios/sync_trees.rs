@@ -18,6 +18,7 @@ pub const TREES: Scenario = Scenario {
         needs::file(&["/usr/bin/git", "/usr/local/bin/git"], "git")?;
         run_script(context, "trees.py")
     },
+    ..Scenario::DEFAULT
 };
 
 pub const EXFAT: Scenario = Scenario {
@@ -33,6 +34,7 @@ pub const EXFAT: Scenario = Scenario {
         needs::file(&["/usr/sbin/mount.exfat-fuse", "/sbin/mount.exfat-fuse"], "exfat-fuse")?;
         run_script(context, "exfat.py")
     },
+    ..Scenario::DEFAULT
 };
 
 fn run_script(context: &Context, script: &str) -> Result<()> {

@@ -20,6 +20,7 @@ pub const SYNC_WATCH: Scenario = Scenario {
     about: "Two folders under dfsctl sync --watch converge and lose no content, with random edits, deletes and kill -9. An \
             outage, a new bucket and a missing folder delete nothing.",
     run,
+    ..Scenario::DEFAULT
 };
 
 pub const FOLDERS: Scenario = Scenario {
@@ -30,6 +31,7 @@ pub const FOLDERS: Scenario = Scenario {
         needs::program(&["git"], "git")?;
         run_cases(context, "folders")
     },
+    ..Scenario::DEFAULT
 };
 
 pub const MOUNTS: Scenario = Scenario {
@@ -44,6 +46,7 @@ pub const MOUNTS: Scenario = Scenario {
         needs::file(&["/usr/sbin/mount.exfat-fuse", "/sbin/mount.exfat-fuse"], "exfat-fuse")?;
         run_cases(context, "mounts")
     },
+    ..Scenario::DEFAULT
 };
 
 const LIMIT: Duration = Duration::from_secs(90);

@@ -11,6 +11,7 @@ use crate::content;
 use crate::faults::shim::{Action, Op, Rule, Shim, shimmed};
 use crate::ledger::Ledger;
 use crate::membership::{Member, PATIENCE, answering_members, other_member, victim};
+use crate::scenario::{Tier, Weight};
 use crate::wait::until;
 
 pub const FSYNC_FAILS: Scenario = Scenario {
@@ -18,12 +19,18 @@ pub const FSYNC_FAILS: Scenario = Scenario {
     about: "fsync fails on the Raft log, its witness or a segment, and reads of a segment fail. Nothing is \
             acknowledged that is not stored.",
     run: fsync_fails,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const CRASH_AT_EACH_SYNC: Scenario = Scenario {
     name: "crash-at-each-sync",
     about: "A server is killed at the n-th fsync of its life, for many n. Nothing acknowledged is lost.",
     run: crash_at_each_sync,
+    tier: Tier::Mandatory,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 const WRITERS: usize = 3;

@@ -20,6 +20,7 @@ pub const ONE_TRACE: Scenario = Scenario {
     about: "A put makes one trace over dfsctl and all servers, and its id is in their logs. Without a \
             collector nothing is traced.",
     run: one_trace,
+    ..Scenario::DEFAULT
 };
 
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";

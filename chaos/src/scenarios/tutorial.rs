@@ -16,6 +16,7 @@ pub const TUTORIAL: Scenario = Scenario {
     name: "tutorial",
     about: "Every command of docs/tutorial.md works as it is printed, and prints what the page shows.",
     run: tutorial,
+    ..Scenario::DEFAULT
 };
 
 const PAGE: &str = include_str!("../../../docs/tutorial.md");

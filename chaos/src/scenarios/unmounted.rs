@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
+use crate::scenario::Tier;
 use crate::wait::until;
 
 pub const UNMOUNTED_DISKS: Scenario = Scenario {
@@ -17,6 +18,8 @@ pub const UNMOUNTED_DISKS: Scenario = Scenario {
     about: "Every node starts once without its disk, and waits. All files can be read when the disks are \
             back. A lost disk is replaced when an operator says so.",
     run: unmounted_disks,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
 };
 
 const FILES: u64 = 6;

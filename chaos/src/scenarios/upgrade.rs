@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health, Process, binaries, checked};
 use crate::faults::needs::{FORMER_PROGRAMS, missing};
+use crate::scenario::{Need, Weight};
 use crate::wait::until;
 use crate::{census, content, stranger};
 
@@ -21,12 +22,18 @@ pub const UPGRADE: Scenario = Scenario {
     about: "All servers of a former release are replaced one after the other, and the feature level is raised at the end. No \
             call of an old or a new client fails, and all old files are there.",
     run: raised_last,
+    weight: Weight::Alone,
+    needs: &[Need::FormerPrograms],
+    ..Scenario::DEFAULT
 };
 
 pub const UPGRADE_RAISED_EARLY: Scenario = Scenario {
     name: "upgrade-raised-early",
     about: "The same, but the feature level is raised as soon as all metadata servers are new.",
     run: raised_early,
+    weight: Weight::Alone,
+    needs: &[Need::FormerPrograms],
+    ..Scenario::DEFAULT
 };
 
 const BUCKET: &str = "upgrade";

@@ -13,6 +13,7 @@ use crate::content;
 use crate::disks;
 use crate::ledger::Ledger;
 use crate::net::{Net, OUTSIDE, Trouble, both_ways};
+use crate::scenario::Weight;
 use crate::wait::until;
 
 pub const BIT_FLIPS_ON_THE_WIRE: Scenario = Scenario {
@@ -20,6 +21,8 @@ pub const BIT_FLIPS_ON_THE_WIRE: Scenario = Scenario {
     about: "Bits flip between clients and chunk servers, and between chunk servers. Puts succeed, and no \
             wrong byte is stored or read.",
     run: bit_flips,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const SILENT_PEER: Scenario = Scenario {
@@ -27,6 +30,8 @@ pub const SILENT_PEER: Scenario = Scenario {
     about: "A server falls silent or resets connections during an upload. The put succeeds, and no call \
             waits longer than 10 s.",
     run: silent_peer,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
 };
 
 pub const SLOW_NODE: Scenario = Scenario {
@@ -34,6 +39,8 @@ pub const SLOW_NODE: Scenario = Scenario {
     about: "A chunk server is 200 ms away, or runs for 3 % of the time. Puts and gets go on, and nothing is \
             repaired needlessly.",
     run: slow_node,
+    weight: Weight::Alone,
+    ..Scenario::DEFAULT
 };
 
 /// What any single operation of a put may take.

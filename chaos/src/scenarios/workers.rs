@@ -17,6 +17,7 @@ pub const PAUSED_WORKERS: Scenario = Scenario {
     about: "Paused repair makes no copy, also under the next leader, and a paused scrub reads nothing on its node. \
             Both go on when they are resumed.",
     run: paused_workers,
+    ..Scenario::DEFAULT
 };
 
 const PATIENCE: Duration = Duration::from_secs(40);
