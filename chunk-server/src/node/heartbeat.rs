@@ -13,7 +13,7 @@ use chunk_format::grant::NodeKeys;
 use dfs_proto::v1::{DiskState, EmptyDirectory, HeartbeatRequest, RegisterNodeRequest, RevokedCertificates};
 use dfs_types::limits::{HEARTBEAT_DEADLINE_MS, NODE_HEARTBEAT_MS, NODE_SUSPECT_MS};
 use dfs_types::{ClusterId, DfsError, ErrorCode, Fingerprint, Position, RealmId, Secret};
-use server_kit::{Health, Next, Work};
+use server_kit::{Health, Next, Work, device, mounts};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use transport::Tls;
@@ -24,7 +24,7 @@ use super::metadata_servers::{self, MetadataServers};
 use super::scrub_state::ScrubStatus;
 use super::seen_position::SeenPosition;
 use super::workers::NodeWorkers;
-use super::{disk_state, mounts, revoked};
+use super::{disk_state, revoked};
 use crate::blocking::BlockingPool;
 use crate::peers::{PeerNode, Peers, within};
 use crate::probes::probe;
@@ -53,6 +53,7 @@ pub struct Membership {
     pub pool: BlockingPool,
     pub health: Health,
     pub scrub: ScrubStatus,
+    pub seen: SeenPosition,
     pub workers: NodeWorkers,
     pub data_dir: Arc<Mutex<DataDir>>,
     /// Whether the data directory is formatted.
@@ -78,8 +79,7 @@ pub struct Heartbeats {
     revoked_position: u64,
     /// What the last heartbeats said about the founding of the cluster.
     founding: Option<RealmId>,
-    seen: SeenPosition,
-    backing: Option<super::device::Backing>,
+    backing: Option<device::Backing>,
     usage: Usage,
     disk_state: DiskState,
     interval: Duration,
@@ -92,7 +92,6 @@ pub struct Heartbeats {
 impl Heartbeats {
     pub fn new(membership: Membership) -> Self {
         Self {
-            seen: SeenPosition::load(membership.data_dir.clone()),
             membership,
             failures_in_a_row: 0,
             registered: None,
@@ -219,9 +218,8 @@ impl Heartbeats {
         // Once, because the pool's threads may all wait for a sick disk when a new leader wants a registration.
         if self.backing.is_none() {
             let path = data_dir.lock().expect("no panic while the identity is held").path().to_owned();
-            self.backing = Some(
-                self.membership.pool.run(move || Ok::<_, DfsError>(super::device::backing_of(&path))).await?,
-            );
+            self.backing =
+                Some(self.membership.pool.run(move || Ok::<_, DfsError>(device::backing_of(&path))).await?);
         }
         let backing = self.backing.clone().unwrap_or_default();
         let capacity = self.usage.capacity;
@@ -240,7 +238,7 @@ impl Heartbeats {
             cluster_id: joined.map(ClusterId::to_vec).unwrap_or_default().into(),
             founding_id: founding.map(RealmId::to_vec).unwrap_or_default().into(),
             empty_directory: None,
-            seen_position: self.seen.highest().0,
+            seen_position: self.membership.seen.highest().0,
             seen_term: node.term(),
         };
         let mut client = peers.cluster(address)?;
@@ -334,7 +332,7 @@ impl Heartbeats {
         self.learn_founding(&answer.founding_id).await;
         // A cluster without a bucket may be made again, with positions of its own.
         if !answer.founding_id.is_empty() {
-            self.seen.raise(Position(answer.position), &self.membership.pool).await;
+            self.membership.seen.raise(Position(answer.position), Position(answer.idle_since)).await;
         }
         if let Some(redundancy) = &answer.redundancy {
             telemetry::redundancy(redundancy);

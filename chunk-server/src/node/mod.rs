@@ -2,18 +2,16 @@
 //! answered to heartbeats. Only the heartbeat worker writes the latter.
 
 pub mod clock;
-mod device;
 mod disk_state;
 pub mod domain;
 pub mod faults;
 pub mod heartbeat;
 pub mod identity;
 pub mod metadata_servers;
-mod mounts;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
-mod seen_position;
+pub(crate) mod seen_position;
 pub mod workers;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
