@@ -13,6 +13,7 @@ use dfs_client::DfsError;
 use dfs_transfer::s3_remote::{Signer, tls_config};
 use dfs_types::percent;
 use dfs_types::{Clock as _, SystemClock};
+use dfsctl_kit::s3_environment::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 use http::header::{CONTENT_LENGTH, HOST};
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -25,7 +26,6 @@ use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
 use crate::CliError;
-use crate::s3key::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
 type Sender = http_client::Connection<Content>;

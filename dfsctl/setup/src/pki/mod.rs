@@ -21,7 +21,8 @@ use serde::Serialize;
 use super::{CliError, Context};
 use crate::cluster::approve::approve;
 use folder::Folder;
-pub(super) use make::{Secrets, draw_admin_key};
+pub use make::Secrets;
+pub(super) use make::draw_admin_key;
 use names::ServerName;
 pub(crate) use names::split as split_address;
 

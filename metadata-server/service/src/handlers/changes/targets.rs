@@ -106,7 +106,7 @@ impl NotificationTargets {
         Ok(Self(Arc::new(targets)))
     }
 
-    pub fn get(&self, name: &str) -> Option<&NotificationTarget> {
+    pub(crate) fn get(&self, name: &str) -> Option<&NotificationTarget> {
         self.0.get(name)
     }
 
