@@ -67,7 +67,7 @@ use_target
 if [ "$profile" = release ]; then limit_jobs "$release_job_mib"; fi
 cd "$here"
 stage "1/2 RocksDB"
-use_rocksdb
+use_rocksdb "$profile"
 stage "2/2 ${names[*]}"
 compile "${names[@]}"
 

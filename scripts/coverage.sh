@@ -103,7 +103,7 @@ tests() {
 }
 
 use_target
-use_rocksdb
+use_rocksdb debug
 find_llvm
 find_cargo_llvm_cov
 take_dependencies

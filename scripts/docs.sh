@@ -6,7 +6,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 use_quick_build
 use_target
-use_rocksdb
+use_rocksdb debug
 cd "$here"
 # With --workspace the libraries have the features that `make test` gives them, and are not compiled again.
 DFS_WRITE_DOCS=1 cargo test --locked -q --workspace --test servers the_committed_reference

@@ -93,12 +93,13 @@ forget_own_crates() {
   done
 }
 
-# RocksDB is compiled once per machine. If that fails, cargo compiles it by itself, which takes longer. The script
-# takes the number of its jobs from nproc, which OMP_THREAD_LIMIT caps.
-use_rocksdb() {
+# A quick build takes a prebuilt RocksDB if it can. Otherwise RocksDB is compiled once per machine. If that fails, cargo compiles it
+# by itself, which takes longer. The script takes the number of its jobs from nproc, which OMP_THREAD_LIMIT caps.
+use_rocksdb() { # debug|release
   local dir
   if [ -z "${ROCKSDB_LIB_DIR:-}" ]; then
-    if dir=$(OMP_THREAD_LIMIT=$(jobs_within_memory "$rocksdb_job_mib") "$here/scripts/rocksdb.sh"); then
+    if { [ "$1" = debug ] && dir=$("$here/scripts/rocksdb-prebuilt.sh"); } ||
+      dir=$(OMP_THREAD_LIMIT=$(jobs_within_memory "$rocksdb_job_mib") "$here/scripts/rocksdb.sh"); then
       export ROCKSDB_LIB_DIR=$dir ROCKSDB_STATIC=1
     else
       # Not worth a quarter of an hour if only the lock file is out of date.
@@ -120,9 +121,10 @@ refuse_quick_builds() { # NAME...
 }
 
 # The programs that go into images. They run on the release of Debian on which they were made.
-use_programs() { # RELEASE
+use_programs() { # RELEASE [PROGRAM..]
   local name here_is
-  for name in metadata-server chunk-server gateway dfsctl ipfs-bridge; do
+  [ $# -gt 1 ] || set -- "$1" metadata-server chunk-server gateway dfsctl ipfs-bridge
+  for name in "${@:2}"; do
     [ -x "$bin/$name" ] || die "$bin/$name is missing: IPFS=1 make build"
   done
   here_is=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release 2>/dev/null || true)

@@ -21,5 +21,5 @@ stage "cargo-deny"
 scripts/deny.sh
 stage "clippy"
 use_target
-use_rocksdb
+use_rocksdb debug
 cargo clippy --locked --workspace --all-targets -- -D warnings

@@ -5,7 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 use_target
 use_quick_build
-use_rocksdb
+use_rocksdb debug
 cd "$here"
 # With these options the libraries have the features that the tests give them, and are not compiled again (scripts/build.sh).
 cargo build --locked --workspace --test=program --bin=simulation
