@@ -22,7 +22,7 @@ use metadata_core::query;
 use metadata_core::rows;
 use metadata_core::rows::chunks::Chunks;
 use metadata_core::rows::purged::PendingPurges;
-use metadata_server::kv::StateDb;
+use metadata_raft::kv::StateDb;
 
 use crate::cluster::Cluster;
 use crate::disks;

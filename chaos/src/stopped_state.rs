@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use metadata_server::kv::{Compression, StateDb, StoreOptions};
-use metadata_server::raft::{MetadataMachine, state_of_stopped_member};
+use metadata_raft::kv::{Compression, StateDb, StoreOptions};
+use metadata_raft::{MetadataMachine, state_of_stopped_member};
 
 /// A copy of everything that the server had applied, flushed or not. It is removed when it is dropped.
 pub fn open_state(data_dir: &Path) -> Result<StateDb> {

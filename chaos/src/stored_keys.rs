@@ -14,7 +14,7 @@ use metadata_core::rows::principals::Principals;
 use metadata_core::rows::uploads::Uploads;
 use metadata_core::rows::versions::Versions;
 use metadata_core::rows::{self, Pair, Row};
-use metadata_server::keyring::Keyring;
+use metadata_server_service::keyring::Keyring;
 
 use crate::stopped_state::open_state;
 

@@ -11,7 +11,7 @@ use chunk_format::grant::{Grant, GrantCall, GrantOp, NodeKeys};
 use dfs_client::{DfsError, v1};
 use dfs_types::{ChunkId, Clock, ClusterId, Incarnation, NodeId, OsEntropy, RealmId, SystemClock};
 use metadata_core::query;
-use metadata_server::keyring::Keyring;
+use metadata_server_service::keyring::Keyring;
 use transport::{Authority, Identity, Role};
 
 use super::nothing_changes;

@@ -10,7 +10,7 @@ use chunk_format::seal::sealed_length;
 use dfs_client::v1;
 use dfs_client::v1::put_request::Part;
 use metadata_core::rights::Right;
-use metadata_server::pipeline::Method;
+use metadata_server_service::pipeline::Method;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 

@@ -13,9 +13,9 @@ use dfs_types::limits::{ACCESS_TOKEN_MS, TOKEN_LEEWAY_MS};
 use dfs_types::{ClusterId, OsEntropy};
 use ipfs_format::sha256;
 use metadata_core::query;
-use metadata_server::handlers::users::login::signing_keys::{self, SigningKey};
-use metadata_server::handlers::users::login::tokens::{Shown, sign, sign_for, verify};
-use metadata_server::keyring::Keyring;
+use metadata_server_service::handlers::users::login::signing_keys::{self, SigningKey};
+use metadata_server_service::handlers::users::login::tokens::{Shown, sign, sign_for, verify};
+use metadata_server_service::keyring::Keyring;
 use serde_json::{Value, json};
 
 use super::Case;

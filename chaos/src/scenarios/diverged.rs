@@ -8,8 +8,8 @@ use metadata_core::kv::{KvRead as _, Space, WriteSet};
 use metadata_core::rows::node_chunks::NodeChunks;
 use metadata_core::rows::purged::PendingPurges;
 use metadata_core::rows::{self, Kind, incarnations::Incarnations};
-use metadata_server::kv::{Compression, StateDb, StoreOptions};
-use metadata_server::raft::current_database;
+use metadata_raft::current_database;
+use metadata_raft::kv::{Compression, StateDb, StoreOptions};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};

@@ -5,9 +5,9 @@
 
 use crate::error::ErrorCode;
 
-/// The whole guide, as Markdown.
+/// The guide of release 0.10, as Markdown. It is a copy, because every crate is compiled again when this one changes.
 #[deprecated = "include docs/troubleshooting.md in your program, or run `dfsctl explain`"]
-pub const GUIDE: &str = include_str!("../../../docs/troubleshooting.md");
+pub const GUIDE: &str = include_str!("troubleshooting-0.10.txt");
 
 /// The entry of a code in the Markdown of the guide: from its heading on, up to the next one.
 pub fn entry_in(guide: &str, code: ErrorCode) -> &str {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use futures::future::BoxFuture;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::AbortHandle;
@@ -164,8 +165,10 @@ fn begin(task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
 impl Consensus {
     /// Opens the data directory and takes part in the cluster that it belongs to. `pool` connects with
     /// this server's certificate. Serve [`Self::raft_service`] before calling [`Self::form_cluster`].
-    pub async fn start(settings: RaftSettings, pool: ChannelPool) -> Result<Self, StartError> {
-        Self::start_with(settings, pool, Arc::new(MetadataMachine)).await
+    ///
+    /// Boxed, because the crate that polls an `async fn` compiles it, and with this one all of openraft's core.
+    pub fn start(settings: RaftSettings, pool: ChannelPool) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::start_with(settings, pool, Arc::new(MetadataMachine)))
     }
 
     /// The same over another state machine.

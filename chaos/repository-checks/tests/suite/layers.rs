@@ -181,6 +181,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-transfer",
             "dfs-types",
             "dfsctl-kit",
+            "server-kit",
             "tool-kit",
             "transport",
         ],
@@ -249,7 +250,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         ],
     ),
     ("repository-checks", 1, &[]),
-    // metadata-core and metadata-server: to read a stopped server's own state.
+    // The crates of the metadata server: to read a stopped server's own state.
     (
         "chaos",
         7,
@@ -258,7 +259,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "chunk-format",
             "metadata-core",
-            "metadata-server",
+            "metadata-raft",
+            "metadata-server-service",
             // To call servers in ways that the SDK does not.
             "transport",
             "s3-protocol",
@@ -336,6 +338,8 @@ fn manifests() -> Vec<Manifest> {
     let members = workspace["workspace"]["members"].as_array().expect("the workspace lists its members");
     members
         .iter()
+        // It has no code.
+        .filter(|member| member.as_str() != Some("chaos/feature-unification"))
         .map(|member| {
             let folder = root.join(member.as_str().expect("a member is a path"));
             let table: toml::Table = read(&folder.join("Cargo.toml"));
