@@ -327,7 +327,9 @@ fn log_level(given: Option<&str>) -> String {
     let mut directives: Vec<&str> = given.split(',').collect();
     // For the same reason `metadata_server::raft` must follow `metadata_server`.
     directives.sort_by_key(|directive| directive.starts_with("metadata_server::"));
-    let implied = directives.into_iter().flat_map(|one| [for_raft_crate(one), for_replica_manager(one)]);
+    let implied = directives
+        .into_iter()
+        .flat_map(|one| [for_raft_crate(one), for_replica_manager(one), for_service_crates(one)]);
     let implied: String = implied.flatten().map(|one| one + ",").collect();
     let openraft = if given.contains("openraft") { "" } else { ",openraft=off" };
     format!("{implied}{given}{openraft}")
@@ -351,6 +353,26 @@ fn for_replica_manager(directive: &str) -> Option<String> {
     keeps_its_path.then(|| format!("replica_manager{rest}"))
 }
 
+/// A directive for one module of the server holds for it in the crates `service/` and `rest/` too.
+fn for_service_crates(directive: &str) -> Option<String> {
+    const SERVICE: [&str; 9] = [
+        "audit",
+        "gauges",
+        "handlers",
+        "keyring",
+        "leader",
+        "pipeline",
+        "start_again",
+        "telemetry",
+        "workers",
+    ];
+    let path = directive.strip_prefix("metadata_server::")?;
+    if path.starts_with("rest") {
+        return Some(format!("metadata_server_{path}"));
+    }
+    SERVICE.iter().any(|module| path.starts_with(module)).then(|| format!("metadata_server_service::{path}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::log_level;
@@ -371,9 +393,15 @@ mod tests {
                 "metadata_raft=debug,replica_manager=debug,metadata_raft=off,",
             ),
             ("metadata_server::kv=warn", "metadata_raft::kv=warn,"),
-            ("metadata_server::leader=debug", "replica_manager::workers=debug,"),
-            ("metadata_server::leader::repair=debug", "replica_manager::workers::repair=debug,"),
-            ("metadata_server::rest=debug", ""),
+            (
+                "metadata_server::leader=debug",
+                "replica_manager::workers=debug,metadata_server_service::leader=debug,",
+            ),
+            (
+                "metadata_server::leader::repair=debug",
+                "replica_manager::workers::repair=debug,metadata_server_service::leader::repair=debug,",
+            ),
+            ("metadata_server::rest=debug", "metadata_server_rest=debug,"),
             ("metadata_raft=warn,metadata_server=debug", "metadata_raft=debug,replica_manager=debug,"),
         ] {
             let filter = log_level(Some(given));
