@@ -2,7 +2,7 @@
 
 .DEFAULT_GOAL := help
 .PHONY: help dist images docs site run run-metadata stop reset doctor build build-metadata build-bridge build-chaos build-chaos-ipfs test \
-	test-integration test-abuse test-webrtc test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
+	test-all test-integration test-abuse test-webrtc test-upgrade coverage lint fmt bench bench-peers clean clean-all test-chaos soak model-check
 
 help: ## this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 26
@@ -47,8 +47,11 @@ build-chaos: doctor ## the scenarios (bin/chaos list), and the programs that the
 
 build-chaos-ipfs: build-chaos
 
-test: doctor ## unit, property and in-process tests; no root, no fixed port
+test: doctor ## nine tenths of the unit, property and in-process tests; no root, no fixed port (T=NAME: any test by name)
 	@scripts/test.sh unit
+
+test-all: doctor ## also the bridge, the chaos harness, the model check and the slowest tests (REST=1: only these)
+	@scripts/test.sh unit-all
 
 test-integration: build-chaos ## all scenarios on clusters of real processes (SET=ci or SET=mandatory for fewer)
 	@scripts/test.sh integration

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# scripts/test.sh unit|integration|abuse|upgrade|chaos|soak: runs the tests in a temporary folder of their own. Fails if they leave a
-# process or a file behind, or change the clone. T=NAME chooses tests by a part of the name, and
+# scripts/test.sh unit|unit-all|integration|abuse|upgrade|chaos|soak: runs the tests in a temporary folder of their own. Fails if
+# they leave a process or a file behind, or change the clone. T=NAME chooses tests by a part of the name, and
 # SET=mandatory|ci|all a set of scenarios.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -8,10 +8,10 @@ set -euo pipefail
 kind=${1:-unit}
 chosen=()
 if [ -n "${T:-}" ]; then chosen=("$T"); fi
-if [ -n "${SET:-}" ] && [ "$kind" != unit ]; then chosen+=(--set "$SET"); fi
+if [[ -n ${SET:-} && $kind != unit* ]]; then chosen+=(--set "$SET"); fi
 use_target
 use_quick_build
-use_rocksdb
+use_rocksdb debug
 cd "$here"
 
 # systemd-walk upgrades from release 0.9, whose first build takes longer than a scenario may. If this fails, the scenario says why.
@@ -74,18 +74,32 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 
 nextest() { cargo nextest --version >/dev/null 2>&1; }
+# Many tests wait, for a disk or an election. So more of them run at a time than there are processors.
+run_nextest() { cargo nextest run --locked --workspace --test-threads $(((3 * $(nproc) + 1) / 2)) "$@"; }
+run_cargo_test() { cargo test --locked --workspace --no-fail-fast "$@"; }
+
+# A test that is asked for by its name runs, however slow it is.
+if [ "$kind" = unit ] && [ -n "${T:-}" ]; then kind=unit-all; fi
 case $kind in
   unit)
+    # The packages that the profile leaves out whole are not compiled either.
+    mapfile -t excluded < <(sed -n 's/^ *- package(\([a-z-]*\))$/--exclude=\1/p' .config/nextest.toml)
+    if nextest; then run_nextest --tests --profile quick "${excluded[@]}"; else run_cargo_test --tests "${excluded[@]}"; fi
+    say "Left to make test-all: ${excluded[*]#*=}, examples in the documentation, and the slowest tests"
+    ;;
+  unit-all)
     failed=0
-    if nextest; then
-      # Many tests wait, for a disk or an election. So three run at the same time on two processors.
-      threads=$(((3 * $(nproc) + 1) / 2))
-      cargo nextest run --locked --workspace --no-fail-fast --test-threads "$threads" "${chosen[@]}" || failed=1
+    if ! nextest; then
+      run_cargo_test --tests "${chosen[@]}" || failed=1
+    elif [ "${REST:-0}" = 1 ]; then
+      run_nextest --tests --profile quick --ignore-default-filter --filterset 'not default()' "${chosen[@]}" || failed=1
     else
-      cargo test --locked --workspace --lib --bins --tests --no-fail-fast "${chosen[@]}" || failed=1
+      run_nextest --tests "${chosen[@]}" || failed=1
     fi
-    stage "Examples in the documentation"
-    cargo test --locked --workspace --doc --no-fail-fast || failed=1
+    if [ -z "${T:-}" ]; then
+      stage "Examples in the documentation"
+      run_cargo_test --doc || failed=1
+    fi
     exit $failed
     ;;
   integration)

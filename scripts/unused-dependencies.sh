@@ -19,6 +19,7 @@ sources() { # MANIFEST
 
 found=0
 for manifest in "${all[@]}"; do
+  if [ "$manifest" = chaos/feature-unification/Cargo.toml ]; then continue; fi
   # Lines of code that name any crate, once for all dependencies of this manifest.
   code=$(sources "$manifest" | sort -u | xargs grep -hE '[a-z0-9_]+(::|;| as )' | grep -vE '^ *//' || true)
   while read -r name; do

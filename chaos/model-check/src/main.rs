@@ -19,7 +19,7 @@ struct Arguments {
     /// Only these configurations
     #[arg(value_parser = PossibleValuesParser::new(CONFIGURATIONS.iter().map(|one| one.name)))]
     names: Vec<String>,
-    /// Use the bounds of `make test`
+    /// Use the bounds of `make test-all`
     #[arg(long)]
     small: bool,
     /// Operations in one history. Each further one takes several times the time and memory

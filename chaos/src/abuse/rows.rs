@@ -12,7 +12,7 @@ pub struct Row {
     pub about: &'static str,
     /// At least three different inputs are tried on a cluster, by the [`Part`] of this suite that has the row.
     pub is_here: bool,
-    /// Tests with three inputs or more, which `make test` runs.
+    /// Tests with three inputs or more, which `make test-all` runs.
     pub tests: &'static [&'static str],
 }
 

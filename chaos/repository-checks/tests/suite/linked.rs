@@ -88,3 +88,23 @@ fn the_sdk_builds_no_listener_and_no_exporter() {
         );
     }
 }
+
+/// Otherwise `make test` compiles again what `make run` has compiled.
+#[test]
+fn one_package_asks_for_all_features_of_the_workspace() {
+    let packages = |selection: &str| -> BTreeSet<String> {
+        let output = Command::new(env!("CARGO"))
+            .args(["tree", "--offline", "--locked", "--prefix", "none", "--format", "{p} {f}", selection])
+            .args(["--color", "never"])
+            .output()
+            .expect("cargo runs, because it runs this test");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let text = String::from_utf8_lossy(&output.stdout);
+        text.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+    };
+    let (all, asked) = (packages("--workspace"), packages("--package=feature-unification"));
+    let is_library =
+        |line: &&String| !matches!(line.split(' ').next(), Some("" | "dfsctl" | "repository-checks"));
+    let missing: Vec<_> = all.difference(&asked).filter(is_library).collect();
+    assert!(missing.is_empty(), "chaos/feature-unification/Cargo.toml does not lead to {missing:#?}");
+}
