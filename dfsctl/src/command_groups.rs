@@ -15,7 +15,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Access commands", &["login", "logout", "user", "group", "apikey", "s3key", "audit"]),
     (
         "Cluster commands",
-        &["dev", "cluster", "join", "leave", "machine", "disk", "node", "key", "pki", "kubernetes"],
+        &["serve", "dev", "cluster", "join", "leave", "machine", "disk", "node", "key", "pki", "kubernetes"],
     ),
     (
         "IPFS commands",

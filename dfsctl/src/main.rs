@@ -177,6 +177,7 @@ enum Command {
     Pki(pki::PkiArgs),
     Kubernetes(kubernetes::KubernetesArgs),
     Explain(explain::ExplainArgs),
+    Serve(dfsctl_setup::serve::ServeArgs),
     Dev(dev::DevArgs),
     Context(context_command::ContextArgs),
     Completions(shell::CompletionsArgs),
@@ -230,8 +231,8 @@ fn main() -> ExitCode {
             return Exit::Failed.code().into();
         }
     };
-    // These watch for signals themselves: `dev` stops its servers in good order first, and a mount commits what it has.
-    let watches_signals = matches!(cli.command, Command::Dev(_) | Command::Mount(_))
+    // These watch for signals themselves: `serve` and `dev` stop their servers first, and a mount commits what it has.
+    let watches_signals = matches!(cli.command, Command::Serve(_) | Command::Dev(_) | Command::Mount(_))
         || matches!(&cli.command, Command::Kubernetes(args) if args.watches_signals());
     let span = tracing::info_span!("command", otel.name = named, otel.kind = "client");
     let work = async {
@@ -330,6 +331,7 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Pki(args) => pki::run(args, &context).await,
         Command::Kubernetes(args) => kubernetes::run(args, &context).await,
         Command::Explain(args) => explain::run(args, &context),
+        Command::Serve(args) => Box::pin(dfsctl_setup::serve::run(args, &context)).await,
         Command::Dev(args) => dev::run(args, &context).await,
         Command::Context(args) => context_command::run(args, &context).await,
         Command::Completions(args) => shell::completions(&args, &context),

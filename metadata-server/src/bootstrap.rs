@@ -13,6 +13,7 @@ use server_kit::{Shutdown, secret_file};
 use std::time::Duration;
 use tokio::time::Instant;
 
+use crate::handlers::users::root_key::ADMIN_NAME;
 use crate::pipeline::Operations;
 use crate::pipeline::auth::key_hash;
 
@@ -20,7 +21,8 @@ const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
 /// For how long the first leader asks a silent member which feature level it knows.
 const LEVEL_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
-const ADMIN_NAME: &str = "admin";
+/// A member that is alone leads at once. The pause doubles up to [`PAUSE`].
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
 
 /// Forms the cluster if there is none, and sees to it that it is bootstrapped. Ends when it is.
 pub async fn run(
@@ -36,6 +38,7 @@ pub async fn run(
             tracing::info!(outcome = ?formed?, "part of a cluster");
         }
     }
+    let mut pause = FIRST_PAUSE;
     loop {
         // If the state cannot be read, there may be a cluster, so none is made.
         let made = operations.parts.consensus.own_state(|view| Ok(query::cluster(view)?.is_some()));
@@ -57,7 +60,7 @@ pub async fn run(
         }
         tokio::select! {
             () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(PAUSE) => {}
+            () = tokio::time::sleep(pause) => pause = PAUSE.min(pause * 2),
         }
     }
 }

@@ -13,14 +13,15 @@ mod credentials;
 mod down;
 mod layout;
 mod plan;
-mod ports;
+pub(crate) mod ports;
 mod process;
 mod ready;
 mod removed;
 mod report;
+pub(crate) mod restart;
 mod s3_env;
 mod servers;
-mod spawn;
+pub(crate) mod spawn;
 mod status;
 mod up;
 
@@ -86,7 +87,7 @@ pub async fn run(args: DevArgs, context: &Context) -> Result<(), CliError> {
 }
 
 /// The state of the cluster does not allow the command.
-fn conflict(message: impl Into<String>) -> CliError {
+pub(crate) fn conflict(message: impl Into<String>) -> CliError {
     CliError { exit: Exit::Conflict, code: "conflict", message: message.into(), hint: None }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn choose(count: usize, taken: &BTreeSet<u16>, default: bool) -> Resu
     choose_from(start, count, taken)
 }
 
-fn choose_from(start: u16, count: usize, taken: &BTreeSet<u16>) -> Result<Vec<u16>, CliError> {
+pub(crate) fn choose_from(start: u16, count: usize, taken: &BTreeSet<u16>) -> Result<Vec<u16>, CliError> {
     let end = outgoing_begins();
     let mut ports = Vec::with_capacity(count);
     // Kept open until all are found, so that no port is chosen twice, nor by another `up` at the same time.
@@ -62,7 +62,7 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
 
 /// A place near which nothing listens, if a few tries find one. Near other servers there may be ports of one that is stopped for
 /// a moment, and those look free.
-fn random_start() -> u16 {
+pub(crate) fn random_start() -> u16 {
     let draw = || {
         let random = u16::from_be_bytes(OsEntropy.array());
         OTHERS.start() + random % (OTHERS.end() - OTHERS.start())

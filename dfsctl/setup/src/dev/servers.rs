@@ -37,12 +37,12 @@ pub(super) struct Live {
     pub id: String,
     pub running: Running,
     /// If this process started it: tells how it ended.
-    child: Option<Child>,
+    pub child: Option<Child>,
 }
 
 impl Live {
     /// How it ended, for people.
-    fn ending(&mut self) -> String {
+    pub fn ending(&mut self) -> String {
         match self.child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
             Some(status) => format!("ended ({status})"),
             None => "ended".into(),

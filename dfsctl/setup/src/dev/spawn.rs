@@ -21,8 +21,8 @@ const MAX_LOG_BYTES: u64 = 64 << 20;
 /// How servers are started by one command.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Spawning {
-    /// The kernel kills them when this process ends. This works only for servers that the main thread starts, because
-    /// the signal comes when the thread ends.
+    /// The kernel kills them when this process ends. This works only for servers that the main thread or a worker of
+    /// the runtime starts, because the signal comes when the thread ends.
     pub die_with_parent: bool,
 }
 
@@ -34,7 +34,7 @@ pub(super) fn spawn(
     how: Spawning,
 ) -> Result<(Child, Running), CliError> {
     let folder = layout.server(&server.id);
-    let program = find_program(server.role)?;
+    let program = find_program(server.role.word())?;
     let mut command = Command::new(&program);
     command.args(arguments(layout, plan, server, &folder));
     // With one value for all, the servers would use the same port or file.
@@ -48,18 +48,23 @@ pub(super) fn spawn(
     let log = open_log(&folder.log)?;
     let also = log.try_clone().map_err(|error| CliError::io("sharing the log", error))?;
     command.stdin(Stdio::null()).stdout(also).stderr(log).current_dir(layout.root());
+    launch(command, &server.id, how)
+        .map_err(|error| error.with_hint(log_hint(&folder.log) + &last_lines(&folder.log, 5)))
+}
+
+/// Starts the command of the server `id` in a session of its own.
+pub(super) fn launch(mut command: Command, id: &str, how: Spawning) -> Result<(Child, Running), CliError> {
     set_up_child(&mut command, how);
-    let mut child = command
-        .spawn()
-        .map_err(|error| CliError::io(format!("starting {} ({})", server.id, program.display()), error))?;
+    let mut child = command.spawn().map_err(|error| {
+        CliError::io(format!("starting {id} ({})", command.get_program().display()), error)
+    })?;
     // A child keeps its pid until we have waited for it, so this is the right process, unless it has ended.
     if let Some(running) = Running::open(child.id() as i32) {
         return Ok((child, running));
     }
+    let _ = child.kill();
     let ending = child.wait().map_or_else(|error| error.to_string(), |status| status.to_string());
-    let tail = last_lines(&folder.log, 5);
-    let message = format!("{} ended ({ending}) before it was ready", server.id);
-    Err(CliError::failed(message).with_hint(log_hint(&folder.log) + &tail))
+    Err(CliError::failed(format!("{id} ended ({ending}) before it was ready")))
 }
 
 pub(super) fn log_hint(log: &Path) -> String {
@@ -197,19 +202,16 @@ fn open_log(path: &Path) -> Result<File, CliError> {
 }
 
 /// The server's program: beside this one, else on the PATH.
-fn find_program(role: Role) -> Result<PathBuf, CliError> {
-    let beside = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(role.word())));
+pub(crate) fn find_program(name: &str) -> Result<PathBuf, CliError> {
+    let beside = std::env::current_exe().ok().and_then(|exe| Some(exe.parent()?.join(name)));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let on_path = std::env::split_paths(&path).map(|folder| folder.join(role.word()));
+    let on_path = std::env::split_paths(&path).map(|folder| folder.join(name));
     beside.into_iter().chain(on_path).find(|candidate| candidate.is_file()).ok_or_else(|| {
-        CliError::failed(format!(
-            "the program {} was found neither beside dfsctl nor on the PATH",
-            role.word()
-        ))
-        .with_hint(match role {
-            Role::IpfsBridge => "`IPFS=1 make build` builds it",
-            _ => "`make build` builds it",
-        })
+        CliError::failed(format!("the program {name} was found neither beside dfsctl nor on the PATH"))
+            .with_hint(match name {
+                "ipfs-bridge" => "`IPFS=1 make build` builds it",
+                _ => "`make build` builds it",
+            })
     })
 }
 

@@ -1,0 +1,120 @@
+"""`dfsctl serve` on ext4 file systems that die: each call fails from then on, and what was not synced is gone."""
+
+import fcntl
+import os
+import shutil
+import struct
+from pathlib import Path
+
+from helpers import dfsctl, dfsctl_json, run, until
+from served import S3_ERRORS, Ledger, Server, refused, run_cases, serve, servers, voters
+
+SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
+NO_FINDINGS = {"ok": True, "problems": [], "warnings": []}
+
+os.environ.update(DFS_NODE_HEARTBEAT_MS="300", DFS_NODE_SUSPECT_MS="2500", DFS_NODE_DOWN_MS="4000")
+os.environ.update(DFS_REPAIR_DELAY_MS="500")
+
+
+def insert_new(disk, size="2G"):
+    Path(disk).mkdir(exist_ok=True)
+    Path(f"{disk}.img").unlink(missing_ok=True)
+    run("mkfs.ext4", "-q", "-m0", f"{disk}.img", size)
+    run("mount", "-o", "loop", f"{disk}.img", disk)
+
+
+def kill(disk):
+    folder = os.open(disk, os.O_RDONLY)
+    fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
+    os.close(folder)
+
+
+def unmount(disk):
+    until(f"serve to let go of {disk}", lambda: run("umount", disk) == b"", tolerated=AssertionError)
+
+
+def await_repair(disk, members):
+    until("the new disk to be taken", Path(disk, "IDENTITY").exists)
+    until("all members", lambda: len(voters()) == members, pause=0.5)
+    until("all copies", lambda: dfsctl("cluster check"), pause=0.5, tolerated=AssertionError)
+
+
+def three_disks():
+    for disk in "abc":
+        insert_new(disk)
+    server = serve("a", "b", "c", "--kit", "kit").says("Any one disk may die")
+    ledger = Ledger("a")
+    with ledger.load():
+        for disk in "abc":
+            ledger.grows()
+            kill(disk)
+            ledger.grows()
+            unmount(disk)
+            server.says(f"{Path(disk).resolve()} is empty, and no disk is mounted")
+            ledger.verify()
+            assert not os.listdir(disk)
+            insert_new(disk)
+            await_repair(disk, 3)
+        server.process.kill()
+        kill("a")
+    unmount("a")
+    shutil.rmtree(os.environ["HOME"])
+    server = serve("c", "b").says("the disk of main-disk1 is missing")
+    ledger.verify()
+    with ledger.load():
+        ledger.grows()
+    server.stop()
+
+    # One disk is no quorum. The outdated one that comes back makes one.
+    unmount("b")
+    server = Server("a", "b", "c").says("the disk of main-disk2 is missing")
+    run("mount", "-o", "loop", "a.img", "a")
+    server.says("Ready.")
+    ledger.verify()
+    server.stop()
+
+
+def two_disks():
+    for disk in "xy":
+        insert_new(disk)
+    server = serve("x", "y").says("every 5 minutes")
+    ledger = Ledger("x")
+    until("a backup", lambda: dfsctl("cluster restore y/metadata/backup --list", code=None).returncode == 0)
+    with ledger.load():
+        ledger.grows()
+    until("no finding", lambda: dfsctl_json("cluster check", code=None) == NO_FINDINGS, pause=0.5)
+    server.stop()
+    refused("x y --restore y/metadata/backup", "has metadata")
+
+    unmount("x")
+    insert_new("x")
+    refused("x y", f"--restore {Path('y').resolve()}/metadata/backup")
+    assert os.listdir("x") == ["lost+found"]
+    assert dfsctl_json("serve x y --restore y/metadata/backup")["files"] == len(ledger.keys)
+    server = serve("x", "y")
+    ledger.verify()
+    dfsctl("cluster end-recovery")
+    await_repair("x", 1)
+    ledger.put()
+    ledger.put()
+    kill("y")
+    until("the end of its chunk server", lambda: "main-disk2" not in servers())
+    ledger.verify()
+    server.stop()
+
+
+def full_disk():
+    insert_new("small", "400M")
+    server = serve("small")
+    ledger = Ledger("small")
+    ledger.put()
+    server.stop()
+    run("dd", "if=/dev/zero", "of=small/filler", "bs=64k", code=1)
+    server = serve("small")
+    ledger.verify()
+    Path("small/filler").unlink()
+    until("a put", lambda: not ledger.put(), tolerated=S3_ERRORS)
+    server.stop()
+
+
+run_cases(three_disks, two_disks, full_disk)

@@ -1,0 +1,116 @@
+"""A `dfsctl serve` on its default ports, and a ledger of what it has acknowledged. The scripts run in namespaces."""
+
+import hashlib
+import os
+import signal
+import subprocess
+import threading
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import botocore.exceptions
+from helpers import DFSCTL, dfsctl, dfsctl_json, run, until
+from s3_helpers import connect
+
+BUCKET = "files"
+S3_ERRORS = (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError)
+
+run("ip", "link", "set", "lo", "up")
+os.environ["DFS_BUCKETS"] = BUCKET
+
+
+class Server:
+    def __init__(self, *words, program=(DFSCTL,), **options):
+        self.log = Path("serve.log")
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen([*program, "serve", *words], stdout=log, stderr=log, **options)
+
+    def says(self, text):
+        def has_said():
+            assert self.process.poll() is None, "serve has ended"
+            return text in self.log.read_text()
+
+        until(repr(text), has_said, pause=0.02)
+        return self
+
+    def stop(self):
+        self.process.send_signal(signal.SIGTERM)
+        assert self.process.wait(60) == 0
+        assert not servers()
+
+
+def serve(*words, **options):
+    return Server(*words, **options).says("Ready.")
+
+
+def servers():
+    """The pid of each running server, by name."""
+    found = {}
+    for file in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            words = file.read_text().split("\0")
+            if words[1:2] == ["--id"]:
+                found[words[2]] = int(file.parent.name)
+    return found
+
+
+def refused(line, text, code=4):
+    said = dfsctl(f"serve {line}", code=code, timeout=60).stderr
+    assert text in said, said
+
+
+def voters():
+    members = dfsctl_json("cluster members ls", code=None).get("members", [])
+    return {member["name"]: member["address"] for member in members if member["voter"] and member["reachable"]}
+
+
+class Ledger:
+    """Keeps the key pair and the ca.pem of the first start, as a client does."""
+
+    def __init__(self, disk):
+        Path("client-ca.pem").write_bytes(Path(disk, "metadata/ca.pem").read_bytes())
+        self.s3 = connect(f"{disk}/metadata/s3.env", ca="client-ca.pem", retries={"total_max_attempts": 1})
+        self.keys = []
+
+    def put(self):
+        """Every other file is small enough to lie in the metadata."""
+        body = os.urandom(100 if len(self.keys) % 2 else 60_000)
+        key = hashlib.sha256(body).hexdigest()
+        self.s3.put_object(Bucket=BUCKET, Key=key, Body=body)
+        self.keys.append(key)
+
+    def verify(self):
+        assert self.keys
+        for key in list(self.keys):
+            assert hashlib.sha256(self.s3.get_object(Bucket=BUCKET, Key=key)["Body"].read()).hexdigest() == key
+
+    def grows(self):
+        goal = len(self.keys) + 6
+        until("more acknowledged puts", lambda: len(self.keys) >= goal)
+
+    @contextmanager
+    def load(self):
+        done = threading.Event()
+
+        def write():
+            while not done.wait(0.1):
+                with suppress(*S3_ERRORS):
+                    self.put()
+
+        writer = threading.Thread(target=write, daemon=True)
+        writer.start()
+        yield
+        done.set()
+        writer.join()
+
+
+def run_cases(*cases):
+    """CHAOS_CASES names single ones."""
+    for case in cases:
+        if case.__name__ in os.environ.get("CHAOS_CASES", case.__name__).split(","):
+            try:
+                case()
+            except Exception:
+                os.write(2, Path("serve.log").read_bytes()[-6000:])
+                raise
+            print(f"ok: {case.__name__}", flush=True)

@@ -1,0 +1,58 @@
+//! `dfsctl serve`, in namespaces that give it its default ports and end all that it starts. The scripts are in `chaos/serve/`.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::Scenario;
+use crate::cluster::{binaries, checked};
+use crate::faults::needs;
+
+pub const SUPERVISION: Scenario = Scenario {
+    name: "serve",
+    about: "serve restarts dead servers, outlasts kill -9, runs as PID 1 of any user, takes more disks and another host, and \
+            refuses folders that are not its own.",
+    run: |_| run_script("supervision.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const DISKS: Scenario = Scenario {
+    name: "serve-disks",
+    about: "Each of three disks dies under load and is replaced, and no acknowledged file is lost. With two, the backup brings \
+            the metadata back.",
+    run: |_| {
+        if !Path::new("/dev/loop-control").exists() {
+            return needs::missing("it needs loop devices");
+        }
+        needs::program(&["mkfs.ext4"], "e2fsprogs")?;
+        run_script("disk_loss.py")
+    },
+    ..Scenario::DEFAULT
+};
+
+fn run_script(script: &str) -> Result<()> {
+    needs::root()?;
+    needs::program(&["ip"], "iproute2")?;
+    needs::program(&["ps"], "procps")?;
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let (chaos, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), tempfile::tempdir()?);
+    let mut command = Command::new("unshare");
+    command
+        .args(["--net", "--pid", "--kill-child", "--mount-proc"])
+        .arg(python)
+        .arg(chaos.join("serve").join(script))
+        .env_clear()
+        .envs(
+            ["PATH", "CHAOS_CASES", "DFS_TEST_RUN"]
+                .into_iter()
+                .filter_map(|name| Some((name, std::env::var_os(name)?))),
+        )
+        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
+        .env("PYTHONPATH", chaos.join("python"))
+        .env("DFSCTL", binaries()?.join("dfsctl"))
+        .env("HOME", scratch.path().join("home"))
+        .current_dir(scratch.path());
+    print!("{}", String::from_utf8(checked(script, command.output()?)?)?);
+    Ok(())
+}

@@ -1,0 +1,109 @@
+//! Backups of the metadata to another disk: every few minutes and at a stop while there is one member, else daily.
+//!
+//! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
+
+use std::os::unix::process::CommandExt as _;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::process::Command;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout};
+
+use super::disk::Disk;
+use super::files::make_folder;
+use super::instance::Instance;
+use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
+
+const DAILY: Duration = Duration::from_secs(86_400);
+/// Docker kills a container ten seconds after SIGTERM.
+const LAST_BACKUP_LIMIT: Duration = Duration::from_secs(5);
+
+/// After a failure.
+const RETRY: Duration = Duration::from_secs(60);
+
+/// The latest backup.
+pub(super) struct BackupRun {
+    began: Instant,
+    target: u32,
+    has_failed: Arc<AtomicBool>,
+    task: JoinHandle<()>,
+}
+
+impl Instance {
+    /// The target's number, and the period.
+    pub fn backup_plan(&self) -> Option<(u32, Duration)> {
+        let members = self.manifest.own_members().count() + self.manifest.remote_members().count();
+        let in_use = self
+            .disks
+            .iter()
+            .filter(|(number, disk)| disk.is_writable && !self.manifest.disks[*number].removed);
+        if members >= MEMBERS {
+            let has_backup = |(_, disk): &(&u32, &Disk)| backup_dir(&disk.path).exists();
+            return in_use.max_by_key(has_backup).map(|(number, _)| (*number, DAILY));
+        }
+        let layout = self.layout();
+        let chosen = in_use
+            .filter(|(_, disk)| layout.members.iter().chain(&layout.backup).any(|path| *path == disk.path));
+        let mut others = chosen
+            .filter(|(number, _)| members > 1 || self.manifest.disks[*number].active_member().is_none());
+        others.next_back().map(|(number, _)| (*number, Duration::from_millis(BACKUP_PERIOD_MS)))
+    }
+
+    pub fn back_up_if_due(&mut self) {
+        let Some((number, period)) = self.backup_plan() else { return };
+        let is_due = |last: &BackupRun| {
+            let wait = if last.has_failed.load(Ordering::Relaxed) { RETRY } else { period };
+            let has_new_target = last.target != number || !backup_dir(&self.disks[&number].path).exists();
+            last.task.is_finished() && (last.began.elapsed() >= wait || has_new_target)
+        };
+        if self.backup.as_ref().is_none_or(is_due) {
+            self.begin_backup(number, period);
+        }
+    }
+
+    /// So that nothing is lost with a disk that dies while the server is stopped.
+    pub async fn last_backup(&mut self) {
+        let plan = self.backup_plan().filter(|(_, period)| *period != DAILY && self.has_served);
+        let Some((number, period)) = plan else { return };
+        if let Some(running) = self.backup.take() {
+            let _ = timeout(LAST_BACKUP_LIMIT, running.task).await;
+        }
+        self.begin_backup(number, period);
+        if let Some(last) = self.backup.take()
+            && timeout(LAST_BACKUP_LIMIT, last.task).await.is_err()
+        {
+            self.output
+                .warning("the last backup of the metadata did not end in time; the one before is whole");
+        }
+    }
+
+    fn begin_backup(&mut self, number: u32, period: Duration) {
+        let (disk, output) = (&self.disks[&number], self.output);
+        if !disk.is_in_place() {
+            return;
+        }
+        let target = backup_dir(&disk.path);
+        // The command reports a folder that cannot be made.
+        let _ = make_folder(&target, 0o700);
+        let mut command = std::process::Command::new("/proc/self/exe");
+        command.arg0("dfsctl").arg("--quiet").arg("--config").arg(disk.file("dfsctl.toml"));
+        command
+            .args(["cluster", "backup", "--name", "serve", "--every", &format!("{}s", period.as_secs())])
+            .arg(target);
+        // Without these it finds no session of a user who has logged in.
+        command.env_remove("HOME").env_remove("XDG_STATE_HOME").stdout(Stdio::null()).process_group(0);
+        let mut command = Command::from(command);
+        let has_failed = Arc::new(AtomicBool::new(false));
+        let failure = has_failed.clone();
+        let task = tokio::spawn(async move {
+            if !command.kill_on_drop(true).status().await.is_ok_and(|status| status.success()) {
+                failure.store(true, Ordering::Relaxed);
+                output.warning("the backup of the metadata has failed");
+            }
+        });
+        self.backup = Some(BackupRun { began: Instant::now(), target: number, has_failed, task });
+    }
+}

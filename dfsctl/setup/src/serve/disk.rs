@@ -1,0 +1,156 @@
+//! One folder of the command line: what is in it, and its lock.
+
+use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::manifest::{FORMAT, Label};
+use crate::CliError;
+use crate::dev::conflict;
+use crate::machine::disk_layout::{self, FOLDER};
+use crate::machine::disks;
+
+pub(super) const LABEL: &str = "serve.json";
+/// The servers of a `serve` that was killed hold the lock until their last write has ended.
+const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+
+pub(super) enum Contents {
+    Labelled(Box<Label>),
+    Empty,
+    NoFolder,
+    /// Not mounted, unreadable, or with files and no label. The other disks can go on without it.
+    Unusable(CliError),
+}
+
+/// A folder that this process has locked.
+pub(super) struct Disk {
+    pub path: PathBuf,
+    pub lock: Arc<File>,
+    /// The last attempt to write its files has succeeded.
+    pub is_writable: bool,
+    /// Its label is still to be written.
+    pub is_new: bool,
+}
+
+impl Disk {
+    /// Locks the folder itself, which leaves nothing in one that is refused later.
+    pub async fn lock(path: &Path) -> Result<Self, CliError> {
+        let folder = File::open(path).map_err(|error| CliError::io(path.display(), error))?;
+        let end = Instant::now() + LOCK_PATIENCE;
+        // Where folders cannot be locked, as on NFS, the servers' own locks remain.
+        while matches!(folder.try_lock(), Err(TryLockError::WouldBlock)) {
+            if Instant::now() >= end {
+                return Err(conflict(format!("{} is in use by another `dfsctl serve`", path.display()))
+                    .with_hint("stop that one first"));
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+        Ok(Self { path: path.to_owned(), lock: Arc::new(folder), is_writable: true, is_new: true })
+    }
+
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.path.join(FOLDER).join(name)
+    }
+
+    /// False after it has died, or was unmounted or emptied. The kernel's cache answers, so a sleeping disk sleeps on.
+    pub fn is_in_place(&self) -> bool {
+        let id = |found: std::fs::Metadata| (found.dev(), found.ino());
+        self.path.metadata().map(id).ok() == self.lock.metadata().map(id).ok()
+            && (self.is_new || File::open(self.file(LABEL)).is_ok())
+    }
+
+    pub fn has_chunk_store(&self) -> bool {
+        self.path.join("IDENTITY").exists()
+    }
+
+    pub fn has_member_data(&self) -> bool {
+        disk_layout::member_dir(&self.path).join("identity").exists()
+    }
+}
+
+/// Absolute, and without resolving links: a path must stay the same while its disk is away.
+pub(super) fn absolute(path: &Path) -> Result<PathBuf, CliError> {
+    let full = std::path::absolute(path).map_err(|error| CliError::io(path.display(), error))?;
+    match full.to_str() {
+        Some(_) => Ok(full.components().collect()),
+        None => Err(CliError::usage(format!("the path {} is not UTF-8", path.display()))),
+    }
+}
+
+pub(super) fn distinct_paths(typed: &[PathBuf]) -> Result<Vec<PathBuf>, CliError> {
+    let (mut paths, mut real) = (Vec::new(), Vec::<PathBuf>::new());
+    for typed in disks::split(typed) {
+        let text = typed.to_string_lossy();
+        if !typed.exists() && (text.contains("://") || (text.contains('{') && text.contains(".."))) {
+            return Err(CliError::usage(format!("{text} is no folder of this machine"))
+                .with_hint("name each folder by itself, as in `dfsctl serve /data1 /data2 /data3`"));
+        }
+        let path = absolute(&typed)?;
+        let own = path.canonicalize().unwrap_or_else(|_| path.clone());
+        if let Some(other) = real.iter().find(|other| other.starts_with(&own) || own.starts_with(other)) {
+            return Err(CliError::usage(format!("{} overlaps {}", path.display(), other.display()))
+                .with_hint("name each disk once"));
+        }
+        real.push(own);
+        paths.push(path);
+    }
+    if paths.is_empty() { Err(CliError::usage("name a folder")) } else { Ok(paths) }
+}
+
+/// Changes nothing. An error is a mistake of the operator, and no fault of the disk.
+pub(super) fn inspect(path: &Path) -> Result<Contents, CliError> {
+    let (shown, folder) = (path.display(), path.join(FOLDER));
+    if path.join(".minio.sys").exists() {
+        return Err(conflict(format!("{shown} has the data of MinIO, whose format is another")).with_hint(
+            "nothing was changed. Serve an empty folder, leave MinIO running, and copy its buckets with `dfsctl import`",
+        ));
+    }
+    let (file, user) = (folder.join(LABEL), rustix::process::geteuid().as_raw());
+    if let Some(owner) = file.metadata().ok().map(|found| found.uid()).filter(|owner| *owner != user) {
+        return Err(conflict(format!(
+            "the data in {shown} belongs to user {owner}, and this is user {user}"
+        ))
+        .with_hint(format!("run it as that user, or hand the folder over with `chown -R {user}`")));
+    }
+    let label = match std::fs::read(&file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return Ok(unlabelled(path).unwrap_or_else(Contents::Unusable));
+        }
+        read => read.and_then(|bytes| Ok(serde_json::from_slice::<Label>(&bytes)?)),
+    };
+    match label {
+        Ok(label) if label.format == FORMAT => Ok(Contents::Labelled(Box::new(label))),
+        Ok(_) => Err(conflict(format!("{shown} was used by a newer release: start that one"))),
+        Err(error) => Ok(Contents::Unusable(CliError::io(format!("reading {}", file.display()), error))),
+    }
+}
+
+fn unlabelled(path: &Path) -> Result<Contents, CliError> {
+    disks::must_be_mounted(path)?;
+    if path.join("IDENTITY").exists() {
+        let message = format!("{} has the chunks of a cluster, and no {FOLDER}/{LABEL}", path.display());
+        return Err(conflict(message).with_hint(
+            "nothing was changed. Name the other disks of its server too, or see docs/operations/disaster-recovery.md",
+        ));
+    }
+    disks::must_be_empty(path, &[FOLDER, "LOCK"])?;
+    // A crash during the first write leaves this.
+    disks::must_be_empty(&path.join(FOLDER), &["serve.json.new"])?;
+    Ok(if path.exists() { Contents::Empty } else { Contents::NoFolder })
+}
+
+/// The number of components of its mount point, and 0 on the system disk. It falls when a disk is unmounted.
+pub(super) fn mount_depth(path: &Path) -> usize {
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    let (own, real) = (device(path), path.canonicalize().unwrap_or_default());
+    // In a container every volume is a mount, and Docker's /etc/hosts is on the host's system disk.
+    if own == device(Path::new("/")) || own == device(Path::new("/etc/hosts")) {
+        return 0;
+    }
+    real.ancestors().take_while(|dir| device(dir) == own).last().map_or(0, |top| top.components().count())
+}

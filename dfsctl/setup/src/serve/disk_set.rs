@@ -1,0 +1,143 @@
+//! Which folder is which disk: one that is known, a new one, or the replacement of one that is missing.
+
+use std::path::Path;
+
+use super::disk::{self, Contents, Disk};
+use super::files::make_folder;
+use super::instance::Instance;
+use super::manifest::{DiskRecord, MemberState};
+use crate::CliError;
+use crate::dev::conflict;
+use crate::machine::adoption;
+
+impl Instance {
+    /// The number of the disk in `path`, if it is one of this machine.
+    pub fn recognize(&self, path: &Path, contents: &Contents) -> Result<Option<u32>, CliError> {
+        let number = match contents {
+            Contents::Labelled(label) if label.manifest.cluster_id == self.manifest.cluster_id => {
+                Some(label.disk)
+            }
+            Contents::Labelled(label) => {
+                let (theirs, ours) = (&label.manifest.cluster_id, &self.manifest.cluster_id);
+                let message =
+                    format!("{} is of cluster {theirs}, and another folder of {ours}", path.display());
+                return Err(conflict(message).with_hint(
+                    "nothing was changed. Serve each by itself; `dfsctl mirror` copies buckets between them",
+                ));
+            }
+            // It may only have lost its label.
+            Contents::Unusable(_) => {
+                adoption::node_in(path, Some(self.kit.cluster)).ok().flatten().and_then(|node| {
+                    self.manifest
+                        .disks
+                        .keys()
+                        .copied()
+                        .find(|number| self.manifest.node_name(*number) == node.as_str())
+                })
+            }
+            Contents::Empty | Contents::NoFolder => None,
+        };
+        match number.and_then(|number| self.disks.get(&number)) {
+            Some(twin) => Err(conflict(format!(
+                "{} and {} are the same disk: one is a copy, or was replaced by the other",
+                twin.path.display(),
+                path.display()
+            ))
+            .with_hint("name only the one that was in use last")),
+            None => Ok(number),
+        }
+    }
+
+    pub fn attach(&mut self, number: u32, disk: Disk) {
+        let record = self.manifest.disks.entry(number).or_default();
+        (record.path, record.mount_depth) = (disk.path.clone(), disk::mount_depth(&disk.path));
+        self.disks.insert(number, disk);
+    }
+
+    pub fn missing_disks(&self) -> impl Iterator<Item = (u32, &DiskRecord)> {
+        let all = self.manifest.disks.iter().map(|(number, record)| (*number, record));
+        all.filter(|(number, record)| !record.removed && !self.disks.contains_key(number))
+    }
+
+    /// Attaches the folder, or says why not. Nothing is written to it before the next save.
+    pub async fn take(&mut self, path: &Path) -> Result<(), CliError> {
+        let (contents, shown) = (disk::inspect(path)?, path.display());
+        if let Some(number) = self.recognize(path, &contents)? {
+            if matches!(contents, Contents::Unusable(_))
+                && self.warnings.contains_key(&format!("lost {number}"))
+            {
+                // It may be in the midst of being wiped.
+                return Err(conflict(format!("{shown} has lost its label: the next start writes it again")));
+            }
+            self.attach(number, Disk::lock(path).await?);
+            self.output.note(format!("{shown} is back"));
+            return Ok(());
+        }
+        let former = self.manifest.disks.iter().rev().find(|(_, record)| record.path == path);
+        match (contents, former) {
+            (Contents::Unusable(error), _) => return Err(error),
+            (Contents::NoFolder, None) if self.missing_disks().next().is_none() => make_folder(path, 0o755)?,
+            (Contents::NoFolder, _) => return Err(conflict(format!("{shown} does not exist"))),
+            (_, Some((_, old))) if disk::mount_depth(path) < old.mount_depth => {
+                return Err(conflict(format!("{shown} is empty, and no disk is mounted there any more")));
+            }
+            _ => {}
+        }
+        rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| {
+            let user = rustix::process::geteuid().as_raw();
+            CliError::io(format!("user {user} cannot write to {shown}"), error.into())
+                .with_hint(format!("hand the folder over with `chown {user}`, or run this as its owner"))
+        })?;
+        let disk = Disk::lock(path).await?;
+        if disk.file(disk::LABEL).exists() {
+            return Err(conflict(format!("another `dfsctl serve` has just taken {shown}")));
+        }
+        let replaced = self.missing_disks().find(|(_, record)| record.path == path).map(|(number, _)| number);
+        let number = replaced.unwrap_or_else(|| self.manifest.disks.keys().last().map_or(1, |last| last + 1));
+        if let Some(record) = self.manifest.disks.get_mut(&number) {
+            let holds_only_member = record.active_member().is_some() && self.manifest.members.len() == 1;
+            if holds_only_member {
+                return Err(self.metadata_is_missing());
+            }
+            record.member.take_if(|member| member.state == MemberState::Removed);
+            self.output.note(format!(
+                "{shown} is empty: it replaces the disk of {}",
+                self.manifest.node_name(number)
+            ));
+        }
+        self.attach(number, disk);
+        Ok(())
+    }
+
+    /// Lets go of the disks that have gone, and takes those that have come. Returns whether there were any.
+    pub async fn follow_disks(&mut self) -> bool {
+        let mut has_changed = false;
+        for path in self.paths.clone() {
+            if self.disks.values().all(|disk| disk.path != path) {
+                let taken = self.take(&path).await;
+                has_changed |= self.report(&path.to_string_lossy(), taken).is_some();
+            }
+        }
+        if has_changed {
+            return true;
+        }
+        let before = self.disks.len();
+        self.disks.retain(|_, disk| disk.is_in_place());
+        self.report_missing_disks();
+        self.disks.len() != before
+    }
+
+    pub fn report_missing_disks(&mut self) {
+        for (number, record) in self.manifest.disks.clone() {
+            let (name, path) = (self.manifest.node_name(number), record.path.display());
+            let state = match (record.removed, self.disks.contains_key(&number)) {
+                (false, false) => Err(conflict(format!("the disk of {name} is missing; it was at {path}")).with_hint(format!(
+                    "mount it or an empty one there, and name that folder. `dfsctl machine remove {name}` goes on without it"
+                ))),
+                (true, true) => Err(conflict(format!("{name} was removed from the cluster: leave {path} out"))),
+                _ => Ok(()),
+            };
+            self.report(&format!("lost {number}"), state);
+        }
+    }
+}

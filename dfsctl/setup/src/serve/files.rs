@@ -1,0 +1,142 @@
+//! Writes the manifest, and the files that follow from it, to every disk. A file that is right already is not touched.
+
+use std::fs::{self, DirBuilder, OpenOptions, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use super::disk::{Disk, LABEL};
+use super::instance::Instance;
+use super::kit::{self, MASTER_KEY};
+use super::manifest::{FORMAT, Label, Phase};
+use crate::machine::disk_layout::member_dir;
+use crate::{CliError, private_file};
+
+/// In [`super::manifest::Manifest::s3_env`].
+pub(super) const CA_PLACEHOLDER: &str = "export AWS_CA_BUNDLE={ca.pem}";
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Durability {
+    Synced,
+    /// The next start writes it again if a crash has damaged it.
+    Derived,
+}
+
+impl Instance {
+    /// Fails only if no disk takes the files. A new cluster needs all of them.
+    pub fn save(&mut self) -> Result<(), CliError> {
+        if self.manifest != self.saved {
+            self.manifest.generation += 1;
+            self.saved = self.manifest.clone();
+        }
+        let outcomes: Vec<_> =
+            self.disks.iter().map(|(number, disk)| (*number, self.write_disk(*number, disk))).collect();
+        let is_fatal = self.manifest.phase != Phase::Running || outcomes.iter().all(|(_, one)| one.is_err());
+        for (number, outcome) in outcomes {
+            self.disks.entry(number).and_modify(|disk| {
+                (disk.is_writable, disk.is_new) = (outcome.is_ok(), disk.is_new && outcome.is_err())
+            });
+            if is_fatal && outcome.is_err() {
+                return outcome;
+            }
+            self.report(&format!("write {number}"), outcome);
+        }
+        Ok(())
+    }
+
+    fn write_disk(&self, number: u32, disk: &Disk) -> Result<(), CliError> {
+        if !disk.is_in_place() {
+            return Err(CliError::failed(format!("the disk at {} has gone", disk.path.display())));
+        }
+        let manifest = &self.manifest;
+        // Others may fetch ca.pem, and nothing else.
+        make_folder(&disk.file(""), 0o711)?;
+        let label = serde_json::json!(Label { format: FORMAT, disk: number, manifest: manifest.clone() });
+        write(&disk.file(LABEL), &format!("{label:#}\n"), Durability::Synced)?;
+        if manifest.kit.is_none() {
+            self.kit.write(&disk.file(kit::FOLDER))?;
+        }
+        let derive = |name: &str, text: &str| write(&disk.file(name), text, Durability::Derived);
+        derive("ca.pem", self.kit.root.cert_pem())?;
+        derive("admin.key", &format!("{}\n", manifest.admin_key))?;
+        derive("dfsctl.toml", &self.client_settings())?;
+        if !manifest.s3_env.is_empty() {
+            derive("s3.env", &manifest.s3_env.replace(CA_PLACEHOLDER, &ca_line(disk)))?;
+        }
+        let servers = disk.file("servers");
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&servers);
+        made.map_err(|error| CliError::io(format!("making {}", servers.display()), error))?;
+        for server in manifest.servers().iter().filter(|server| server.disk.is_none_or(|own| own == number)) {
+            if let Some(credential) = manifest.credentials.get(&server.name) {
+                derive(&format!("servers/{}.key", server.name), &credential.key)?;
+                derive(&format!("servers/{}.pem", server.name), &credential.chain)?;
+            }
+        }
+        derive(super::health::PROBE_FILE, &self.probe_arguments())?;
+        if let Phase::Restoring { founding_key, .. } = &manifest.phase {
+            derive("servers/founding.key", founding_key)?;
+        }
+        if manifest.disks[&number].active_member().is_some() {
+            make_folder(&member_dir(&disk.path), 0o700)?;
+        }
+        // `dfsctl cluster approve` looks beside dfsctl.toml. Without links, it takes --master-key-file.
+        let target = manifest.kit.as_deref().unwrap_or(Path::new(kit::FOLDER)).join(MASTER_KEY);
+        let link = disk.file(MASTER_KEY);
+        if link.read_link().is_ok_and(|old| old != target) {
+            let _ = fs::remove_file(&link);
+        }
+        let _ = std::os::unix::fs::symlink(target, link);
+        Ok(())
+    }
+
+    fn client_settings(&self) -> String {
+        format!(
+            "# Written by `dfsctl serve`, which undoes changes.\ncluster_id = \"{}\"\nmetadata = {}\nca = \"ca.pem\"\n\
+             api_key_file = \"admin.key\"\nweb_url = {}\n",
+            self.manifest.cluster_id,
+            toml::Value::from(self.metadata_addresses()),
+            toml::Value::from(self.endpoint.web_url.as_str()),
+        )
+    }
+}
+
+/// The line of s3.env that names the ca.pem of this disk.
+pub(super) fn ca_line(disk: &Disk) -> String {
+    use dfsctl_kit::s3_environment::{CA, Environment};
+    let ca = Some(disk.file("ca.pem").display().to_string());
+    let lines = Environment { access_key: "", secret_key: "", endpoint: None, ca }.lines();
+    lines.lines().find(|line| line.contains(CA)).unwrap_or(CA_PLACEHOLDER).to_owned()
+}
+
+pub(super) fn make_folder(path: &Path, mode: u32) -> Result<(), CliError> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let made = DirBuilder::new().recursive(true).mode(mode).create(path);
+    made.and_then(|()| path.parent().map_or(Ok(()), atomic_file::sync_dir))
+        .map_err(|error| CliError::io(format!("making {}", path.display()), error))
+}
+
+/// Only the owner can read the file, unless it is a ca.pem.
+pub(super) fn write(path: &Path, text: &str, durability: Durability) -> Result<(), CliError> {
+    let mode = if path.ends_with("ca.pem") { 0o644 } else { private_file::OWNER };
+    let is_current = fs::read(path).is_ok_and(|old| old == text.as_bytes());
+    if !is_current && durability == Durability::Synced {
+        return private_file::replace(path, text.as_bytes(), mode);
+    }
+    let update = || -> io::Result<()> {
+        if !is_current {
+            let new = path.with_extension("new");
+            let mut file =
+                OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+            file.write_all(text.as_bytes())?;
+            fs::rename(new, path)?;
+        }
+        // Kubernetes opens a volume's files to a group, and servers refuse such keys.
+        if path.metadata()?.permissions().mode() & 0o777 != mode {
+            fs::set_permissions(path, Permissions::from_mode(mode))?;
+        }
+        Ok(())
+    };
+    update().map_err(|error| CliError::io(format!("writing {}", path.display()), error))
+}

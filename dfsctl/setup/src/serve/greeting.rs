@@ -1,0 +1,97 @@
+//! What a start says when the server is ready: to the operator, and to systemd.
+
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+use serde_json::json;
+
+use super::instance::Instance;
+use super::kit::{self, MASTER_KEY};
+use super::network::LOOPBACK;
+use crate::interrupted::quoted;
+use crate::machine::disk_layout::DiskLayout;
+use crate::{CliError, Context};
+
+impl Instance {
+    pub fn greet(&self, access_key: &str, context: &Context) -> Result<(), CliError> {
+        let (home, endpoint) = (self.home()?, &self.endpoint);
+        let (config, s3_env) = (home.file("dfsctl.toml"), home.file("s3.env"));
+        let (ca, kit) = (endpoint.client_ca(&home.file("ca.pem")), self.kit_dir(home));
+        let mut lines = vec![
+            "Ready.".to_owned(),
+            format!("  S3          {}", endpoint.s3_url),
+            format!("  Console     {}", endpoint.console_url),
+            format!("  Key pair    {access_key}, with its secret in {}", s3_env.display()),
+        ];
+        lines.extend(ca.iter().map(|ca| format!("  CA          {}", ca.display())));
+        if !context.config_file().is_ok_and(|found| found == config) {
+            lines.push(format!("  dfsctl      export DFSCTL_CONFIG={}", quoted(&config.to_string_lossy())));
+        }
+        lines.push(format!("  Master key  {}\n", kit.join(MASTER_KEY).display()));
+        lines.push(format!(
+            "No file can be read without the master key: keep a copy of {} off this machine.",
+            kit.display()
+        ));
+        if self.manifest.kit.is_none() {
+            lines.push("It lies on every disk. To keep it apart from the data, move that folder and name it with --kit.".into());
+        } else {
+            let copies = self.disks.values().map(|disk| disk.file(kit::FOLDER));
+            for copy in
+                copies.filter(|copy| copy.exists() && copy.canonicalize().ok() != kit.canonicalize().ok())
+            {
+                lines.push(format!("{} still has a copy of it, which is not used.", copy.display()));
+            }
+        }
+        lines.push(self.protection());
+        if self.manifest.host == LOOPBACK {
+            lines.push("Other machines can join only if --host names an address of this one.".into());
+        }
+        let value = json!({
+            "cluster_id": self.manifest.cluster_id,
+            "s3_url": endpoint.s3_url,
+            "console_url": endpoint.console_url,
+            "web_url": endpoint.web_url,
+            "access_key": access_key,
+            "ca": ca,
+            "config": config,
+            "s3_env": s3_env,
+            "master_key": kit.join(MASTER_KEY),
+            "protection": self.protection(),
+        });
+        if let Err(error) = notify_systemd() {
+            self.output.warning(format!("systemd was not told that the server is ready: {error}"));
+        }
+        context.output.result(&value, || lines.join("\n"))
+    }
+
+    /// What the death of a disk would cost.
+    fn protection(&self) -> String {
+        if self.missing_disks().next().is_some() {
+            return "A disk is missing: the loss of another one may lose files.".into();
+        }
+        if self.manifest.has_peers {
+            return "Other machines have joined: `dfsctl cluster status` says what may fail.".into();
+        }
+        let path = |number: u32| self.manifest.disks[&number].path.clone();
+        let members: Vec<_> = self.manifest.own_members().map(|(number, _)| path(number)).collect();
+        if members.len() == 2 {
+            return "The metadata needs both of its disks. With a third one, any one may die.".into();
+        }
+        let backup = self.backup_plan().filter(|_| members.len() == 1).map(|(number, _)| path(number));
+        let used: Vec<_> = members.iter().chain(&backup).cloned().collect();
+        let (text, devices) = (DiskLayout { members, backup }.describe(), DiskLayout::of(&used));
+        match devices.members.len() + usize::from(devices.backup.is_some()) < used.len() {
+            true => text + "\nBut these folders share a device, and die together with it.",
+            false => text,
+        }
+    }
+}
+
+fn notify_systemd() -> std::io::Result<()> {
+    let Some(socket) = super::variable("NOTIFY_SOCKET") else { return Ok(()) };
+    let address = match socket.strip_prefix('@') {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(&socket)?,
+    };
+    UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address).map(drop)
+}

@@ -1,0 +1,44 @@
+//! `serve --check`: has the gateway's program probe the running gateway. It needs no key, and leaves no audit record.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use dfsctl_kit::machine_config::ServeNote;
+use serde_json::json;
+
+use super::instance::Instance;
+use crate::dev::spawn::find_program;
+use crate::machine::disk_layout::FOLDER;
+use crate::{CliError, Context, text_file};
+
+/// Beside dfsctl.toml: the gateway's arguments, one in a line.
+pub(super) const PROBE_FILE: &str = "servers/probe";
+
+impl Instance {
+    pub fn probe_arguments(&self) -> String {
+        format!("--id\n{}\n{}\n", self.manifest.gateway_name(), self.endpoint.gateway_arguments().join("\n"))
+    }
+}
+
+/// Every failure has exit code 1, which is what container engines expect.
+pub(super) fn check(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
+    probe(dirs, context).map_err(|error| CliError::failed(format!("not ready: {}", error.message)))?;
+    context.output.result(&json!({ "ready": true }), || "ready".to_owned())
+}
+
+fn probe(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
+    let config = match dirs {
+        [] if context.names_cluster() => Some(context.config_file()?),
+        [] => ServeNote::config().or_else(|| context.config_file().ok()),
+        _ => dirs.iter().map(|dir| dir.join(FOLDER).join("dfsctl.toml")).find(|file| file.exists()),
+    };
+    let config = config.ok_or_else(|| CliError::failed("no server was found: name one of its folders"))?;
+    let mut command = Command::new(find_program("gateway")?);
+    command.args(text_file::read(&config.with_file_name(PROBE_FILE))?.lines());
+    command.args(["--probe", "ready", "--ca"]).arg(config.with_file_name("ca.pem"));
+    let said = command.output().map_err(|error| CliError::io("starting gateway", error))?;
+    if said.status.success() {
+        return Ok(());
+    }
+    Err(CliError::failed(String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).trim()))
+}

@@ -1,0 +1,226 @@
+//! The state of one `serve`, and how it is read from the disks. A start that is refused has changed no file.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use dfs_client::{Client, Config, v1};
+use dfsctl_kit::machine_config::ServeNote;
+use tokio::task::JoinHandle;
+
+use super::backup::BackupRun;
+use super::disk::{self, Contents, Disk};
+use super::endpoint::Endpoint;
+use super::kit::{self, Kit};
+use super::manifest::{Manifest, Phase};
+use super::processes::Process;
+use crate::dev::conflict;
+use crate::{CliError, Output};
+
+/// Without --host. The host name would not do: that of a container changes.
+const DEFAULT_MACHINE: &str = "main";
+
+pub(super) struct Options {
+    pub paths: Vec<PathBuf>,
+    /// What --host says.
+    pub offer: Option<v1::JoinOffer>,
+    pub kit: Option<PathBuf>,
+    pub restore: Option<PathBuf>,
+    pub endpoint: Endpoint,
+}
+
+pub(super) struct Instance {
+    pub manifest: Manifest,
+    /// As the disks have it.
+    pub saved: Manifest,
+    pub kit: Kit,
+    /// Those of the command line.
+    pub paths: Vec<PathBuf>,
+    /// Those that are there now, by number.
+    pub disks: BTreeMap<u32, Disk>,
+    pub endpoint: Endpoint,
+    pub processes: BTreeMap<String, Process>,
+    /// By disk: waits until the cluster can give up its predecessor.
+    pub replacements: BTreeMap<u32, JoinHandle<Result<(), CliError>>>,
+    pub backup: Option<BackupRun>,
+    /// The gateway was started.
+    pub has_served: bool,
+    pub note: Option<ServeNote>,
+    /// The last one on each subject, so that none is repeated.
+    pub warnings: BTreeMap<String, String>,
+    pub output: Output,
+}
+
+impl Instance {
+    pub async fn open(options: &Options, output: Output) -> Result<Self, CliError> {
+        let mut found = Vec::new();
+        for path in &options.paths {
+            let is_labelled = matches!(disk::inspect(path)?, Contents::Labelled(_));
+            let lock = if is_labelled { Some(Disk::lock(path).await?) } else { None };
+            found.push((path, disk::inspect(path)?, lock));
+        }
+        let labels = found.iter().filter_map(|(_, contents, _)| match contents {
+            Contents::Labelled(label) => Some(&label.manifest),
+            _ => None,
+        });
+        let saved = labels.max_by_key(|manifest| manifest.generation).cloned().unwrap_or_default();
+        let mut manifest = saved.clone();
+        manifest.kit = options.kit.as_deref().map(disk::absolute).transpose()?.or(manifest.kit);
+        let labelled: Vec<&Disk> = found.iter().filter_map(|(.., lock)| lock.as_ref()).collect();
+        if manifest.phase == Phase::Founding && labelled.iter().any(|disk| disk.has_chunk_store()) {
+            manifest.phase = Phase::Running;
+        }
+        // Also after a first start that was cut off before any server ran.
+        let is_unused =
+            manifest.phase == Phase::Founding && !labelled.iter().any(|disk| disk.has_member_data());
+        let (kit, is_new) = match Kit::read(&kit_dirs(&manifest, labelled), &manifest.cluster_id) {
+            Err(_) if is_unused => (draw_cluster(&mut manifest, options)?, true),
+            read => (read?, false),
+        };
+        let mut instance = Self {
+            manifest,
+            saved,
+            kit,
+            paths: options.paths.clone(),
+            disks: BTreeMap::new(),
+            endpoint: options.endpoint.clone(),
+            processes: BTreeMap::new(),
+            replacements: BTreeMap::new(),
+            backup: None,
+            has_served: false,
+            note: None,
+            warnings: BTreeMap::new(),
+            output,
+        };
+        let mut others = Vec::new();
+        for (path, contents, lock) in found {
+            let number = match &contents {
+                Contents::Labelled(label) if is_new => Some(label.disk),
+                _ => instance.recognize(path, &contents)?,
+            };
+            match (number, contents, lock) {
+                (Some(number), _, Some(disk)) => instance.attach(number, disk),
+                (Some(number), _, None) => instance.attach(number, Disk::lock(path).await?),
+                (None, Contents::Unusable(error), _) if !instance.had_disk_at(path) => return Err(error),
+                (None, ..) => others.push(path),
+            }
+        }
+        instance.prepare(&others, options).await?;
+        if let Some(dir) = instance.manifest.kit.as_ref().filter(|_| is_new) {
+            instance.kit.write(dir)?;
+        }
+        Ok(instance)
+    }
+
+    /// `others`: the folders that are no known disks.
+    async fn prepare(&mut self, others: &[&PathBuf], options: &Options) -> Result<(), CliError> {
+        match &options.restore {
+            Some(backup) => self.begin_restore(backup)?,
+            None => self.must_have_metadata()?,
+        }
+        self.choose_host(options.offer.as_ref().map(|offer| offer.host.as_str())).await?;
+        self.must_have_free_ports().await?;
+        for path in others {
+            match self.take(path).await {
+                Err(error) if !self.had_disk_at(path) => return Err(error),
+                taken => self.report(&path.to_string_lossy(), taken),
+            };
+        }
+        self.report_missing_disks();
+        match &options.restore {
+            Some(backup) => self.place_restored_member(backup),
+            None => self.place_members(),
+        }
+        self.assign_ports()?;
+        self.certify()?;
+        let saved = self.save();
+        if self.manifest.phase != Phase::Running {
+            return saved;
+        }
+        // A full disk must start, so that files can be deleted.
+        self.report("save", saved);
+        Ok(())
+    }
+
+    fn had_disk_at(&self, path: &PathBuf) -> bool {
+        self.saved.disks.values().any(|record| record.path == *path)
+    }
+
+    /// The disk whose files the gateway and dfsctl use.
+    pub fn home(&self) -> Result<&Disk, CliError> {
+        let rank = |(number, disk): &(&u32, &Disk)| (!disk.is_writable, self.manifest.disks[*number].removed);
+        self.disks.iter().min_by_key(rank).map(|(_, disk)| disk).ok_or_else(|| conflict("no disk is left"))
+    }
+
+    pub fn kit_dir(&self, disk: &Disk) -> PathBuf {
+        self.manifest.kit.clone().unwrap_or_else(|| disk.file(kit::FOLDER))
+    }
+
+    /// Those that can answer come first.
+    pub fn metadata_addresses(&self) -> Vec<String> {
+        let mut own: Vec<_> = self.manifest.own_members().collect();
+        own.sort_by_key(|(number, member)| {
+            (!self.disks.contains_key(number), !self.manifest.members.contains_key(&member.name))
+        });
+        let own = own.into_iter().map(|(_, member)| self.manifest.address(member.port));
+        own.chain(self.manifest.remote_members().cloned()).collect()
+    }
+
+    pub async fn connect(&self, api_key: &str) -> Result<Client, CliError> {
+        let root = self.kit.root.cert_pem().as_bytes().to_vec();
+        let config =
+            Config::new(self.kit.cluster, self.metadata_addresses(), root, api_key.trim().to_owned());
+        Ok(Client::connect(config).await?)
+    }
+
+    /// Warns of an error, unless it is the same as the last one on this subject.
+    pub fn report<T>(&mut self, subject: &str, outcome: Result<T, CliError>) -> Option<T> {
+        match &outcome {
+            Ok(_) => drop(self.warnings.remove(subject)),
+            Err(error) => {
+                let hint = error.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
+                let text = format!("{}{hint}", error.message);
+                if self.warnings.insert(subject.to_owned(), text.clone()).as_ref() != Some(&text) {
+                    self.output.warning(text);
+                }
+            }
+        }
+        outcome.ok()
+    }
+}
+
+pub(super) fn kit_dirs<'d>(manifest: &Manifest, disks: impl IntoIterator<Item = &'d Disk>) -> Vec<PathBuf> {
+    match &manifest.kit {
+        Some(dir) => vec![dir.clone()],
+        None => disks.into_iter().map(|disk| disk.file(kit::FOLDER)).collect(),
+    }
+}
+
+fn draw_cluster(manifest: &mut Manifest, options: &Options) -> Result<Kit, CliError> {
+    if options.restore.is_some() {
+        return Err(conflict("none of these folders is a disk of `dfsctl serve`").with_hint(
+            "name those that are left. Without any, `dfsctl cluster init --restore` restores a content backup",
+        ));
+    }
+    if let Some(dir) = &manifest.kit {
+        if options.paths.iter().any(|disk| dir.starts_with(disk)) {
+            return Err(CliError::usage("--kit needs a folder outside the disks"));
+        }
+        if [kit::MASTER_KEY, "ca.key", "ca.pem", "authority"].iter().any(|name| dir.join(name).exists()) {
+            let message = format!("{} has the keys of a cluster, and no folder has its data", dir.display());
+            return Err(conflict(message).with_hint(
+                "nothing was changed. Mount its disks; for a new server, name an empty folder with --kit",
+            ));
+        }
+        crate::machine::disks::must_be_mounted(dir)?;
+    }
+    let (kit, admin_key) = Kit::draw()?;
+    *manifest = Manifest {
+        generation: manifest.generation,
+        cluster_id: kit.cluster.to_string(),
+        machine: options.offer.as_ref().map_or(DEFAULT_MACHINE, |offer| &offer.machine).to_owned(),
+        kit: manifest.kit.take(),
+        admin_key,
+        ..Manifest::default()
+    };
+    Ok(kit)
+}

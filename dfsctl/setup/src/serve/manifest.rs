@@ -1,0 +1,153 @@
+//! `serve.json`: what `serve` knows of its machine. Every disk has all of it, so any one is enough to go on.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use dfs_client::v1::ServerRole;
+use dfs_proto::join::address;
+use serde::{Deserialize, Serialize};
+
+pub(super) const FORMAT: u32 = 1;
+
+/// The file on one disk.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Label {
+    pub format: u32,
+    /// Its number in [`Manifest::disks`].
+    pub disk: u32,
+    pub manifest: Manifest,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Default)]
+pub(super) struct Manifest {
+    /// Grows with each change. A disk that was away has a lower one.
+    pub generation: u64,
+    pub cluster_id: String,
+    pub phase: Phase,
+    pub machine: String,
+    /// What members and chunk servers advertise.
+    pub host: String,
+    /// None: on each disk.
+    pub kit: Option<PathBuf>,
+    pub disks: BTreeMap<u32, DiskRecord>,
+    /// Names and addresses, as the cluster listed them last.
+    pub members: BTreeMap<String, String>,
+    /// Whether other machines have joined.
+    pub has_peers: bool,
+    /// By the server's name.
+    pub credentials: BTreeMap<String, Credential>,
+    pub admin_key: String,
+    /// With a placeholder for the disk.
+    pub s3_env: String,
+}
+
+/// Only in the first and the last may a blank member found a cluster. No chunk server runs then.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Default)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Phase {
+    #[default]
+    Founding,
+    Running,
+    /// No backup has the key of the empty cluster, so its refusal shows that the restore is done.
+    Restoring {
+        founding_key: String,
+        position: u64,
+    },
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq, Default)]
+pub(super) struct DiskRecord {
+    /// Where it was seen last.
+    pub path: PathBuf,
+    /// See [`super::disk::mount_depth`].
+    pub mount_depth: usize,
+    /// 0 until one is chosen.
+    pub port: u16,
+    /// The cluster has removed its node.
+    pub removed: bool,
+    pub member: Option<MemberRecord>,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq)]
+pub(super) struct MemberRecord {
+    pub name: String,
+    pub port: u16,
+    pub state: MemberState,
+}
+
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum MemberState {
+    Joining,
+    Voter,
+    Removed,
+}
+
+#[derive(Serialize, Deserialize, Clone, PartialEq)]
+pub(super) struct Credential {
+    pub key: String,
+    pub chain: String,
+    pub hosts: Vec<String>,
+}
+
+/// A server that belongs on this machine.
+pub(super) struct LocalServer {
+    pub name: String,
+    pub role: ServerRole,
+    /// None for the gateway, as its port is 0.
+    pub disk: Option<u32>,
+    pub port: u16,
+}
+
+impl DiskRecord {
+    pub fn active_member(&self) -> Option<&MemberRecord> {
+        self.member.as_ref().filter(|member| member.state != MemberState::Removed)
+    }
+}
+
+impl Manifest {
+    pub fn node_name(&self, disk: u32) -> String {
+        format!("{}-disk{disk}", self.machine)
+    }
+
+    pub fn gateway_name(&self) -> String {
+        format!("{}-gateway", self.machine)
+    }
+
+    pub fn address(&self, port: u16) -> String {
+        address(&self.host, port.into())
+    }
+
+    /// With the numbers of their disks.
+    pub fn own_members(&self) -> impl Iterator<Item = (u32, &MemberRecord)> {
+        self.disks.iter().filter_map(|(number, disk)| Some((*number, disk.active_member()?)))
+    }
+
+    /// The addresses of the members on other machines.
+    pub fn remote_members(&self) -> impl Iterator<Item = &String> {
+        let is_remote = |name: &String| self.own_members().all(|(_, own)| own.name != *name);
+        self.members.iter().filter(move |(name, _)| is_remote(name)).map(|(_, address)| address)
+    }
+
+    /// All but the removed ones.
+    pub fn servers(&self) -> Vec<LocalServer> {
+        let server = |name, role, disk, port| LocalServer { name, role, disk, port };
+        let mut all = vec![server(self.gateway_name(), ServerRole::Gateway, None, 0)];
+        for (number, member) in self.own_members() {
+            all.push(server(member.name.clone(), ServerRole::Metadata, Some(number), member.port));
+        }
+        for (number, disk) in self.disks.iter().filter(|(_, disk)| !disk.removed) {
+            all.push(server(self.node_name(*number), ServerRole::Chunk, Some(*number), disk.port));
+        }
+        all
+    }
+
+    /// The first one is `M-meta`, which stays when the cluster grows. The others are named after their disks.
+    pub fn add_member(&mut self, disk: u32) {
+        let first = format!("{}-meta", self.machine);
+        let is_taken = self.disks.values().flat_map(|disk| &disk.member).any(|member| member.name == first);
+        let name = if is_taken { format!("{}-meta", self.node_name(disk)) } else { first };
+        self.disks.entry(disk).or_default().member =
+            Some(MemberRecord { name, port: 0, state: MemberState::Joining });
+    }
+}

@@ -1,0 +1,128 @@
+//! Keeps the cluster and the manifest in step: adds this machine's members, hands a node over to its new disk, and notes what
+//! the cluster has removed.
+
+use cluster_health::machines::machine_of;
+use dfs_client::{Client, ErrorCode, v1};
+
+use super::instance::Instance;
+use super::manifest::MemberState;
+use crate::CliError;
+use crate::machine::disk_layout::{DiskLayout, MEMBERS, member_dir};
+use crate::node::redundancy::must_be_redundant;
+
+impl Instance {
+    /// By devices. Folders that all seem to share one count as disks: a virtual machine or Docker Desktop can hide its host's.
+    pub fn layout(&self) -> DiskLayout {
+        let in_use = self.disks.iter().filter(|(number, _)| !self.manifest.disks[*number].removed);
+        let mut in_use: Vec<_> = in_use.collect();
+        in_use.sort_by_key(|(number, _)| self.manifest.disks[*number].active_member().is_none());
+        let paths: Vec<_> = in_use.into_iter().map(|(_, disk)| disk.path.clone()).collect();
+        match DiskLayout::of(&paths) {
+            layout if layout.members.len() > 1 || layout.backup.is_some() => layout,
+            _ if paths.len() >= MEMBERS => DiskLayout { members: paths[..MEMBERS].to_vec(), backup: None },
+            layout => DiskLayout { backup: paths.get(1).cloned(), ..layout },
+        }
+    }
+
+    /// Once other machines have members, the operator places them.
+    pub fn place_members(&mut self) {
+        if self.manifest.remote_members().next().is_some() {
+            return;
+        }
+        let wanted = self.layout().members;
+        for path in &wanted {
+            let number = self.disks.iter().find(|(_, disk)| disk.path == *path).map(|(number, _)| *number);
+            if let Some(number) = number.filter(|number| self.manifest.disks[number].member.is_none())
+                && self.manifest.own_members().count() < wanted.len()
+            {
+                self.manifest.add_member(number);
+            }
+        }
+    }
+
+    /// Returns whether nothing was left to do.
+    pub async fn follow_members(&mut self, client: &Client) -> Result<bool, CliError> {
+        let listed = client.members().await?.members;
+        self.manifest.members =
+            listed.iter().map(|member| (member.name.clone(), member.address.clone())).collect();
+        let own: Vec<_> =
+            self.manifest.own_members().map(|(number, member)| (number, member.clone())).collect();
+        let mut outcome = Ok(true);
+        for (number, mut member) in own {
+            let (name, address) = (&member.name, self.manifest.address(member.port));
+            let entries: Vec<_> = listed.iter().filter(|entry| entry.name == *name).collect();
+            let is_voter =
+                matches!(entries[..], [one] if one.voter && one.reachable && one.address == address);
+            if entries.is_empty() && member.state == MemberState::Voter {
+                // A recovery goes on from one member, and leaves the others out without retiring them.
+                let is_left_out = self.manifest.remote_members().next().is_none()
+                    && client.status().await?.recovery.is_some();
+                member.state = if is_left_out { MemberState::Joining } else { MemberState::Removed };
+                self.output.note(format!("{name} is no member of the cluster any more"));
+            } else if self.manifest.disks[&number].removed && !entries.is_empty() && listed.len() >= MEMBERS {
+                outcome = client.remove_member(name).await.and(outcome).map(|_| false);
+            } else if is_voter {
+                member.state = MemberState::Voter;
+            } else if entries.iter().any(|entry| entry.waits_to_be_added)
+                && member_dir(&self.manifest.disks[&number].path).join("damaged").exists()
+            {
+                // Its disk may fail again and again. `dfsctl cluster check` asks the operator.
+            } else if self.processes.contains_key(name) {
+                outcome = client.add_member(name, &address).await.and(outcome).map(|_| false);
+            }
+            self.manifest.disks.entry(number).or_default().member = Some(member);
+        }
+        Ok(outcome?)
+    }
+
+    /// Returns whether all nodes are up that need no new disk.
+    pub async fn follow_nodes(&mut self, client: &Client) -> Result<bool, CliError> {
+        let nodes = client.nodes().await?.nodes;
+        let is_remote = |node: &v1::NodeInfo| {
+            node.state() != v1::NodeState::Removed
+                && machine_of(&node.node_id) != Some(&self.manifest.machine)
+        };
+        self.manifest.has_peers =
+            nodes.iter().any(is_remote) || self.manifest.remote_members().next().is_some();
+        let mut are_up = true;
+        for (number, _) in self.manifest.disks.clone().into_iter().filter(|(_, record)| !record.removed) {
+            let name = self.manifest.node_name(number);
+            let node = match nodes.iter().find(|node| node.node_id == name && !node.incarnation.is_empty()) {
+                Some(node) => node.clone(),
+                None => match client.node(&name).await {
+                    Err(error) if error.code == ErrorCode::NodeNotFound => v1::NodeInfo::default(),
+                    node => node?,
+                },
+            };
+            if node.state() == v1::NodeState::Removed {
+                self.manifest.disks.entry(number).or_default().removed = true;
+            } else if let Some(disk) = self.disks.get(&number) {
+                if node.waits_for.is_empty() {
+                    are_up &= node.is_alive && node.free.is_some();
+                } else if !disk.has_chunk_store() {
+                    self.replace_disk(number, name, client).await;
+                }
+            }
+        }
+        Ok(are_up)
+    }
+
+    /// Gives the old disk up only if all its chunks have another copy. That can take minutes to find out.
+    async fn replace_disk(&mut self, number: u32, name: String, client: &Client) {
+        if self.replacements.get(&number).is_some_and(|task| !task.is_finished()) {
+            return;
+        }
+        if let Some(task) = self.replacements.remove(&number) {
+            self.report(&format!("replace {number}"), task.await.unwrap_or(Ok(())));
+            return;
+        }
+        let (client, output) = (client.clone(), self.output);
+        let replace = async move {
+            must_be_redundant(&client, &name, output).await?;
+            client.replace_node(&name).await?;
+            output.note(format!("{name} runs on its new disk, and repair makes its copies again"));
+            Ok(())
+        };
+        self.replacements.insert(number, tokio::spawn(replace));
+    }
+}

@@ -1,0 +1,126 @@
+//! `dfsctl serve`: all servers of one machine in the foreground, under the supervisor of [`crate::dev`]
+//! (docs/operations/one-machine.md).
+//!
+//! No disk is special, and nothing that counts lies outside them. Each has:
+//!
+//! ```text
+//! DIR/                    the data directory of its chunk server
+//!   metadata/
+//!     serve.json          the manifest: all disks, ports and servers' keys; the highest generation counts
+//!     ca.pem dfsctl.toml admin.key s3.env servers/     derived from it at each start, so not fsynced
+//!     recovery-kit/       master.key ca.pem ca.key, unless --kit names another folder
+//!     member/  backup/    the data directory of a metadata server, or a backup, on the disks that have one
+//! ```
+
+mod backup;
+mod certificate;
+mod credentials;
+mod disk;
+mod disk_set;
+mod endpoint;
+mod files;
+mod first_buckets;
+mod greeting;
+mod health;
+mod instance;
+mod kit;
+mod manifest;
+mod membership;
+mod network;
+mod processes;
+mod restore;
+mod root_key;
+mod start;
+mod upkeep;
+mod variables;
+
+use std::path::PathBuf;
+
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::cluster::token::OfferArgs;
+use crate::{CliError, Context};
+use endpoint::EndpointArgs;
+use first_buckets::FirstBuckets;
+use instance::Instance;
+use root_key::RootKey;
+
+const EXAMPLES: &str = "\
+Examples:
+  dfsctl serve data
+  dfsctl serve /mnt/a /mnt/b /mnt/c --host nas.example --kit /etc/dfs-kit
+  dfsctl serve --check
+  dfsctl serve /mnt/a /mnt/b --restore /mnt/b/metadata/backup";
+
+/// Run a storage server on this machine, with S3 and the web console
+///
+/// It stays in the foreground, restarts a server that dies, and stops at Ctrl-C or SIGTERM. With three or more disks any one
+/// may die. Give the folders in any order, and more of them later.
+#[derive(clap::Args, Debug)]
+#[command(after_help = format!("{}\n\n{EXAMPLES}", variables::HELP))]
+pub struct ServeArgs {
+    /// One folder for each disk: empty, or used by this command before
+    #[arg(value_name = "DIR", required_unless_present = "check")]
+    dirs: Vec<PathBuf>,
+    /// How clients and other machines reach this one. Machines can join only with it [env: DFS_SERVE_HOST]
+    #[arg(long, value_name = "[NAME=]HOST")]
+    host: Option<String>,
+    /// Keep the recovery kit, which has the master key, in this folder [env: DFS_SERVE_KIT] [default: on each disk]
+    #[arg(long, value_name = "DIR")]
+    kit: Option<PathBuf>,
+    #[command(flatten)]
+    endpoint: EndpointArgs,
+    /// Start nothing: exit with 0 if the running server is ready, else with 1
+    #[arg(long, conflicts_with = "restore")]
+    check: bool,
+    /// Restore the metadata from the backup in this folder after its disk was lost, and exit
+    #[arg(long, value_name = "BACKUP")]
+    restore: Option<PathBuf>,
+}
+
+/// Runs the command. It watches for signals itself.
+pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
+    if args.check {
+        return health::check(&args.dirs, context);
+    }
+    let watch = |kind| signal(kind).map_err(|error| CliError::io("watching for signals", error));
+    let (mut interrupt, mut terminate) = (watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?);
+    let hangup = watch(SignalKind::hangup())?;
+    let mut stop_signal = async || tokio::select! { _ = interrupt.recv() => {} _ = terminate.recv() => {} };
+
+    let host = args.host.or_else(|| variable("DFS_SERVE_HOST"));
+    let offer = host.map(|host| OfferArgs::default().offer(&host, &[], 0)).transpose()?;
+    let options = instance::Options {
+        endpoint: args.endpoint.resolve(offer.as_ref().map(|offer| offer.host.as_str()))?,
+        paths: disk::distinct_paths(&args.dirs)?,
+        kit: args.kit.or_else(|| variable("DFS_SERVE_KIT").map(PathBuf::from)),
+        restore: args.restore,
+        offer,
+    };
+    let (pair, buckets) = (RootKey::from_variables(context.output)?, FirstBuckets::from_variables()?);
+    let mut instance = Instance::open(&options, context.output).await?;
+
+    let work = Box::pin(async {
+        if let Some(backup) = &options.restore {
+            return instance.restore(backup, context).await;
+        }
+        instance.start(pair, buckets, context).await?;
+        instance.keep_up(hangup).await
+    });
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = stop_signal() => match options.restore {
+            Some(_) => Err(CliError::interrupted("interrupted; the same command goes on with the restore")),
+            None => Ok(()),
+        },
+    };
+    tokio::select! {
+        stopped = instance.stop() => outcome.and(stopped),
+        () = stop_signal() => Err(CliError::interrupted("interrupted again: the servers are killed")),
+    }
+}
+
+/// An empty one counts as unset, because Compose passes those on.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
+}

@@ -1,0 +1,176 @@
+//! The start: members, chunk servers, and last the gateway, so that a client's first request finds its key and its bucket.
+//!
+//! Each stage begins when the one before answers. A server that had to retry would wait for its own backoff.
+
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use dfs_client::Client;
+use dfs_client::v1::ServerRole;
+use dfs_types::NodeId;
+use dfsctl_kit::machine_config::ServeNote;
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep};
+use transport::{Dialer, Expect, Role, Tls};
+
+use super::files::{CA_PLACEHOLDER, ca_line};
+use super::first_buckets::FirstBuckets;
+use super::instance::Instance;
+use super::manifest::Phase;
+use super::root_key::{self, RootKey};
+use crate::{CliError, Context, Exit, text_file};
+
+/// After this time the start says what it waits for, or goes on without a server that it can spare.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Polls often at first, and less so the longer it takes.
+struct Poll(Instant);
+
+impl Poll {
+    fn begin() -> Self {
+        Self(Instant::now())
+    }
+
+    fn is_late(&self) -> bool {
+        self.0.elapsed() > PATIENCE
+    }
+
+    async fn wait(&self) {
+        sleep((self.0.elapsed() / 20).clamp(Duration::from_millis(4), Duration::from_secs(2))).await;
+    }
+}
+
+impl Instance {
+    pub async fn start(
+        &mut self,
+        pair: Option<RootKey>,
+        buckets: FirstBuckets,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        self.note = ServeNote::take();
+        self.leave_note();
+        let client = loop {
+            self.await_leader().await?;
+            match self.admin_client().await {
+                Err(error) if error.exit == Exit::Unavailable => self.report::<()>("leader", Err(error)),
+                client => break client?,
+            };
+        };
+        let is_new = self.manifest.phase == Phase::Founding;
+        if is_new {
+            self.manifest.phase = Phase::Running;
+            self.await_members(&client, true).await?;
+            self.save()?;
+            self.run_servers(ServerRole::Metadata)?;
+        } else if self.has_moved() {
+            self.await_members(&client, false).await?;
+        }
+        self.run_servers(ServerRole::Chunk)?;
+        self.install_issuer(&client).await?;
+        let home = self.home()?;
+        let s3_env = home.file("s3.env");
+        let access_key =
+            root_key::apply(pair, &client, &self.endpoint, &s3_env, &home.file("ca.pem"), self.output)
+                .await?;
+        self.manifest.s3_env =
+            text_file::read(&s3_env).unwrap_or_default().replace(&ca_line(home), CA_PLACEHOLDER);
+        let saved = self.save();
+        self.report("save", saved);
+
+        let poll = Poll::begin();
+        while !self.follow_nodes(&client).await.unwrap_or(false) && (is_new || !poll.is_late()) {
+            self.must_not_have_ended(ServerRole::Chunk, is_new)?;
+            poll.wait().await;
+        }
+        buckets.create(&client, self.output).await?;
+        self.run_servers(ServerRole::Gateway)?;
+        self.has_served = true;
+        let poll = Poll::begin();
+        while TcpStream::connect(own_address(self.endpoint.listen, self.endpoint.s3_port)).await.is_err() {
+            self.must_not_have_ended(ServerRole::Gateway, true)?;
+            poll.wait().await;
+        }
+        self.greet(&access_key, context)
+    }
+
+    fn has_moved(&self) -> bool {
+        let manifest = &self.manifest;
+        manifest.own_members().any(|(_, own)| {
+            manifest.members.get(&own.name).is_some_and(|old| *old != manifest.address(own.port))
+        })
+    }
+
+    /// A new cluster acknowledges no write before all its members vote.
+    async fn await_members(&mut self, client: &Client, is_new: bool) -> Result<(), CliError> {
+        let poll = Poll::begin();
+        loop {
+            match self.follow_members(client).await {
+                Ok(true) => return Ok(()),
+                _ if poll.is_late() && !is_new => return Ok(()),
+                outcome if poll.is_late() => drop(self.report("members", outcome)),
+                _ => {}
+            }
+            self.must_not_have_ended(ServerRole::Metadata, is_new)?;
+            poll.wait().await;
+        }
+    }
+
+    /// Starts the members. It waits without a limit: a disk may be mounted yet, and `dfsctl cluster recover` needs them running.
+    pub async fn await_leader(&mut self) -> Result<(), CliError> {
+        let dialer = Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
+        let poll = Poll::begin();
+        self.run_servers(ServerRole::Metadata)?;
+        if self.manifest.remote_members().next().is_some() {
+            return Ok(());
+        }
+        loop {
+            for (_, member) in self.manifest.own_members() {
+                let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
+                let address = own_address(self.listen_ip(), member.port).to_string();
+                if transport::probe(&dialer, &address, &expect, "/ready")
+                    .await
+                    .is_ok_and(|got| got.status == Some(200))
+                {
+                    return Ok(());
+                }
+            }
+            self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;
+            if poll.is_late() {
+                let hint =
+                    "they need most of their disks. If those are lost for good, see `dfsctl cluster recover`";
+                self.report::<()>(
+                    "leader",
+                    Err(CliError::failed("waiting for the metadata servers").with_hint(hint)),
+                );
+                if self.follow_disks().await {
+                    self.apply(&[ServerRole::Metadata])?;
+                }
+            }
+            poll.wait().await;
+        }
+    }
+
+    /// One server that ends may have a bad disk. If all do, a setting is wrong.
+    fn must_not_have_ended(&self, role: ServerRole, needs_all: bool) -> Result<(), CliError> {
+        let of_role = self.processes.values().filter(|process| process.role == role);
+        let endings: Vec<_> = of_role.map(|process| process.supervised.last_ending()).collect();
+        match endings.iter().flatten().next() {
+            Some(ending)
+                if needs_all || (endings.iter().all(Option::is_some) && !self.manifest.has_peers) =>
+            {
+                Err(CliError::failed(format!("the start failed: {ending}"))
+                    .with_hint("its own message is above"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn own_address(listen: IpAddr, port: u16) -> SocketAddr {
+    let ip = match listen {
+        IpAddr::V4(ip) if ip.is_unspecified() => std::net::Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => std::net::Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    SocketAddr::new(ip, port)
+}
