@@ -27,8 +27,8 @@ reset: ## delete the cluster's data, after asking (YES=1 answers)
 doctor: ## check what a build needs, install it if allowed
 	@scripts/doctor.sh
 
-build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/
-	@scripts/build.sh
+build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/ (QUICK=1: the quick build)
+	@scripts/build.sh $(if $(filter 1,$(QUICK)),--quick)
 
 dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb and their checksums into ./dist/ (IPFS=1: with the bridge)
 	@scripts/dist.sh
