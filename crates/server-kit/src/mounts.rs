@@ -1,42 +1,80 @@
 //! Finds out whether an empty data directory is only the place where a disk should be mounted. Formatted there, a node
 //! would fill the root file system, and its chunks would be hidden when the disk is mounted over them.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::ffi::OsStringExt as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use dfs_types::{DfsError, ErrorCode};
 
 const MOUNTINFO: &str = "/proc/self/mountinfo";
 /// Enough for the 100,000 mounts that Linux allows by default.
 const MAX_TABLE_BYTES: u64 = 64 << 20;
+/// As many as Linux follows in one path.
+const MAX_LINKS: u32 = 40;
+
+pub const FSTAB: &str = "/etc/fstab";
+/// Where systemd looks for mount units. Of two with one name the first counts.
+pub const UNIT_DIRS: [&str; 5] = [
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/run/systemd/generator",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+];
+
+/// A mount point of the system's configuration.
+#[derive(PartialEq, Eq, Debug)]
+pub struct ExpectedMount {
+    pub point: PathBuf,
+    /// The fstab or the mount unit.
+    pub named_in: PathBuf,
+}
 
 /// The mount point in `fstab`, at or above `data_dir`, on which nothing is mounted. Blocks on the disk.
 ///
 /// # Errors
 /// `node_conflict` if that cannot be found out, so that the node waits and says why.
 pub fn unmounted_above(data_dir: &Path, fstab: &Path) -> Result<Option<PathBuf>, DfsError> {
-    let unknown = |path: &Path, error: io::Error| {
+    let missing = missing_mount(data_dir, fstab, &[]).map_err(|error| {
         let message = format!(
-            "cannot tell whether the disk of the empty data directory is mounted ({}: {error}): if it is, start the \
-             server with --format-empty",
-            path.display()
+            "cannot tell whether the disk of the empty data directory is mounted ({error}): if it is, start the server with \
+             --format-empty"
         );
         DfsError::new(ErrorCode::NodeConflict, message)
-    };
+    })?;
+    Ok(missing.map(|mount| mount.point))
+}
+
+/// What `fstab` or a unit in `unit_dirs` expects at or above `dir`, and is not mounted. Neither `dir` nor the mount point need
+/// exist. Blocks on the disk.
+///
+/// # Errors
+/// If a table cannot be read. The error names it.
+pub fn missing_mount(dir: &Path, fstab: &Path, unit_dirs: &[&Path]) -> io::Result<Option<ExpectedMount>> {
+    let named =
+        |path: &Path, error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
     let entries = match read(fstab) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        entries => entries.map_err(|error| unknown(fstab, error))?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
+        entries => entries.map_err(|error| named(fstab, error))?,
     };
-    let data_dir = fs::canonicalize(data_dir).map_err(|error| unknown(data_dir, error))?;
-    let expected = mount_points_above(&data_dir, &entries);
+    let dir = follow_links(&std::path::absolute(dir)?);
+    let expected: Vec<ExpectedMount> = fstab_points(&entries)
+        .map(|point| ExpectedMount { point, named_in: fstab.to_owned() })
+        .chain(mount_units(unit_dirs))
+        // Swap has "none" or "swap" here. The root is always mounted, although a chroot does not list it.
+        .filter(|mount| mount.point.is_absolute() && mount.point.parent().is_some())
+        .map(|mount| ExpectedMount { point: follow_links(&mount.point), ..mount })
+        .filter(|mount| dir.starts_with(&mount.point))
+        .collect();
     if expected.is_empty() {
         return Ok(None);
     }
-    let mountinfo = read(Path::new(MOUNTINFO)).map_err(|error| unknown(Path::new(MOUNTINFO), error))?;
-    Ok(expected.into_iter().find(|point| !is_mounted(point, &mountinfo)))
+    let mountinfo = read(Path::new(MOUNTINFO)).map_err(|error| named(Path::new(MOUNTINFO), error))?;
+    Ok(expected.into_iter().find(|mount| !is_mounted(&mount.point, &mountinfo)))
 }
 
 /// `MAJOR:MINOR` of the file system that has `data_dir`, or its ZFS pool, whose datasets share their space. Blocks on the disk.
@@ -60,16 +98,42 @@ fn read(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn mount_points_above(data_dir: &Path, fstab: &str) -> Vec<PathBuf> {
+fn fstab_points(fstab: &str) -> impl Iterator<Item = PathBuf> {
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let points = entries.filter_map(|line| line.split_ascii_whitespace().nth(1)).map(unescape);
-    // Swap has "none" or "swap" here. The root is always mounted, although a chroot does not list it.
-    let points = points.filter(|point| point.is_absolute() && point.parent().is_some());
-    // mount(8) follows links. A path that does not exist is above nothing.
-    points
-        .filter_map(|point| fs::canonicalize(point).ok())
-        .filter(|point| data_dir.starts_with(point))
-        .collect()
+    entries.filter_map(|line| line.split_ascii_whitespace().nth(1)).map(unescape)
+}
+
+/// A unit's name is its mount point, so also one that only root may read counts.
+fn mount_units(unit_dirs: &[&Path]) -> impl Iterator<Item = ExpectedMount> {
+    // Distributions ship this one also where they do not use it.
+    let mut seen = BTreeSet::from([OsString::from("tmp.mount")]);
+    let entries = unit_dirs.iter().flat_map(fs::read_dir).flatten().flatten();
+    entries.filter(move |entry| seen.insert(entry.file_name())).filter_map(|entry| {
+        let escaped = format!("/{}", entry.file_name().to_str()?.strip_suffix(".mount")?.replace('-', "/"));
+        let is_masked = fs::metadata(entry.path()).is_ok_and(|unit| unit.len() == 0);
+        (!is_masked).then(|| ExpectedMount { point: unescape(&escaped), named_in: entry.path() })
+    })
+}
+
+/// Unlike `canonicalize`, it goes on where the path ends: what is on a disk that is not mounted does not exist.
+fn follow_links(path: &Path) -> PathBuf {
+    fn walk(resolved: &mut PathBuf, path: &Path, links: &mut u32) {
+        for part in path.components().filter(|part| *part != Component::CurDir) {
+            if part == Component::ParentDir {
+                resolved.pop();
+                continue;
+            }
+            resolved.push(part);
+            if let Some(target) = fs::read_link(&*resolved).ok().filter(|_| *links < MAX_LINKS) {
+                *links += 1;
+                resolved.pop();
+                walk(resolved, &target, links);
+            }
+        }
+    }
+    let mut resolved = PathBuf::new();
+    walk(&mut resolved, path, &mut 0);
+    resolved
 }
 
 /// A line of mountinfo, see proc(5).
@@ -114,14 +178,16 @@ fn is_mounted(point: &Path, mountinfo: &str) -> bool {
     })
 }
 
-/// Both tables write a space as `\040`.
+/// Both tables write a space as `\040`, and a unit's name as `\x20`.
 fn unescape(field: &str) -> PathBuf {
     let mut parts = field.split('\\');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
-        let octal = part.split_at_checked(3);
-        let octal = octal.and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 8).ok()?, rest)));
-        let (byte, rest) = octal.unwrap_or((b'\\', part));
+        let escape = part.split_at_checked(3).and_then(|(code, rest)| {
+            let (digits, radix) = code.strip_prefix('x').map_or((code, 8), |digits| (digits, 16));
+            Some((u8::from_str_radix(digits, radix).ok()?, rest))
+        });
+        let (byte, rest) = escape.unwrap_or((b'\\', part));
         bytes.push(byte);
         bytes.extend_from_slice(rest.as_bytes());
     }
@@ -158,6 +224,29 @@ mod tests {
         assert!(unmounted_above(&disk, &top).unwrap_err().message.contains("--format-empty"));
         fs::write(&fstab, "proc /proc proc defaults").unwrap();
         assert_eq!(unmounted_above(Path::new("/proc/self"), &fstab).unwrap(), None);
+    }
+
+    #[test]
+    fn a_mount_unit_counts_also_for_paths_that_do_not_exist() {
+        let [etc, usr] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (etc, usr, unit) = (etc.path(), usr.path(), r"absent-disk\x2d1.mount");
+        let link = |target: &str, name: &str| std::os::unix::fs::symlink(target, etc.join(name)).unwrap();
+        let missing = |dir: &str| missing_mount(&etc.join(dir), &etc.join("fstab"), &[etc, usr]).unwrap();
+        for name in [unit, "-.mount", "proc.mount"] {
+            fs::write(usr.join(name), "[Mount]").unwrap();
+        }
+        link("/absent/disk-1/dfs", "link");
+        link("loop", "loop");
+        for dir in ["/absent/disk-1/", "/absent/other/../disk-1/dfs", "link", "link/below"] {
+            let expected = ExpectedMount { point: "/absent/disk-1".into(), named_in: usr.join(unit) };
+            assert_eq!(missing(dir), Some(expected), "{dir}");
+        }
+        assert_eq!(
+            ["/absent", "/absent/disk-10", "/proc/self", "loop"].map(missing),
+            [None, None, None, None]
+        );
+        link("/dev/null", unit);
+        assert_eq!(missing("link"), None, "the unit is masked");
     }
 
     #[test]
