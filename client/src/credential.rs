@@ -13,7 +13,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use crate::awake::Deadline;
 use crate::dial::Dials;
 use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
-use crate::retry::{Backoff, LATE, Verdict, attempt_time, is_answer, judge};
+use crate::retry::{Backoff, LATE, Verdict, attempt_time, found_no_member, judge};
 use crate::servers::Servers;
 use crate::session::SessionFile;
 use crate::signed::Signed;
@@ -171,7 +171,7 @@ async fn try_servers(
                         return Err(from_status(&status));
                     }
                     Ok(Err(status)) => {
-                        is_silent = !is_answer(&status);
+                        is_silent = found_no_member(&status);
                         match judge(&status) {
                             Verdict::Final(error) => return Err(error),
                             Verdict::NotRun(error) | Verdict::Ambiguous(error) => error,

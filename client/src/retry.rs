@@ -60,8 +60,14 @@ pub(crate) enum Verdict {
 }
 
 /// Whether a server has given this status, and not the connection to it.
-pub(crate) fn is_answer(status: &Status) -> bool {
+fn is_answer(status: &Status) -> bool {
     status.metadata().get_bin(ERROR_TRAILER).is_some()
+}
+
+/// Whether the call has reached no member: no server, or one that has lost its data or was taken out. Such a server never finds
+/// the leader, however long one waits. Released servers tell that only in the message.
+pub(crate) fn found_no_member(status: &Status) -> bool {
+    !is_answer(status) || from_status(status).message.ends_with("part of no cluster yet")
 }
 
 /// Judges a status. If it has our trailer, it comes from a server that knows what it did. Otherwise the connection

@@ -24,7 +24,7 @@ use crate::dial::Dials;
 use crate::longest::Longest;
 use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
 use crate::read_batch::{ReadBatcher, Route};
-use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, is_answer, judge};
+use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, found_no_member, judge};
 use crate::servers::Servers;
 use crate::signed::Signed;
 use crate::watch::ChangeHints;
@@ -382,7 +382,7 @@ impl Rpc {
                 }
                 (false, Ok(answer.into_inner()))
             }
-            Ok(Err(status)) => (!is_answer(&status), Err(judge(&status))),
+            Ok(Err(status)) => (found_no_member(&status), Err(judge(&status))),
             Err(_) => (true, Err(Verdict::Ambiguous(DfsError::new(ErrorCode::Timeout, "no answer in time")))),
         };
         Ended { place, address, is_silent, outcome }

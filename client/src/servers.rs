@@ -2,7 +2,7 @@
 //!
 //! The configuration names some of them. Answers name the members of the metadata service, so a client finds the cluster
 //! also after all servers of its configuration were replaced, one by one. Members that the configuration does not name
-//! are asked only when those that it names are silent. They may be in a network that is not reached from here.
+//! are asked only when those that it names are silent or blank. They may be in a network that is not reached from here.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
@@ -125,7 +125,7 @@ impl Servers {
         self.seen.fetch_max(position, Ordering::Relaxed);
     }
 
-    /// A try found no server.
+    /// A try found no server, or one that is no member.
     pub fn silence(&self) {
         let configured = self.configured.len();
         if self.silences.fetch_add(1, Ordering::Relaxed) + 1 == MOST_SILENCES && self.count() > configured {

@@ -31,6 +31,14 @@ impl KnownServers {
         let mut lines = before.lines().map(str::to_owned);
         config.first_server = lines.next();
         config.members = lines.take(MOST_LINES - 1).collect();
+        // A recovery kit names the members of the day on which it was made. This machine's file follows them.
+        let local = Config::from_file(crate::machine_config::keyless_file()).ok();
+        let local = local.filter(|local| local.cluster_id == config.cluster_id);
+        for address in local.into_iter().flat_map(|local| local.metadata) {
+            if !config.members.contains(&address) {
+                config.members.push(address);
+            }
+        }
         Self { file, before }
     }
 
