@@ -47,11 +47,17 @@ impl Machine {
     }
 }
 
-/// The machine in a name that joining gives: `b` for `b-meta`, `b-gateway` and `b-disk2`.
+/// The machine in a name that joining gives: `b` for `b-meta`, `b-gateway`, `b-disk2` and `b-disk2-meta`.
 pub fn machine_of(server: &str) -> Option<&str> {
+    let server = disk_of_member(server).unwrap_or(server);
     let (machine, role) = server.rsplit_once('-')?;
     (!machine.is_empty() && (role == "meta" || role == "gateway" || disk_number(server).is_some()))
         .then_some(machine)
+}
+
+/// `b-disk2` for `b-disk2-meta`, one of the further members that a cluster of one machine has on its disks.
+pub fn disk_of_member(member: &str) -> Option<&str> {
+    member.strip_suffix("-meta").filter(|disk| disk_number(disk).is_some())
 }
 
 /// 2 for `b-disk2`.

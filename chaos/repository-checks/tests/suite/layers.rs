@@ -81,6 +81,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-types",
             "metadata-core",
             "metadata-raft",
+            "cluster-health",
             "metadata-server-rest",
             "metadata-server-service",
             "replica-manager",

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 use transport::{Authority, Dialer, Identity, PublicKey, Role, Tls, envelope};
 
-use crate::machine::installed::{InstalledServer, metadata_settings};
+use crate::machine::{growth, installed};
 use crate::pki::kit::MasterKeyFile;
 use crate::{CliError, Context, Exit, format};
 
@@ -47,8 +47,7 @@ struct Approval {
 }
 
 pub(super) async fn run(args: ApproveArgs, client: &Client, context: &Context) -> Result<(), CliError> {
-    let file =
-        args.master_key_file.or_else(|| InstalledServer::read(&metadata_settings()).ok()?.master_key_file);
+    let file = args.master_key_file.or_else(installed::master_key_file).or_else(|| beside_config(context));
     let file = file.ok_or_else(|| {
         CliError::usage("approving a join needs the master key, and this machine has no metadata server")
             .with_hint(
@@ -56,6 +55,13 @@ pub(super) async fn run(args: ApproveArgs, client: &Client, context: &Context) -
             )
     })?;
     approve(&args.fingerprints, &file, None, client, context).await
+}
+
+/// As in a recovery kit, and in the folder of `dfsctl serve`.
+fn beside_config(context: &Context) -> Option<PathBuf> {
+    let config = context.config_file().ok()?;
+    let files = ["master.key", "../authority/master.key"].map(|name| config.with_file_name(name));
+    files.into_iter().find(|file| file.exists())
 }
 
 /// With `root`, the certificates are signed here and not by the cluster.
@@ -101,6 +107,9 @@ pub(crate) async fn approve(
             lines.push(format::printable(&format!("the old keys of {names} are revoked")));
         }
         machines.push(json!({ "machine": offer.machine, "used_from": claim.address, "servers": servers }));
+    }
+    if approvals.iter().any(|approval| approval.claim.server(ServerRole::Metadata).is_some()) {
+        lines.extend(Box::pin(growth::settle(client, context)).await?);
     }
     lines.extend(crate::machine::offer::after_approval(client).await);
     lines.extend(super::restore_steps::ask_next(client).await.map(|next| format!("\n{next}")));

@@ -20,7 +20,9 @@ use serde_json::json;
 use super::content_report::{add_fields, integrity, losses_text};
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, format};
-pub(crate) use schedule::{DEFAULT_FOLDER, ScheduleCommand, run as run_schedule, set_up, withdraw};
+pub(crate) use schedule::{
+    DEFAULT_FOLDER, ScheduleCommand, follow_layout, run as run_schedule, set_up, withdraw,
+};
 
 /// Exactly what `dfsctl cluster init --restore` needs.
 const KEEP: &str = "To restore it with `dfsctl cluster init --restore BACKUP --kit DIR`, you also need the recovery kit: master.key, \
@@ -86,7 +88,7 @@ struct BackupJobArgs {
 /// A backup is complete also if its result cannot be printed.
 type Printed = Result<(), CliError>;
 
-pub async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
+pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
     match args.command {
         None => back_up_and_record(&args.dir.unwrap_or_default(), &args.job, context).await,
         // The same words name a backup into the folder `drill`, and a cron job that makes one must go on.

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use chunk_format::keys::random_secret;
-use cluster_health::machines::machines;
+use cluster_health::machines::{host_of, machines};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS};
@@ -15,8 +15,9 @@ use serde_json::json;
 use transport::{ChainSummary, Tls};
 
 use crate::join_token::JoinToken;
-use crate::machine::disks;
+use crate::machine::disk_layout::has_grown;
 use crate::machine::offer::{Predecessor, extend, removal_line};
+use crate::machine::{disks, growth};
 use crate::pki::split_address;
 use crate::{CliError, Context, Exit, format, table};
 
@@ -96,6 +97,10 @@ pub(crate) fn parse_role(text: &str) -> Result<ServerRole, String> {
     found.ok_or_else(|| "the roles are metadata-server, chunk-server and gateway".to_owned())
 }
 
+pub(crate) fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
 /// Host and port, also from a URL or in capitals.
 fn parse_host(text: &str) -> Result<(String, u16), CliError> {
     let plain = text.trim().to_ascii_lowercase();
@@ -171,7 +176,7 @@ impl CreatedToken {
 }
 
 /// The secret is drawn here, and the cluster gets its hash.
-pub async fn create(
+pub(crate) async fn create(
     client: &Client,
     root_pem: &str,
     offer: &v1::JoinOffer,
@@ -204,6 +209,7 @@ async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Res
         Some(typed) => Some(Predecessor::find(typed, &status, client).await?),
         None => None,
     };
+    let has_default_roles = args.roles.is_empty() && old.is_none();
     let roles = match (args.roles.is_empty(), &old) {
         (false, _) => args.roles,
         (true, Some(old)) => old.roles.clone(),
@@ -218,6 +224,19 @@ async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Res
     };
     offer.domain = args.domain.map_or(offer.domain, |domain| domain.trim().to_owned());
     let same = machines(&status).into_iter().find(|machine| machine.name == offer.machine);
+    if !is_loopback(&offer.host) && status.members.iter().all(|member| is_loopback(&host_of(&member.address)))
+    {
+        context.output.warning(format!(
+            "{} cannot join, because the metadata servers have only loopback addresses. Start `dfsctl serve` with --host, and \
+             make the token again",
+            offer.host
+        ));
+    } else if has_default_roles && same.is_none() && !has_grown(&status.members) {
+        context.output.warning(format!(
+            "this token is only for disks, and fewer than three machines have the metadata. To outlast the loss of a machine: {}",
+            growth::TOKEN_LINE
+        ));
+    }
     let replace = format!("to replace that machine, add `--replaces {}`", offer.machine);
     if same.as_ref().is_some_and(|machine| machine.is_down()) {
         context.output.warning(format!("this token adds to {}, which is down: {replace}", offer.machine));

@@ -18,7 +18,7 @@ struct DiskIdentity {
 }
 
 /// The node whose data directory this is. None if no cluster has registered it. `cluster` is None if it does not exist yet.
-pub(super) fn node_in(dir: &Path, cluster: Option<ClusterId>) -> Result<Option<NodeId>, CliError> {
+pub(crate) fn node_in(dir: &Path, cluster: Option<ClusterId>) -> Result<Option<NodeId>, CliError> {
     let file = dir.join("IDENTITY");
     let bytes = match std::fs::read(&file) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -35,8 +35,15 @@ pub(super) fn node_in(dir: &Path, cluster: Option<ClusterId>) -> Result<Option<N
         "{} is not empty: it has the chunks of node {node} of cluster {of}",
         dir.display()
     ));
-    Err(CliError { exit: Exit::Conflict, ..error }
-        .with_hint("nothing was changed. `dfsctl cluster init --restore` brings that cluster back from its backup, with this disk"))
+    let hint = match dir.join(super::disk_layout::FOLDER).exists() {
+        true => {
+            "nothing was changed. `dfsctl cluster init` with all disks of that machine and --kit brings that cluster back"
+        }
+        false => {
+            "nothing was changed. `dfsctl cluster init --restore` brings that cluster back from its backup, with this disk"
+        }
+    };
+    Err(CliError { exit: Exit::Conflict, ..error }.with_hint(hint))
 }
 
 /// For a directory that is refused as not empty, and that may have the only copy of something.

@@ -63,7 +63,7 @@ pub fn public_web_url(config: &Path, configured: &str) -> Option<String> {
 }
 
 /// `host` if a certificate with these names is good for it, or else the first of its names that is one host.
-fn covered_name<'a>(host: &'a str, names: &'a [String]) -> Option<&'a str> {
+pub(crate) fn covered_name<'a>(host: &'a str, names: &'a [String]) -> Option<&'a str> {
     let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}")).unwrap_or_default();
     if names.iter().any(|name| name.eq_ignore_ascii_case(host) || name.eq_ignore_ascii_case(&wildcard)) {
         return Some(host);

@@ -18,7 +18,7 @@ use super::join::{self, JoinArgs};
 use super::local::{LocalServer, needs_admin};
 use super::staging::StagedKeys;
 use super::system::{self, ServiceUser, systemctl};
-use super::{SETTINGS_DIR, disks, offer};
+use super::{SETTINGS_DIR, disk_layout, disk_members, disks, member_label, offer};
 use crate::cluster::token::{self, OfferArgs};
 use crate::interrupted::quoted;
 use crate::join_token::JoinToken;
@@ -179,8 +179,8 @@ async fn must_be_new_disk(dir: &Path, name: &str, on_root: bool) -> Result<(), C
             format!("mount the new, empty disk there first. `dfsctl node show {name}` shows its state"),
         ));
     }
-    // A server that has waited on the empty disk has left its lock.
-    disks::must_be_empty(dir, &["LOCK"])?;
+    // A server that has waited on the empty disk has left its lock. The metadata comes back before the chunks.
+    disks::must_be_empty(dir, &["LOCK", disk_layout::FOLDER])?;
     if !on_root
         && disks::is_on_root(dir)
         && system::output(Command::new("mountpoint").arg("-q").arg(dir)).await.is_err()
@@ -207,8 +207,26 @@ async fn replace(
     let hint = "mount the new disk, and make this directory on it if it is not the mount point";
     let dir = disks::resolve(&dir).map_err(|error| error.with_hint(hint))?;
     must_be_new_disk(&dir, name, on_root).await?;
+    let member = disk_members::member_on(&dir, servers);
+    if let Some(only) = member.filter(|member| server.settings.metadata == [member.address()])
+        && !member_label::has_state(&dir)
+    {
+        return Err(needs_restore(only, servers)?);
+    }
     let admin = server.admin(context).await?;
     context.set_interrupt_message("interrupted; the same command goes on");
+    if let Some(member) = member {
+        let client = admin.as_ref().ok_or_else(|| {
+            let error = CliError::failed(format!(
+                "the old disk also had {}, which only an administrator can add again",
+                member.name()
+            ));
+            CliError { exit: Exit::Denied, ..error }
+                .with_hint("name a dfsctl.toml with an admin key in --config")
+        })?;
+        disk_members::prepare_new_disk(member, user).await?;
+        disk_members::admit(member, client, context.output).await?;
+    }
     // It may still have files of the old disk open.
     systemctl(&["stop", unit]).await?;
     let old = match &admin {
@@ -231,6 +249,22 @@ async fn replace(
     context.output.result(&json!({ "node_id": name, "data_dir": dir }), || {
         format!("{name} runs on the new disk. Repair makes its copies again: `dfsctl cluster status` counts those that are left")
     })
+}
+
+fn needs_restore(member: &LocalServer, servers: &[LocalServer]) -> Result<CliError, CliError> {
+    let mut backups = servers.iter().filter_map(LocalServer::disk).map(|disk| disk_layout::backup_dir(&disk));
+    let backup = backups
+        .find(|dir| dir.exists())
+        .map_or("BACKUP".to_owned(), |dir| quoted(&dir.display().to_string()));
+    let hint = format!(
+        "if it still works, stop the servers and copy all of it to the new one. Otherwise restore the metadata first:\n\n  dfsctl \
+         cluster init {} --restore {backup} --kit KIT",
+        quoted(&own_machine(servers)?)
+    );
+    Ok(conflict(
+        format!("the old disk had {}, the only metadata server, so nothing was replaced", member.name()),
+        hint,
+    ))
 }
 
 async fn take_over(old: &v1::NodeInfo, client: &Client, unit: &str, output: Output) -> Result<(), CliError> {

@@ -5,6 +5,8 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use server_kit::mounts;
+
 use super::system::ServiceUser;
 use crate::{CliError, Exit};
 
@@ -18,6 +20,12 @@ fn refuse(dir: &Path, why: impl std::fmt::Display, hint: &str) -> CliError {
 /// The values of `--disk`. It is no plain list with a delimiter, because a directory may have a comma in its name.
 #[derive(Debug)]
 pub(super) struct DiskList(pub Vec<PathBuf>);
+
+impl DiskList {
+    pub fn resolve(&self) -> Result<Vec<PathBuf>, CliError> {
+        self.iter().map(|disk| resolve(disk)).collect()
+    }
+}
 
 impl std::ops::Deref for DiskList {
     type Target = [PathBuf];
@@ -100,8 +108,23 @@ pub(super) fn give_to(user: ServiceUser, dir: &Path) -> Result<(), CliError> {
         .map_err(|error| CliError::io(format!("giving {} to dfs", dir.display()), error))
 }
 
+/// Refuses a path at or below a mount point of fstab or of a mount unit on which nothing is mounted. It need not exist.
+pub(crate) fn must_be_mounted(dir: &Path) -> Result<(), CliError> {
+    let missing = mounts::missing_mount(dir, Path::new(mounts::FSTAB), &mounts::UNIT_DIRS.map(Path::new))
+        .map_err(|error| CliError::io(format!("finding out whether {} is mounted", dir.display()), error))?;
+    let Some(mount) = missing else { return Ok(()) };
+    let (point, named_in) = (mount.point.display(), mount.named_in.display());
+    let why = format!("is on a disk that is not mounted: {named_in} expects one at {point}");
+    Err(refuse(
+        dir,
+        why,
+        "nothing was written there. Mount the disk. If none belongs there any more, remove that entry or unit",
+    ))
+}
+
 /// The directory is not made: a missing one is usually a disk that is not mounted.
 pub(super) fn resolve(named: &Path) -> Result<PathBuf, CliError> {
+    must_be_mounted(named)?;
     let hint =
         "make a file system on the disk, mount it, and name the mount point or an empty directory in it";
     let dir = named.canonicalize().map_err(|error| CliError::io(named.display(), error).with_hint(hint))?;
@@ -163,7 +186,7 @@ pub(super) fn must_be_vacant(dir: &Path, taken: &[PathBuf]) -> Result<(), CliErr
     })
 }
 
-pub(super) fn must_be_empty(dir: &Path, except: &[&str]) -> Result<(), CliError> {
+pub(crate) fn must_be_empty(dir: &Path, except: &[&str]) -> Result<(), CliError> {
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         entries => entries.map_err(|error| CliError::io(dir.display(), error))?,

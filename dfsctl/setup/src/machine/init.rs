@@ -12,7 +12,7 @@ use super::install::{Installation, server_table};
 use super::plan::{MachineArgs, MachinePlan};
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, write_public};
-use super::{RECOVERY_KIT, admin, renew, restore};
+use super::{RECOVERY_KIT, admin, disk_members, growth, installed, renew, restore};
 use crate::cluster::token::{self, OfferArgs};
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, text_file};
@@ -22,6 +22,8 @@ const METADATA_SERVERS: usize = 3;
 
 const EXAMPLES: &str = "\
 Examples:
+  dfsctl cluster init a.example --disk /mnt/disk1,/mnt/disk2,/mnt/disk3
+  dfsctl cluster init a.example --disk /mnt/disk1,/mnt/disk2,/mnt/disk3 --kit recovery-kit
   dfsctl cluster init a.example b.example c.example --disk /mnt/disk1
   dfsctl cluster init a=10.0.0.1 b=10.0.0.2 c=10.0.0.3 --disk /mnt/disk1 --disk /mnt/disk2 --also s3.example
   dfsctl cluster init a.example b.example c.example --disk /mnt/disk1 --restore /mnt/backup/dfs --kit recovery-kit
@@ -31,6 +33,7 @@ Examples:
 ///
 /// The first three machines get a metadata server, a gateway, and a chunk server for each disk. Further ones get only chunk
 /// servers. With --restore it is the cluster of a backup, and disks that have its chunks are adopted.
+/// A machine that is named alone keeps the metadata on its disks, and comes back from them with --kit alone.
 /// After an interruption, the same command goes on. Needs root.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -63,10 +66,7 @@ impl InitArgs {
             }
             offers.push(offer);
         }
-        let is_loopback = |host: &str| {
-            host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
-        };
-        match offers.iter().find(|offer| offers.len() > 1 && is_loopback(&offer.host)) {
+        match offers.iter().find(|offer| offers.len() > 1 && token::is_loopback(&offer.host)) {
             Some(offer) => Err(CliError::usage(format!(
                 "other machines cannot reach {}: name an address on their network",
                 offer.host
@@ -76,9 +76,12 @@ impl InitArgs {
     }
 }
 
-pub async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
-    if let Some((backup, kit)) = args.restore.restore.clone().zip(args.restore.kit.clone()) {
-        return Box::pin(restore::run(args, &backup, &kit, context)).await;
+pub(crate) async fn run(mut args: InitArgs, context: &Context) -> Result<(), CliError> {
+    args.machine.is_alone = args.offers(&args.roles)?.len() == 1;
+    match (args.restore.restore.clone(), args.restore.kit.clone()) {
+        (Some(backup), Some(kit)) => return Box::pin(restore::run(args, &backup, &kit, context)).await,
+        (None, Some(kit)) => return Box::pin(restore::from_disks::run(args, &kit, context)).await,
+        (_, None) => {}
     }
     let roles = [&[ServerRole::Metadata], &args.roles[..]].concat();
     let offers = args.offers(&roles)?;
@@ -97,7 +100,8 @@ pub async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
     let (cluster, admin_key) = (kit.root.cluster(), kit.admin_key()?);
     let installation = certify(plan, own, &kit, metadata)?;
     installation.write(Some(&admin_key))?;
-    let servers = installation.start(context.output).await?;
+    // The others start when their settings name all members.
+    installation.start_roles(&[ServerRole::Metadata], context.output).await?;
     installation.end_founding()?;
 
     let root_pem = installation.root_pem.clone();
@@ -112,6 +116,10 @@ pub async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
     if status.issuer.is_none() {
         kit.install_issuer(&client, &status).await?;
     }
+    let disks = args.machine.disks.resolve()?;
+    let on_disks = Box::pin(disk_members::complete(&client, &disks, &staged, context.output)).await?;
+    let mut servers = installation.start(context.output).await?;
+    servers.extend(on_disks.added);
     let admin = admin::set_up(&client, "", cluster, &installation, context.output).await?;
     let mut tokens = Vec::new();
     for offer in others {
@@ -120,6 +128,7 @@ pub async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
     // Enrolls this machine's servers, and replaces the root's certificates by the issuing CA's.
     renew::after_setup(context.output).await;
     let backups = crate::cluster::backup::set_up(&client, &kit, context.output).await;
+    crate::cluster::backup::follow_layout(on_disks.layout.as_ref(), &client, context.output).await?;
     staged.finish()?;
 
     let value = json!({
@@ -133,14 +142,15 @@ pub async fn run(args: InitArgs, context: &Context) -> Result<(), CliError> {
     context.output.result(&value, || {
         let mut parts = vec![format!("Cluster {cluster} runs on this machine."), server_table(&servers)];
         parts.extend(tokens.iter().map(|token| token.instructions(&args.machine.disks)));
-        if offers.iter().map(|offer| offer.disks).sum::<u32>() < 3 {
-            parts.push("Buckets keep three copies, and there are fewer disks: `dfsctl bucket create NAME --copies N` keeps fewer.".to_owned());
-        }
+        parts.extend(on_disks.layout.map(|layout| layout.describe()));
         parts.push(backups);
+        parts.extend(others.is_empty().then(|| format!("For a second and a third machine: {}", growth::TOKEN_LINE)));
         parts.extend(admin.s3_env.iter().map(|file| format!("For S3 tools: . {}", file.display())));
         parts.push(format!(
             "Move {RECOVERY_KIT} off this machine, and keep two copies. It has the root CA's key, the master key\nand the first admin's \
-             key. Without the master key, no file and no backup can be read."
+             key. Without the master key, no file and no backup can be read. The servers have it only on\nthe system \
+             disk, as {}. For example:\n\n  scp -r {RECOVERY_KIT} USER@HOST: && rm -r {RECOVERY_KIT}",
+            installed::master_key_file().unwrap_or_default().display()
         ));
         parts.join("\n\n")
     })
@@ -152,10 +162,25 @@ pub(super) fn certify(
     kit: &RecoveryKit,
     metadata: Vec<String>,
 ) -> Result<Installation, CliError> {
-    let (mut certificates, mut disk) = (Vec::new(), 0);
-    for server in &plan.servers {
+    let mut disk = 0;
+    let names = plan.servers.iter().map(|server| {
         disk += u32::from(server.role == ServerRole::Chunk);
-        let name = NodeId::new(offer.server_name(server.role, disk))?;
+        offer.server_name(server.role, disk)
+    });
+    certify_as(names.collect(), plan, offer, kit, metadata)
+}
+
+/// `names`: one for each server of the plan.
+pub(super) fn certify_as(
+    names: Vec<String>,
+    plan: MachinePlan,
+    offer: &v1::JoinOffer,
+    kit: &RecoveryKit,
+    metadata: Vec<String>,
+) -> Result<Installation, CliError> {
+    let mut certificates = Vec::new();
+    for (server, name) in plan.servers.iter().zip(names) {
+        let name = NodeId::new(name)?;
         let identity = Identity::new(kit.root.cluster(), server.role.word().parse()?, name.clone());
         certificates.push((
             name,

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use cluster_health::machines::disk_of_member;
 use dfs_client::v1::{self, ServerRole};
 use dfs_proto::join::address;
 use dfs_types::NodeId;
@@ -14,6 +15,8 @@ use tokio::time::{Instant, sleep};
 use transport::{Dialer, Expect, Tls};
 use zeroize::Zeroizing;
 
+use super::disk_layout::disk_of;
+use super::member_label::MemberLabel;
 use super::plan::{MachinePlan, PlannedServer};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl, write_public};
 use super::{SETTINGS_DIR, installed};
@@ -41,19 +44,20 @@ pub(super) struct Installation {
 /// A server that runs, for the command's result.
 #[derive(Serialize)]
 pub(super) struct StartedServer {
-    role: &'static str,
-    id: String,
-    address: String,
-    unit: String,
-    settings: PathBuf,
+    pub role: &'static str,
+    pub id: String,
+    pub address: String,
+    pub unit: String,
+    pub settings: PathBuf,
 }
 
-fn key_dir(name: &NodeId) -> PathBuf {
+pub(super) fn key_dir(name: &NodeId) -> PathBuf {
     Path::new(SETTINGS_DIR).join(name.as_str())
 }
 
-fn settings_file(role: ServerRole, name: &NodeId) -> PathBuf {
-    let instance = if role == ServerRole::Chunk { format!("-{name}") } else { String::new() };
+pub(super) fn settings_file(role: ServerRole, name: &NodeId) -> PathBuf {
+    let is_instance = role == ServerRole::Chunk || disk_of_member(name.as_str()).is_some();
+    let instance = if is_instance { format!("-{name}") } else { String::new() };
     Path::new(SETTINGS_DIR).join(format!("{}{instance}.toml", role.word()))
 }
 
@@ -79,8 +83,8 @@ impl Installation {
         let user = self.plan.user;
         for (server, name, chain) in self.servers().filter(|(server, ..)| !server.is_installed) {
             let (dir, key) = (key_dir(name), Zeroizing::new(server.key.pem()));
-            Tls::server(self.root_pem.as_bytes(), chain.as_bytes(), key.as_bytes())?
-                .must_be(server.role.word().parse()?, name.as_str())?;
+            let tls = Tls::server(self.root_pem.as_bytes(), chain.as_bytes(), key.as_bytes())?;
+            tls.must_be(server.role.word().parse()?, name.as_str())?;
             let file = settings_file(server.role, name);
             if file.exists() {
                 return Err(CliError::failed(format!("{} exists already, for another key", file.display()))
@@ -98,8 +102,17 @@ impl Installation {
                     settings += &setting("admin_key_file", dir.join("admin.key").display().to_string());
                     settings += &setting("initial_members", vec![format!("{name}={own}")]);
                 }
+                if let Some(dir) = &server.data_dir
+                    && let Some(disk) = disk_of(dir)
+                {
+                    let address = address(&self.offer.host, server.ports[0].into());
+                    MemberLabel { cluster_id: tls.cluster().to_string(), name: name.to_string(), address }
+                        .write(disk, user)?;
+                    open_in_sandbox(&unit(server.role, name), dir)?;
+                }
             } else if let Some(disk) = &server.data_dir {
-                self.hand_over(disk, name)?;
+                super::disks::give_to(user, disk)?;
+                open_in_sandbox(&unit(server.role, name), disk)?;
             }
             write_public(&file, &settings)?;
         }
@@ -155,25 +168,14 @@ impl Installation {
         text
     }
 
-    /// Gives a disk to the service user, and opens it in the unit's sandbox.
-    fn hand_over(&self, disk: &Path, name: &NodeId) -> Result<(), CliError> {
-        super::disks::give_to(self.plan.user, disk)?;
-        let path = disk.display();
-        let drop_ins = PathBuf::from(format!("/etc/systemd/system/{}.d", unit(ServerRole::Chunk, name)));
-        make_dir(&drop_ins, 0o755)?;
-        let text = format!(
-            "[Unit]\nRequiresMountsFor=\"{path}\"\n\n[Service]\nEnvironment=\"DFS_DATA_DIR={path}\"\nReadWritePaths=\nReadWritePaths=\"{path}\"\n"
-        );
-        write_public(&drop_ins.join("disk.conf"), &text)
-    }
-
     fn warn_of_disks(&self, output: Output) -> Result<(), CliError> {
         let chunk_servers = self.plan.servers.iter().filter(|server| server.role == ServerRole::Chunk);
         let new: Vec<PathBuf> = chunk_servers.filter_map(|server| server.data_dir.clone()).collect();
         let old: Vec<PathBuf> = installed::settings_files()?
             .iter()
-            .filter(|file| **file != installed::metadata_settings())
-            .filter_map(|file| installed::InstalledServer::read(file).ok()?.data_dir)
+            .filter_map(|file| {
+                installed::InstalledServer::read(file).ok().filter(|old| !old.is_member())?.data_dir
+            })
             .filter(|dir| !new.contains(dir))
             .collect();
         for warning in super::disks::warnings(&new, &old) {
@@ -185,15 +187,24 @@ impl Installation {
     /// Enables every unit before it waits for any, so that a slow server leaves no other one stopped.
     pub async fn start(&self, output: Output) -> Result<Vec<StartedServer>, CliError> {
         self.warn_of_disks(output)?;
+        self.start_roles(&ServerRole::ALL, output).await
+    }
+
+    pub async fn start_roles(
+        &self,
+        roles: &[ServerRole],
+        output: Output,
+    ) -> Result<Vec<StartedServer>, CliError> {
+        let servers = || self.servers().filter(|(server, ..)| roles.contains(&server.role));
         systemctl(&["daemon-reload"]).await?;
-        let units: Vec<_> = self.servers().map(|(server, name, _)| unit(server.role, name)).collect();
+        let units: Vec<_> = servers().map(|(server, name, _)| unit(server.role, name)).collect();
         let enable = ["enable", "--now", RENEWAL_TIMER].into_iter().chain(units.iter().map(String::as_str));
         systemctl(&enable.collect::<Vec<_>>()).await.map_err(|error| {
             error.with_hint("`journalctl -u 'dfs-*'` has the cause; then give the same command again")
         })?;
         let dialer = Dialer::new(Tls::client(self.root_pem.as_bytes(), None)?);
         let mut started = Vec::new();
-        for ((server, name, _), unit) in self.servers().zip(units) {
+        for ((server, name, _), unit) in servers().zip(units) {
             output.note(format!("waiting for {name} to be ready"));
             let at = |port: Option<&u16>| address(&self.offer.host, port.copied().unwrap_or_default().into());
             let expect = Expect::server(server.role.word().parse()?, name.clone());
@@ -215,6 +226,16 @@ impl Installation {
         }
         Ok(started)
     }
+}
+
+/// The unit may write there, and runs only while that disk is mounted.
+fn open_in_sandbox(unit: &str, data_dir: &Path) -> Result<(), CliError> {
+    let (path, drop_ins) = (data_dir.display(), PathBuf::from(format!("/etc/systemd/system/{unit}.d")));
+    make_dir(&drop_ins, 0o755)?;
+    let text = format!(
+        "[Unit]\nRequiresMountsFor=\"{path}\"\n\n[Service]\nEnvironment=\"DFS_DATA_DIR={path}\"\nReadWritePaths=\nReadWritePaths=\"{path}\"\n"
+    );
+    write_public(&drop_ins.join("disk.conf"), &text)
 }
 
 async fn await_ready(dialer: &Dialer, address: &str, expect: &Expect) -> Result<(), String> {

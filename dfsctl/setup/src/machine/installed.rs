@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_health::machines::disk_of_member;
 use serde::Deserialize;
 
 use super::SETTINGS_DIR;
@@ -36,6 +37,16 @@ impl InstalledServer {
         Ok(Self { file: file.to_owned(), unit: unit_of(file).unwrap_or_default(), ..read })
     }
 
+    /// Whether it is a metadata server.
+    pub(super) fn is_member(&self) -> bool {
+        self.unit.starts_with("dfs-metadata-server")
+    }
+
+    /// The data disk on which this metadata server keeps its state.
+    pub(super) fn member_disk(&self) -> Option<&Path> {
+        self.data_dir.as_deref().filter(|_| self.is_member()).and_then(super::disk_layout::disk_of)
+    }
+
     /// Where it reaches a metadata server. A metadata server reaches itself.
     pub fn metadata_addresses(&self) -> Vec<String> {
         match self.metadata.is_empty() {
@@ -55,14 +66,20 @@ pub(crate) fn metadata_settings() -> PathBuf {
     Path::new(SETTINGS_DIR).join("metadata-server.toml")
 }
 
-/// That of the metadata server first, because the others depend on it.
+/// Of one of this machine's metadata servers.
+pub(crate) fn master_key_file() -> Option<PathBuf> {
+    settings_files().ok()?.iter().find_map(|file| InstalledServer::read(file).ok()?.master_key_file)
+}
+
+/// Those of metadata servers first, because the others depend on them.
 pub(super) fn settings_files() -> Result<Vec<PathBuf>, CliError> {
     let listed =
         std::fs::read_dir(SETTINGS_DIR).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut files: Vec<PathBuf> =
         listed.map_err(|error| CliError::io(format!("reading {SETTINGS_DIR}"), error))?;
     files.retain(|file| unit_of(file).is_some());
-    files.sort_by_key(|file| (*file != metadata_settings(), file.clone()));
+    let is_member = |file: &Path| unit_of(file).is_some_and(|unit| unit.starts_with("dfs-metadata-server"));
+    files.sort_by_key(|file| (!is_member(file), *file != metadata_settings(), file.clone()));
     Ok(files)
 }
 
@@ -71,6 +88,9 @@ pub(super) fn unit_of(settings: &Path) -> Option<String> {
         program @ ("metadata-server" | "chunk-server" | "gateway" | "ipfs-bridge") => {
             Some(format!("dfs-{program}.service"))
         }
-        other => Some(format!("dfs-chunk-server@{}.service", other.strip_prefix("chunk-server-")?)),
+        other => match other.strip_prefix("metadata-server-") {
+            Some(name) => disk_of_member(name).map(|_| format!("dfs-metadata-server@{name}.service")),
+            None => Some(format!("dfs-chunk-server@{}.service", other.strip_prefix("chunk-server-")?)),
+        },
     }
 }

@@ -24,7 +24,7 @@ use super::install::{Installation, server_table};
 use super::plan::{MachineArgs, MachinePlan};
 use super::staging::StagedKeys;
 use super::system::ServiceUser;
-use super::{adoption, renew};
+use super::{adoption, disk_members, renew};
 use crate::cluster::token::parse_role;
 use crate::join_token::{JoinToken, MAX_TEXT_BYTES};
 use crate::{CliError, Context, Output, text_file};
@@ -76,12 +76,15 @@ pub async fn run(args: JoinArgs, context: &Context) -> Result<(), CliError> {
     };
     let installation = enroll(&token, plan, &staged.envelope_key()?, ask, context.output).await?;
     installation.write(None)?;
-    let servers = installation.start(context.output).await?;
+    let mut servers = installation.start(context.output).await?;
+    let on_disks = Box::pin(disk_members::after_join(&staged, context)).await?;
+    servers.extend(on_disks.added);
     renew::after_setup(context.output).await;
     staged.finish()?;
     let value = json!({ "cluster_id": token.cluster.to_string(), "servers": servers });
     context.output.result(&value, || {
-        format!("This machine has joined cluster {}.\n\n{}", token.cluster, server_table(&servers))
+        let layout = on_disks.layout.map(|layout| format!("\n\n{}", layout.describe())).unwrap_or_default();
+        format!("This machine has joined cluster {}.\n\n{}{layout}", token.cluster, server_table(&servers))
     })
 }
 

@@ -12,6 +12,7 @@ use super::backup_timer::LocalSchedule;
 use super::enrollment::EnrollmentCaller;
 use super::install::MANAGED_MARK;
 use super::local::{LocalServer, needs_admin};
+use super::member_label::MemberLabel;
 use super::removal_plan::{RemovalPlan, server_of};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
 use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, leave_checks, remove, renew};
@@ -52,6 +53,7 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
     let is_leaving =
         |server: &&LocalServer| named.is_empty() || named.iter().any(|name| name == server.name());
     let leaving: Vec<&LocalServer> = all.iter().filter(is_leaving).collect();
+    leave_checks::must_leave_no_member_behind(&leaving, &all)?;
     let mut admin = None;
     if !args.force {
         let clusters: Vec<_> =
@@ -118,6 +120,15 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
         }
         text
     })
+}
+
+/// For a member that the cluster has just removed.
+pub(super) async fn take_off(server: &LocalServer) -> Result<(), CliError> {
+    let all = LocalServer::all()?;
+    let others = all.iter().filter(|other| other.name() != server.name());
+    systemctl(&["disable", "--now", &server.settings.unit]).await?;
+    uninstall(server, None, &leave_checks::files_of(others.map(|other| &other.settings)))?;
+    systemctl(&["daemon-reload"]).await
 }
 
 /// Gateways and bridges that were set up by hand may share theirs.
@@ -257,6 +268,10 @@ fn uninstall(
     former: Option<&Path>,
     in_use: &[PathBuf],
 ) -> Result<Vec<PathBuf>, CliError> {
+    if let Some(disk) = server.settings.member_disk().filter(|_| former.is_none()) {
+        // It fails on a dead disk.
+        drop(MemberLabel::remove(disk));
+    }
     let keys = Path::new(SETTINGS_DIR).join(server.name());
     let drop_ins = PathBuf::from(format!("/etc/systemd/system/{}.d", server.settings.unit));
     let mut paths = vec![drop_ins.join("disk.conf"), server.settings.file.clone()];

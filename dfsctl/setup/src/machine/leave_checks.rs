@@ -7,6 +7,7 @@ use dfs_client::v1::{self, ServerRole};
 use dfs_types::ClusterId;
 
 use super::installed::InstalledServer;
+use super::local::LocalServer;
 use super::removal_plan::refusal;
 use crate::{CliError, format};
 
@@ -20,6 +21,26 @@ pub(super) fn must_be_of_one_cluster(servers: &[(&str, ClusterId)]) -> Result<()
         "these servers are of several clusters".to_owned(),
         format!("name those of one: {}", each.join(", ")),
     ))
+}
+
+/// A disk whose chunk server has left is taken for free, and pulled or wiped.
+pub(super) fn must_leave_no_member_behind(
+    leaving: &[&LocalServer],
+    all: &[LocalServer],
+) -> Result<(), CliError> {
+    for disk in leaving.iter().filter_map(|server| server.disk()) {
+        if let Some(member) = super::disk_members::member_on(&disk, all).map(LocalServer::name)
+            && leaving.iter().all(|server| server.name() != member)
+        {
+            return Err(refusal(
+                format!("{} also has the metadata of {member}", disk.display()),
+                format!(
+                    "name {member} too. If it is the only member, first add disks or machines until there are three"
+                ),
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A server that was moved or cloned leaves its settings behind. `unit_state`: the `ActiveState` of its unit here.

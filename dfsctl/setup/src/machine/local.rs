@@ -40,6 +40,11 @@ impl LocalServer {
         self.identity.id.as_str()
     }
 
+    /// Empty if its settings advertise none.
+    pub fn address(&self) -> &str {
+        self.settings.advertise.as_deref().unwrap_or_default()
+    }
+
     /// Of a chunk server. Without the setting, its unit names the directory.
     pub fn disk(&self) -> Option<PathBuf> {
         let of_unit = || self.settings.unit.contains('@').then(|| Path::new("/srv/dfs").join(self.name()));

@@ -4,6 +4,7 @@
 //! ```text
 //! /etc/dfs/
 //!   metadata-server.toml  gateway.toml  chunk-server-NAME.toml     each written last, when its server is complete
+//!   metadata-server-NAME.toml      of a further member on a disk, while the cluster is one machine
 //!   NAME/          ca.pem cert.pem key.pem, and master.key         root's; the group dfs reads
 //!   setup/ID/      the keys of a set-up that is under way, so that the same command goes on after an interruption
 //!   dfsctl.toml    the cluster, without a key                      every user reads it
@@ -16,27 +17,33 @@ pub(crate) mod backup_timer;
 pub mod client_config;
 pub mod command;
 pub mod disk_command;
+pub(crate) mod disk_layout;
 pub(crate) mod disks;
 pub(crate) mod enrollment;
+pub(crate) mod growth;
 pub mod init;
 pub mod installed;
 pub mod join;
 pub mod leave;
+pub(crate) mod member_list;
 pub mod offer;
 pub mod renew;
 pub mod restart;
 
 mod admin;
-mod adoption;
+pub(crate) mod adoption;
+mod disk_members;
 mod install;
 mod leave_checks;
 mod local;
+mod member_label;
 mod network;
 mod plan;
 mod removal_plan;
 mod remove;
 mod restore;
 mod select;
+mod self_join;
 mod staging;
 mod stop;
 mod system;

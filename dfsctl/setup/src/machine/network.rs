@@ -56,8 +56,12 @@ impl PortAllocator {
     }
 
     pub fn take_for_chunk_server(&mut self) -> Result<u16, CliError> {
-        let free = (FIRST_CHUNK_PORT..FIRST_CHUNK_PORT + 1000).find(|port| self.try_take(*port));
-        free.ok_or_else(|| CliError::failed(format!("none of 1000 ports from {FIRST_CHUNK_PORT} on is free")))
+        self.take_from(FIRST_CHUNK_PORT)
+    }
+
+    pub fn take_from(&mut self, first: u16) -> Result<u16, CliError> {
+        let free = (first..first.saturating_add(1000)).find(|port| self.try_take(*port));
+        free.ok_or_else(|| CliError::failed(format!("none of 1000 ports from {first} on is free")))
     }
 
     /// Calls itself at `host`. That catches a join line in the wrong terminal before its token is spent.

@@ -9,7 +9,9 @@ use dfs_proto::join::MAX_DISKS;
 use dfs_types::ClusterId;
 use transport::{Certificate, ServerKey};
 
+use super::disk_layout::{self, DiskLayout};
 use super::installed::{self, InstalledServer};
+use super::member_label::MemberLabel;
 use super::network::PortAllocator;
 use super::staging::StagedKeys;
 use super::system::ServiceUser;
@@ -26,6 +28,9 @@ pub(super) struct MachineArgs {
     /// The gateway's port for browsers and share links
     #[arg(long, value_name = "PORT", default_value_t = 9001)]
     web_port: u16,
+    /// No other machine is named, so the metadata goes onto the disks.
+    #[arg(skip)]
+    pub is_alone: bool,
 }
 
 pub(super) struct PlannedServer {
@@ -67,11 +72,14 @@ impl MachineArgs {
                 "one command takes at most {MAX_DISKS} disks: add the others with a second token"
             )));
         }
-        let mut wanted = vec![(ServerRole::Metadata, Some(METADATA_DIR.into())), (ServerRole::Gateway, None)];
+        let disks = self.disks.resolve()?;
+        let metadata_dir = match DiskLayout::of(&disks).members.first() {
+            Some(disk) if self.is_alone => disk_layout::member_dir(disk),
+            _ => METADATA_DIR.into(),
+        };
+        let mut wanted = vec![(ServerRole::Metadata, Some(metadata_dir)), (ServerRole::Gateway, None)];
         wanted.retain(|(role, _)| roles.contains(role));
-        for disk in self.disks.iter() {
-            wanted.push((ServerRole::Chunk, Some(disks::resolve(disk)?)));
-        }
+        wanted.extend(disks.into_iter().map(|disk| (ServerRole::Chunk, Some(disk))));
         Ok(wanted)
     }
 
@@ -88,8 +96,11 @@ impl MachineArgs {
         let mut allocator =
             PortAllocator::new(&offer.host, present.iter().flat_map(|(server, _)| server.ports()).collect())
                 .await?;
-        let mut dirs: Vec<PathBuf> =
-            present.iter().filter_map(|(server, _)| server.data_dir.clone()).collect();
+        let mut dirs: Vec<PathBuf> = present
+            .iter()
+            .filter(|(server, _)| server.member_disk().is_none())
+            .filter_map(|(server, _)| server.data_dir.clone())
+            .collect();
         let mut servers: Vec<PlannedServer> = Vec::new();
         for (role, data_dir) in self.wanted(roles)? {
             let number = servers.iter().filter(|server| server.role == role).count();
@@ -108,18 +119,14 @@ impl MachineArgs {
                 }
                 None => {
                     must_be_first(role)?;
-                    if let Some(dir) = &data_dir {
-                        if role == ServerRole::Chunk {
-                            adopts = super::adoption::node_in(dir, cluster)?;
-                        }
-                        match adopts {
-                            Some(_) => disks::must_not_overlap(dir, &dirs)?,
-                            None => disks::must_be_vacant(dir, &dirs)?,
-                        }
-                        if role == ServerRole::Chunk {
+                    match &data_dir {
+                        Some(dir) if role == ServerRole::Chunk => {
+                            adopts = check_disk(dir, cluster, &dirs)?;
                             disks::must_be_reachable(dir, user)?;
+                            dirs.push(dir.clone());
                         }
-                        dirs.push(dir.clone());
+                        Some(dir) => check_metadata_dir(dir, cluster, &mut dirs)?,
+                        None => {}
                     }
                     self.ports(role, offer, &mut allocator)?
                 }
@@ -160,6 +167,42 @@ impl MachineArgs {
             ServerRole::Chunk | ServerRole::Unspecified => vec![allocator.take_for_chunk_server()?],
         })
     }
+}
+
+/// Returns the node whose chunks it has.
+fn check_disk(
+    dir: &Path,
+    cluster: Option<ClusterId>,
+    taken: &[PathBuf],
+) -> Result<Option<dfs_types::NodeId>, CliError> {
+    let adopts = super::adoption::node_in(dir, cluster)?;
+    disks::must_not_overlap(dir, taken)?;
+    let is_own = |label: MemberLabel| cluster.is_some_and(|own| own.to_string() == label.cluster_id);
+    match adopts {
+        Some(_) => {}
+        // An earlier run has begun with the metadata server.
+        None if MemberLabel::read(dir)?.is_some_and(is_own) => {
+            disks::must_be_empty(dir, &[disk_layout::FOLDER])?
+        }
+        None => disks::must_be_vacant(dir, &[])?,
+    }
+    Ok(adopts)
+}
+
+fn check_metadata_dir(
+    dir: &Path,
+    cluster: Option<ClusterId>,
+    taken: &mut Vec<PathBuf>,
+) -> Result<(), CliError> {
+    // Also if the new state goes elsewhere: what is here may be the only one of these disks.
+    disks::must_be_mounted(Path::new(METADATA_DIR))?;
+    disks::must_be_vacant(Path::new(METADATA_DIR), taken)?;
+    taken.push(METADATA_DIR.into());
+    if let Some(disk) = disk_layout::disk_of(dir) {
+        super::adoption::node_in(disk, cluster)?;
+        disks::must_be_vacant(dir, &[])?;
+    }
+    Ok(())
 }
 
 /// The servers that this machine has. All must be of this cluster.

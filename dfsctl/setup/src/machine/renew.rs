@@ -15,10 +15,9 @@ use transport::ca::root_of_key;
 use transport::{Certificate, ChainSummary, ServerKey, Tls};
 
 use super::enrollment::EnrollmentCaller;
-use super::install::{MANAGED_MARK, metadata_setting};
-use super::installed::{self, InstalledServer, METADATA_UNIT};
+use super::installed::{self, InstalledServer};
 use super::system::{self, systemctl, write_public};
-use super::{RECOVERY_KIT, SETTINGS_DIR, admin, client_config};
+use super::{RECOVERY_KIT, SETTINGS_DIR, admin, client_config, member_list};
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Output, format, text_file};
 
@@ -109,13 +108,13 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
     // The cluster takes the report for the certificate in use.
     finish_reload(server).await?;
     let (root, chain) = (text_file::read(&server.ca)?, text_file::read(&server.cert)?);
-    if server.unit == METADATA_UNIT && check_chain(server, &chain).is_err() {
+    if server.is_member() && check_chain(server, &chain).is_err() {
         install_chain(server, &sign_locally(server, &chain).await?).await?;
         return Ok(true);
     }
     let mut caller = EnrollmentCaller::new(&root, server.metadata_addresses())?;
     let response = caller.renew(&request(server, &chain)?).await?;
-    follow_members(&server.file, &response.metadata)?;
+    member_list::follow_in_server(&server.file, &response.metadata)?;
     if installed::settings_files()?.first() == Some(&server.file) {
         client_config::write(&client_config::keyless_file(), server, &response.metadata)?;
     }
@@ -126,12 +125,13 @@ async fn renew(server: &InstalledServer) -> Result<bool, CliError> {
         super::backup_timer::follow_root(&root, &renewed)?;
         replace_and_reload(server, &server.ca, &renewed).await?;
     }
-    if response.chain_pem.is_empty() {
-        return Ok(false);
+    let is_renewed = !response.chain_pem.is_empty();
+    if is_renewed {
+        install_chain(server, &response.chain_pem).await?;
+        caller.renew(&request(server, &response.chain_pem)?).await?;
     }
-    install_chain(server, &response.chain_pem).await?;
-    caller.renew(&request(server, &response.chain_pem)?).await?;
-    Ok(true)
+    member_list::follow_in_clients(Certificate::read(chain.as_bytes())?.0.cluster, &response.metadata)?;
+    Ok(is_renewed)
 }
 
 /// The members, and those that open join tokens expect. Release 0.9 tells them to no other call without an API key.
@@ -211,15 +211,6 @@ fn renewed_root(trusted: &str, offered: &str) -> Option<String> {
     (old.expires_unix_ms < ChainSummary::read(&new).ok()?.expires_unix_ms).then_some(new)
 }
 
-/// So that a server still finds the cluster at a start after all its first members were replaced.
-fn follow_members(settings: &Path, addresses: &[String]) -> Result<(), CliError> {
-    let (old, line) = (text_file::read(settings)?, metadata_setting(addresses));
-    let is_managed = |line: &str| line.starts_with("metadata = [") && line.trim_end().ends_with(MANAGED_MARK);
-    let new: String =
-        old.split_inclusive('\n').map(|old| if is_managed(old) { &line } else { old }).collect();
-    if addresses.is_empty() || new == *old { Ok(()) } else { write_public(settings, &new) }
-}
-
 #[cfg(test)]
 mod tests {
     use dfs_types::{Clock, ClusterId, MonotonicMillis};
@@ -250,20 +241,6 @@ mod tests {
         for extra in ["", &forged, &for_openssl, other.cert_pem()] {
             assert_eq!(renewed_root(root.cert_pem(), extra), None);
             assert_eq!(renewed_root(root.cert_pem(), &format!("{renewed}{extra}")).as_ref(), Some(&renewed));
-        }
-    }
-
-    #[test]
-    fn only_the_marked_line_follows_the_members() {
-        let tmp = tempfile::tempdir().unwrap();
-        let file = tmp.path().join("gateway.toml");
-        let managed =
-            |host: &str| format!("# mine\r\n{}region = \"x\"", metadata_setting(&[host.to_owned()]));
-        let by_hand = "metadata = [\"a:1\"]\n".to_owned();
-        for (before, after) in [(managed("a:1"), managed("b:1")), (by_hand.clone(), by_hand)] {
-            std::fs::write(&file, before).unwrap();
-            follow_members(&file, &["b:1".to_owned()]).unwrap();
-            assert_eq!(std::fs::read_to_string(&file).unwrap(), after);
         }
     }
 }

@@ -15,7 +15,7 @@ use transport::ca::root_of_key;
 use zeroize::Zeroizing;
 
 use super::kit::RecoveryKit;
-use crate::machine::installed::{InstalledServer, metadata_settings};
+use crate::machine::{installed, member_list};
 use crate::{CliError, Context, Exit, private_file, text_file};
 
 /// Check that a recovery kit opens the cluster, and tell the cluster so
@@ -28,7 +28,7 @@ use crate::{CliError, Context, Exit, private_file, text_file};
 pub(super) struct CheckKitArgs {
     /// The recovery kit, or the folder of `dfsctl pki init`
     dir: PathBuf,
-    /// Add the master keys that the kit lacks. It keeps its old ones, which older backups need
+    /// Add the master keys that the kit lacks, and the members' addresses. It keeps its old keys, which older backups need
     #[arg(long)]
     update: bool,
     /// Where --update takes them from [default: the file of this machine's metadata server]
@@ -41,8 +41,12 @@ pub(super) async fn run(args: CheckKitArgs, context: &Context) -> Result<(), Cli
     let mut added = Vec::new();
     if args.update {
         trusted_root(&kit, &client)?;
-        let source = args.master_key_file.or_else(local_master_key_file);
+        let source = args.master_key_file.or_else(installed::master_key_file);
         added = add_keys(&kit.master_key_file(), source.as_deref(), &needed_keys(&client).await?.0)?;
+        let config = args.dir.join("client/dfsctl.toml");
+        if config.exists() {
+            member_list::follow(&config, &client.enrollment().await?.members)?;
+        }
     }
     let recorded = confirm(&kit, &client).await?;
     context.output.result(
@@ -94,10 +98,6 @@ pub async fn confirm(kit: &RecoveryKit, client: &Client) -> Result<bool, CliErro
         client.record_kit(&record).await?;
     }
     Ok(is_recorded)
-}
-
-pub(crate) fn local_master_key_file() -> Option<PathBuf> {
-    InstalledServer::read(&metadata_settings()).ok()?.master_key_file
 }
 
 fn denied(message: String) -> CliError {

@@ -12,8 +12,8 @@ use serde_json::json;
 use super::super::content_report::{add_fields, integrity};
 use super::record::{full_target, parse_name, records};
 use crate::machine::backup_timer::LocalSchedule;
+use crate::machine::installed;
 use crate::pki::kit::RecoveryKit;
-use crate::pki::kit_check::local_master_key_file;
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, format, text_file};
 
@@ -119,7 +119,7 @@ pub(super) async fn run(args: &DrillArgs, context: &Context) -> Result<(), CliEr
     let target = path.to_string_lossy();
     let kit = args.kit.as_deref().map(RecoveryKit::open_keys).transpose()?;
     let key_file = kit.as_ref().map(RecoveryKit::master_key_file).or_else(|| args.master_key_file.clone());
-    let key_file = key_file.or_else(local_master_key_file).ok_or_else(|| {
+    let key_file = key_file.or_else(installed::master_key_file).ok_or_else(|| {
         CliError::usage("a drill needs the master key, and none was found on this machine")
             .with_hint("name it with --kit DIR or --master-key-file FILE")
     })?;

@@ -13,6 +13,7 @@ use super::record::{self, parse_name, parse_period, records};
 use super::target::{mount_point, try_bucket, try_folder};
 use super::{BackupJobArgs, KEEP};
 use crate::machine::backup_timer::{LocalSchedule, S3Files, calendar, require_systemd};
+use crate::machine::disk_layout::{BACKUP_PERIOD_MS, DiskLayout, backup_dir};
 use crate::pki::kit::RecoveryKit;
 use crate::pki::kit_check;
 use crate::s3_flags::S3Flags;
@@ -20,6 +21,8 @@ use crate::{CliError, Context, Exit, Output, format};
 
 /// Where `dfsctl cluster init` has the metadata backed up.
 pub(crate) const DEFAULT_FOLDER: &str = "/var/backups/dfs";
+/// The schedule of a cluster of one machine with two disks.
+const SECOND_DISK: &str = "second-disk";
 const DAY_MS: u64 = 86_400_000;
 
 const ADD_EXAMPLES: &str = "\
@@ -74,6 +77,12 @@ pub struct AddArgs {
     s3: S3Flags,
 }
 
+impl AddArgs {
+    fn of_folder(target: PathBuf, every: u64, name: Option<String>) -> Self {
+        Self { target, content: false, every, name, keep_last: None, s3: S3Flags::default() }
+    }
+}
+
 pub async fn run(command: ScheduleCommand, context: &Context) -> Result<(), CliError> {
     match command {
         ScheduleCommand::Add(args) => add(&args, context).await,
@@ -92,14 +101,7 @@ pub(crate) async fn set_up(client: &Client, kit: &RecoveryKit, output: Output) -
             error.message
         ));
     }
-    let args = AddArgs {
-        target: DEFAULT_FOLDER.into(),
-        content: false,
-        every: DAY_MS,
-        name: None,
-        keep_last: None,
-        s3: S3Flags::default(),
-    };
+    let args = AddArgs::of_folder(DEFAULT_FOLDER.into(), DAY_MS, None);
     // It may be the backup from which this cluster is being restored.
     let has_backup = BackupFolder::whole(&args.target).is_ok();
     match install(&args, client, output).await {
@@ -117,6 +119,27 @@ pub(crate) async fn set_up(client: &Client, kit: &RecoveryKit, output: Output) -
             "No backup is scheduled: dfsctl cluster backup-schedule add FOLDER".to_owned()
         }
     }
+}
+
+/// Schedules the backup to the second of two disks, and ends it when three disks have the metadata itself.
+pub(crate) async fn follow_layout(
+    layout: Option<&DiskLayout>,
+    client: &Client,
+    output: Output,
+) -> Result<(), CliError> {
+    let Some(layout) = layout else { return Ok(()) };
+    if let Some(disk) = &layout.backup {
+        let args = AddArgs::of_folder(backup_dir(disk), BACKUP_PERIOD_MS, Some(SECOND_DISK.to_owned()));
+        let has_backup = BackupFolder::whole(&args.target).is_ok();
+        let schedule = install(&args, client, output).await?;
+        if !has_backup {
+            schedule.start(true).await?;
+        }
+    } else if let Some(schedule) = LocalSchedule::read(SECOND_DISK)?.filter(|_| layout.members.len() > 1) {
+        schedule.uninstall().await?;
+        withdraw(client, &schedule, output).await?;
+    }
+    Ok(())
 }
 
 async fn add(args: &AddArgs, context: &Context) -> Result<(), CliError> {

@@ -30,7 +30,7 @@ Examples:
 /// Restart this machine's servers, each when that is safe, and wait until they are ready
 ///
 /// Run it on every machine after an upgrade, first on those with a metadata server. If several machines run it at once, they
-/// take turns. It needs root, and no API key.
+/// take turns. On the only machine of a cluster it interrupts the service. It needs root, and no API key.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct RestartArgs {
@@ -49,7 +49,7 @@ pub(crate) struct RestartArgs {
 const ACCEPTABLE: [&str; 5] =
     ["stop_loses_quorum", "stop_loses_chunks", "stop_blocks_writes", "stop_last_gateway", "stop_not_known"];
 
-pub async fn run(args: RestartArgs, context: &Context) -> Result<(), CliError> {
+pub(crate) async fn run(args: RestartArgs, context: &Context) -> Result<(), CliError> {
     system::must_be_root()?;
     let (mut running, mut stopped) = (Vec::new(), Vec::new());
     for file in installed::settings_files()? {
@@ -78,6 +78,12 @@ pub async fn run(args: RestartArgs, context: &Context) -> Result<(), CliError> {
         true => None,
         false => Some(SafetyCheck::new(first, &running, args.accept, context)?),
     };
+    if let Some(safety) = &mut check
+        && safety.is_only_machine().await
+    {
+        context.output.warning("this is the cluster's only machine, so the restart interrupts the service");
+        check = None;
+    }
     let (limit, mut restarted) = (Duration::from_millis(args.wait), Vec::new());
     for server in &running {
         let outcome = restart_safely(server, check.as_mut(), limit, context.output).await;

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cluster_health::machines::machines;
 use dfs_client::v1;
 use dfs_types::{Clock as _, ClusterId, SystemClock};
 use tokio::time::{Instant, sleep, timeout};
@@ -16,6 +17,7 @@ use transport::{Role, Tls};
 
 use super::members::{MemberCaller, MemberProbe};
 use super::units::ServerUnit;
+use crate::machine::local::LocalServer;
 use crate::machine::renew;
 use crate::{CliError, Context, text_file};
 
@@ -49,6 +51,19 @@ impl<'a> SafetyCheck<'a> {
         let cluster = tls.cluster();
         let members = MemberCaller::new(tls, addresses);
         Ok(Self { members, caller, cluster, accepted, context, warned: BTreeSet::new() })
+    }
+
+    /// Whether no other machine could serve meanwhile. False if the cluster does not tell.
+    pub async fn is_only_machine(&mut self) -> bool {
+        let probes = self.members.probe().await;
+        let (Ok(Some(status)), Ok(local)) = (self.status(&probes).await, LocalServer::all()) else {
+            return false;
+        };
+        let mut servers = machines(&status).into_iter().flat_map(|machine| machine.servers);
+        servers.all(|server| {
+            local.iter().any(|own| own.name() == server.name)
+                || (server.role == v1::ServerRole::Gateway && !server.is_up)
+        })
     }
 
     /// Takes the leases and checks. The error says why `server` may not stop now.

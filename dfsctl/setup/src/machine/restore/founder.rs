@@ -93,16 +93,15 @@ pub(super) struct Founder {
     server: InstalledServer,
     pub name: NodeId,
     pub address: String,
-    pub certificate: Certificate,
 }
 
 impl Founder {
     /// `address` counts if its settings advertise none.
     pub fn installed(address: &str) -> Result<Self, CliError> {
         let server = InstalledServer::read(&metadata_settings())?;
-        let (identity, certificate) = Certificate::read(text_file::read(&server.cert)?.as_bytes())?;
+        let (identity, _) = Certificate::read(text_file::read(&server.cert)?.as_bytes())?;
         let address = server.advertise.clone().unwrap_or_else(|| address.to_owned());
-        Ok(Self { server, name: identity.id, address, certificate })
+        Ok(Self { server, name: identity.id, address })
     }
 
     /// Starts a server that was here before as it is, so that it can say whether it has data.

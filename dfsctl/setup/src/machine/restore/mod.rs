@@ -4,6 +4,7 @@
 
 mod access;
 mod founder;
+pub(super) mod from_disks;
 mod own_servers;
 mod source;
 
@@ -18,10 +19,11 @@ use zeroize::Zeroizing;
 
 use super::init::{InitArgs, certify};
 use super::install::{Installation, server_table};
+use super::local::LocalServer;
 use super::plan::MachinePlan;
-use super::renew;
 use super::staging::StagedKeys;
-use super::system::{self, ServiceUser, write_public};
+use super::system::{ServiceUser, write_public};
+use super::{disk_members, renew, self_join};
 use crate::cluster::{self, restore_steps, token};
 use crate::pki::kit::RecoveryKit;
 use crate::pki::split_address;
@@ -38,8 +40,9 @@ pub(super) struct RestoreOptions {
     /// Bring a cluster back from this backup: a folder, or s3://BUCKET[/PREFIX] of a content backup
     #[arg(long, value_name = "BACKUP", requires = "kit", help_heading = "Restore")]
     pub restore: Option<PathBuf>,
-    /// The recovery kit of that cluster, or a folder with master.key, ca.pem and ca.key
-    #[arg(long, value_name = "DIR", requires = "restore", help_heading = "Restore")]
+    /// The recovery kit of that cluster, or a folder with master.key, ca.pem and ca.key. Without --restore, a machine that has lost
+    /// its system disk goes on with the metadata on its data disks
+    #[arg(long, value_name = "DIR", help_heading = "Restore")]
     pub kit: Option<PathBuf>,
     /// The snapshot of a content backup [default: the newest]
     #[arg(long, value_name = "NAME", requires = "restore", help_heading = "Restore")]
@@ -66,7 +69,8 @@ pub(super) async fn run(
     let source = Source::open(backup, &args.restore, context).await?;
     source.must_open_with(&kit)?;
     let (cluster, root_pem, output) = (kit.root.cluster(), kit.root.cert_pem(), context.output);
-    source.warn_of_newer_backup(output);
+    source.warn_of_newer_backup(&args.machine.disks, output);
+    from_disks::must_have_no_member(&args.machine.disks.resolve()?)?;
     let (staged, suggested_disks) = (StagedKeys::open("restore")?, args.machine.disks.to_vec());
     own_servers::leave_out_survivors(&mut args.machine, &mut roles, &staged)?;
     let mut plan = args.machine.plan(user, &staged, Some(cluster), &offers[0], &roles).await?;
@@ -93,6 +97,7 @@ pub(super) async fn run(
                     let message = format!("this machine is {}, and not {own_address}", survivor.address);
                     return Err(CliError::usage(message).with_hint("name it first"));
                 }
+                from_disks::prepare_replaced_disks(user).await?;
                 survivor.wake(&kit, &dialer).await?;
                 asked.push(survivor.address);
             }
@@ -117,16 +122,22 @@ pub(super) async fn run(
     if enrollment.issuer.is_none() {
         output.warning("the cluster had no issuing CA, and gets one, with which it signs joins and renewals");
     }
-    prepare_certificates(&client, &enrollment, &kit, &founder).await?;
+    prepare_certificates(&client, &enrollment, &kit, |server| server.identity.id == founder.name).await?;
     offers.iter_mut().for_each(|offer| inherit(offer, &status.nodes, &enrollment.servers));
     let mut servers = first.start(output).await?;
     let installation = if plan.servers.is_empty() {
         Installation { plan, certificates: Vec::new(), master_key: Zeroizing::default(), ..first }
     } else {
-        let joined = own_servers::join(plan, &offers[0], &client, &kit, &staged, output).await?;
+        let joined =
+            self_join::join(plan, &offers[0], &client, &kit.master_key_file(), &staged, output).await?;
         Installation { metadata, ..joined }
     };
     installation.write(None)?;
+    let on_disks = match args.machine.is_alone {
+        true => disk_members::complete(&client, &args.machine.disks.resolve()?, &staged, output).await?,
+        false => disk_members::DiskMembers::default(),
+    };
+    servers.extend(on_disks.added);
     servers.extend(installation.start(output).await?);
     let admin = access::set_up_admin(&client, cluster, &installation, context).await?;
 
@@ -148,6 +159,7 @@ pub(super) async fn run(
         restore_steps::note_chunks_command(&recovery, &line)?;
     }
     let backups = cluster::backup::set_up(&client, &kit, output).await;
+    cluster::backup::follow_layout(on_disks.layout.as_ref(), &client, output).await?;
     staged.finish()?;
 
     let value = json!({
@@ -170,6 +182,7 @@ pub(super) async fn run(
         )];
         parts.extend((!servers.is_empty()).then(|| server_table(&servers)));
         parts.extend(added.iter().map(|name| format!("{name} still ran, and is a member again. Its machine needs no join.")));
+        parts.extend(on_disks.layout.map(|layout| layout.describe()));
         parts.push(backups);
         parts.extend(tokens.iter().map(|token| token.instructions(&suggested_disks)));
         parts.extend(restore_steps::next(&status, &enrollment));
@@ -195,7 +208,7 @@ async fn restore_once(
             others.retain(|other| other.name != founder.name);
             founder::must_all_be_blank(&others)?;
             context.output.note(format!("restoring the metadata of {}", source.label()));
-            system::remove_file(&staged.dir().join(own_servers::TOKEN_FILE))?;
+            self_join::forget_tokens(staged)?;
             write_public(&sent, &source.label())?;
             return source.restore_into(client, founder.name.as_str(), context).await;
         }
@@ -221,21 +234,23 @@ async fn restore_once(
     }
 }
 
-/// After this, the cluster signs joins and renews the founder's certificate.
+/// After this, the cluster signs joins and renews the certificates of the servers that `has_new_key`.
 async fn prepare_certificates(
     client: &Client,
     enrollment: &v1::EnrollmentStatus,
     kit: &RecoveryKit,
-    founder: &Founder,
+    has_new_key: impl Fn(&LocalServer) -> bool,
 ) -> Result<(), CliError> {
     let soon = enrollment.now.unwrap_or_default().unix_ms + MIN_ISSUER_LIFE_MS;
     if enrollment.issuer.as_ref().is_none_or(|issuer| issuer.expires_unix_ms < soon) {
         kit.install_issuer(client, enrollment).await?;
     }
-    let own = founder.certificate.fingerprint.to_vec();
-    let lost =
-        enrollment.servers.iter().find(|old| old.name == founder.name.as_str() && old.fingerprint != own);
-    if let Some(lost) = lost {
+    let local = LocalServer::all()?;
+    let is_lost = |old: &&v1::EnrolledServer| {
+        let new = local.iter().find(|new| new.name() == old.name && has_new_key(new));
+        new.is_some_and(|new| old.fingerprint != new.certificate.fingerprint.to_vec())
+    };
+    for lost in enrollment.servers.iter().filter(is_lost) {
         let server = format!("{}/{}", lost.role().word(), lost.name);
         let certificate =
             v1::ServerCertificate { fingerprint: lost.fingerprint.clone(), server, expires_unix_ms: 0 };

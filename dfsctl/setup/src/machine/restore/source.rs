@@ -1,6 +1,7 @@
 //! The backup of a `cluster init --restore`. It is read and compared with the kit before the machine is changed.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use chunk_format::keys::Masters;
 use dfs_client::Client;
@@ -13,6 +14,8 @@ use transport::ChainSummary;
 use super::RestoreOptions;
 use crate::cluster::backup::DEFAULT_FOLDER;
 use crate::cluster::restore::fill_founder;
+use crate::machine::backup_timer::LocalSchedule;
+use crate::machine::disk_layout::backup_dir;
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, Output, format, text_file};
 
@@ -45,15 +48,20 @@ impl<'a> Source<'a> {
         format::printable(&format!("{} (position {})", self.backup.taken, self.backup.position))
     }
 
-    /// The daily backup of this machine may have outlived the metadata.
-    pub fn warn_of_newer_backup(&self, output: Output) {
-        let Ok((_, local)) = BackupFolder::whole(Path::new(DEFAULT_FOLDER)) else { return };
-        if local.cluster_id == self.backup.cluster_id && local.position > self.backup.position {
-            output.warning(format::printable(&format!(
-                "{DEFAULT_FOLDER} has a newer backup of the metadata, that of {}. Once the recovery has ended, the daily backup \
-                 replaces it",
-                local.taken
-            )));
+    /// The scheduled backups of this machine may have outlived the metadata.
+    pub fn warn_of_newer_backup(&self, disks: &[PathBuf], output: Output) {
+        let scheduled = LocalSchedule::all().into_iter().map(|schedule| PathBuf::from(schedule.target));
+        let on_disks = disks.iter().map(|disk| backup_dir(disk));
+        for folder in scheduled.chain(on_disks).chain([DEFAULT_FOLDER.into()]).collect::<BTreeSet<_>>() {
+            let Ok((_, local)) = BackupFolder::whole(&folder) else { continue };
+            if local.cluster_id == self.backup.cluster_id && local.position > self.backup.position {
+                output.warning(format::printable(&format!(
+                    "{} has a newer backup of the metadata, that of {}. Once the recovery has ended, the next scheduled \
+                     backup replaces it",
+                    folder.display(),
+                    local.taken
+                )));
+            }
         }
     }
 
