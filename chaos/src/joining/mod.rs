@@ -3,6 +3,7 @@
 mod backups;
 mod leaving;
 mod offline;
+pub mod one_machine;
 mod refusals;
 mod renewal;
 mod restart;

@@ -18,3 +18,27 @@ pub const INIT_RESTORE: Scenario = Scenario {
     run: |context| joining::restoring::restore(context.seed),
     ..Scenario::DEFAULT
 };
+
+pub const ONE_MACHINE_GROWS: Scenario = Scenario {
+    name: "one-machine-grows",
+    about: "One disk, of `cluster init` and of `serve`, becomes three machines in five commands, and no put fails. Commands work \
+            while the first member is blank. The first machine is destroyed, and no file is lost.",
+    run: |_| joining::one_machine::growing::run(),
+    ..Scenario::DEFAULT
+};
+
+pub const INIT_TWO_DISKS: Scenario = Scenario {
+    name: "init-two-disks",
+    about: "One machine formats no disk that is not mounted, and restarts at once. It comes back after the loss of its system, and \
+            of the disk with the metadata. A third disk gives it three members.",
+    run: |_| joining::one_machine::disks::two(),
+    ..Scenario::DEFAULT
+};
+
+pub const INIT_THREE_DISKS: Scenario = Scenario {
+    name: "init-three-disks",
+    about: "One machine under load loses each of its three disks, and then all but the disks and the kit. It grows to three \
+            machines with a member each, and is destroyed. No acknowledged file is lost.",
+    run: |_| joining::one_machine::disks::three(),
+    ..Scenario::DEFAULT
+};

@@ -39,6 +39,7 @@ mod greedy_user;
 mod growth;
 mod http_clients;
 mod identical;
+mod idle;
 mod import;
 mod index;
 mod interrupted;
@@ -85,13 +86,16 @@ mod released;
 mod request_costs;
 mod rest;
 mod restore_gaps;
+mod resumed;
 mod rolled_back;
 mod rolling;
 mod rot;
 mod s3;
 mod s3_tools;
 mod sdk;
+mod serve_access;
 mod secrecy;
+mod serve;
 mod share_links;
 mod shared_buckets;
 mod slow_clients;
@@ -124,8 +128,12 @@ impl Context {
             getrandom::fill(&mut raw).expect("the kernel's random number generator failed");
             u64::from_be_bytes(raw) % 1_000_000
         };
-        let given = || std::env::var("CHAOS_SEED").ok().and_then(|text| text.parse().ok());
-        Self { seed: seed.or_else(given).unwrap_or_else(drawn) }
+        Self { seed: Self::fixed_seed(seed).unwrap_or_else(drawn) }
+    }
+
+    /// The given seed, or `CHAOS_SEED`.
+    pub fn fixed_seed(seed: Option<u64>) -> Option<u64> {
+        seed.or_else(|| std::env::var("CHAOS_SEED").ok()?.parse().ok())
     }
 }
 
@@ -171,8 +179,10 @@ pub const SCENARIOS: &[Scenario] = &[
     containers::COMPOSE_WALK,
     containers::HELM_WALK,
     containers::KUBERNETES_WALK,
+    containers::SERVE_IMAGE,
     interrupted::INTERRUPTED_SCENARIO,
     interrupted::INTERRUPTED_WALKS,
+    resumed::RESUMED_SUITE,
     ipfs_browser::IPFS_BROWSER,
     ipfs_gateway::IPFS_GATEWAY,
     ipfs_helia::IPFS_HELIA,
@@ -199,6 +209,9 @@ pub const SCENARIOS: &[Scenario] = &[
     packages::PACKAGES,
     join::JOIN,
     join::INIT_RESTORE,
+    join::INIT_TWO_DISKS,
+    join::INIT_THREE_DISKS,
+    join::ONE_MACHINE_GROWS,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,
@@ -237,6 +250,7 @@ pub const SCENARIOS: &[Scenario] = &[
     syncs::CRASH_AT_EACH_SYNC,
     clocks::CLOCK_JUMPS,
     copies::COPIES_CHANGED,
+    idle::IDLE_DISK,
     late::LATE_DELETE_TICKETS,
     login::LOGIN,
     sso::SSO_CHECKS,
@@ -300,6 +314,8 @@ pub const SCENARIOS: &[Scenario] = &[
     margins::ADMITTED_ROT,
     margins::ROTTEN_MARGIN,
     printed::PRINTED_COMMANDS,
+    serve::SUPERVISION,
+    serve::DISKS,
     tutorial::TUTORIAL,
     prove::PROVE,
     prove_evm::PROVE_EVM,
@@ -314,6 +330,8 @@ pub const SCENARIOS: &[Scenario] = &[
     s3_tools::DELTA_LAKE,
     sdk::EXAMPLES,
     sdk::PYTHON_CLIENT,
+    serve_access::SERVE_KEYS,
+    serve_access::SERVE_PROXIES,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,
     shared_buckets::EDIT_LEVEL,
