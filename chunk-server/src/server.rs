@@ -32,6 +32,7 @@ use crate::node::metadata_servers::MetadataServers;
 use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::node::scrub_state::ScrubStatus;
+use crate::node::seen_position::SeenPosition;
 use crate::node::workers::NodeWorkers;
 use crate::peers::Peers;
 use crate::probes::EchoService;
@@ -104,6 +105,7 @@ pub struct ChunkServer {
     health: Health,
     shutdown: Shutdown,
     workers: Workers,
+    seen: SeenPosition,
     stop_workers: tokio_util::sync::DropGuard,
     serving: JoinHandle<()>,
     socket: Option<JoinHandle<()>>,
@@ -189,7 +191,9 @@ impl ChunkServer {
         };
         let keeping = tokio::spawn(keeper.run());
 
+        let seen = SeenPosition::load(data_dir.clone(), pool.clone());
         let membership = Membership {
+            seen: seen.clone(),
             node: node.clone(),
             tls,
             peers,
@@ -210,7 +214,19 @@ impl ChunkServer {
         let stop_workers = membership.workers.stop_on_drop();
         let workers = start_workers(membership, setup.pace);
         tracing::info!(%address, %incarnation, "serving");
-        Ok(Self { address, node, health, shutdown, workers, stop_workers, serving, socket, metrics, keeping })
+        Ok(Self {
+            address,
+            node,
+            health,
+            shutdown,
+            workers,
+            stop_workers,
+            serving,
+            socket,
+            metrics,
+            keeping,
+            seen,
+        })
     }
 
     /// The address in use, with the port the system picked.
@@ -231,7 +247,8 @@ impl ChunkServer {
     /// # Errors
     /// If the server ends because the store could not be opened.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { node, shutdown, workers, stop_workers, serving, socket, metrics, keeping, .. } = self;
+        let Self { node, shutdown, workers, stop_workers, serving, socket, metrics, keeping, seen, .. } =
+            self;
         if serving.await.is_err() {
             // Its panic is in the log already.
             shutdown.trigger();
@@ -244,8 +261,9 @@ impl ChunkServer {
             metrics.abort();
         }
         workers.finish(Instant::now() + WORKERS_DEADLINE).await;
+        seen.flush().await;
         let kept = keeping.await.unwrap_or_else(|_| Err(failed("keeping the store panicked: see the log")));
-        drop((workers, stop_workers));
+        drop((workers, stop_workers, seen));
         // Closing may block on the disk.
         let closed = tokio::task::spawn_blocking(move || drop(node)).await;
         closed.map_err(|_| failed("closing the store panicked: see the log"))?;
@@ -297,7 +315,7 @@ fn router(
         .merge(admission::for_role(Role::ChunkServer, echo))
         .merge(health.routes())
         .merge(http::metrics_for_servers())
-        .merge(http::reflection_for_servers(SERVICES)?)
+        .merge(http::reflection_for_servers(SERVICES))
         .layer(from_fn_with_state(refusals, admission::count_refusals))
         .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
         .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))

@@ -40,7 +40,7 @@ async fn lead(world: World, term: u64) {
     };
     let manager = ReplicaManager::new(settings, seam);
     manager.begin_leading(term).expect("rows decode");
-    let workers = Workers::new(Default::default());
+    let workers = Workers::drifting(Default::default());
     manager.start_workers(term, &workers);
     world.with(|state| {
         state.announce(format!("the leader of term {term} begins"));

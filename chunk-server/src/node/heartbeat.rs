@@ -33,7 +33,8 @@ use crate::telemetry;
 
 /// If a busy disk takes longer than this to say its usage, the heartbeat has the last known one.
 const USAGE_DEADLINE: Duration = Duration::from_millis(500);
-/// Between heartbeats of a node whose store is still being opened.
+/// Between heartbeats of a node whose store is still being opened. A small store opens at once, so the pause
+/// doubles up to this.
 const WHILE_OPENING: Duration = Duration::from_millis(100);
 /// The health component that waits until the leader knows this node and the room it has.
 pub const REGISTRATION: &str = "registration";
@@ -83,6 +84,7 @@ pub struct Heartbeats {
     usage: Usage,
     disk_state: DiskState,
     interval: Duration,
+    opening_pause: Duration,
     /// What was logged since the cluster last took a call. It is not logged every second.
     logged: BTreeSet<String>,
     /// The last probe that the leader has asked for.
@@ -101,6 +103,7 @@ impl Heartbeats {
             usage: Usage::default(),
             disk_state: DiskState::Unspecified,
             interval: Duration::from_millis(NODE_HEARTBEAT_MS),
+            opening_pause: WHILE_OPENING / 32,
             logged: BTreeSet::new(),
             probing: None,
         }
@@ -339,7 +342,8 @@ impl Heartbeats {
         }
         // The node is ready when it can be given chunks: the leader knows the room on its opened store now.
         if rebuilding {
-            return Ok(WHILE_OPENING);
+            self.opening_pause = WHILE_OPENING.min(self.opening_pause * 2);
+            return Ok(self.opening_pause);
         }
         self.membership.health.ready(REGISTRATION);
         if answer.interval_ms > 0 {

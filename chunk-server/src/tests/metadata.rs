@@ -207,6 +207,7 @@ impl Cluster for FakeMetadata {
             paused_workers,
             founding_id: vec![0xf0; 16].into(),
             probe: None,
+            idle_since: 0,
         }))
     }
 }

@@ -23,8 +23,10 @@ const UNIT_BYTES: u64 = 4 * MIB;
 const WHILE_BUSY: Duration = Duration::from_secs(1);
 /// No disk notices this rate, so one that holds little is read more often than its period asks.
 const MIN_BYTES_PER_SEC: u64 = MIB;
-/// A restart repeats at most so much of a pass.
-const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// A restart repeats what was read since the last save. The interval doubles from one save to the next, so a server that
+/// restarts often makes progress, and one that stays up hardly writes.
+const FIRST_SAVE_INTERVAL: Duration = Duration::from_secs(10);
+const LONGEST_SAVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Realms that are compared when the origin is chosen, and the keys looked at in each.
 const ORIGIN_REALMS: usize = 1024;
 const ORIGIN_SAMPLE: usize = 16;
@@ -38,6 +40,7 @@ pub struct Scrubber {
     /// The last attempt to save the state, and whether it failed.
     saved_at: Option<MonotonicMillis>,
     save_failed: bool,
+    save_interval: Duration,
 }
 
 impl Scrubber {
@@ -48,7 +51,16 @@ impl Scrubber {
         data_dir: Arc<Mutex<DataDir>>,
         status: ScrubStatus,
     ) -> Self {
-        Self { node, pool, pace, data_dir, status, saved_at: None, save_failed: false }
+        Self {
+            node,
+            pool,
+            pace,
+            data_dir,
+            status,
+            saved_at: None,
+            save_failed: false,
+            save_interval: FIRST_SAVE_INTERVAL,
+        }
     }
 
     fn since(&self, then: MonotonicMillis) -> Duration {
@@ -114,8 +126,9 @@ impl Work for Scrubber {
         if state.cursor.is_none() {
             pause += self.pace.scrub_idle;
         }
-        if self.saved_at.is_none_or(|saved_at| self.since(saved_at) + pause >= SAVE_INTERVAL) {
+        if self.saved_at.is_none_or(|saved_at| self.since(saved_at) + pause >= self.save_interval) {
             self.save().await;
+            self.save_interval = (2 * self.save_interval).min(LONGEST_SAVE_INTERVAL);
         }
         Ok(Next::After(pause))
     }

@@ -17,7 +17,7 @@ use dfs_types::{DfsError, ErrorCode};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::status::Control;
@@ -28,6 +28,11 @@ const LOG_TARGET: &str = "server_kit::worker";
 
 /// A paused worker that is not nudged finds out after this time that it was resumed.
 const PAUSE_POLL: Duration = Duration::from_secs(1);
+
+/// Most idle workers look for work once a second. Such a wait ends at the nearest multiple of [`GRID_MS`], so that they wake the
+/// process together and do not drift apart.
+const USUAL_WAIT: Duration = Duration::from_secs(1);
+const GRID_MS: u128 = 250;
 
 /// When the next unit is due.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,6 +93,16 @@ struct Signals {
     stop: CancellationToken,
     panicked: CancellationToken,
     is_paused: Arc<PauseCheck>,
+    grid_origin: Option<Instant>,
+}
+
+impl Signals {
+    fn sleep(&self, wait: Duration) -> Sleep {
+        let Some(origin) = self.grid_origin.filter(|_| wait == USUAL_WAIT) else { return sleep(wait) };
+        let due_ms = (origin.elapsed() + wait).as_millis();
+        let nearest_ms = (due_ms + GRID_MS / 2) / GRID_MS * GRID_MS;
+        sleep_until(origin + Duration::from_millis(nearest_ms as u64))
+    }
 }
 
 impl Workers {
@@ -102,7 +117,16 @@ impl Workers {
         stop: CancellationToken,
         is_paused: impl Fn(&str) -> Result<bool, DfsError> + Send + Sync + 'static,
     ) -> Self {
-        let signals = Signals { stop, panicked: CancellationToken::new(), is_paused: Arc::new(is_paused) };
+        Self::with(stop, Arc::new(is_paused), Some(Instant::now()))
+    }
+
+    /// Like [`Workers::new`], but the workers drift apart, so that a simulation meets them in every order.
+    pub fn drifting(stop: CancellationToken) -> Self {
+        Self::with(stop, Arc::new(|_| Ok(false)), None)
+    }
+
+    fn with(stop: CancellationToken, is_paused: Arc<PauseCheck>, grid_origin: Option<Instant>) -> Self {
+        let signals = Signals { stop, panicked: CancellationToken::new(), is_paused, grid_origin };
         Self { shared: Arc::new(Shared { signals, all: Mutex::default(), tasks: Mutex::default() }) }
     }
 
@@ -220,7 +244,7 @@ async fn run(
         };
         let due = async {
             match wait {
-                Some(wait) => sleep(wait).await,
+                Some(wait) => signals.sleep(wait).await,
                 None => std::future::pending().await,
             }
         };
@@ -244,6 +268,27 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU32, Ordering};
     use tokio::sync::{mpsc, watch};
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_workers_wake_up_together() {
+        struct Poller(Duration, Arc<Mutex<Vec<Instant>>>);
+        impl Work for Poller {
+            async fn step(&mut self) -> Result<Next, DfsError> {
+                lock(&self.1).push(Instant::now());
+                sleep(self.0).await;
+                Ok(Next::After(USUAL_WAIT))
+            }
+        }
+        let (workers, starts) = (Workers::new(CancellationToken::new()), Arc::default());
+        for millis in 1..=30 {
+            workers.start(&millis.to_string(), Poller(Duration::from_millis(millis), Arc::clone(&starts)));
+        }
+        sleep(Duration::from_millis(9_500)).await;
+        let mut starts = lock(&starts);
+        assert_eq!(starts.len(), 300);
+        starts.dedup();
+        assert_eq!(starts.len(), 10);
+    }
 
     /// A worker that gets the result of each unit of work from the test, and reports each unit.
     struct Obedient {

@@ -15,6 +15,7 @@
 //! - [`transfer`]: snapshots on their way to a member; [`retention`]: keeps the log for it
 //! - [`members`]: who the members are, who may lead, and who has lost something
 //! - [`recovery`]: a new group out of an old state, and backups
+//! - [`idle`]: since when only time has passed
 //! - [`lone_state`]: a state alone, for measurements
 //!
 //! `OVERVIEW.md` tells how they work together.
@@ -26,6 +27,7 @@ mod ending;
 mod for_operators;
 mod format;
 mod handle;
+mod idle;
 pub mod kv;
 mod lease;
 mod lone_state;
@@ -50,6 +52,7 @@ pub use api::{
     RaftMetricsSnapshot, RaftSettings, SNAPSHOT_LOG_BYTES,
 };
 pub use consensus::Consensus;
+pub use idle::ChangeWatch;
 pub use kv::StateView;
 pub use lone_state::LoneState;
 pub use network::service::RaftService;

@@ -9,6 +9,7 @@ use server_kit::Shutdown;
 use crate::pipeline::Operations;
 use crate::start_again::StartAgain;
 
+/// While some node is ahead.
 const POLL: Duration = Duration::from_millis(100);
 const AFTER_FAILURE: Duration = Duration::from_secs(5);
 
@@ -30,9 +31,13 @@ pub(super) async fn watch(
                 AFTER_FAILURE
             }
         };
+        let due = async {
+            tokio::time::sleep(pause).await;
+            operations.until_a_node_is_ahead().await;
+        };
         tokio::select! {
             () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(pause) => {}
+            () = due => {}
         }
     }
 }

@@ -10,8 +10,9 @@ use super::CLUSTER;
 use crate::pipeline::Operations;
 use crate::raft::Consensus;
 
-/// How often the server checks whether it is ready.
-const READY_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the server checks whether it is ready, and whether it still is. A change of the state makes it check too.
+const WHILE_NOT_READY: Duration = Duration::from_millis(100);
+const WHILE_READY: Duration = Duration::from_millis(500);
 /// How often the master key file is read again.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
 // Callers without a credential can read these, so they say nothing about what is stored.
@@ -54,6 +55,7 @@ pub(super) async fn watch_readiness(
     shutdown: Shutdown,
 ) -> Result<(), DfsError> {
     let mut was_readable = true;
+    let mut changes = operations.parts.consensus.watch_changes();
     loop {
         let followed = operations.follow_own_master_key();
         if let Err(error) = &followed
@@ -71,9 +73,13 @@ pub(super) async fn watch_readiness(
         operations.follow_revoked_certificates();
         operations.note_own_certificate();
         let is_caught_up = operations.parts.consensus.is_caught_up();
+        let mut pause = WHILE_NOT_READY;
         match (there_is_a_cluster, operations.parts.consensus.leader_is_well()) {
             (Err(why), _) => health.not_ready(CLUSTER, why),
-            (Ok(true), true) if is_caught_up => health.ready(CLUSTER),
+            (Ok(true), true) if is_caught_up => {
+                health.ready(CLUSTER);
+                pause = WHILE_READY;
+            }
             (Ok(true), true) => health.not_ready(CLUSTER, "catching up with the leader"),
             (Ok(true), false) => match operations.parts.consensus.way_back() {
                 Some(command) => {
@@ -89,7 +95,7 @@ pub(super) async fn watch_readiness(
         }
         tokio::select! {
             () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(READY_INTERVAL) => {}
+            () = changes.wait(pause) => {}
         }
     }
 }

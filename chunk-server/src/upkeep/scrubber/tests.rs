@@ -156,6 +156,22 @@ async fn a_pass_counts_its_chunks_across_restarts() {
     }
 }
 
+/// The file was replaced and synced every ten seconds, and a pass over a large disk never ends for long.
+#[tokio::test]
+async fn a_scrub_that_has_run_for_long_saves_once_an_hour() {
+    let machine = Machine::new();
+    let mut scrubber = machine.start(1);
+    scrubber.pace.scrub_idle = Duration::ZERO;
+    let mut saves = [0; 4];
+    for minute in 0..240 {
+        let before = ScrubState::load(machine.folder.path());
+        machine.pass(Duration::from_secs(60));
+        scrubber.step().await.unwrap();
+        saves[minute / 60] += u32::from(ScrubState::load(machine.folder.path()) != before);
+    }
+    assert_eq!(saves[1..], [1, 1, 1]);
+}
+
 #[test]
 fn nodes_begin_at_different_chunks() {
     let machine = Machine::new();

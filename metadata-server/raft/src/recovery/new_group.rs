@@ -195,7 +195,7 @@ impl NewGroup {
         let start = log_id(term, raft_id, index);
         let data = EntryData::new(first, Arc::new(AtomicBool::new(false)));
         let entry = Entry { log_id: start, payload: EntryPayload::Normal(data) };
-        let results = apply_entry(&db, machine, &entry)?;
+        let results = apply_entry(&db, machine, &entry)?.results;
         if let Some(refused) = results.0.into_iter().find_map(|result| result.error) {
             return Err(NewGroupError::Refused(format!(
                 "the state refuses its recovery: {}",

@@ -88,8 +88,15 @@ pub fn fence(db: &StateDb) -> Result<Fence, KvError> {
     Ok(row(db.row(FENCED)?, "fenced")?.unwrap_or_default())
 }
 
+pub struct AppliedEntry {
+    pub results: Results,
+    /// False if it has only let time pass.
+    pub is_change: bool,
+}
+
 /// Applies one entry as one atomic batch.
-pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result<Results, StateError> {
+pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result<AppliedEntry, StateError> {
+    let mut is_change = true;
     let mut rows = vec![(APPLIED, encode(&entry.log_id))];
     let mut spans = Vec::new();
     let (writes, results) = match &entry.payload {
@@ -105,6 +112,7 @@ pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result
             let decoded = v1::Entry::decode(data.bytes.clone())
                 .map_err(|error| StateError::Apply(format!("entry {index}: {error}")))?;
             spans = spans::of_entry(index, &decoded);
+            is_change = !crate::idle::only_passes_time(&decoded);
             let kv: &dyn KvRead = db;
             let applied = machine.apply(kv, index, &decoded).map_err(StateError::Apply)?;
             for what in &applied.inconsistent {
@@ -118,5 +126,5 @@ pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result
     };
     db.commit(&writes, &rows)?;
     drop(spans);
-    Ok(Results(results))
+    Ok(AppliedEntry { results: Results(results), is_change })
 }

@@ -50,6 +50,8 @@ pub(super) const POINTER_HEAD: &str = "dfs-state 1\n";
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
     pub applied: Option<LogId>,
+    /// The entries after this one have only let time pass.
+    pub changed: Option<LogId>,
     /// An error stopped the member, so nothing more will be applied.
     pub failed: bool,
     /// The next entry needs what is damaged here. Only a snapshot of another member can change that.
@@ -195,7 +197,7 @@ impl StateStore {
             raft_id,
             machine,
             current: RwLock::new(Arc::new(db.guarded_by(lock.clone()))),
-            progress: watch::Sender::new(Progress { applied, ..Default::default() }),
+            progress: watch::Sender::new(Progress { applied, changed: applied, ..Default::default() }),
             hashes: HashHistory::default(),
             latest: Mutex::default(),
             next: AtomicU64::new(number + 1),
@@ -328,9 +330,12 @@ impl StateStore {
                 break;
             }
             match apply_entry(&db, self.machine(), entry) {
-                Ok(results) => {
-                    all.push(results);
+                Ok(applied) => {
+                    all.push(applied.results);
                     now.applied = Some(entry.log_id);
+                    if applied.is_change {
+                        now.changed = now.applied;
+                    }
                     // A member that cannot read its hash confirms nothing.
                     if let Ok(Some(hash)) = self.machine.compared_hash(&*db) {
                         self.hashes.record(entry.log_id.index, hash);
@@ -345,9 +350,7 @@ impl StateStore {
             }
         }
         if !entries.is_empty() {
-            self.progress.send_modify(|progress| {
-                (progress.applied, progress.stands_still) = (now.applied, now.stands_still);
-            });
+            self.progress.send_modify(|progress| *progress = Progress { failed: progress.failed, ..now });
             // The database keeps everything that a view sees.
             *self.latest() = None;
         }
@@ -368,7 +371,9 @@ impl StateStore {
         drop(current);
         old.doom();
         self.hashes.clear();
-        self.progress.send_modify(|progress| (progress.applied, progress.stands_still) = (applied, false));
+        self.progress.send_modify(|progress| {
+            (progress.applied, progress.changed, progress.stands_still) = (applied, applied, false);
+        });
         *self.latest() = None;
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use dfs_types::NodeId;
+use tokio::sync::Notify;
 
 /// How far a log has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -20,7 +21,10 @@ impl LogMark {
 }
 
 #[derive(Default)]
-pub struct NodesAhead(Mutex<Evidence>);
+pub struct NodesAhead {
+    evidence: Mutex<Evidence>,
+    found: Notify,
+}
 
 #[derive(Default)]
 struct Evidence {
@@ -49,11 +53,19 @@ impl NodesAhead {
         let is_ahead = seen.exceeds(if is_first && is_only_member { evidence.start } else { now });
         if is_ahead {
             evidence.ahead.insert(node.clone(), seen);
+            self.found.notify_one();
         } else if evidence.ahead.get(node).is_some_and(|before| before.exceeds(seen)) {
             // An operator had it forget.
             evidence.ahead.remove(node);
         }
         is_ahead
+    }
+
+    /// Returns when a node is ahead. For one task.
+    pub async fn until_some(&self) {
+        while self.is_empty() {
+            self.found.notified().await;
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -79,7 +91,7 @@ impl NodesAhead {
     }
 
     fn lock(&self) -> MutexGuard<'_, Evidence> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.evidence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

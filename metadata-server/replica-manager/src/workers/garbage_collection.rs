@@ -3,6 +3,7 @@
 //! that was reserved for uploads that are over.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use background_work::{Next, Work};
 use dfs_proto::v1;
@@ -110,6 +111,11 @@ pub async fn purge_versions(manager: &ReplicaManager, timing: Timing) -> Result<
     Ok(timing.again_if(result.count > 0))
 }
 
+/// Each step is a write on every member, so the floor follows in steps of this part of its lag: by default a minute.
+const FLOOR_STEPS_PER_LAG: u64 = 1_440;
+/// A step also deletes rows below the floor. With so many, there may be more than the ticks can delete.
+const FLOOR_BACKLOG_ROWS: u64 = 128;
+
 /// Raises the epoch floor to where the log was one floor lag ago.
 pub async fn raise_floor(manager: &ReplicaManager, timing: Timing) -> Result<Next, DfsError> {
     let view = manager.view()?;
@@ -119,8 +125,10 @@ pub async fn raise_floor(manager: &ReplicaManager, timing: Timing) -> Result<Nex
         Some(position) if position.0 > clock.epoch_floor => {
             drop(view);
             let kind = Kind::RaiseEpochFloor(v1::RaiseEpochFloor { position: position.0 });
-            manager.propose(kind).await?;
-            Ok(timing.pause())
+            if manager.propose(kind).await?.count >= FLOOR_BACKLOG_ROWS {
+                return Ok(timing.pause());
+            }
+            Ok(timing.pause_at_least(Duration::from_millis(timing.floor_lag_ms / FLOOR_STEPS_PER_LAG)))
         }
         _ => Ok(timing.pause()),
     }

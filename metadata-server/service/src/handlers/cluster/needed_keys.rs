@@ -18,7 +18,8 @@ use crate::raft::{DirectoryLock, replace_file};
 
 const FILE: &str = "needed-keys";
 const MAX_FILE_BYTES: u64 = 4096;
-const INTERVAL: Duration = Duration::from_millis(100);
+/// Without a change of the state, so that a write that failed is tried again.
+const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The content of the file, as JSON. All empty while there is no cluster.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -39,6 +40,7 @@ pub async fn record(
     shutdown: Shutdown,
 ) -> Result<(), DfsError> {
     let (mut written, mut warned) = (None, false);
+    let mut changes = operations.parts.consensus.watch_changes();
     loop {
         let is_last = shutdown.is_triggered();
         if let Ok(now) = operations.key_requirement()
@@ -60,7 +62,7 @@ pub async fn record(
         }
         tokio::select! {
             () = shutdown.wait() => {}
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = changes.wait(INTERVAL) => {}
         }
     }
 }

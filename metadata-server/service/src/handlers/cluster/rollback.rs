@@ -19,6 +19,10 @@ use crate::pipeline::session::cluster_row;
 const RECOVERY_LEVEL: u32 = 2;
 
 impl Operations {
+    pub async fn until_a_node_is_ahead(&self) {
+        self.parts.replicas.ahead.until_some().await;
+    }
+
     /// True if most nodes are ahead and a new group was made: the server must start again at once. Other members are taken out
     /// first, because they would go on as the old group. They are added to `removed`, also if this fails later.
     pub async fn recover_if_rolled_back(

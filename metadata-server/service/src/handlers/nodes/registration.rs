@@ -36,6 +36,7 @@ impl Session {
             revoked: revoked_since(&view, request.revoked_position)?,
             members: self.parts().consensus.addresses(),
             paused_workers: paused_on(&query::paused_workers(&view)?, node.as_str()),
+            idle_since: self.parts().consensus.idle_since().0,
             ..response
         })
     }
