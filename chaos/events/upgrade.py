@@ -5,7 +5,8 @@ import subprocess
 
 import operations
 import urllib3
-from clients import CLUSTER, DATA_DIR, DFSCTL, dfsctl_json, s3_client, until
+from clients import CLUSTER, DATA_DIR, s3_client, until
+from helpers import DFSCTL, dfsctl_json
 from receiver import WebhookReceiver
 
 FORMER_DFSCTL = f"{os.environ['CHAOS_FORMER_PROGRAMS']}/dfsctl"
@@ -19,6 +20,10 @@ BY_OPERATION = [
     (PUT, "new"),
     (DELETE, "new"),
 ]
+FORMER_LEVEL = dfsctl_json("cluster feature-level")["feature_level"]
+ONLY_PUTS = [(PUT, "old"), (PUT, "new")]
+# From level 10 on events name the operation, except for a rule for puts that was stored before.
+SINGLE, BATCHED = (AS_PUTS, AS_PUTS) if FORMER_LEVEL < 10 else (ONLY_PUTS, BY_OPERATION)
 receiver = WebhookReceiver()
 
 
@@ -62,24 +67,24 @@ def expect(step, **events_by_target):
 
 def raise_level():
     subprocess.run([DFSCTL, "cluster", "feature-level", "raise"], check=False, capture_output=True)
-    return dfsctl_json("cluster feature-level")["feature_level"] >= 10
+    return dfsctl_json("cluster feature-level")["feature_level"] > max(FORMER_LEVEL, 9)
 
 
 s3_client().create_bucket(Bucket="stored")
 s3_client().put_bucket_versioning(Bucket="stored", VersioningConfiguration={"Status": "Enabled"})
 configure([rule("single", PUT), rule("batched", "s3:ObjectCreated:*", "s3:ObjectRemoved:*")])
-expect("former", single=AS_PUTS, batched=AS_PUTS)
+expect("former", single=SINGLE, batched=BATCHED)
 
 for server in ("m1", "m2", "g1"):
     restart(server, DFSCTL)
 # If it leads, it hands the lead to a new member.
 restart("m3", FORMER_DFSCTL)
-expect("mixed", single=AS_PUTS, batched=AS_PUTS)
+expect("mixed", single=SINGLE, batched=BATCHED)
 
 restart("m3", DFSCTL)
-until("feature level 10", raise_level)
-expect("raised", single=AS_PUTS, batched=BY_OPERATION)
+until("a higher feature level", raise_level)
+expect("raised", single=SINGLE, batched=BY_OPERATION)
 
 stored = s3_client().get_bucket_notification_configuration(Bucket="stored")["QueueConfigurations"]
 configure([rule("aws", PUT), *stored])
-expect("written-back", single=AS_PUTS, batched=BY_OPERATION, aws=[(PUT, "old"), (PUT, "new")])
+expect("written-back", single=SINGLE, batched=BY_OPERATION, aws=ONLY_PUTS)

@@ -1,5 +1,6 @@
 """The steps on a cluster that release 0.9 has set up: the upgrade, backups, and the loss of all machines."""
 
+import json
 import secrets
 import shutil
 import subprocess
@@ -34,8 +35,10 @@ def upgrade(cluster):
             assert set(machine.run(processes).stdout.split()) == before, "the package has restarted a server"
             machine.run(restart)
             assert not set(machine.run(processes).stdout.split()) & before, "a server was not restarted"
-        for line in manual.block("operations/upgrade.md", "feature-level raise"):
-            cluster.a.run(line)
+        levels = json.loads(cluster.a.run("dfsctl cluster feature-level --output json").stdout)
+        for _ in range(levels["feature_level"], levels["feature_level_supported"]):
+            for line in manual.block("operations/upgrade.md", "feature-level raise"):
+                cluster.a.run(line)
 
     status = cluster.check_files()
     version = cluster.a.run("dfsctl --version").stdout.split()[1]
