@@ -16,59 +16,24 @@ import http.client
 import json
 import os
 import pathlib
-import resource
 import secrets
-import shutil
-import signal
 import ssl
 import subprocess
 import sys
 import time
 
 import yaml
+from podman_engine import Podman, exit_at_signals
 
 UID = 10001
 # Random, so that two runs on one machine do not use the same addresses.
 SUBNET = f"10.89.{20 + secrets.randbelow(200)}"
 PATIENCE = 180
+PROGRAMS = ("metadata-server", "chunk-server", "gateway", "dfsctl", "ipfs-bridge")
 
 
 def say(text):
     print(text, file=sys.stderr, flush=True)
-
-
-class Podman:
-    """podman with its own images, containers and settings."""
-
-    def __init__(self, work, runroot):
-        self.work = work
-        # crun does not work on machines that have both versions of control groups.
-        runtime = "runc" if shutil.which("runc") else "crun"
-        conf = f'[engine]\nruntime = "{runtime}"\ncgroup_manager = "cgroupfs"\nevents_logger = "file"\n'
-        conf += '[containers]\nlog_driver = "k8s-file"\n'
-        (work / "build.conf").write_text(conf)
-        # Pods get the limits of this process, because raising them needs CAP_SYS_RESOURCE.
-        files = resource.getrlimit(resource.RLIMIT_NOFILE)
-        ulimits = f'"nofile={files[0]}:{files[1]}", "nproc=4096:4096"'
-        (work / "run.conf").write_text(conf + f"default_ulimits = [{ulimits}]\n")
-        self.env = dict(os.environ, TMPDIR=str(work))
-        self.base = ["podman", "--root", str(work / "storage"), "--runroot", str(runroot),
-                     "--tmpdir", str(work / "tmp"), "--network-config-dir", str(work / "net")]
-        self.network = "dfs-" + secrets.token_hex(3)
-
-    def __call__(self, *arguments, stdin=None, check=True):
-        conf = self.work / ("build.conf" if arguments[0] == "build" else "run.conf")
-        done = subprocess.run([*self.base, *arguments], input=stdin, env=self.env | {"CONTAINERS_CONF": str(conf)},
-                              capture_output=True)
-        if check and done.returncode != 0:
-            raise SystemExit(f"podman {' '.join(arguments)}: {done.stderr.decode()[-2000:]}")
-        return done
-
-    def remove_everything(self):
-        self("pod", "rm", "-f", "-a", "-t", "0", check=False)
-        self("rm", "-f", "-a", "-t", "0", check=False)
-        self("network", "rm", "-f", self.network, check=False)
-        self("rmi", "-f", "-a", check=False)
 
 
 class Cluster:
@@ -190,16 +155,6 @@ class Cluster:
         return self.podman("exec", "-i", "dfsctl-dfsctl", "dfsctl", *arguments, stdin=stdin).stdout
 
 
-def images(podman, binaries, base, work):
-    podman("import", str(base), "docker.io/library/debian:bookworm-slim")
-    dockerfile = pathlib.Path("docker/Dockerfile").resolve()
-    for target in ("metadata-server", "chunk-server", "gateway", "dfsctl", "ipfs-bridge"):
-        podman("build", "-q", "-f", str(dockerfile), "--build-arg", "BINARIES=prebuilt",
-               "--build-arg", "BASE=docker.io/library/debian:bookworm-slim", "--target", target, "--format", "docker",
-               "-t", f"localhost/distribute/{target}:0.11.0", str(binaries.resolve()))
-        say(f"image {target}")
-
-
 def digest(data):
     return hashlib.sha256(data).hexdigest()
 
@@ -264,13 +219,6 @@ def walk(cluster, podman, client):
     say("each server ended with 0 at SIGTERM")
 
 
-def give_up(number, _frame):
-    # Everything that was started is removed at the end, and this must not be interrupted.
-    for asked in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(asked, signal.SIG_IGN)
-    raise SystemExit(128 + number)
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", required=True, type=pathlib.Path)
@@ -280,10 +228,9 @@ def main():
     parser.add_argument("rendered", type=pathlib.Path)
     args = parser.parse_args()
     podman = Podman(args.work, args.runroot)
-    for asked in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(asked, give_up)
+    exit_at_signals()
     try:
-        images(podman, args.bin, args.base, args.work)
+        podman.build_images(args.bin, args.base, "0.11.0", PROGRAMS)
         podman("network", "create", "--subnet", f"{SUBNET}.0/24", podman.network)
         chunk_servers = 3
         made = subprocess.run(["scripts/k8s-secrets.sh", "init", str(args.work / "keys"), str(chunk_servers)], check=True,

@@ -7,6 +7,8 @@
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
+# shellcheck source=scripts/podman.sh
+. "$here/scripts/podman.sh"
 cd "$here"
 
 versions=(1.35 1.36 1.37)
@@ -98,59 +100,14 @@ check() {
   "$tools/bin/python" k8s/check.py --bin "$bin" --self-test k8s/rendered/{zones,ipfs}.yaml >&2
 }
 
-# Installs what podman needs, as root on Debian.
-need_podman() {
-  [ "$(id -u)" -eq 0 ] || lack "this needs root, because the pods' volumes belong to other users"
-  local missing=() program
-  for program in podman:podman catatonit:catatonit runc:runc debootstrap:debootstrap; do
-    command -v "${program%%:*}" >/dev/null 2>&1 || [ -x "/usr/libexec/${program%%:*}" ] || missing+=("${program##*:}")
-  done
-  [ -x /usr/lib/cni/bridge ] || [ -x /usr/lib/podman/netavark ] || missing+=(containernetworking-plugins)
-  [ ${#missing[@]} -gt 0 ] || return 0
-  command -v apt-get >/dev/null 2>&1 || lack "missing: ${missing[*]}"
-  say "Installing ${missing[*]}"
-  # Something else may be installed at the same time: apt-get waits for its lock only with this option.
-  local apt=(apt-get -qq -o DPkg::Lock::Timeout=300)
-  "${apt[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null 2>&1 ||
-    { "${apt[@]}" update && "${apt[@]}" install -y --no-install-recommends "${missing[@]}" >/dev/null; } || lack "apt-get could not install ${missing[*]}"
-}
-
 run_pods() {
-  use_programs bookworm
-  need_podman
-  local base=$cache/docker-bases/bookworm.tar name
-  if [ ! -f "$base" ]; then
-    stage "The base image's root by debootstrap"
-    mkdir -p "$(dirname "$base")"
-    debootstrap --variant=minbase bookworm "$work/root" >/dev/null
-    tar -C "$work/root" --exclude=./var/cache/apt/archives/'*' --exclude=./var/lib/apt/lists/'*' -cf "$work/root.tar" .
-    mv "$work/root.tar" "$base"
-  fi
-  mkdir "$work/bin" "$work/pods"
-  for name in metadata-server chunk-server gateway dfsctl ipfs-bridge; do
-    strip --strip-debug -o "$work/bin/$name" "$bin/$name" 2>/dev/null || cp "$bin/$name" "$work/bin/$name"
-  done
+  prepare_images metadata-server chunk-server gateway dfsctl ipfs-bridge
   scripts/notices.py "$work/bin/THIRD-PARTY"
-  "$tools/bin/python" k8s/run.py --bin "$work/bin" --base "$(with_system_cas "$base")" --work "$work/pods" \
+  "$tools/bin/python" -B k8s/run.py --bin "$work/bin" --base "$base" --work "$work/pods" \
     --runroot "$runroot" k8s/rendered/ipfs.yaml
 }
 
 verb=${1:-}
-work=$(mktemp -d)
-# Podman accepts at most 50 characters for this path, and the temporary folder may be deeper.
-runroot=$(mktemp -d /tmp/dfs-pods.XXXXXX)
-finish() {
-  status=$?
-  local folder
-  for folder in "$work" "$runroot"; do
-    grep -F " $folder/" /proc/self/mounts | cut -d' ' -f2 | sort -r | xargs -r -n 1 umount -l 2>/dev/null || true
-    rm -rf "$folder"
-  done
-  exit $status
-}
-trap finish EXIT
-trap 'exit 130' INT
-trap 'exit 143' TERM
 case $verb in
   render) use_tools; use_helm; render_to k8s ;;
   check) use_tools; use_helm; check ;;
