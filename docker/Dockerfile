@@ -1,6 +1,7 @@
-# Images of Distribute. Targets: metadata-server, chunk-server, gateway, dfsctl, ipfs-bridge. From the root of the project:
+# Images of Distribute. The target `server` has all that one machine needs. The others have one program each: metadata-server,
+# chunk-server, gateway, dfsctl, ipfs-bridge. From the root of the project:
 #
-#   DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile --target dfsctl -t distribute/dfsctl:dev .
+#   DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile --target server -t distribute/server:dev .
 #
 # `make docker-up` builds all but the last, and that one with IPFS=1. This needs only BuildKit, which Docker 20.10 has, because
 # the programs are compiled here. With programs that are compiled already, images are made in seconds:
@@ -118,6 +119,21 @@ ENV DFS_IDENTITY=/data/ipfs.key DFS_GATEWAY_LISTEN=0.0.0.0:9002 DFS_LOG_FORMAT=j
 EXPOSE 9002 4001/tcp 4001/udp
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["ipfs-bridge", "--probe", "health"]
 ENTRYPOINT ["ipfs-bridge"]
+
+# One machine in one container (docs/operations/one-machine.md). dfsctl is process 1, and supervises the servers.
+FROM base AS server
+USER 0
+# A new volume takes this mode, so it works with any --user. Keys and data in it are private to that user.
+RUN chmod 1777 /data
+USER 10001:10001
+COPY --from=binaries /out/ /usr/local/bin/
+# The health check and `docker exec dfsctl` find the server by a note in the state folder. /dev/shm is writable even with --read-only.
+ENV HOME=/tmp XDG_STATE_HOME=/dev/shm/state
+VOLUME /data
+EXPOSE 9000 9001 9002
+HEALTHCHECK --interval=10s --timeout=10s --start-period=60s --retries=3 CMD ["dfsctl", "serve", "--check"]
+ENTRYPOINT ["dfsctl"]
+CMD ["serve", "/data"]
 
 # dfsctl notes interrupted uploads in /tmp. Mount a volume there if they should go on in another container.
 FROM base AS dfsctl

@@ -52,6 +52,14 @@ life_cycle() {
   touch /etc/dfs/chunk-server-n1.toml
   dpkg --no-triggers -i /run/distribute.deb
   [ -e "$wants/dfs-chunk-server@n1.service" ] || fail "an installation after a purge enables no unit"
+
+  rm /etc/dfs/chunk-server-n1.toml "$wants/dfs-chunk-server@n1.service"
+  touch /etc/dfs/serve.env
+  ln -s /usr/lib/systemd/system/dfs-serve.service "$wants/"
+  dpkg --no-triggers --purge distribute
+  grep -q '^stop .*dfs-serve' /run/systemctl.log || fail "a removal does not stop dfs-serve"
+  dpkg --no-triggers -i /run/distribute.deb
+  [ -e "$wants/dfs-serve.service" ] || fail "an installation after a purge does not enable dfs-serve"
 }
 
 case ${1:-} in

@@ -33,7 +33,7 @@ lay_out() { # FOLDER
       install -D -m 644 "$here/docs/systemd/$program.toml" "$share/distribute/$program.toml"
     fi
   done
-  install -m 644 "$here/docs/systemd"/dfs-{renew,backup@}.{service,timer} "$here/docs/systemd/dfs-mirror@.service" "$1/lib/systemd/system/"
+  install -m 644 "$here/docs/systemd"/dfs-{renew,backup@}.{service,timer} "$here/docs/systemd"/dfs-{mirror@,serve}.service "$1/lib/systemd/system/"
   echo 'u dfs - "Distribute servers" /var/lib/dfs' >"$1/lib/sysusers.d/distribute.conf"
   "$bin/dfsctl" man "$share/man/man1" >/dev/null
   gzip -9n "$share/man/man1"/*

@@ -19,7 +19,7 @@ finish() {
   status=$?
   if [ "${SOURCE:-0}" = 1 ] && [ -d "$work/path" ]; then
     docker_alone make --no-print-directory docker-down VOLUMES=1 YES=1 >/dev/null 2>&1 || true
-    docker image rm -f distribute/{metadata-server,chunk-server,gateway,dfsctl,ipfs-bridge}:source-$$ >/dev/null 2>&1 || true
+    docker image rm -f distribute/{server,metadata-server,chunk-server,gateway,dfsctl,ipfs-bridge}:source-$$ >/dev/null 2>&1 || true
   fi
   if [ ${#daemons[@]} -gt 0 ]; then
     for daemon in "${daemons[@]}"; do

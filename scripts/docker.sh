@@ -23,6 +23,7 @@ need_docker() {
   else
     die "neither 'docker compose' nor docker-compose is there; Debian: apt-get install docker-compose"
   fi
+  one_machine=("${compose[@]}" -p "$COMPOSE_PROJECT_NAME-one" -f docker/one-machine/compose.yaml)
   compose+=(--project-directory docker -f docker/compose.yaml)
 }
 
@@ -56,7 +57,7 @@ build() {
   fi
   # A folder without git has no commit. That is no reason to fail.
   args+=(--build-arg "DFS_BUILD_COMMIT=${DFS_BUILD_COMMIT:-$(git describe --always --dirty --abbrev=12 2>/dev/null || true)}")
-  for target in "${programs[@]}"; do
+  for target in "${programs[@]}" server; do
     stage "image distribute/$target:$tag"
     docker build -f docker/Dockerfile "${args[@]}" --target "$target" -t "distribute/$target:$tag" "$context" >&2 || {
       [ "$context" = . ] || rm -rf "$context"
@@ -197,6 +198,19 @@ check_hardening() {
   echo "user 10001, no capabilities, read-only root, own keys only, read-only"
 }
 
+# `run` publishes no port. Podman gives a new volume to the container's user, so only Docker shows that any UID works.
+check_one_machine() {
+  stage "The compose file of one machine, under another UID"
+  local id deadline=$((SECONDS + 180))
+  id=$(DFS_BUCKETS=demo "${one_machine[@]}" run -d --user 4711:4711 dfs)
+  until [ "$(docker inspect -f '{{.State.Health.Status}}' "$id")" = healthy ]; do
+    [ $SECONDS -lt $deadline ] || { docker logs --tail 20 "$id" >&2; die "dfsctl serve is not healthy after 180 s"; }
+    sleep 1
+  done
+  docker exec -i "$id" dfsctl put - dfs://demo/file < "$work/file"
+  same "$(sum < "$work/file")" "$(docker exec "$id" dfsctl cat dfs://demo/file | sum)"
+}
+
 down() {
   # Without its profile, the bridge would stay.
   compose+=(--profile ipfs)
@@ -252,7 +266,8 @@ LINES
       status=$?
       if [ $status -ne 0 ]; then "${compose[@]}" ps >&2 || true; "${compose[@]}" logs --tail 15 >&2 || true; fi
       "${compose[@]}" --profile tools --profile ipfs down --volumes --remove-orphans >/dev/null 2>&1 || true
-      docker image rm -f distribute/{metadata-server,chunk-server,gateway,dfsctl,ipfs-bridge}:"$tag" >/dev/null 2>&1 || true
+      "${one_machine[@]}" down --volumes --remove-orphans >/dev/null 2>&1 || true
+      docker image rm -f distribute/{server,metadata-server,chunk-server,gateway,dfsctl,ipfs-bridge}:"$tag" >/dev/null 2>&1 || true
       rm -rf "$work"
       exit $status
     }
@@ -260,6 +275,7 @@ LINES
     build
     walk
     check_hardening
+    check_one_machine
     if [ "${IPFS:-0}" = 1 ]; then check_identity; fi
     docker images --format '{{.Repository}} {{.Size}}' --filter "reference=distribute/*:$tag"
     ;;
