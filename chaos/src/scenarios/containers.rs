@@ -41,6 +41,16 @@ pub const KUBERNETES_WALK: Scenario = Scenario {
     needs: &[Need::ContainerEngine],
 };
 
+pub const SERVE_IMAGE: Scenario = Scenario {
+    name: "serve-image",
+    about: "The image of `dfsctl serve` runs under podman with one volume and two variables. aws, mc and rclone each put \
+            100 MB, with TLS and without, and all is there after a kill and in a new container.",
+    run: |_: &Context| script("serve-image.sh", &[]),
+    weight: Weight::Busy,
+    needs: &[Need::ContainerEngine],
+    ..Scenario::DEFAULT
+};
+
 pub const HELM_WALK: Scenario = Scenario {
     name: "helm-walk",
     about: "On a real Kubernetes, as the manual says: the chart is installed, upgraded and scaled under load, a \

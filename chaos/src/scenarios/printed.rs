@@ -58,7 +58,9 @@ fn printed_commands(context: &Context) -> Result<()> {
     std::os::unix::fs::symlink(cluster.data_dir(), here.join(".dfs"))?;
     let variables = README.lines().find_map(|line| line.strip_prefix("$ export ")).context("an export")?;
     let variables = &format!("export {variables}\n");
-    let [make, dfsctl, curl, every_call, aws, http, by_cid] = blocks(README)[..] else {
+    // The scenario `serve-image` has the block for Docker.
+    let [serve, first_put, _docker, make, dfsctl, curl, every_call, aws, http, by_cid] = blocks(README)[..]
+    else {
         anyhow::bail!(
             "README.md has other blocks of commands than this scenario knows: {:#?}",
             blocks(README)
@@ -103,7 +105,40 @@ fn printed_commands(context: &Context) -> Result<()> {
         "the cluster still runs"
     );
     one_metadata_server(&cluster, &root)?;
-    outcome
+    outcome?;
+    one_machine(&cluster, serve, first_put)
+}
+
+/// The README's first two blocks, on free ports and in a home folder that knows no other cluster.
+fn one_machine(cluster: &Cluster, start: &str, first_put: &str) -> Result<()> {
+    let serve = start.lines().last().context("the line that serves")?;
+    let home = cluster.scratch().join("home");
+    std::fs::create_dir(&home)?;
+    std::os::unix::fs::symlink(binaries()?, home.join("bin"))?;
+    std::fs::write(home.join("README.md"), README)?;
+    let mut script = aws_preparation()?;
+    let listeners = ["S3", "CONSOLE", "WEB"].map(|name| (name, TcpListener::bind("127.0.0.1:0")));
+    for (name, listener) in listeners {
+        script += &format!("export DFS_SERVE_{name}_PORT={}\n", listener?.local_addr()?.port());
+    }
+    script += &format!(
+        "cd home
+         export HOME=$PWD DFS_SERVE_LISTEN=127.0.0.1
+         unset DFSCTL_CONFIG DFS_DATA_DIR DFS_BIN_DIR XDG_STATE_HOME XDG_CONFIG_HOME
+         (exec {serve}
+         ) > greeting &
+         trap 'kill $! && wait $!' EXIT
+         until grep -qs ^Ready greeting; do kill -0 $!; sleep 0.1; done
+         {first_put}bin/dfsctl cat dfs://photos/README.md | cmp - README.md"
+    );
+    shell(cluster, &script).map(drop)
+}
+
+/// Lines after which a shell has the command line of AWS, from Python's registry.
+fn aws_preparation() -> Result<String> {
+    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
+    let folder = python.parent().context("a folder")?.display();
+    Ok(format!("PATH=$PATH:{folder}\nexport AWS_EC2_METADATA_DISABLED=true\n"))
 }
 
 /// The lines about published files, with the CID that the first of them prints.
@@ -116,12 +151,9 @@ fn published(cluster: &Cluster, variables: &str, lines: &str) -> Result<()> {
         .try_for_each(|line| shell(cluster, &format!("{variables}{}", line.replace("CID", cid))).map(drop))
 }
 
-/// What the README and `make run` say for S3 tools. The command line of AWS comes from Python's registry, the others from the
-/// system.
+/// What the README and `make run` say for S3 tools. rclone and restic come from the system.
 fn s3_tools(cluster: &Cluster, said: &str, readme: &str) -> Result<()> {
-    let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
-    let folder = python.parent().context("a folder")?.display();
-    let preparation = format!("PATH=$PATH:{folder}\nexport AWS_EC2_METADATA_DISABLED=true\n");
+    let preparation = aws_preparation()?;
     // It prints a number of copies, which a slow node lowers for a while.
     until("the README's session", Duration::from_secs(90), || session(cluster, &preparation, README))?;
     shell(cluster, &format!("{preparation}{readme}"))?;

@@ -1,0 +1,181 @@
+"""The image of `dfsctl serve` under podman, started as the manual says. scripts/serve-image.sh runs this.
+
+aws, mc and rclone each make a bucket and put 100 MB, with TLS and with plain HTTP. Containers are killed and replaced.
+"""
+
+import argparse
+import os
+import re
+import secrets
+import shlex
+import sys
+from pathlib import Path
+
+from helpers import checked, run, until
+from podman_engine import Podman, exit_at_signals
+
+TOP = Path(__file__).resolve().parents[2]
+PAGE = TOP / "docs/operations/one-machine.md"
+SIZE = 100_000_000
+USER, PASSWORD = "ann", secrets.token_hex(12)
+SUBNET = "10.89.7"
+# Make a bucket, put a file, and write the object to standard output.
+CLIENTS = {
+    "aws": ("s3 mb s3://{}", "s3 cp file s3://{}/file", "s3 cp s3://{}/file -"),
+    "mc": ("mb dfs/{}", "cp file dfs/{}/file", "cat dfs/{}/file"),
+    "rclone": ("mkdir :s3:{}", "copyto file :s3:{}/file", "cat :s3:{}/file"),
+}
+
+
+def documented(verb, page=PAGE):
+    """The arguments of the page's first `docker VERB`."""
+    line = re.search(rf"^docker {verb} (.*)", page.read_text().replace("\\\n", ""), re.M)
+    assert line, f"{page} has no `docker {verb}`"
+    return shlex.split(line[1], comments=True)
+
+
+class Clients:
+    """They know the address, the key pair and perhaps ca.pem."""
+
+    def __init__(self, tools, ca=None):
+        scheme = "https" if ca else "http"
+        url, home = f"{scheme}://localhost:9000", Path(scheme).resolve()
+        self.env = {"PATH": os.environ["PATH"], "HOME": str(home), "AWS_EC2_METADATA_DISABLED": "true"}
+        self.env |= {"AWS_ACCESS_KEY_ID": USER, "AWS_SECRET_ACCESS_KEY": PASSWORD}
+        self.env |= {"MC_HOST_dfs": url.replace("//", f"//{USER}:{PASSWORD}@"), "MC_UPDATE": "off"}
+        self.commands = {
+            "aws": ["aws", "--endpoint-url", url],
+            "mc": [tools / "mc"],
+            "rclone": [tools / "rclone", "--s3-provider", "Other", "--s3-env-auth", "--s3-endpoint", url],
+        }
+        if ca:
+            self.commands["aws"] += ["--ca-bundle", ca]
+            self.commands["rclone"] += ["--ca-cert", ca]
+            (home / ".mc/certs/CAs").mkdir(parents=True)
+            (home / ".mc/certs/CAs/dfs.pem").write_bytes(ca.read_bytes())
+        self.contents = {name: secrets.token_bytes(SIZE) for name in CLIENTS}
+
+    def call(self, name, line):
+        return run(*self.commands[name], *line.format(f"by-{name}").split(), env=self.env)
+
+    def put(self):
+        for name, (make_bucket, put, _) in CLIENTS.items():
+            Path("file").write_bytes(self.contents[name])
+            self.call(name, make_bucket)
+            self.call(name, put)
+
+    def verify(self):
+        for name, (_, _, get) in CLIENTS.items():
+            assert self.call(name, get) == self.contents[name], f"the object of {name} has changed"
+
+
+class Container:
+    """The one that the manual calls dfs."""
+
+    def __init__(self, podman, number, *options):
+        self.podman = podman
+        identity = ["--network", podman.network, "--ip", f"{SUBNET}.{number}", "--hostname", f"host{number}"]
+        podman("run", "--pull", "never", *identity, *options, *documented("run"))
+        self.wait_healthy()
+
+    def state(self, field):
+        return self.podman("inspect", "-f", "{{.State." + field + "}}", "dfs").stdout.decode().strip()
+
+    def is_healthy(self):
+        assert self.state("Status") == "running", f"the container has ended with {self.state('ExitCode')}"
+        return self.podman("healthcheck", "run", "dfs", check=False).returncode == 0
+
+    def wait_healthy(self):
+        until("the image's health check", self.is_healthy, seconds=180, pause=0.5)
+
+    def dfsctl(self, line):
+        return self.podman("exec", "dfs", "dfsctl", *line.split()).stdout.decode()
+
+    def kill(self):
+        self.podman("kill", "dfs")
+        self.podman("wait", "dfs")
+
+    def start(self):
+        self.podman("start", "dfs")
+        self.wait_healthy()
+
+    def remove_with_volume(self):
+        self.podman("stop", "dfs")
+        assert self.state("ExitCode") == "0", f"exit code {self.state('ExitCode')} at SIGTERM"
+        assert PASSWORD not in log_of(self.podman), "the log has the password"
+        self.podman("rm", "dfs")
+        self.podman("volume", "rm", "dfs-data")
+
+
+def log_of(podman):
+    done = podman("logs", "dfs", check=False)
+    return (done.stdout + done.stderr).decode()
+
+
+def with_tls(podman, tools):
+    container = Container(podman, 10)
+    podman("cp", *documented("cp"))
+    clients = Clients(tools, Path("ca.pem"))
+    clients.put()
+    container.kill()
+    container.start()
+    clients.verify()
+    print("TLS: each client has put 100 MB, and reads it after a kill")
+
+    container.kill()
+    podman("rm", "dfs")
+    container = Container(podman, 11)
+    clients.verify()
+    clients.call("mc", "cp file dfs/{}/later")
+    assert "later" in container.dfsctl("ls dfs://by-mc/")
+    podman("exec", *documented("exec"))
+    assert b"<html" in run("curl", "-sSf", "--cacert", "ca.pem", "https://localhost:9001/", env=clients.env)
+    container.remove_with_volume()
+    print("a new container with another host name and address has it all, with the same ca.pem")
+
+
+def with_plain_http(podman, tools):
+    confined = ["--user", "4711:4711", "--passwd=false", "--cap-drop", "all", "--read-only", "--read-only-tmpfs=false"]
+    container = Container(podman, 12, "-e", "DFS_SERVE_PLAIN_HTTP=true", *confined)
+    clients = Clients(tools)
+    clients.put()
+    container.kill()
+    container.start()
+    clients.verify()
+    assert "by-rclone" in container.dfsctl("bucket ls")
+    container.remove_with_volume()
+    print("plain HTTP: the same under another UID, without capabilities and with a read-only root")
+
+
+def without_server(podman):
+    idle = ["--network", "none", "--entrypoint", "sleep", documented("run")[-1], "600"]
+    podman("run", "--pull", "never", "-d", "--name", "dfs", *idle)
+    assert podman("healthcheck", "run", "dfs", check=False).returncode == 1, "healthy without a server"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    for name in ("bin", "base", "work", "runroot", "tools"):
+        parser.add_argument(f"--{name}", required=True, type=Path)
+    args = parser.parse_args()
+    assert documented("run", TOP / "README.md") == documented("run"), "README.md starts the image in another way"
+    os.chdir(args.work)
+    checked("ip", "link", "set", "lo", "up")
+    podman = Podman(args.work, args.runroot)
+    podman.env |= {"DFS_ROOT_USER": USER, "DFS_ROOT_PASSWORD": PASSWORD}
+    exit_at_signals()
+    try:
+        podman.build_images(args.bin, args.base, "dev", ["server"])
+        podman("network", "create", "--subnet", f"{SUBNET}.0/24", podman.network)
+        with_tls(podman, args.tools)
+        with_plain_http(podman, args.tools)
+        without_server(podman)
+    except BaseException:
+        print(log_of(podman)[-4000:], file=sys.stderr)
+        raise
+    finally:
+        podman.remove_everything()
+
+
+if __name__ == "__main__":
+    main()
