@@ -54,6 +54,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         // Every `AdmitRequest` has room for a heartbeat.
         .boxed(".dfs.v1.GatewayHeartbeat.traffic")
+        .boxed(".dfs.v1.PutS3Key.root_password")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.
         .client_mod_attribute(".", r#"#[cfg(feature = "grpc")]"#)

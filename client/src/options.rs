@@ -158,13 +158,16 @@ pub struct ApiKeyOptions {
     pub actions: u32,
 }
 
-/// What only an S3 key can have. Both need feature level 9.
+/// What only an S3 key can have. It needs feature level 9.
 #[derive(Clone, Default)]
 pub struct S3KeyOptions {
     /// Only for files whose keys begin with this, and for no setting of a bucket.
     pub key_prefix: String,
     /// Admin: an access key and a secret key that another server has issued. None: the cluster makes a pair.
     pub pair: Option<(String, Zeroizing<String>)>,
+    /// `pair` becomes the root key of the user `admin`, which also logs in. That ends the former root key, the password and
+    /// the sessions, unless the pair is the same. Needs feature level 11.
+    pub root: bool,
 }
 
 /// How far a share link goes.

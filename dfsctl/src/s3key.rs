@@ -70,7 +70,7 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
             let config = context.config_file()?;
             let (endpoint, ca) = blocking(move || gateway(&config, endpoint, ca)).await??;
             let pair = blocking(move || from_file.as_deref().map(key_pair::read).transpose()).await??;
-            let s3 = S3KeyOptions { key_prefix: prefix.unwrap_or_default(), pair };
+            let s3 = S3KeyOptions { key_prefix: prefix.unwrap_or_default(), pair, ..Default::default() };
             let path = key_file.unwrap_or_else(|| file_for(&wanted.label, "s3.env"));
             let file = if env { None } else { Some(KeyFile::create(path)?) };
             let (options, current) = wanted.options(&client).await?;
@@ -164,7 +164,10 @@ fn gateway(
         let settings: toml::Table = toml::from_str(&text_file::read(config).ok()?).ok()?;
         Some(config.parent()?.join(settings.get("ca")?.as_str()?))
     };
-    let ca = ca.or_else(|| value(&beside, CA).map(PathBuf::from)).or_else(of_cluster);
+    // An s3.env without a CA is for plain HTTP, or for a publicly trusted certificate.
+    let needs_ca = endpoint.is_none() || endpoint != value(&beside, ENDPOINT);
+    let ca =
+        ca.or_else(|| value(&beside, CA).map(PathBuf::from)).or_else(|| of_cluster().filter(|_| needs_ca));
     Ok((endpoint, ca.map(|ca| std::path::absolute(&ca).unwrap_or(ca).display().to_string())))
 }
 
@@ -203,6 +206,8 @@ mod tests {
         assert_eq!(endpoint.as_deref(), Some("https://s3.invalid:9000"));
         assert_eq!(ca.map(PathBuf::from), Some(folder.path().join("tls/ca.pem")));
         assert!(gateway(&config, None, Some(folder.path().join("absent.pem"))).is_err());
+        std::fs::write(folder.path().join("s3.env"), "export AWS_ENDPOINT_URL=https://s3.example").unwrap();
+        assert_eq!(gateway(&config, None, None).unwrap(), (Some("https://s3.example".into()), None));
     }
 
     #[test]

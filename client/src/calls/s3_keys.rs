@@ -35,10 +35,14 @@ impl Client {
             key_prefix: s3.key_prefix.clone(),
             imported_access_key: access_key.clone(),
             imported_secret_key: secret_key.to_string(),
+            root: s3.root,
         };
         let key = self.change(build).await?;
-        // A server of an older release ignores both, and has made a key that may do more than was asked for.
-        if key.key_prefix != s3.key_prefix || (s3.pair.is_some() && key.access_key != access_key) {
+        // A server of an older release ignores these, and has made a key that may do more than was asked for.
+        if key.key_prefix != s3.key_prefix
+            || key.root != s3.root
+            || (s3.pair.is_some() && key.access_key != access_key)
+        {
             self.revoke_api_key(&key.credential_id).await?;
             return Err(older_servers("the cluster cannot make this S3 key"));
         }

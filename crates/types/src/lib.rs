@@ -17,6 +17,7 @@ pub mod media_types;
 pub mod path;
 pub mod percent;
 pub mod position;
+pub mod s3_pair;
 pub mod secret;
 pub mod tags;
 pub mod troubleshooting;

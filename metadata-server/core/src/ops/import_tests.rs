@@ -255,7 +255,8 @@ fn an_import_brings_no_future_time_no_lock_and_nothing_above_the_quota() {
 #[test]
 fn an_administrator_imports_an_access_key_once() {
     let (mut case, id) = (Case::at_level(RELEASE_0_9), fresh());
-    let imported = Some(v1::ImportedKeyPair { access_key: "app".into(), sealed_secret_key: fresh() });
+    let imported =
+        Some(v1::ImportedKeyPair { access_key: "app".into(), sealed_secret_key: fresh(), root: false });
     let key = Kind::PutS3Key(v1::PutS3Key { imported, ..s3_key(case.ann, &id) });
     case.world.fails(case.ann, key.clone(), PermissionDenied);
     case.run(key.clone()).unwrap();

@@ -32,10 +32,31 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCredential) -> OpResult {
     if owner.0 == id.0 {
         credentials::revoke_first_key(ctx, owner)?;
     } else {
+        end_logins_of_root_key(ctx, owner, id)?;
         credentials::delete(ctx, owner, id);
         links::end_with(ctx, owner, id)?;
     }
     Ok(v1::CommandResult { count: 1, ..Default::default() })
+}
+
+/// The secret of a root key is also its user's password, unless that was changed since. Only level 11 has root keys.
+fn end_logins_of_root_key(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId) -> Result<(), Fault> {
+    let is_root = |row: &v1::CredentialRow| row.imported.as_ref().is_some_and(|pair| pair.root);
+    let Some(key) = ctx.get::<Credentials>(&id)?.filter(is_root) else { return Ok(()) };
+    let mut logins = credentials::live(ctx, owner)?;
+    logins
+        .retain(|(_, row)| matches!(row.kind(), v1::CredentialKind::Password | v1::CredentialKind::Session));
+    if !logins.iter().any(|(_, row)| row.password.is_some() && row.position == key.position) {
+        return Ok(());
+    }
+    if ctx.caller == owner && credentials::caller_ends(ctx)? {
+        let message = "the secret of the root key is also your password: change your password first";
+        return refuse(ErrorCode::FailedPrecondition, message);
+    }
+    for (login, _) in logins {
+        credentials::delete(ctx, owner, login);
+    }
+    Ok(())
 }
 
 /// To whom a credential belongs, if it was not revoked.

@@ -5,6 +5,7 @@ pub mod oidc;
 
 pub(crate) mod api_keys;
 pub mod principals;
+pub mod root_key;
 pub(crate) mod s3_keys;
 
 /// What these handlers keep in memory.

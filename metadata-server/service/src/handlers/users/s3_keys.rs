@@ -3,13 +3,12 @@
 //!
 //! Access keys of our own form cannot be imported, because revoked ones leave no record.
 
-use std::ops::RangeInclusive;
-
 use chunk_format::oidc::TemporaryKey;
 use chunk_format::s3_secret::seal_secret_key;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::ids::{from_hex, hex};
+use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::kv::KvRead;
@@ -17,13 +16,11 @@ use metadata_core::query;
 use zeroize::Zeroizing;
 
 use super::api_keys::{NewKey, bucket_names, hide_request};
+use super::root_key::RootKeyChange;
 use crate::pipeline::session::Session;
 
 /// The public half of an S3 key is this and the id of the credential, so nothing has to be looked up by another name.
 const PREFIX: &str = "DFS";
-/// Lengths of the halves of an imported pair.
-const ACCESS_KEY_BYTES: RangeInclusive<usize> = 3..=128;
-const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
 
 fn access_key(id: &[u8]) -> String {
     format!("{PREFIX}{}", hex(id).to_uppercase())
@@ -41,10 +38,7 @@ fn issued_id(access_key: &str) -> Option<CredentialId> {
 
 /// The id of an imported key is a hash of its access key. None: the header of a signature cannot carry it.
 fn imported_id(access_key: &str) -> Option<CredentialId> {
-    let fits = |byte: u8| byte.is_ascii_graphic() && !b"/:,=".contains(&byte);
-    if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(fits) {
-        return None;
-    }
+    check_access_key(access_key).ok()?;
     let hash = blake3::derive_key("dfs id of an imported s3 key v1", access_key.as_bytes());
     hash.first_chunk().copied().map(CredentialId)
 }
@@ -58,12 +52,8 @@ fn check_pair(access_key: &str, secret_key: &str) -> Result<CredentialId, DfsErr
             "an access key that a Distribute cluster has issued cannot be imported: make a new key",
         ));
     }
-    if !SECRET_KEY_BYTES.contains(&secret_key.len()) || secret_key.contains(char::is_control) {
-        return Err(invalid("a secret key has 8 to 128 bytes, without control characters"));
-    }
-    imported_id(access_key).ok_or_else(|| {
-        invalid("an access key has 3 to 128 ASCII characters, without spaces and without / : , =")
-    })
+    check_secret_key(secret_key).and(check_access_key(access_key)).map_err(invalid)?;
+    Ok(imported_id(access_key).expect("its form was checked"))
 }
 
 fn info(
@@ -89,6 +79,7 @@ fn info(
         position,
         restricted: row.restriction.is_some(),
         key_prefix: only.key_prefix,
+        root: row.imported.as_ref().is_some_and(|pair| pair.root),
     })
 }
 
@@ -102,7 +93,7 @@ impl Session {
         let current = Zeroizing::new(std::mem::take(&mut request.current));
         let secret_key = Zeroizing::new(std::mem::take(&mut request.imported_secret_key));
         let access_key = request.imported_access_key;
-        let imports = !access_key.is_empty() || !secret_key.is_empty();
+        let imports = request.root || !access_key.is_empty() || !secret_key.is_empty();
         let id = match imports {
             true => check_pair(&access_key, &secret_key)?,
             // Older releases used another text here and recorded the id. So the ids in older audit logs lead to no key.
@@ -116,11 +107,22 @@ impl Session {
         if !request.key_prefix.is_empty() {
             restriction.get_or_insert_default().key_prefix = request.key_prefix;
         }
+        let mut root_password = None;
+        if request.root {
+            match self.root_key_change(&owner, &access_key, &secret_key).await? {
+                RootKeyChange::None(row) => return info(&self.local()?, &row, &owner.name, row.position),
+                RootKeyChange::Replace(mut password) => {
+                    password.password_id = password_id.clone();
+                    root_password = Some(password);
+                }
+            }
+        }
         let keyring = &self.parts().keyring;
         let secret = keyring.draw();
         let imported = imports.then(|| v1::ImportedKeyPair {
             sealed_secret_key: seal_secret_key(&secret, &access_key, &secret_key, keyring.entropy()).into(),
             access_key,
+            root: request.root,
         });
         let kind = Kind::PutS3Key(v1::PutS3Key {
             credential_id: id.to_vec().into(),
@@ -131,6 +133,7 @@ impl Session {
             label: request.label,
             lifetime_ms: request.lifetime_ms,
             password_id,
+            root_password,
         });
         let result = self.propose(&hide_request(&request.mutation)?, kind).await?;
         let view = self.local()?;

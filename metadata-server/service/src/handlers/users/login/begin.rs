@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chunk_format::login::{RefreshToken, password_pepper};
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_PASSWORD_BYTES, MAX_PRINCIPAL_NAME_BYTES};
+use dfs_types::s3_pair::MAX_ACCESS_KEY_BYTES;
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, Secret};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -19,6 +20,7 @@ use zeroize::Zeroizing;
 
 use super::attempts::Subject;
 use crate::audit::origin;
+use crate::handlers::users::root_key::user_of_login;
 use crate::pipeline::methods::Method;
 use crate::pipeline::session::cluster_row;
 use crate::pipeline::{Call, Operations, Who};
@@ -64,7 +66,8 @@ impl Operations {
         if !invitation.is_empty() && request.user.len() <= MAX_PRINCIPAL_NAME_BYTES {
             Box::pin(self.accept_invitation(&invitation, &request.user, &password, limit)).await?;
         }
-        if request.user.len() > MAX_PRINCIPAL_NAME_BYTES || password.len() > MAX_PASSWORD_BYTES {
+        // The root key's access key can be longer than a user's name.
+        if request.user.len() > MAX_ACCESS_KEY_BYTES || password.len() > MAX_PASSWORD_BYTES {
             return Err(wrong());
         }
         // Nobody is known yet. No principal has the id zero, so this call is good for nothing but the question.
@@ -128,5 +131,6 @@ pub fn address(extensions: &http::Extensions) -> Result<IpAddr, DfsError> {
 /// What the leader answers to a member that checks a login: the password of the user with this name, or nothing.
 pub fn find_password(kv: &dyn KvRead, name: &[u8]) -> Result<Bytes, DfsError> {
     let Ok(name) = std::str::from_utf8(name) else { return Ok(Bytes::new()) };
+    let name = user_of_login(kv, name)?;
     Ok(query::password_of(kv, name)?.map_or_else(Bytes::new, |row| row.encode_to_vec().into()))
 }

@@ -101,6 +101,7 @@ impl Session {
             bucket_id: id.to_vec().into(),
             name,
             policy: Some(policy::complete(None, &policy::DEFAULT)?),
+            default_policy: true,
             keep_ms: DEFAULT_KEEP_MS,
             realm: v1::RealmKind::Private.into(),
             wrapped_kek: self.parts().keyring.wrap_bucket_kek(&id, &kek).into(),
