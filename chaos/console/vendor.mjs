@@ -26,6 +26,7 @@ const UNCHANGED = {
   "pdfjs/openjpeg_nowasm_fallback.js": "pdfjs-dist/wasm/openjpeg_nowasm_fallback.js",
 };
 for (const [name, source] of Object.entries(UNCHANGED)) write(name, read(source));
+for (const name of ["sha2", "_md", "_u64", "utils"]) write(`hashes/${name}.js`, read(`@noble/hashes/${name}.js`));
 
 // These two expect a bundler.
 const papa = read("papaparse/papaparse.min.js");
@@ -60,6 +61,7 @@ const LICENSES = [
   "lucide-static/LICENSE",
   "papaparse/LICENSE",
   "uplot/LICENSE",
+  "@noble/hashes/LICENSE",
   // With the packages in its bundle.
   "markdown-it/LICENSE",
   "entities/LICENSE",

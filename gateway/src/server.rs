@@ -14,7 +14,7 @@ use admission::FairLimiter;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use dfs_client::v1::{AdmitRequest, GatewayHeartbeat};
@@ -39,7 +39,7 @@ use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener};
 pub use self::access_log::AccessLog;
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
-use crate::console::{self, ConsoleOptions, ConsoleSite};
+use crate::console::{self, ConsoleOptions, ConsoleSite, OtherPorts};
 use crate::content::DOCUMENTS_BYTES;
 use crate::cors::Remembered;
 use crate::publishing::Publisher;
@@ -47,7 +47,7 @@ use crate::s3::error::S3Error;
 use crate::thumbnails::Thumbnails;
 use crate::watchers::Watchers;
 use crate::web::ipfs::{self, Ipfs};
-use crate::{Behaviour, Gateway, s3, telemetry, web};
+use crate::{Behaviour, Gateway, s3, telemetry, virtual_host, web};
 
 /// Requests whose signature goes along with their first call, at once. Until it is answered, their caller is unauthenticated.
 const MAX_UNPROVEN_REQUESTS: usize = 256;
@@ -88,6 +88,8 @@ pub struct Setup {
     pub web_listen: String,
     /// Both ports are without TLS.
     pub plain_http: bool,
+    /// S3 and share links have one public address.
+    pub links_on_s3_port: bool,
     pub trusted_proxies: TrustedProxies,
     pub access_log: Option<PathBuf>,
     pub metrics_listen: Option<String>,
@@ -155,6 +157,8 @@ impl Server {
 
         let strangers = web::strangers::SharedMemory::default();
         let web_url = setup.ipfs.web_url.clone();
+        let is_plain_on_purpose = setup.console.as_ref().is_some_and(|one| one.site == ConsoleSite::AnyHost)
+            && !web_url.as_ref().is_some_and(|url| url.starts_with("https:"));
         let ipfs = Arc::new(Ipfs::new(&gateway, &strangers, &tls, setup.ipfs)?);
         ipfs.denylist().reload_at_hangup(&shutdown)?;
 
@@ -182,8 +186,11 @@ impl Server {
         let access_log =
             setup.access_log.as_deref().map(|path| AccessLog::open(path, &shutdown)).transpose()?;
         let observed = |routes, requests: Requests| observed(routes, requests.logged(access_log.clone()));
-        let s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
+        let mut s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);
+        if setup.links_on_s3_port {
+            s3_routes = with_links(Arc::clone(&gateway.behaviour), s3_routes, link_routes.clone());
+        }
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
         let (mut ports, mut console_address) = (Vec::new(), None);
         if let Some(console) = setup.console {
@@ -192,10 +199,8 @@ impl Server {
             console_address = Some(listener.local_addr());
             tracing::info!(console = %listener.local_addr(), tls = tls.is_some(), "the web console is on");
             let scheme = if setup.plain_http { "http" } else { "https" };
-            let s3_url = console.s3_url.clone().or_else(|| Some(console.site.default_s3_url(scheme, s3)));
-            let console = ConsoleOptions { s3_url, ..console };
-            let web_url = web_url.unwrap_or_else(|| format!("{scheme}://{web}"));
-            let routes = console::router(&gateway, console, web_url, &strangers);
+            let routes =
+                console::router(&gateway, console, OtherPorts { scheme, s3, web, web_url }, &strangers);
             ports.push((listener, observed(routes, web_requests.clone()), tls.is_some()));
         }
         let pin_routes = web::pins::router(&gateway, &ipfs);
@@ -225,7 +230,7 @@ impl Server {
             let stopping = stopping::after_notice(shutdown.clone(), health.clone(), setup.drain);
             serving.spawn(transport::serve(listener, routes, stopping, options.clone()));
         }
-        if setup.plain_http && setup.trusted_proxies.is_empty() {
+        if setup.plain_http && setup.trusted_proxies.is_empty() && !is_plain_on_purpose {
             tracing::warn!(
                 "bucket policies see aws:SecureTransport as false for every request: add the proxy that ends TLS to \
                  trusted_proxies, and have it send X-Forwarded-Proto"
@@ -302,6 +307,21 @@ fn observed(routes: Router, requests: Requests) -> Router {
         .layer(from_fn_with_state(requests, requests::middleware))
         .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
         .layer(from_fn_with_state(methods, server_kit::request_id::middleware))
+}
+
+/// No bucket can be called `s`. But where the host names the bucket, `/s/` begins a key.
+fn with_links(behaviour: Arc<Behaviour>, s3: Router, links: Router) -> Router {
+    s3.layer(from_fn(move |request: Request, s3: axum::middleware::Next| {
+        let is_link = request.uri().path().starts_with("/s/")
+            && matches!(virtual_host::bucket(request.uri(), request.headers(), &behaviour.hosts), Ok(None));
+        let links = is_link.then(|| links.clone());
+        async move {
+            match links {
+                Some(links) => web::sandbox::by_default(links.oneshot(request).await.into_response()).await,
+                None => s3.run(request).await,
+            }
+        }
+    }))
 }
 
 /// A host name that says which content is meant has routes of its own.

@@ -34,12 +34,15 @@ pub struct Settings {
     /// IP:PORT for files over HTTP, /health and /ready; port 0 picks a free one [default: 0.0.0.0:9001]
     #[arg(long)]
     pub web_listen: Option<String>,
-    /// IP:PORT for the web console. Without console_url it is plain HTTP, on a loopback address only [default: no console]
+    /// IP:PORT for the web console. Without console_url or console_any_host it is plain HTTP, on a loopback address only [default: no console]
     #[arg(long)]
     pub console_listen: Option<String>,
     /// Address of the console as browsers reach it, such as https://console.example.com. It needs web_url too.
     #[arg(long)]
     pub console_url: Option<String>,
+    /// In place of console_url: the console answers under every host name, with the same TLS as the other ports or none.
+    #[arg(long)]
+    pub console_any_host: bool,
     /// OpenID Connect providers that the console offers, by their names in the settings of the metadata servers.
     #[arg(long, value_delimiter = ',')]
     pub console_providers: Vec<String>,
@@ -82,7 +85,7 @@ pub struct Settings {
     /// Domains for IPFS subdomain requests, as in CID.ipfs.example.com.
     #[arg(long, value_delimiter = ',')]
     pub ipfs_hosts: Vec<String>,
-    /// Address of the port for HTTP as others reach it, such as https://files.example.com [default: as each caller names it]
+    /// Address of the port for HTTP as others reach it, such as https://files.example.com. If it is s3_url, that port serves share links too [default: as each caller names it]
     #[arg(long)]
     pub web_url: Option<String>,
     /// Address of the port for S3 as others reach it, which the console shows with a new key [default: the console's host with the port of s3_listen]
@@ -119,6 +122,7 @@ impl Default for Settings {
             web_listen: Some("0.0.0.0:9001".to_owned()),
             console_listen: None,
             console_url: None,
+            console_any_host: false,
             console_providers: Vec::new(),
             console_login_codes: None,
             plain_http: false,
@@ -200,6 +204,7 @@ impl Settings {
             s3_listen: s3_listen.to_string(),
             web_listen: web_listen.to_string(),
             plain_http: self.is_plain(),
+            links_on_s3_port: self.has_one_url(),
             trusted_proxies: TrustedProxies::new(&self.trusted_proxies)
                 .map_err(|error| error.context("trusted_proxies"))?,
             access_log: self.access_log.clone(),
@@ -229,13 +234,17 @@ impl Settings {
     }
 
     fn console(&self) -> Result<Option<ConsoleOptions>, DfsError> {
-        if self.console_listen.is_none() && self.console_url.is_none() {
+        if self.console_listen.is_none() && self.console_url.is_none() && !self.console_any_host {
             return Ok(None);
         }
         let wrong = |message| Err(DfsError::new(ErrorCode::InvalidArgument, message));
         let listen = listen_address("console_listen", &self.console_listen)?;
         let is_local = listen.ip().is_loopback();
         let site = match &self.console_url {
+            Some(_) if self.console_any_host => {
+                return wrong("set console_url or console_any_host, not both");
+            }
+            None if self.console_any_host => ConsoleSite::AnyHost,
             None if is_local => ConsoleSite::Loopback,
             None => return wrong("console_listen: listen on 127.0.0.1, or set console_url"),
             Some(url) => ConsoleSite::public(url, &self.ipfs_hosts)?,
@@ -253,6 +262,11 @@ impl Settings {
             login_codes: self.console_login_codes.clone(),
             s3_url: self.s3_url.as_ref().map(|url| url.trim_end_matches('/').to_owned()),
         }))
+    }
+
+    fn has_one_url(&self) -> bool {
+        let urls = self.web_url.as_ref().zip(self.s3_url.as_ref());
+        urls.is_some_and(|(web, s3)| web.trim_end_matches('/') == s3.trim_end_matches('/'))
     }
 
     fn is_plain(&self) -> bool {
@@ -351,6 +365,7 @@ mod tests {
             ("--id g1 --metadata m1:1 --console-listen 0.0.0.0:1", "console_url"),
             ("--id g1 --metadata m1:1 --console-url https://a.example", "console_listen"),
             ("--id g1 --metadata m1:1 --console-listen 0.0.0.0:1 --console-url https://a.example", "web_url"),
+            ("--id g1 --metadata m1:1 --console-any-host", "console_listen"),
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
             ("--id g1 --metadata m1:1 --public-cert a.pem", "public_key"),
             ("--id g1 --metadata m1:1 --plain-http-anywhere --allow-tls12", "allow_tls12"),

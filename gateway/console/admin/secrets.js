@@ -1,6 +1,7 @@
 // The dialogs that show a new key, this once.
 import { options } from "../lib/api.js";
 import { html } from "../lib/html.js";
+import { copyText } from "../lib/insecure-context.js";
 import { copyField, openDialog, report } from "../ui/overlays.js";
 import { tabPanels } from "../ui/tabs.js";
 import { button, notice } from "../ui/widgets.js";
@@ -15,12 +16,13 @@ export const showApiKey = (title, apiKey, next) => openDialog(title, [copyField(
 /** @param {ReturnType<typeof clientSettings>["aws"]} settings */
 function settingsPanel({ file, lines, command, caFlag }) {
   const text = `${lines.join("\n")}\n`;
-  const copy = () => report(navigator.clipboard.writeText(text), "Copied");
+  const copy = () => report(copyText(text), "Copied");
+  const aboutCa = `If the certificate is not trusted, ask an administrator for the file of its CA, and add ${caFlag} FILE.`;
   return html`
     ${textArea(`Add this to ${file}`, "", text, { readonly: true, rows: lines.length + 1, wrap: "off" })}
     <div class="row end">${button("Copy settings", copy, { icon: "copy" })}</div>
     ${copyField("Then try", command)}
-    <small>If the certificate is not trusted, ask an administrator for the file of its CA, and add ${caFlag} FILE.</small>`;
+    ${options.s3Url.startsWith("https:") && html`<small>${aboutCa}</small>`}`;
 }
 
 /** @param {dfs.S3KeyInfo} key */

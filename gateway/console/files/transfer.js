@@ -1,5 +1,6 @@
 // Sends one file. A large one goes in parts, and a part that the cluster has with the same SHA-256 is not sent again.
 import { ApiError, account, call, ignoring, queryString, request } from "../lib/api.js";
+import { sha256 } from "../lib/insecure-context.js";
 import { sleep } from "../lib/state.js";
 import { isTransient } from "./operations/lookup.js";
 
@@ -11,10 +12,6 @@ const MAX_PARTS = 10_000;
 const MAX_TRIES = 64;
 
 /** `replace`: the version that the user has agreed to replace. @typedef {{path: string, file: File, replace: string | false}} Source */
-
-/** @param {ArrayBuffer} content */
-const sha256 = async (content) =>
-  btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest("SHA-256", content))));
 
 /**
  * The gateway stores the content only if it has the hash.

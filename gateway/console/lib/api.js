@@ -1,4 +1,5 @@
 // Calls to the gateway. Tokens are in cookies that this code cannot read.
+import { withLock } from "./locks.js";
 import { Store } from "./state.js";
 
 /** Who is logged in. */
@@ -52,11 +53,9 @@ export const session = async (action, form = {}) => (await send(`/session/${acti
 let renewal;
 /** One at a time in all tabs, because a stale refresh token ends the session. */
 export function renew() {
-  renewal ??= navigator.locks
-    .request("renew", () => session("refresh"))
-    .finally(() => {
-      renewal = undefined;
-    });
+  renewal ??= withLock("renew", () => session("refresh")).finally(() => {
+    renewal = undefined;
+  });
   return renewal;
 }
 

@@ -2,6 +2,7 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { errorText, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { copyText } from "../lib/insecure-context.js";
 import { reloadViews, Store, useStore } from "../lib/state.js";
 import { field, form } from "./forms.js";
 import { button, iconButton, notice } from "./widgets.js";
@@ -102,7 +103,7 @@ export function confirmByName({ action, name, effect, command, run }) {
 export const copyField = (label, value) => html`
   <div class="inline copy">
     ${field(label, "", { value, readonly: true })}
-    ${button("Copy", () => report(navigator.clipboard.writeText(value), "Copied"))}
+    ${button("Copy", () => report(copyText(value), "Copied"))}
   </div>`;
 
 /** The key that has opened a dialog must not answer it too. @param {KeyboardEvent} event */

@@ -7,7 +7,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use dfs_types::ErrorCode;
-use http::header::{AUTHORIZATION, UPGRADE};
+use http::header::{AUTHORIZATION, REFERER, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use server_kit::Problem;
 
@@ -26,8 +26,9 @@ const DEFAULT_HEADERS: [(&str, &str); 6] = [
 
 /// Middleware around all routes.
 pub async fn own_host(State(site): State<ConsoleSite>, request: Request, next: Next) -> Response {
-    let mut response = if site.origin(request.headers()).is_some() {
-        next.run(request).await
+    let (head, body) = request.into_parts();
+    let mut response = if site.origin(&head).is_some() {
+        next.run(Request::from_parts(head, body)).await
     } else {
         let detail = "the console has another host name: use console_url, or localhost if that is not set. \
                       A proxy must pass the header Host on";
@@ -42,37 +43,45 @@ pub async fn own_host(State(site): State<ConsoleSite>, request: Request, next: N
 }
 
 /// Middleware around all routes but the page itself. Only here does the cookie become a credential.
-pub async fn same_origin(State(site): State<ConsoleSite>, mut request: Request, next: Next) -> Response {
-    let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
-    if !site.origin(headers).is_some_and(|own| is_from(&own, method, path, headers)) {
-        let detail = "only the console's own page may call this: programs use the REST API or S3";
+pub async fn same_origin(State(site): State<ConsoleSite>, request: Request, next: Next) -> Response {
+    let (mut head, body) = request.into_parts();
+    if !site.origin(&head).is_some_and(|own| is_from(&own, &head.method, head.uri.path(), &head.headers)) {
+        let detail = "only the console's own page may call this: programs use the REST API or S3. \
+                      A proxy must pass Host on with its port, and set X-Forwarded-Proto";
         return Problem::new(ErrorCode::PermissionDenied, detail).into_response();
     }
-    if let Some(&ConnectInfo(peer)) = request.extensions().get::<ConnectInfo<SocketAddr>>() {
-        request.extensions_mut().insert(BrowserAddress(peer.ip()));
+    if let Some(&ConnectInfo(peer)) = head.extensions.get::<ConnectInfo<SocketAddr>>() {
+        head.extensions.insert(BrowserAddress(peer.ip()));
     }
-    let headers = request.headers_mut();
-    headers.remove(AUTHORIZATION);
-    let bearer = Cookie::Access.read(headers).map(|token| HeaderValue::try_from(format!("Bearer {token}")));
-    if let Some(Ok(mut bearer)) = bearer {
+    head.headers.remove(AUTHORIZATION);
+    let token = Cookie::Access.read(&site, &head);
+    if let Some(Ok(mut bearer)) = token.map(|token| HeaderValue::try_from(format!("Bearer {token}"))) {
         bearer.set_sensitive(true);
-        headers.insert(AUTHORIZATION, bearer);
+        head.headers.insert(AUTHORIZATION, bearer);
     }
-    next.run(request).await
+    next.run(Request::from_parts(head, body)).await
 }
 
 fn is_from(own: &str, method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
+    let is_same_origin = match headers.get("sec-fetch-site") {
+        Some(site) => site == "same-origin",
+        // Browsers do not send that header over plain HTTP. Another page can omit its Referer, but not forge it.
+        None => {
+            let page = headers.get(REFERER).and_then(|url| url.as_bytes().strip_prefix(own.as_bytes()));
+            own.starts_with("http:") && page.is_some_and(|path| path.starts_with(b"/"))
+        }
+    };
     if method == Method::POST && path == "/zip" {
         // A form cannot add a header. This one changes nothing.
-        has("origin", own) && has("sec-fetch-site", "same-origin")
+        has("origin", own) && is_same_origin
     } else if !method.is_safe() {
         has("origin", own) && has("x-dfs-console", "1")
     } else if headers.contains_key(UPGRADE) {
         has("origin", own)
     } else {
         // Images and downloads have no Origin. `none` is the user's own doing, such as a download that is resumed.
-        has("sec-fetch-site", "same-origin") || has("sec-fetch-site", "none")
+        is_same_origin || has("sec-fetch-site", "none")
     }
 }
 
@@ -95,6 +104,9 @@ mod tests {
             (Method::GET, vec![("sec-fetch-site", "same-origin")], true),
             (Method::GET, vec![("sec-fetch-site", "same-site")], false),
             (Method::GET, vec![], false),
+            (Method::GET, vec![("referer", "http://localhost:1/")], true),
+            (Method::GET, vec![("referer", "http://localhost:12/")], false),
+            (Method::GET, vec![("referer", "http://localhost:1/"), ("sec-fetch-site", "same-site")], false),
         ] {
             let map =
                 headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();

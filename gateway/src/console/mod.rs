@@ -25,7 +25,7 @@ mod trash;
 mod wire;
 mod zip;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -52,15 +52,23 @@ pub struct ConsoleOptions {
     /// OpenID Connect providers that get a button.
     pub providers: Vec<String>,
     pub login_codes: Option<PathBuf>,
-    /// For the settings of S3 clients that the page shows. None: [`ConsoleSite::default_s3_url`].
+    /// For the settings of S3 clients that the page shows. None: [`ConsoleSite::url_of_port`].
     pub s3_url: Option<String>,
+}
+
+/// The gateway's ports whose addresses the page shows.
+pub struct OtherPorts {
+    pub scheme: &'static str,
+    pub s3: SocketAddr,
+    pub web: SocketAddr,
+    /// Where share links and published files are served. None: [`ConsoleSite::url_of_port`].
+    pub web_url: Option<String>,
 }
 
 struct Console {
     gateway: Gateway,
     options: ConsoleOptions,
-    /// Where share links and published files are served.
-    web_url: String,
+    ports: OtherPorts,
     callers: Callers,
     zip_memory: SharedMemory,
     publishing: Semaphore,
@@ -69,14 +77,14 @@ struct Console {
 pub fn router(
     gateway: &Gateway,
     options: ConsoleOptions,
-    web_url: String,
+    ports: OtherPorts,
     zip_memory: &SharedMemory,
 ) -> Router {
     let site = options.site.clone();
     let console = Console {
         gateway: gateway.clone(),
         options,
-        web_url,
+        ports,
         callers: Callers::default(),
         zip_memory: zip_memory.clone(),
         publishing: Semaphore::new(1),

@@ -47,14 +47,20 @@ pub async fn handle(
 ) -> Result<(HeaderMap, Json<Value>), Problem> {
     let form = read(body).await?;
     let (client, label) = (console.gateway.client_for(&head), SESSION_LABEL.to_owned());
+    let site = &console.options.site;
     let cookie = |cookie: Cookie, missing: &str| {
-        cookie.read(&head.headers).ok_or_else(|| DfsError::new(ErrorCode::Unauthenticated, missing))
+        cookie.read(site, &head).ok_or_else(|| DfsError::new(ErrorCode::Unauthenticated, missing))
     };
     let (mut headers, mut response) = (HeaderMap::new(), json!({}));
     let tokens = match action.as_str() {
         "options" => {
-            response = json!({ "providers": console.options.providers, "webUrl": console.web_url });
-            response["s3Url"] = json!(console.options.s3_url);
+            let ports = &console.ports;
+            let url = |set: &Option<String>, listen| {
+                set.clone().unwrap_or_else(|| site.url_of_port(ports.scheme, listen, &head.headers))
+            };
+            response = json!({ "providers": console.options.providers });
+            response["webUrl"] = json!(url(&ports.web_url, ports.web));
+            response["s3Url"] = json!(url(&console.options.s3_url, ports.s3));
             response["s3Region"] = json!(console.gateway.behaviour.region);
             None
         }
@@ -70,7 +76,7 @@ pub async fn handle(
             let SessionForm { provider, reauthenticate, return_to, .. } = form;
             let request = v1::BeginOidcRequest { provider, reauthenticate, return_to, device: false };
             let begun = client.relay_login(request).await?;
-            Cookie::PendingLogin.write(&begun.sealed_login, &head.headers, &mut headers);
+            Cookie::PendingLogin.write(&begun.sealed_login, site, &head, &mut headers);
             response = json!({ "url": begun.url });
             None
         }
@@ -79,7 +85,7 @@ pub async fn handle(
                 cookie(Cookie::PendingLogin, "this browser has not begun that login: log in again")?;
             let request = v1::FinishOidcRequest { sealed_login, callback_url: form.callback_url, label };
             let finished = client.relay_login(request).await?;
-            Cookie::PendingLogin.write("", &head.headers, &mut headers);
+            Cookie::PendingLogin.write("", site, &head, &mut headers);
             response = json!({ "returnTo": finished.return_to });
             finished.tokens
         }
@@ -100,8 +106,8 @@ pub async fn handle(
         _ => return Err(Problem::new(ErrorCode::NotFound, "there is no such action: reload the page")),
     };
     if let Some(tokens) = tokens {
-        Cookie::Access.write(&tokens.access_token, &head.headers, &mut headers);
-        Cookie::Refresh.write(&tokens.refresh_token, &head.headers, &mut headers);
+        Cookie::Access.write(&tokens.access_token, site, &head, &mut headers);
+        Cookie::Refresh.write(&tokens.refresh_token, site, &head, &mut headers);
     }
     Ok((headers, Json(response)))
 }

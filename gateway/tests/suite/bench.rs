@@ -89,6 +89,7 @@ impl Bench {
             s3_listen: "127.0.0.1:0".to_owned(),
             web_listen: "127.0.0.1:0".to_owned(),
             plain_http: true,
+            links_on_s3_port: false,
             trusted_proxies,
             access_log: None,
             metrics_listen: None,

@@ -3,6 +3,7 @@ import { call, isAdmin } from "../../lib/api.js";
 import { reworded } from "../../lib/errors.js";
 import { capitalized, date, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
+import { randomHex } from "../../lib/insecure-context.js";
 import { useLoad } from "../../lib/state.js";
 import { field, select } from "../../ui/forms.js";
 import { badge, userText } from "../../ui/widgets.js";
@@ -82,7 +83,7 @@ export function Notifications({ bucket: { name: bucket } }) {
     fields: (rule) => fields(bucket, targets, rule),
     build: ({ target, prefix, suffix, ...checked }, old) => ({
       ...old,
-      id: old.target ? old.id : `${target}-${crypto.randomUUID().slice(0, 8)}`,
+      id: old.target ? old.id : `${target}-${randomHex(4)}`,
       target,
       prefix,
       suffix,

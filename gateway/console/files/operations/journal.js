@@ -1,4 +1,5 @@
 // Unfinished operations, in the browser's IndexedDB. A key is [user, operation, name of the record].
+import { randomHex } from "../../lib/insecure-context.js";
 
 const STORE = "records";
 const KEEP_MS = 30 * 86_400_000;
@@ -6,7 +7,7 @@ const KEEP_MS = 30 * 86_400_000;
 /** @typedef {{user: string, id: string}} JournalId */
 
 /** It begins with the time. */
-export const newId = () => `${Date.now()}-${crypto.randomUUID()}`;
+export const newId = () => `${Date.now()}-${randomHex(16)}`;
 
 /** @type {<T>(request: IDBRequest<T>) => Promise<T>} */
 const resultOf = (request) =>

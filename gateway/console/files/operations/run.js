@@ -1,6 +1,7 @@
 // Runs operations. They belong to no view or dialog, and one that is unfinished can be finished or undone in any tab.
 import { account } from "../../lib/api.js";
 import { count, errorText, plural } from "../../lib/format.js";
+import { tryLock, withLock } from "../../lib/locks.js";
 import { reloadViews, sleep } from "../../lib/state.js";
 import { toast, undoToast } from "../../ui/overlays.js";
 import { advance, settle } from "./advance.js";
@@ -44,7 +45,7 @@ async function begin(operation, replaced) {
   const others = operations.value.filter((other) => other !== replaced && !dropped.includes(other));
   Object.assign(operation, { status: "running", isShown: Boolean(replaced && operations.value.includes(replaced)) });
   operations.set([...others, operation]);
-  await navigator.locks.request(lockOf(operation.id), async () => {
+  await withLock(lockOf(operation.id), async () => {
     await operation.save(["plan", operation.plan]);
     await replaced?.forget();
     await drive(operation);
@@ -119,8 +120,8 @@ function announce(operation) {
  * @param {(operation: Operation) => Promise<unknown>} act
  */
 function takeOver(shown, act) {
-  return navigator.locks.request(lockOf(shown.id), { ifAvailable: true }, async (lock) => {
-    if (!lock) return void (shown.isActive || toast("Another tab is working on this."));
+  return tryLock(lockOf(shown.id), async (isHeld) => {
+    if (!isHeld) return void (shown.isActive || toast("Another tab is working on this."));
     const operation = shown.isJournaled ? await Operation.load(shown.user, shown.id) : shown;
     if (!operation) {
       hide(shown);

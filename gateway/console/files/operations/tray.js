@@ -3,6 +3,7 @@ import { useEffect } from "preact/hooks";
 import { account } from "../../lib/api.js";
 import { count, errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
+import { withLock } from "../../lib/locks.js";
 import { useStore } from "../../lib/state.js";
 import { toast } from "../../ui/overlays.js";
 import { button, iconButton, meter, userText } from "../../ui/widgets.js";
@@ -25,7 +26,7 @@ async function findUnfinished(user) {
   for (const id of ids) {
     if (watched.has(id) || isKnown(id)) continue;
     watched.add(id);
-    navigator.locks.request(lockOf(id), async () => {
+    withLock(lockOf(id), async () => {
       const operation = await Operation.load(user, id).finally(() => watched.delete(id));
       if (operation && !isKnown(id)) operations.set([...operations.value, operation]);
     });

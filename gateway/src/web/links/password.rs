@@ -19,10 +19,7 @@ pub fn cookie(head: &Parts, link: &str, secret: &[u8; 16], token: &[u8]) -> Opti
         return None;
     }
     let (name, value) = (cookie_name(secret), URL_SAFE_NO_PAD.encode(token));
-    // Any proxy is believed: a caller who lies only gets a wrong cookie.
-    let scheme = head.headers.get("x-forwarded-proto");
-    let is_tls = scheme.map_or(!plain_http::is_plain(head), |scheme| scheme.as_bytes().starts_with(b"https"));
-    let secure = if is_tls { "; Secure" } else { "" };
+    let secure = if plain_http::browser_has_tls(head) { "; Secure" } else { "" };
     let line = format!("{name}={value}; Path={link}; HttpOnly; SameSite=Lax{secure}");
     let mut line = HeaderValue::try_from(line).ok()?;
     line.set_sensitive(true);

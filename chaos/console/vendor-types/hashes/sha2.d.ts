@@ -1,0 +1,1 @@
+export function sha256(content: Uint8Array): Uint8Array;
