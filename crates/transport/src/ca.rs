@@ -191,6 +191,18 @@ pub fn host_names(cert_pem: &[u8]) -> Result<Vec<String>, TransportError> {
     Ok(hosts.filter(|host| !LOOPBACK.contains(&host.as_str())).collect())
 }
 
+/// Whether `ca_pem` has a root certificate that the chain names as an issuer. It compares names, and verifies nothing.
+pub fn has_root_of(ca_pem: &[u8], chain_pem: &[u8]) -> bool {
+    let subjects_and_issuers = |pem: &[u8]| -> Vec<_> {
+        let all = certificates(pem).unwrap_or_default();
+        let parsed = all.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+        parsed.map(|(_, one)| (one.subject().to_string(), one.issuer().to_string())).collect()
+    };
+    let chain = subjects_and_issuers(chain_pem);
+    let mut roots = subjects_and_issuers(ca_pem).into_iter().filter(|(subject, issuer)| subject == issuer);
+    roots.any(|(root, _)| chain.iter().any(|(_, issuer)| *issuer == root))
+}
+
 fn authority_params(cluster: ClusterId) -> Result<CertificateParams, TransportError> {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, format!("dfs cluster {cluster}"));

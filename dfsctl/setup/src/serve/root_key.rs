@@ -1,0 +1,168 @@
+//! The administrator's key pair, for S3 and the console, and the `s3.env` that holds it.
+//!
+//! The metadata service compares and replaces the pair. Only the variables ever replace one: a start without them, or with a
+//! lost or outdated `s3.env`, leaves the pair that clients use.
+
+use std::path::Path;
+
+use dfs_client::{ApiKeyOptions, Client, S3KeyOptions, v1};
+use dfs_types::ids::hex;
+use dfs_types::limits::MIN_PASSWORD_CHARS;
+use dfs_types::s3_pair::{check_access_key, check_secret_key};
+use dfs_types::{Entropy as _, OsEntropy};
+use dfsctl_kit::s3_environment::{ACCESS_KEY, Environment, SECRET_KEY, value};
+use zeroize::Zeroizing;
+
+use super::endpoint::Endpoint;
+use super::variables::{self, Lookup, ROOT_PAIRS};
+use crate::{CliError, Output, private_file, text_file};
+
+const LABEL: &str = "root key";
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct RootKey {
+    access_key: String,
+    secret_key: Zeroizing<String>,
+}
+
+impl RootKey {
+    /// None if no variable is set.
+    pub(super) fn from_variables(output: Output) -> Result<Option<Self>, CliError> {
+        let Some((pair, variable)) = Self::read(&|name| std::env::var_os(name))? else { return Ok(None) };
+        if pair.secret_key.chars().count() < MIN_PASSWORD_CHARS || *pair.secret_key == pair.access_key {
+            output.warning(format!(
+                "{variable} is easy to guess, and opens all files: use at least {MIN_PASSWORD_CHARS} characters that \
+                 differ from the user name"
+            ));
+        }
+        Ok(Some(pair))
+    }
+
+    /// With the name of the secret's variable.
+    fn read(lookup: Lookup<'_>) -> Result<Option<(Self, &'static str)>, CliError> {
+        for [user, password] in ROOT_PAIRS {
+            let half =
+                |set, missing| CliError::usage(format!("{set} is set, but {missing} is not: set both"));
+            let (access_key, secret_key) =
+                match (variables::read(user, lookup)?, variables::read(password, lookup)?) {
+                    (None, None) => continue,
+                    (Some(_), None) => return Err(half(user, password)),
+                    (None, Some(_)) => return Err(half(password, user)),
+                    (Some(access_key), Some(secret_key)) => (access_key.to_string(), secret_key),
+                };
+            check_access_key(&access_key).map_err(|why| CliError::usage(format!("{user}: {why}")))?;
+            check_secret_key(&secret_key).map_err(|why| CliError::usage(format!("{password}: {why}")))?;
+            return Ok(Some((Self { access_key, secret_key }, password)));
+        }
+        Ok(None)
+    }
+
+    fn generate() -> Self {
+        Self {
+            access_key: format!("admin-{}", hex(&OsEntropy.array::<4>())),
+            secret_key: Zeroizing::new(hex(&OsEntropy.array::<20>())),
+        }
+    }
+
+    fn saved_in(s3_env: &Path) -> Option<Self> {
+        let lines = text_file::read(s3_env).ok()?;
+        Some(Self { access_key: value(&lines, ACCESS_KEY)?, secret_key: value(&lines, SECRET_KEY)?.into() })
+    }
+
+    async fn install(&self, client: &Client) -> Result<v1::S3KeyInfo, CliError> {
+        let options = ApiKeyOptions { label: LABEL.to_owned(), ..Default::default() };
+        let pair = Some((self.access_key.clone(), self.secret_key.clone()));
+        let s3 = S3KeyOptions { pair, root: true, ..Default::default() };
+        let key = client.create_s3_key_with(&options, &s3, "").await;
+        Ok(key.map_err(|error| error.context("setting the administrator's key pair"))?)
+    }
+}
+
+/// Sees to it that the cluster has a root key, which is `given` if there is one. Returns its access key.
+pub(super) async fn apply(
+    given: Option<RootKey>,
+    client: &Client,
+    endpoint: &Endpoint,
+    s3_env: &Path,
+    cluster_ca: &Path,
+    output: Output,
+) -> Result<String, CliError> {
+    let save = |pair: &RootKey| {
+        let environment = Environment {
+            access_key: &pair.access_key,
+            secret_key: &pair.secret_key,
+            endpoint: Some(endpoint.s3_url.clone()),
+            ca: endpoint.client_ca(cluster_ca).map(|ca| ca.display().to_string()),
+        };
+        let lines = environment.lines();
+        if text_file::read(s3_env).is_ok_and(|present| present == lines) {
+            return Ok(());
+        }
+        private_file::replace(s3_env, lines.as_bytes(), private_file::OWNER)
+    };
+    let present = client.s3_keys("").await?.into_iter().find(|key| key.root);
+    let (saved, [user, password]) = (RootKey::saved_in(s3_env), ROOT_PAIRS[0]);
+    match (given, present) {
+        (Some(pair), present) => {
+            let key = pair.install(client).await?;
+            match present {
+                Some(former) if key.position > former.position => output.note(
+                    "the administrator's key pair has changed: the former one has ended, with its console sessions and \
+                     the share links that were made in them",
+                ),
+                None if saved.as_ref() == Some(&pair) => output.warning(
+                    "the administrator's key pair was revoked, and the variables have made it valid again: if it has \
+                     leaked, change them and restart",
+                ),
+                _ => {}
+            }
+            save(&pair)?;
+            Ok(key.access_key)
+        }
+        (None, Some(key)) => {
+            match saved.filter(|pair| pair.access_key == key.access_key) {
+                Some(pair) => save(&pair)?,
+                None => output.warning(format!(
+                    "the administrator's key pair {} is still valid, but {} does not have it: set {user} and \
+                     {password} to that pair, or to a new one that replaces it",
+                    key.access_key,
+                    s3_env.display()
+                )),
+            }
+            Ok(key.access_key)
+        }
+        (None, None) => {
+            // Saved first, so that no crash leaves a key whose secret is lost.
+            let pair = RootKey::generate();
+            save(&pair)?;
+            pair.install(client).await?;
+            output.note(format!(
+                "{user} and {password} are not set, so a key pair for S3 and the console was generated: it is in {}",
+                s3_env.display()
+            ));
+            Ok(pair.access_key)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::variables::lookup_in;
+    use super::*;
+
+    #[test]
+    fn a_pair_is_whole_and_ours_goes_before_minios() {
+        let user = |set: &[(&str, &str)]| match RootKey::read(&lookup_in(set)) {
+            Ok(found) => found.map(|(pair, _)| pair.access_key).unwrap_or_default(),
+            Err(error) => error.message,
+        };
+        let minio = [("MINIO_ROOT_USER", "Ann@example.com"), ("MINIO_ROOT_PASSWORD", "12345678")];
+        let ours = [("DFS_ROOT_USER", "bob"), ("DFS_ROOT_PASSWORD", "12345678")];
+        assert_eq!(user(&[]), "");
+        assert_eq!(user(&minio), "Ann@example.com");
+        assert_eq!(user(&[minio, ours].concat()), "bob");
+        assert!(user(&[minio[0], minio[1], ours[1]]).contains("DFS_ROOT_USER is not"));
+        assert!(user(&[ours[0], ("DFS_ROOT_PASSWORD", "1234567")]).starts_with("DFS_ROOT_PASSWORD: "));
+        assert!(user(&[("DFS_ROOT_USER", "a=b"), ours[1]]).starts_with("DFS_ROOT_USER: "));
+    }
+}
