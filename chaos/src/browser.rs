@@ -43,16 +43,21 @@ impl Browser {
         script.env("LD_PRELOAD", &self.preload);
     }
 
-    pub fn journey(&self, cluster: &Cluster, name: &str, arguments: &[String]) -> Result<()> {
-        let folder = cluster.scratch().join(name);
-        std::fs::create_dir(&folder)?;
+    /// Makes a folder in which journeys can run. Returns the Node.js for them.
+    pub fn copy_journeys(&self, folder: &Path) -> Result<&Path> {
+        std::fs::create_dir(folder)?;
         symlink(self.packages.join("node_modules"), folder.join("node_modules"))?;
         for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("console/journeys"))? {
             let entry = entry?;
             std::fs::copy(entry.path(), folder.join(entry.file_name()))?;
         }
+        Ok(&self.node)
+    }
+
+    pub fn journey(&self, cluster: &Cluster, name: &str, arguments: &[String]) -> Result<()> {
+        let folder = cluster.scratch().join(name);
         let dfsctl = cluster.command(["--version"]);
-        let mut node = Command::new(&self.node);
+        let mut node = Command::new(self.copy_journeys(&folder)?);
         node.arg(format!("{name}.mjs")).args(arguments).current_dir(&folder).stdin(Stdio::null());
         node.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
         node.env("DFSCTL", dfsctl.get_program());

@@ -3,6 +3,7 @@
 // CONSOLE_PAGE=gateway/console   takes the page from this folder, so that a change of it needs no build.
 // CONSOLE_SCREENSHOTS=FOLDER     gets a picture of each view that is checked.
 // CONSOLE_WAIT_SECONDS=20        gives up sooner on what does not appear.
+// CONSOLE_URL, CONSOLE_CERTIFICATE   a console that is not that of a development cluster. Names in .test are this machine.
 // CHAOS_CASES="one,another"      runs only the steps whose names contain one of these, and those that begin with "setup".
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -44,18 +45,21 @@ export async function putFiles(folder, files) {
 export const kill = (...servers) => dfsctl("dev", "kill", ...servers);
 export const start = (...servers) => dfsctl("dev", "start", ...servers);
 
-export const loginUrl = (await json("dev", "console")).url;
+export const loginUrl = process.env.CONSOLE_URL ?? (await json("dev", "console")).url;
 export const origin = new URL(loginUrl).origin;
-const certificate = new X509Certificate(readFileSync(join(dirname(process.env.DFSCTL_CONFIG), "g1/cert.pem")));
+const certificate = new X509Certificate(
+  readFileSync(process.env.CONSOLE_CERTIFICATE ?? join(dirname(process.env.DFSCTL_CONFIG), "g1/cert.pem")),
+);
 const gatewayKey = certificate.publicKey.export({ type: "spki", format: "der" });
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
   args: [
     "--disable-gpu",
     "--disable-quic",
+    "--no-proxy-server",
     // For downloads, which `ignoreHTTPSErrors` does not cover.
     `--ignore-certificate-errors-spki-list=${createHash("sha256").update(gatewayKey).digest("base64")}`,
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
   ],
 });
 const violations = [];

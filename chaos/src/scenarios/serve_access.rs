@@ -1,0 +1,50 @@
+//! How clients get into `dfsctl serve`: its key pair, its TLS, and proxies. The scripts are in `chaos/serve/`.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use super::{Context, Scenario, amount};
+use crate::browser::Browser;
+use crate::faults::needs;
+use crate::python;
+
+pub const SERVE_KEYS: Scenario = Scenario {
+    name: "serve-keys",
+    about: "The key pair of dfsctl serve is generated, taken from variables and files, kept, changed and changed back. A former \
+            pair opens neither S3 nor the console. One's own certificate is renewed.",
+    run: keys,
+    ..Scenario::DEFAULT
+};
+
+pub const SERVE_PROXIES: Scenario = Scenario {
+    name: "serve-proxies",
+    about: "S3, share links and the console work over plain HTTP, and through nginx and Caddy as the manual configures them.",
+    run: proxies,
+    ..Scenario::DEFAULT
+};
+
+fn keys(_: &Context) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    ensure!(script("serve/keys.py", folder.path())?.status()?.success(), "keys.py has failed: see above");
+    Ok(())
+}
+
+fn proxies(_: &Context) -> Result<()> {
+    let (browser, folder) = (Browser::install()?, tempfile::tempdir()?);
+    let mut script = script("serve/proxies.py", folder.path())?;
+    browser.lend_to(&mut script, folder.path());
+    script
+        .env("NODE", browser.copy_journeys(&folder.path().join("journeys"))?)
+        .env("NGINX_PROGRAM", needs::file(&["/usr/sbin/nginx"], "nginx")?)
+        .env("CADDY_PROGRAM", needs::file(&["/usr/bin/caddy"], "caddy")?)
+        .env("MEBIBYTES", amount("CHAOS_PROXY_MIB", 32, 512).to_string());
+    ensure!(script.status()?.success(), "proxies.py has failed: see above");
+    Ok(())
+}
+
+fn script(path: &str, folder: &Path) -> Result<Command> {
+    let python = Command::new(needs::installed("venv.sh", "chaos/s3/requirements.txt")?);
+    python::script_without_cluster(python, path, folder)
+}
