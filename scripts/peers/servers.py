@@ -119,13 +119,13 @@ class System:
             )
         return log
 
-    def wait_for(self, what: str, is_ready: Callable[[], object]) -> None:
+    def wait_for(self, what: str, is_ready: Callable[[], object], poll_seconds: float = 0.2) -> None:
         deadline = time.monotonic() + START_SECONDS
         while not is_ready():
             ended = any(child.poll() is not None for child in self.children.values())
             if ended or time.monotonic() > deadline:
                 raise BenchError(f"{self.name} did not start: waited for {what}\n{self.log_tails()}")
-            time.sleep(0.2)
+            time.sleep(poll_seconds)
 
     def log_tails(self) -> str:
         return "\n".join(f"--- {log}\n{log.read_text(errors='replace')[-1500:]}" for log in self.children)
