@@ -52,6 +52,22 @@ pub(crate) fn give_way() {
 /// # Errors
 /// When the signals cannot be caught.
 pub fn watch() -> Result<()> {
+    on_signal(|exit_code| {
+        eprintln!("ending what was started");
+        // Keeps the lock until the process ends: see `give_way`.
+        let roots = ROOTS.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Err(error) = sweep(&roots) {
+            eprintln!("{error:#}");
+        }
+        process::exit(exit_code);
+    })
+}
+
+/// At the first SIGINT or SIGTERM, a thread calls `end` with the code that the process should exit with.
+///
+/// # Errors
+/// When the signals cannot be caught.
+pub fn on_signal(end: impl FnOnce(i32) + Send + 'static) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (mut interrupt, mut terminate) = {
         let _inside = runtime.enter();
@@ -64,13 +80,7 @@ pub fn watch() -> Result<()> {
                 _ = terminate.recv() => SignalKind::terminate().as_raw_value(),
             }
         });
-        eprintln!("ending what was started");
-        // Keeps the lock until the process ends: see `give_way`.
-        let roots = ROOTS.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Err(error) = sweep(&roots) {
-            eprintln!("{error:#}");
-        }
-        process::exit(128 + number);
+        end(128 + number);
     });
     Ok(())
 }

@@ -1,5 +1,8 @@
 //! `chaos list` names the scenarios, `chaos run NAME [--seed N]` runs some of them, and `chaos test` runs them as a suite of tests.
 
+mod progress;
+mod record;
+mod subject;
 mod suite;
 mod turns;
 
@@ -39,6 +42,8 @@ enum Commands {
         end_with_parent: bool,
     },
     /// Run scenarios as tests: the same, or those whose name contains a filter; counted at the end.
+    ///
+    /// After an interruption, the same command on the same commit, programs and settings resumes the run.
     Test {
         filters: Vec<String>,
         /// Run only those of this set.
