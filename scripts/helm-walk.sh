@@ -5,5 +5,5 @@ set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 python=$("$here/scripts/venv.sh" "$here/chaos/s3/requirements.txt")
-export DFS_BIN_DIR=${DFS_BIN_DIR:-$here/bin/test}
+export DFS_BIN_DIR=${DFS_BIN_DIR:-$here/bin/test} PYTHONPATH=$here/chaos/python
 exec "$python" -B -u "$here/chaos/kubernetes/walk.py" "$@"

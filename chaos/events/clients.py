@@ -1,6 +1,7 @@
 """Clients of the development cluster that DFSCTL_CONFIG names."""
 
 import atexit
+import functools
 import http.client
 import json
 import os
@@ -9,15 +10,14 @@ import shlex
 import ssl
 import subprocess
 import threading
-import time
 import traceback
 import urllib.parse
 
-import boto3
-import botocore.config
+import helpers
 import websockets.sync.client
+from helpers import DFSCTL, dfsctl, dfsctl_json
+from s3_helpers import first_gateway, read_variables
 
-DFSCTL = os.environ.get("DFSCTL", "dfsctl")
 DATA_DIR = pathlib.Path(os.environ["DFSCTL_CONFIG"]).parent
 CLUSTER = json.loads((DATA_DIR / "cluster.json").read_text())
 ADDRESSES = {process["id"]: process["addresses"] for process in CLUSTER["processes"]}
@@ -25,15 +25,8 @@ ADMIN_KEY = pathlib.Path(CLUSTER["admin_key_file"]).read_text().strip()
 TLS = ssl.create_default_context(cafile=CLUSTER["ca"])
 PATIENCE = 180
 
-
-def dfsctl(line, status=0, text=""):
-    done = subprocess.run([DFSCTL, *shlex.split(line)], capture_output=True, text=True, input=text)
-    assert (done.returncode == 0) == (status == 0), (line, done.returncode, done.stdout, done.stderr)
-    return done
-
-
-def dfsctl_json(line):
-    return json.loads(dfsctl(f"{line} --output json").stdout)
+until = functools.partial(helpers.until, seconds=PATIENCE, pause=0.05)
+s3_client = functools.partial(first_gateway, DATA_DIR)
 
 
 def spawn(command, **options):
@@ -55,26 +48,10 @@ def add_user(name):
     return pathlib.Path(f"{name}.key").read_text().strip(), s3_client(f"{name}.env")
 
 
-def s3_variables(file=DATA_DIR / "s3.env"):
-    return dict(word.split("=", 1) for word in shlex.split(pathlib.Path(file).read_text(), True) if "=" in word)
-
-
-def s3_client(file=DATA_DIR / "s3.env"):
-    variables = s3_variables(file)
-    return boto3.client(
-        "s3",
-        endpoint_url=f"https://{ADDRESSES['g1']['s3']}",
-        region_name="us-east-1",
-        verify=CLUSTER["ca"],
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=botocore.config.Config(proxies={}),
-    )
-
-
 def mc(line, **options):
     """Starts mc, which knows the cluster as `dfs`."""
-    pair = ":".join(s3_variables()[name] for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"))
+    credentials = read_variables(DATA_DIR / "s3.env")
+    pair = ":".join(credentials[name] for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"))
     variables = {
         "MC_HOST_dfs": f"https://{pair}@{ADDRESSES['g1']['s3']}",
         "MC_UPDATE": "off",
@@ -153,11 +130,3 @@ class Collector(threading.Thread):
         until(f"{count} items", lambda: len(self.items) >= count or not self.is_alive())
         assert len(self.items) >= count, (count, len(self.items), self.items[-3:], self.error)
         return list(self.items)
-
-
-def until(what, holds):
-    deadline = time.monotonic() + PATIENCE
-    while not (found := holds()):
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.05)
-    return found

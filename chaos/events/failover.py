@@ -8,19 +8,8 @@ import random
 import time
 
 import websockets.exceptions
-from clients import (
-    DATA_DIR,
-    DFSCTL,
-    Collector,
-    cursor_now,
-    dfsctl,
-    dfsctl_json,
-    dfsctl_watch,
-    spawn,
-    sse,
-    until,
-    websocket,
-)
+from clients import DATA_DIR, Collector, cursor_now, dfsctl_watch, spawn, sse, until, websocket
+from helpers import DFSCTL, dfsctl, dfsctl_json
 from receiver import WebhookReceiver
 
 CHANGES = int(os.environ["CHANGES"])

@@ -8,16 +8,16 @@ import sys
 import traceback
 import urllib.parse
 
-import boto3
 import botocore.auth
 import botocore.awsrequest
-import botocore.config
 import botocore.credentials
 import operations
 import urllib3
 from aws_lambda_powertools.utilities.parser.models import S3Model
-from clients import ADDRESSES, CLUSTER, DATA_DIR, add_user, dfsctl, get, s3_variables, until
+from clients import ADDRESSES, CLUSTER, DATA_DIR, add_user, get, until
+from helpers import dfsctl
 from receiver import WebhookReceiver
+from s3_helpers import connect, read_variables
 
 SEED = os.environ.get("SEED", "1")
 USUAL = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]
@@ -28,16 +28,7 @@ http = urllib3.PoolManager(ca_certs=CLUSTER["ca"])
 
 
 def client(file, endpoint=None):
-    variables = s3_variables(file)
-    return boto3.client(
-        "s3",
-        endpoint_url=endpoint or variables["AWS_ENDPOINT_URL"],
-        region_name="us-east-1",
-        verify=CLUSTER["ca"],
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=botocore.config.Config(proxies={}, signature_version="s3v4"),
-    )
+    return connect(file, endpoint, "us-east-1", CLUSTER["ca"], signature_version="s3v4")
 
 
 ours = client(DATA_DIR / "s3.env", f"https://{ADDRESSES['g1']['s3']}")
@@ -238,7 +229,7 @@ def listen(bucket):
 
 def listener(bucket, key_file):
     """The records of MinIO's listen API, from now on."""
-    variables, address = s3_variables(key_file), ADDRESSES["g1"]["s3"]
+    variables, address = read_variables(key_file), ADDRESSES["g1"]["s3"]
     pair = botocore.credentials.Credentials(variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
     target = f"/{bucket}?{urllib.parse.urlencode([('events', name) for name in USUAL])}"
     request = botocore.awsrequest.AWSRequest("GET", f"https://{address}{target}")

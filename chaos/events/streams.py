@@ -15,18 +15,18 @@ from clients import (
     add_user,
     changes_in,
     cursor_now,
-    dfsctl,
     get,
     mc,
     open_websocket,
     rest_changes,
     s3_client,
-    s3_variables,
     sse,
     until,
     websocket,
 )
 from clients import dfsctl_watch as watch
+from helpers import dfsctl
+from s3_helpers import read_variables
 
 s3 = s3_client()
 WEB = ADDRESSES["g1"]["web"]
@@ -102,7 +102,8 @@ def bad_requests_are_refused():
     ]:
         assert (found := get(WEB, target, key, headers).status) == status, (target[:50], found)
     assert get(ADDRESSES["g1"]["s3"], "/feed?events=s3:ObjectCreated:*", None).status == 403
-    assert "list the files again" in dfsctl("watch dfs://feed/ --after 1", 1).stderr
+    expired = dfsctl("watch dfs://feed/ --after 1", code=None)
+    assert expired.returncode != 0 and "list the files again" in expired.stderr, expired
     dfsctl("bucket unshare feed everyone")
 
     with open_websocket("/events/feed") as socket:
@@ -141,7 +142,7 @@ def rights_are_checked_at_delivery():
 
 def a_policy_for_one_level_gives_no_feed():
     _, bob = add_user("bob")
-    variables = s3_variables("bob.env")
+    variables = read_variables("bob.env")
     pair = botocore.credentials.Credentials(variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"])
     for condition, query, allowed in [
         ({"s3:prefix": "in/"}, "prefix=in%2F", True),

@@ -3,7 +3,8 @@
 import pathlib
 
 import botocore.exceptions
-from clients import add_user, cursor_now, dfsctl, dfsctl_json, mc, rest_changes, s3_client, until
+from clients import add_user, cursor_now, mc, rest_changes, s3_client, until
+from helpers import dfsctl, dfsctl_json
 from receiver import WebhookReceiver
 
 PUT, DELETE = "s3:ObjectCreated:Put", "s3:ObjectRemoved:Delete"

@@ -1,13 +1,14 @@
 """The Kubernetes of scripts/kube.sh, and the folder in which the walk keeps what it knows between steps."""
 
 import contextlib
+import functools
 import json
 import os
 import signal
 import subprocess
-import time
 from pathlib import Path
 
+import helpers
 import manual
 
 KUBE = str(manual.TOP / "scripts/kube.sh")
@@ -15,22 +16,11 @@ KUBE = str(manual.TOP / "scripts/kube.sh")
 NODES = 4
 NEXT_TAG = "next"
 
+until = functools.partial(helpers.until, seconds=240, pause=2, tolerated=AssertionError)
+
 
 class Failed(AssertionError):
     """A command has failed."""
-
-
-def until(what, check, seconds=240):
-    """Returns the first true result of the check, which may fail until then."""
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            if last := check():
-                return last
-        except AssertionError as error:
-            last = error
-        assert time.monotonic() < end, f"waited {seconds} s for {what}: {last}"
-        time.sleep(2)
 
 
 class Sandbox:

@@ -10,7 +10,8 @@ import traceback
 import urllib.error
 import urllib.request
 
-from sites import fail_back, forget_checkpoints, mirror, mirrored, site, standby, until
+from helpers import until
+from sites import fail_back, forget_checkpoints, mirror, mirrored, site, standby
 
 SIX = {name: f"first {name}" for name in "abcdef"}
 

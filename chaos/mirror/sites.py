@@ -1,23 +1,14 @@
 """Two development clusters, a site and its standby, driven by dfsctl."""
 
-import json
 import os
 import shutil
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
-DFSCTL = os.environ["DFSCTL"]
+from helpers import DFSCTL, checked, result_of, until
+
 STATE = Path(os.environ["XDG_STATE_HOME"]) / "distribute" / "mirror"
-
-
-def until(what, probe, seconds=90):
-    deadline = time.monotonic() + seconds
-    while not (found := probe()):
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.1)
-    return found
 
 
 class Cluster:
@@ -29,12 +20,12 @@ class Cluster:
         return [DFSCTL, "--config", self.config, "--output=json", *args]
 
     def attempt(self, *args):
-        return subprocess.run(self.command(*args), capture_output=True, text=True, check=False)
+        return checked(*self.command(*args), code=None, text=True)
 
     def run(self, *args, exits=(0,), **numbers):
         done = self.attempt(*args)
         assert done.returncode in exits, f"{args}: exit {done.returncode}, not {exits}: {done.stdout} {done.stderr}"
-        report = json.loads(done.stdout or "{}")
+        report = result_of(done)
         assert all(report[name] == number for name, number in numbers.items()), f"{args}: not {numbers}: {report}"
         return report
 

@@ -3,12 +3,13 @@
 import os
 from pathlib import Path
 
-from mount_cases import MIB, dfsctl, run, until
+from helpers import dfsctl_json, run
+from mount_cases import MIB, until
 
 
 def erasure(case):
     """Each change leaves chunks of over 1 MiB, because smaller ones are replicated."""
-    dfsctl("bucket", "set", case.bucket, "--erasure", "2+1")
+    dfsctl_json("bucket", "set", case.bucket, "--erasure", "2+1")
     mount = case.mount("mount", "--config", case.writer())
     file, model = mount.path / "file", Path("model")
 
@@ -21,11 +22,11 @@ def erasure(case):
 
     def check(change, coded=0):
         """`coded`: how many chunks of all versions are stripes by now."""
-        dfsctl("get", f"{case.source}/file", change)
+        dfsctl_json("get", f"{case.source}/file", change)
         assert Path(change).read_bytes() == model.read_bytes(), f"get has other content after the {change}"
         mount.remount()
         assert file.read_bytes() == model.read_bytes(), f"the mount has other content after the {change}"
-        until(f"the stripes of the {change}", lambda: dfsctl("cluster", "status")["coded_chunks"] >= coded)
+        until(f"the stripes of the {change}", lambda: dfsctl_json("cluster", "status")["coded_chunks"] >= coded)
 
     write("wb", 0, 10 * MIB)
     check("write", coded=3)
@@ -38,16 +39,16 @@ def erasure(case):
     check("truncation", coded=7)
 
     # With an empty cache and without a data shard, the rest of the edited chunk must be decoded.
-    chunk = dfsctl("stat", f"{case.source}/file")["worst_chunk"]
+    chunk = dfsctl_json("stat", f"{case.source}/file")["worst_chunk"]
     assert chunk["erasure"] == "2+1", chunk
     [node] = [location["node_id"] for location in chunk["locations"] if location["shard"] == 0]
     mount.remount()
-    dfsctl("dev", "kill", node)
+    dfsctl_json("dev", "kill", node)
     try:
         write("r+b", chunk["index"] * 4 * MIB + MIB, 5000)
         check("degraded-edit")
     finally:
-        dfsctl("dev", "start", node)
+        dfsctl_json("dev", "start", node)
 
 
 def history(case, key):
@@ -55,7 +56,7 @@ def history(case, key):
     address = f"{case.source}/{key}"
     return [
         None if version["deleted"] else run(os.environ["DFSCTL"], "cat", "--version", version["version"], address)
-        for version in reversed(dfsctl("stat", "--versions", address)["versions"])
+        for version in reversed(dfsctl_json("stat", "--versions", address)["versions"])
     ]
 
 
@@ -73,7 +74,7 @@ def interim_versions(case):
 
 def versioning(case):
     """As the owner, who could drop versions."""
-    dfsctl("bucket", "set", case.bucket, "--versioning", "on")
+    dfsctl_json("bucket", "set", case.bucket, "--versioning", "on")
     mount = case.mount("mount")
     top, chunked = mount.path, case.draw.randbytes(300_000)
     write_in_three_commits(top / "old")

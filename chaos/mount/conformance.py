@@ -9,7 +9,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from mount_cases import MIB, SEED, dfsctl, main, run
+from helpers import dfsctl_json, run
+from mount_cases import MIB, SEED, main
 
 TOOLS = Path(os.environ["TOOLS"])
 OPERATIONS = int(os.environ.get("FSX_OPERATIONS", "2000"))
@@ -31,7 +32,7 @@ def exercise(mount, operations, settings):
 def fsx(case):
     """A quarter of the operations commit the whole file, most by the msync after a mapped write."""
     # Three replicas of each of these versions would take over 10 GB at full size.
-    dfsctl("bucket", "set", case.bucket, "--copies", 1)
+    dfsctl_json("bucket", "set", case.bucket, "--copies", 1)
     exercise(case.mount("mount"), OPERATIONS, "flen = 262144")
 
 

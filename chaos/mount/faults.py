@@ -11,7 +11,8 @@ import sys
 import time
 from pathlib import Path
 
-from mount_cases import DIES_WITH_US, MIB, PATIENCE, ROUNDS, SEED, config_with, dfsctl, fails_with, main, until
+from helpers import dfsctl_json
+from mount_cases import DIES_WITH_US, MIB, PATIENCE, ROUNDS, SEED, config_with, fails_with, main, until
 
 MEMBERS = ["m1", "m2", "m3"]
 WRITERS = 3
@@ -72,7 +73,7 @@ class Load:
 
 def assert_intact(case, mount, names):
     mount.remount()
-    dfsctl("get", "-r", "-T", case.source, "fetched")
+    dfsctl_json("get", "-r", "-T", case.source, "fetched")
     for folder in [mount.path, Path("fetched")]:
         wrong = [name for name in names if (folder / name).read_bytes() != content_of(name)]
         assert not wrong, f"{folder} has other content in {wrong}"
@@ -102,17 +103,17 @@ def replaced_base(case):
     names = ["own", "lost"]
     for name in names:
         (mount.path / name).write_bytes(old)
-    dfsctl("quota", "set", "--bucket", case.bucket, "--bytes", 200_000)
+    dfsctl_json("quota", "set", "--bucket", case.bucket, "--bytes", 200_000)
     for name in names:
         file = os.open(mount.path / name, os.O_WRONLY | os.O_APPEND)
         assert os.write(file, new) == len(new)
         with fails_with(errno.EDQUOT):
             os.close(file)
-    [listed] = dfsctl("spool", "ls", mount.path)["mounts"]
+    [listed] = dfsctl_json("spool", "ls", mount.path)["mounts"]
     mount.kill()
     drafts = {path: path.read_bytes() for path in Path(listed["spool"]).glob("*.draft")}
     assert len(drafts) == len(names), list(drafts)
-    dfsctl("quota", "clear", "--bucket", case.bucket)
+    dfsctl_json("quota", "clear", "--bucket", case.bucket)
     mount.start()
     until("the commits", lambda: not mount.pending())
     (mount.path / "lost").write_bytes(b"theirs")
@@ -135,11 +136,11 @@ def kill_under_load(case, victim):
     for _ in range(ROUNDS):
         load.goes_on()
         name = victim()
-        dfsctl("dev", "kill", name)
+        dfsctl_json("dev", "kill", name)
         try:
             load.goes_on()
         finally:
-            dfsctl("dev", "start", name)
+            dfsctl_json("dev", "start", name)
     load.goes_on()
     assert_intact(case, mount, load.stop())
     copies = [path.name for path in Path("fetched").glob("*.conflict-*")]
@@ -148,7 +149,7 @@ def kill_under_load(case, victim):
 
 def kill_leader(case):
     def leader():
-        return next(member["name"] for member in dfsctl("cluster", "status")["members"] if member["leader"])
+        return next(member["name"] for member in dfsctl_json("cluster", "status")["members"] if member["leader"])
 
     kill_under_load(case, leader)
 
@@ -176,7 +177,7 @@ def outage(case):
     timeout = 8
     mount, patient = case.mount("mount", "--timeout", str(timeout)), case.mount("patient", "--timeout", "600")
     file = new_file(mount)
-    dfsctl("dev", "kill", *MEMBERS)
+    dfsctl_json("dev", "kill", *MEMBERS)
     try:
         start = time.monotonic()
         content = fail_at_close(case, file, errno.EIO)
@@ -192,39 +193,39 @@ def outage(case):
         assert reader.wait(30) == -signal.SIGTERM
         mount.kill()
     finally:
-        dfsctl("dev", "start", *MEMBERS)
-    until("a leader", lambda: dfsctl("cluster", "status"))
+        dfsctl_json("dev", "start", *MEMBERS)
+    until("a leader", lambda: dfsctl_json("cluster", "status"))
     mount.start()
     until("the next mount's commit", lambda: not mount.pending())
     assert case.stored("file") == content == (patient.path / "file").read_bytes()
 
 
 def full_quota(case):
-    dfsctl("quota", "set", "--bucket", case.bucket, "--bytes", 200_000)
+    dfsctl_json("quota", "set", "--bucket", case.bucket, "--bytes", 200_000)
     mount = case.mount("mount")
     space = os.statvfs(mount.path)
     assert 150_000 < space.f_blocks * space.f_frsize < 250_000, space
     content = fail_at_close(case, new_file(mount), errno.EDQUOT)
     # The word "quota" would prove nothing: the bucket's name has it.
     assert "may have" in mount.pending()["t/file"] and 'key="file"' in mount.log.read_text()
-    dfsctl("quota", "clear", "--bucket", case.bucket)
+    dfsctl_json("quota", "clear", "--bucket", case.bucket)
     until("the mount's own retry", lambda: not mount.pending())
     assert case.stored("file") == content
 
 
 def revoked_key(case):
-    dfsctl("apikey", "create", "mount", "--bucket", case.bucket, "--write", "--key-file", "mount.key")
+    dfsctl_json("apikey", "create", "mount", "--bucket", case.bucket, "--write", "--key-file", "mount.key")
     mount = case.mount("mount", "--config", config_with("mount.key"), "--timeout", "8")
     file = new_file(mount)
-    dfsctl("apikey", "revoke", "mount")
+    dfsctl_json("apikey", "revoke", "mount")
     content = fail_at_close(case, file, errno.EACCES)
-    dfsctl("spool", "commit", mount.path, code=1)
+    dfsctl_json("spool", "commit", mount.path, code=1)
     mount.stop(code=1)
-    dfsctl("spool", "commit", mount.path, code=5)
+    dfsctl_json("spool", "commit", mount.path, code=5)
     assert list(mount.pending()) == ["t/file"]
-    assert dfsctl("spool", "export", mount.path, "rescued") == {"files": [{"path": "rescued/file", "whole": True}]}
+    assert dfsctl_json("spool", "export", mount.path, "rescued") == {"files": [{"path": "rescued/file", "whole": True}]}
     assert Path("rescued/file").read_bytes() == content
-    assert dfsctl("spool", "commit", mount.path, "--config", os.environ["DFSCTL_CONFIG"]) == {"committed": 1}
+    assert dfsctl_json("spool", "commit", mount.path, "--config", os.environ["DFSCTL_CONFIG"]) == {"committed": 1}
     assert not mount.pending() and case.stored("file") == content
 
 

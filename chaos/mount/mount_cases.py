@@ -1,10 +1,11 @@
-"""What the scripts on mounts share. They need root, DFSCTL, DFSCTL_CONFIG and an empty working directory.
+"""What the scripts on mounts share. They need root, the variables of helpers.py and an empty working directory.
 
 Arguments name single cases. To run one on a dev cluster: unshare --mount python3 chaos/mount/SCRIPT CASE
 """
 
 import contextlib
 import errno
+import functools
 import json
 import os
 import random
@@ -17,6 +18,9 @@ import time
 import traceback
 from pathlib import Path
 
+import helpers
+from helpers import dfsctl_json, run
+
 SEED = int(os.environ.get("SEED", "1"))
 FILES = int(os.environ.get("FILES", "30"))
 ROUNDS = int(os.environ.get("ROUNDS", "1"))
@@ -26,33 +30,11 @@ DIES_WITH_US = ["setpriv", "--pdeathsig", "KILL"]
 # EX_UNAVAILABLE, as the project's scripts exit where the machine cannot run them.
 LACKS = 69
 
+until = functools.partial(helpers.until, seconds=PATIENCE, pause=0.05, tolerated=AssertionError)
+
 
 class Lacks(Exception):
     """This machine cannot run a case."""
-
-
-def run(*command, code=0, **options):
-    done = subprocess.run([str(word) for word in command], capture_output=True, **options)
-    said = (done.stdout[-2000:] + done.stderr[-4000:]).decode(errors="replace")
-    assert done.returncode == code, f"{command}: exit {done.returncode}, not {code}\n{said}"
-    return done.stdout
-
-
-def dfsctl(*arguments, code=0):
-    return json.loads(run(os.environ["DFSCTL"], "--output", "json", *arguments, code=code) or "{}")
-
-
-def until(what, condition, patience=PATIENCE):
-    """Returns the first true result. A failed assertion counts as false."""
-    deadline, last = time.monotonic() + patience, None
-    while time.monotonic() < deadline:
-        try:
-            if result := condition():
-                return result
-        except AssertionError as error:
-            last = error
-        time.sleep(0.05)
-    raise AssertionError(f"waited {patience} s for {what}") from last
 
 
 @contextlib.contextmanager
@@ -139,7 +121,7 @@ class Mount:
 
     def pending(self):
         """The errors of the files in its spool, by key."""
-        mounts = dfsctl("spool", "ls", self.path)["mounts"]
+        mounts = dfsctl_json("spool", "ls", self.path)["mounts"]
         assert all(set(mount) == {"source", "mount_point", "spool", "running", "files"} for mount in mounts), mounts
         return {file["key"]: file["error"] for mount in mounts for file in mount["files"]}
 
@@ -168,8 +150,8 @@ class Case(contextlib.ExitStack):
 
     def writer(self):
         """The dfsctl.toml of a new user, named as the bucket, who has the level --write in it."""
-        dfsctl("user", "add", self.bucket, "--key-file", "writer.key")
-        dfsctl("bucket", "share", self.bucket, self.bucket, "--write")
+        dfsctl_json("user", "add", self.bucket, "--key-file", "writer.key")
+        dfsctl_json("bucket", "share", self.bucket, self.bucket, "--write")
         return config_with("writer.key")
 
 
@@ -195,7 +177,7 @@ def main(*cases):
         start = time.monotonic()
         try:
             with Case(name) as case:
-                dfsctl("bucket", "create", case.bucket)
+                dfsctl_json("bucket", "create", case.bucket)
                 known[name](case)
             print(f"  ok      {name} ({time.monotonic() - start:.0f} s)")
         except Lacks as reason:

@@ -7,7 +7,8 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from mount_cases import FILES, assert_equal, main, make_tree, run
+from helpers import run
+from mount_cases import FILES, assert_equal, main, make_tree
 
 
 def git(case, mount):

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from buckets import erasure, interim_versions, versioning
+from helpers import dfsctl_json, run
 from mount_cases import (
     DIES_WITH_US,
     MIB,
@@ -19,12 +20,10 @@ from mount_cases import (
     ROUNDS,
     assert_equal,
     config_with,
-    dfsctl,
     fails_with,
     is_mounted,
     main,
     make_tree,
-    run,
     until,
 )
 from unprivileged import without_root
@@ -56,7 +55,7 @@ def race(case):
             errors = list(pool.map(lambda file: error_of(os.close, file), files))
         assert sorted(errors) == [0, errno.ESTALE], errors
         contents = [b"of a" + base[4:], base[:-4] + b"of b"]
-        copies = [entry["path"].rsplit("/", 1)[1] for entry in dfsctl("ls", f"{case.source}/")["entries"]]
+        copies = [entry["path"].rsplit("/", 1)[1] for entry in dfsctl_json("ls", f"{case.source}/")["entries"]]
         [copy] = [key for key in copies if key.startswith(f"{number}.conflict-")]
         assert case.stored(name) == contents[errors.index(0)], "the winner's content is not under the name"
         assert case.stored(copy) == contents[errors.index(errno.ESTALE)], "the loser's content is lost"
@@ -89,16 +88,16 @@ def changes_appear(case):
     until("a rename", lambda: os.listdir(ours) == ["moved"], FEED_PATIENCE)
     # Only a cached listing needs the feed.
     assert os.listdir(ours / "moved") == ["file"]
-    dfsctl("rm", f"{case.source}/moved/file")
+    dfsctl_json("rm", f"{case.source}/moved/file")
     until("a deletion", lambda: os.listdir(ours / "moved") == [], FEED_PATIENCE)
 
 
 def same_as_sync(case):
     source, mount = make_tree(Path("source"), case.draw, links=False), case.mount("mount")
-    dfsctl("sync", source, f"{case.source}/synced")
+    dfsctl_json("sync", source, f"{case.source}/synced")
     until("the synced files", lambda: assert_equal(mount.path / "synced", source) is None)
     run("cp", "-a", source, mount.path / "copied")
-    dfsctl("sync", f"{case.source}/copied", "back")
+    dfsctl_json("sync", f"{case.source}/copied", "back")
     assert_equal("back", source)
 
 
@@ -118,8 +117,8 @@ def fstab(case):
         run("mount", "-n", "--fstab", "fstab", *options, point, code=code, timeout=PATIENCE)
 
     config = case.writer()
-    dfsctl("apikey", "create", "revoked", "--key-file", "revoked.key")
-    dfsctl("apikey", "revoke", "revoked")
+    dfsctl_json("apikey", "create", "revoked", "--key-file", "revoked.key")
+    dfsctl_json("apikey", "revoke", "revoked")
     mount(config_with("revoked.key"), code=5)
     assert not is_mounted(point), "a bad key mounted"
     mount(config)
@@ -131,21 +130,21 @@ def fstab(case):
     with fails_with(errno.EROFS):
         (point / "file").unlink()
     run("umount", "-n", point)
-    until("the daemon's end", lambda: dfsctl("spool", "ls", point)["mounts"] == [])
+    until("the daemon's end", lambda: dfsctl_json("spool", "ls", point)["mounts"] == [])
 
 
 def dead_mount(case):
     point = Path("mount").absolute()
     point.mkdir()
     case.detach_at_end(point)
-    first = dfsctl("mount", case.source, "mount/")
+    first = dfsctl_json("mount", case.source, "mount/")
     (point / "file").write_text("content")
     os.kill(first["pid"], signal.SIGKILL)
     until("a dead mount", lambda: error_of(os.statvfs, point) == errno.ENOTCONN)
-    second = dfsctl("mount", f"{case.source}/", "mount")
+    second = dfsctl_json("mount", f"{case.source}/", "mount")
     assert second["spool"] == first["spool"] and (point / "file").read_text() == "content"
     os.kill(second["pid"], signal.SIGTERM)
-    until("the unmount", lambda: not is_mounted(point) and dfsctl("spool", "ls", point)["mounts"] == [])
+    until("the unmount", lambda: not is_mounted(point) and dfsctl_json("spool", "ls", point)["mounts"] == [])
 
 
 def descriptor(case):

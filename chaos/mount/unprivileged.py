@@ -10,7 +10,8 @@ import stat
 import tempfile
 from pathlib import Path
 
-from mount_cases import PATIENCE, Lacks, is_mounted, run, until
+from helpers import run
+from mount_cases import PATIENCE, Lacks, is_mounted, until
 
 USER = pwd.getpwnam("nobody")
 

@@ -1,6 +1,6 @@
 """Content backups and restores through the faulty proxy, for the scenarios of `backup_faults.rs`.
 
-    backups.py DFSCTL CREDENTIALS SEED [CASE...]
+    backups.py CREDENTIALS SEED [CASE...]
 
 DFSCTL_CONFIG names an empty dev cluster with three chunk servers. Cases delete all its disks, and restore them.
 """
@@ -10,87 +10,63 @@ import os
 import pathlib
 import random
 import re
-import shlex
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
 
-import boto3
-import botocore.config
 from faulty_proxy import BreakOff, FaultyProxy, FlipByte, Refuse, Rewrite, Throttle
+from helpers import dfsctl, dfsctl_json, until
+from s3_helpers import connect, without_expect
 
-DFSCTL, CREDENTIALS, SEED, *CHOSEN = sys.argv[1:]
+CREDENTIALS, SEED, *CHOSEN = sys.argv[1:]
 CLUSTER = pathlib.Path(os.environ["DFSCTL_CONFIG"]).parent
 BUCKET = "offsite"
 CHUNKS, CODED = 103, 4
 MAX_STREAK = 32
 GET, PUT, DELETE = ("GET",), ("PUT",), ("DELETE",)
 
-variables = dict(word.split("=", 1) for word in shlex.split(pathlib.Path(CREDENTIALS).read_text()) if "=" in word)
-s3 = boto3.client(
-    "s3",
-    endpoint_url=variables["AWS_ENDPOINT_URL"],
-    region_name=variables["AWS_REGION"],
-    aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-    aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-    config=botocore.config.Config(proxies={}, request_checksum_calculation="when_required"),
-)
-# After an empty PUT with this header, boto3's next request to MinIO stalls.
-s3.meta.events.register("before-sign.s3", lambda request, **_: request.headers.__delitem__("Expect"))
-proxy = FaultyProxy(variables["AWS_ENDPOINT_URL"])
+s3 = without_expect(connect(CREDENTIALS, request_checksum_calculation="when_required"))
+proxy = FaultyProxy(s3.meta.endpoint_url)
 rng = random.Random(SEED)
 # One chunk each. Their sizes differ, so a chunk's size tells its file.
 FILES = {f"plain/{n} ü": rng.randbytes(20_000 + n) for n in range(CODED, CHUNKS)}
 FILES |= {f"coded/{n} ü": rng.randbytes(1_100_000 + n) for n in range(CODED)}
 
 
-def dfsctl(*words, status=0):
-    done = subprocess.run([DFSCTL, "--output", "json", *map(str, words)], capture_output=True, text=True)
-    assert status is None or done.returncode == status, (words, done.returncode, done.stdout[:2000], done.stderr)
-    return done
-
-
-def until(what, holds):
-    deadline = time.monotonic() + 90
-    while not holds():
-        assert time.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.2)
-
-
 def fill():
-    dfsctl("bucket", "create", "plain")
-    dfsctl("bucket", "create", "coded", "--erasure", "2+1")
-    dfsctl("bucket", "create", "passing")
+    dfsctl_json("bucket", "create", "plain")
+    dfsctl_json("bucket", "create", "coded", "--erasure", "2+1")
+    dfsctl_json("bucket", "create", "passing")
     with tempfile.TemporaryDirectory(dir=".") as folder:
         for name, content in FILES.items():
             path = pathlib.Path(folder, name)
             path.parent.mkdir(exist_ok=True)
             path.write_bytes(content)
         for bucket in ("plain", "coded"):
-            dfsctl("put", "-r", f"{folder}/{bucket}/.", f"dfs://{bucket}/")
-    until("the conversion", lambda: json.loads(dfsctl("cluster", "status").stdout)["coded_chunks"] == CODED)
+            dfsctl_json("put", "-r", f"{folder}/{bucket}/.", f"dfs://{bucket}/")
+    until("the conversion", lambda: dfsctl_json("cluster", "status")["coded_chunks"] == CODED, pause=0.2)
 
 
 def lose_every_disk():
     # It exits 6 if a busy server is late to say that it is ready, and prints the same.
-    servers = json.loads(dfsctl("dev", "status", status=None).stdout)["servers"]
-    dfsctl("dev", "kill", *(server["id"] for server in servers))
+    servers = dfsctl_json("dev", "status", code=None)["servers"]
+    dfsctl_json("dev", "kill", *(server["id"] for server in servers))
     for server in servers:
         shutil.rmtree(server["data_dir"])
-    dfsctl("dev", "up", "--detach", "--wait", 120, "--data-dir", CLUSTER)
+    dfsctl_json("dev", "up", "--detach", "--wait", 120, "--data-dir", CLUSTER)
 
 
 def assert_whole():
     with tempfile.TemporaryDirectory(dir=".") as folder:
         for bucket in ("plain", "coded"):
-            dfsctl("get", "-r", f"dfs://{bucket}/", f"{folder}/{bucket}")
+            dfsctl_json("get", "-r", f"dfs://{bucket}/", f"{folder}/{bucket}")
         found = {path.name: path.read_bytes() for path in pathlib.Path(folder).rglob("*") if path.is_file()}
     assert found == {name.split("/")[1]: content for name, content in FILES.items()}
-    until("the end of the recovery", lambda: dfsctl("cluster", "end-recovery", status=None).returncode == 0)
+    end = "--output json cluster end-recovery"
+    until("the end of the recovery", lambda: dfsctl(end, code=None).returncode == 0, pause=0.2)
 
 
 class Repository:
@@ -102,7 +78,7 @@ class Repository:
         """The result, if one is printed. It must have these numbers."""
         target = [f"s3://{BUCKET}/{self.prefix}", "--s3-credentials", CREDENTIALS, "--s3-endpoint", proxy.url]
         proxy.requests.clear()
-        done = dfsctl("cluster", *line.split(), *target, status=status)
+        done = dfsctl("--output json cluster", *line.split(), *target, code=status)
         result = json.loads(done.stdout) if done.stdout else None
         assert all(result[name] == number for name, number in numbers.items()), (line, numbers, result)
         return result
@@ -126,9 +102,9 @@ class Repository:
         """A snapshot with a chunk that later ones do not need."""
         with tempfile.NamedTemporaryFile(dir=".") as file:
             pathlib.Path(file.name).write_bytes(rng.randbytes(30_000))
-            dfsctl("put", file.name, "dfs://passing/file")
+            dfsctl_json("put", file.name, "dfs://passing/file")
         name = self.back_up()["snapshot"]
-        dfsctl("rm", "--purge", "dfs://passing/file")
+        dfsctl_json("rm", "--purge", "dfs://passing/file")
         return name
 
 
@@ -183,7 +159,7 @@ def restore_passes_bad_chunks(repository):
         ):
             result = repository.run("restore --replace-nodes", 7, restored_chunks=CHUNKS - 7, missing_chunks=7)
         assert result["unreadable_chunks"] == 5 and affected(result) == sorted(picked.values()), result
-        lacking = json.loads(dfsctl("cluster", "fsck", status=7).stdout)["files"]
+        lacking = dfsctl_json("cluster", "fsck", code=7)["files"]
         assert sorted(file["path"] for file in lacking if file["present"] == 0) == affected(result), lacking
     finally:
         repository.run("restore --replace-nodes", missing_chunks=0)

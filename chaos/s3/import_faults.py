@@ -6,12 +6,12 @@ import random
 import re
 
 from faulty_proxy import BreakOff, FlipByte, Gunzip, Headers, Refuse, Rewrite, Throttle
+from helpers import dfsctl
 from import_fixture import (
     FLAGS,
     KEYS,
     MIB,
     SEED,
-    dfsctl,
     gateway,
     listing,
     locked,
@@ -160,7 +160,7 @@ def reopening():
     gateway.put_object_tagging(Bucket="again", Key="a", Tagging={"TagSet": [{"Key": "own", "Value": "1"}]})
     put("again", "both", b"there")
     put("again", "late", b"2")
-    assert "--reopen" in dfsctl(f"import s3://again --take-over {FLAGS}", 4).stderr
+    assert "--reopen" in dfsctl(f"import s3://again --take-over {FLAGS}", code=4).stderr
     assert paths(run_import("s3://again --reopen", 1), "failed") == ["/again/both"]
     refused("AccessDenied", gateway.put_object, Bucket="again", Key="early", Body=b"")
     run_import("finish s3://again --yes --allow-incomplete")

@@ -1,6 +1,6 @@
 """Both ends of an import, for the scripts that test it. They print each report, whose fields the caller checks.
 
-Arguments: DFSCTL SOURCE.env GATEWAY.env KEYS SEED [CASE...]
+Arguments: SOURCE.env GATEWAY.env KEYS SEED [CASE...]
 """
 
 import datetime
@@ -8,51 +8,28 @@ import json
 import os
 import pathlib
 import shlex
-import subprocess
 import sys
 import traceback
 import xml.etree.ElementTree as ElementTree
 
-import boto3
-import botocore.config
 import botocore.exceptions
 from faulty_proxy import FaultyProxy
+from helpers import dfsctl
+from s3_helpers import connect, without_expect
 
-DFSCTL, SOURCE_FILE, GATEWAY_FILE, KEYS, SEED, *CASES = sys.argv[1:]
+SOURCE_FILE, GATEWAY_FILE, KEYS, SEED, *CASES = sys.argv[1:]
 MIB = 1 << 20
 NOW = datetime.datetime.now(datetime.UTC).replace(microsecond=0)
 ATTRIBUTES = """ETag LastModified ContentType CacheControl ContentDisposition ContentEncoding Metadata ObjectLockMode
     ObjectLockRetainUntilDate""".split()
 
-
-def connect(file):
-    variables = dict(word.split("=", 1) for word in shlex.split(pathlib.Path(file).read_text(), True) if "=" in word)
-    return boto3.client(
-        "s3",
-        endpoint_url=variables["AWS_ENDPOINT_URL"],
-        region_name=variables["AWS_REGION"],
-        verify=variables.get("AWS_CA_BUNDLE"),
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=botocore.config.Config(proxies={}),
-    )
-
-
-source, gateway = connect(SOURCE_FILE), connect(GATEWAY_FILE)
-# After an empty PUT with this header, boto3's next request to MinIO stalls.
-source.meta.events.register("before-sign.s3", lambda request, **_: request.headers.__delitem__("Expect"))
+source, gateway = without_expect(connect(SOURCE_FILE)), connect(GATEWAY_FILE)
 proxy = FaultyProxy(source.meta.endpoint_url)
 FLAGS = f"--s3-credentials {shlex.quote(SOURCE_FILE)} --s3-endpoint {proxy.url} --output json"
 
 
-def dfsctl(line, status=0):
-    done = subprocess.run([DFSCTL, *shlex.split(line)], capture_output=True, text=True)
-    assert done.returncode == status, (line, done.returncode, done.stdout, done.stderr)
-    return done
-
-
 def run_import(line, status=0, page_size=7):
-    report = dfsctl(f"import {line} {FLAGS} --page-size {page_size}", status).stdout
+    report = dfsctl(f"import {line} {FLAGS} --page-size {page_size}", code=status).stdout
     print(report, end="")
     return json.loads(report)
 

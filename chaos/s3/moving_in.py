@@ -8,16 +8,14 @@ import pathlib
 import shlex
 import subprocess
 
+from helpers import DFSCTL, dfsctl
 from import_fixture import (
-    DFSCTL,
     FLAGS,
     GATEWAY_FILE,
     KEYS,
     MIB,
     NOW,
     assert_equal,
-    connect,
-    dfsctl,
     gateway,
     listing,
     locked,
@@ -30,6 +28,7 @@ from import_fixture import (
     set_versioning,
 )
 from import_fixture import source as minio
+from s3_helpers import connect
 
 
 def killed_in(version):
@@ -102,7 +101,7 @@ def history():
     assert gateway.head_object(Bucket="photos", Key="parts", PartNumber=2)["ContentLength"] == 5 * MIB
     refused("NoSuchBucketPolicy", gateway.get_bucket_policy, Bucket="photos")
     gateway.put_object(Bucket="photos", Key="late", Body=b"")
-    assert "is finished" in dfsctl(f"import s3://photos {FLAGS}", 4).stderr
+    assert "is finished" in dfsctl(f"import s3://photos {FLAGS}", code=4).stderr
     for key in ["attributes", "lone-marker", "many/0"]:
         written = next(entry["LastModified"] for entry in listing(minio, "photos") if entry["Key"] == key)
         records = dfsctl(f"audit search --path dfs://photos/{key} --output json").stdout
@@ -235,7 +234,7 @@ def key_pair():
         refused("AccessDenied", call, Bucket="photos", Key="busy")
     refused("AccessDenied", app.copy_object, Bucket="photos", Key="many/copy", CopySource="photos/busy")
     dfsctl("s3key revoke app --user ann")
-    assert "was once" in dfsctl("s3key create again --from-file old.env", 4).stderr
+    assert "was once" in dfsctl("s3key create again --from-file old.env", code=4).stderr
     found = subprocess.run(["grep", "-rlaF", secret, pathlib.Path(GATEWAY_FILE).parent], capture_output=True)
     assert not found.stdout, found
 

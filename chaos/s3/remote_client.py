@@ -14,19 +14,8 @@ import time
 import urllib.parse
 
 from faulty_proxy import BreakOff, Disconnect, FaultyProxy, Gunzip, Gzip, Refuse, Rewrite, Rule, Throttle, refusal
-from import_fixture import (
-    DFSCTL,
-    FLAGS,
-    GATEWAY_FILE,
-    SOURCE_FILE,
-    dfsctl,
-    gateway,
-    proxy,
-    put,
-    run_cases,
-    run_import,
-    source,
-)
+from helpers import DFSCTL, dfsctl
+from import_fixture import FLAGS, GATEWAY_FILE, SOURCE_FILE, gateway, proxy, put, run_cases, run_import, source
 
 WITHOUT_PROXIES = {name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")}
 
@@ -81,7 +70,7 @@ def an_outage():
 
 def a_wrong_endpoint():
     with proxy.faults(Refuse(502)) as gateway_error:
-        dfsctl(f"import s3://absent {FLAGS}", 6)
+        dfsctl(f"import s3://absent {FLAGS}", code=6)
     assert gateway_error.hits <= 8
 
 

@@ -40,6 +40,7 @@ mod needles;
 pub mod net;
 mod peers;
 mod published;
+mod python;
 mod readers;
 mod revocation;
 pub mod s3_server;

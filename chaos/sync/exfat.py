@@ -5,7 +5,8 @@ import shutil
 from contextlib import contextmanager
 from pathlib import Path
 
-from sync_cases import assert_equal, does_nothing, main, names, run, sync, write
+from helpers import run
+from sync_cases import assert_equal, does_nothing, main, names, sync, write
 
 os.environ["PATH"] += ":/usr/sbin:/sbin"
 

@@ -1,13 +1,16 @@
-"""What the scripts on sync share. They need DFSCTL and an empty working directory. Arguments name single cases."""
+"""What the scripts on sync share. They need the variables of helpers.py and an empty working directory.
 
-import json
+Arguments name single cases.
+"""
+
 import os
 import random
 import stat
-import subprocess
 import sys
 import traceback
 from pathlib import Path
+
+from helpers import dfsctl, result_of
 
 SEED = int(os.environ.get("SEED", "1"))
 ROUNDS = int(os.environ.get("ROUNDS", "12"))
@@ -15,20 +18,14 @@ ROUNDS = int(os.environ.get("ROUNDS", "12"))
 AS_OWNER = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] * (os.geteuid() == 0)
 
 
-def run(*command, **options):
-    return subprocess.run(command, check=True, stdout=subprocess.PIPE, **options).stdout
-
-
-def dfsctl(*arguments, code=0):
-    """The JSON result, with what was printed to standard error as `said`."""
-    command = [*AS_OWNER, os.environ["DFSCTL"], "--output", "json", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True)
-    assert done.returncode == code, f"{arguments}: exit {done.returncode}, not {code}\n{done.stdout}{done.stderr}"
-    return json.loads(done.stdout or "{}") | {"said": done.stderr}
+def as_owner(*arguments, code=0):
+    """The JSON result of dfsctl, with what was printed to standard error as `said`."""
+    done = dfsctl("--output json", *arguments, code=code, wrapper=AS_OWNER)
+    return result_of(done) | {"said": done.stderr}
 
 
 def sync(*arguments, code=0):
-    return dfsctl("sync", *arguments, code=code)
+    return as_owner("sync", *arguments, code=code)
 
 
 def does_nothing(*arguments):
@@ -75,7 +72,7 @@ def main(*cases):
         (top / name).mkdir()
         os.chdir(top / name)
         try:
-            dfsctl("bucket", "create", bucket)
+            as_owner("bucket", "create", bucket)
             case(f"dfs://{bucket}/t", random.Random(f"{SEED} {name}"))
             print(f"  ok      {name}")
         except Exception:

@@ -7,7 +7,8 @@ import subprocess
 from pathlib import Path
 
 import boto3
-from sync_cases import ROUNDS, assert_equal, dfsctl, does_nothing, main, names, run, sync, tree, write
+from helpers import run
+from sync_cases import ROUNDS, as_owner, assert_equal, does_nothing, main, names, sync, tree, write
 
 NAMES = ["a", "A", "b", "a.b", "a b", " ", "-rf", "#x#", "é", "e\u0301", "%2F", "a\nb", "\\", "*", "x:", "dot."]
 DIRECTORY_MODES = [0o755, 0o755, 0o755, 0o700, 0o750, 0o775, 0o1777] + [0o555] * (os.geteuid() == 0)
@@ -116,7 +117,7 @@ def what_stays_is_private(remote, _):
     sync("src", remote)
     shutil.rmtree("src/logs")
     shutil.rmtree("src/edited")
-    dfsctl("put", "src/x", f"{remote}/edited/file")
+    as_owner("put", "src/x", f"{remote}/edited/file")
     sync("--delete", "--exclude=*.log", "src", remote)
     sync(remote, "copy")
     assert [os.stat(f"copy/{name}").st_mode & 0o777 for name in ["logs", "edited"]] == [0o700, 0o700]
@@ -202,7 +203,7 @@ def an_edit_keeps_metadata(remote, _):
         assert {name: head.get(name) for name in headers} == headers and head["Metadata"]["author"] == "me", head
         assert s3.get_object_tagging(**where)["TagSet"] == [{"Key": "a", "Value": "b"}]
     assert "ContentEncoding" not in head and "md5chksum" not in head["Metadata"], head
-    assert dfsctl("stat", f"{remote}/page")["size"] == len("edited")
+    assert as_owner("stat", f"{remote}/page")["size"] == len("edited")
 
 
 main(

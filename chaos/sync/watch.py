@@ -10,7 +10,6 @@ import os
 import pathlib
 import random
 import re
-import shlex
 import shutil
 import signal
 import stat
@@ -20,13 +19,14 @@ import tempfile
 import time
 import traceback
 
-import boto3
-import botocore.config
+import helpers
+from helpers import DFSCTL
+from s3_helpers import first_gateway
 
-DFSCTL = os.environ.get("DFSCTL", "dfsctl")
 DATA_DIR = pathlib.Path(os.environ["DFSCTL_CONFIG"]).parent
 SEED = int(os.environ.get("SEED", "1"))
 PATIENCE = int(os.environ.get("PATIENCE", "90"))
+S3 = first_gateway(DATA_DIR)
 GROUPS = {"folders": [], "mounts": []}
 GIT_SETTINGS = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_SYSTEM": "/dev/null"}
 
@@ -36,28 +36,7 @@ def case(group):
 
 
 def run(*command):
-    done = subprocess.run(command, capture_output=True, text=True, env=os.environ | GIT_SETTINGS)
-    assert done.returncode == 0, (command, done.stdout, done.stderr)
-    return done.stdout
-
-
-def s3_client():
-    cluster = json.loads((DATA_DIR / "cluster.json").read_text())
-    address = next(process["addresses"]["s3"] for process in cluster["processes"] if process["id"] == "g1")
-    words = shlex.split((DATA_DIR / "s3.env").read_text(), True)
-    variables = dict(word.split("=", 1) for word in words if "=" in word)
-    return boto3.client(
-        "s3",
-        endpoint_url=f"https://{address}",
-        region_name="us-east-1",
-        verify=cluster["ca"],
-        aws_access_key_id=variables["AWS_ACCESS_KEY_ID"],
-        aws_secret_access_key=variables["AWS_SECRET_ACCESS_KEY"],
-        config=botocore.config.Config(proxies={}),
-    )
-
-
-S3 = s3_client()
+    return helpers.run(*command, text=True, env=os.environ | GIT_SETTINGS)
 
 
 def until(read, wanted):

@@ -12,6 +12,7 @@ use crate::cluster::{Cluster, checked};
 use crate::coded;
 use crate::faults::needs;
 use crate::minio::Minio;
+use crate::python;
 use crate::scenario::Tier;
 
 pub const BAD_CHUNKS: Scenario = Scenario {
@@ -71,13 +72,7 @@ fn run(context: &Context, credentials: &Path, cases: &str) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&coded::options(3).metadata(1))?;
     let cases = std::env::var("CHAOS_BACKUP_CASES").unwrap_or_else(|_| cases.to_owned());
-    let dfsctl = cluster.command::<&str>([]);
-    let mut command = Command::new(python);
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3/backups.py"));
-    command.arg(std::path::absolute(dfsctl.get_program())?).arg(credentials);
-    command.arg(context.seed.to_string()).args(cases.split_whitespace());
-    command.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")));
-    command.env("AWS_EC2_METADATA_DISABLED", "true").env("PYTHONDONTWRITEBYTECODE", "1");
-    checked("backups.py", command.current_dir(cluster.scratch()).stdin(Stdio::null()).output()?).map(drop)
+    let mut command = python::script(Command::new(python), "s3/backups.py", &cluster);
+    command.arg(credentials).arg(context.seed.to_string()).args(cases.split_whitespace());
+    checked("backups.py", command.stdin(Stdio::null()).output()?).map(drop)
 }

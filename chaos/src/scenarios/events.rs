@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -13,6 +13,7 @@ use crate::census;
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::minio::Minio;
+use crate::python;
 use crate::scenario::Need;
 
 pub const STREAMS: Scenario = Scenario {
@@ -108,20 +109,13 @@ fn run_script(context: &Context, script: &str, options: ClusterOptions) -> Resul
         }
         None => Cluster::start(&options)?,
     };
-    let dfsctl = cluster.command::<&str>([]);
-    let mut command = Command::new(python);
+    let mut command = python::script(Command::new(python), &format!("events/{script}"), &cluster);
     command
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("events").join(script))
-        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
-        .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
-        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
-        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
         .envs(minio.as_ref().map(|minio| ("MINIO_CREDENTIALS", minio.credentials_file())))
         .env("MC", programs.join("mc"))
         .env("WEBHOOK_SECRET", WEBHOOK_SECRET)
         .env("CHANGES", amount("CHAOS_CHANGES", 1200, 100_000).to_string())
         .env("SEED", context.seed.to_string())
-        .current_dir(cluster.scratch())
         .stdin(OwnedFd::from(receiver));
     print!("{}", String::from_utf8(checked(script, command.output()?)?)?);
     if former.is_some() {

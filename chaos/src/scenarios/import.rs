@@ -10,6 +10,7 @@ use crate::ceph::Ceph;
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::minio::Minio;
+use crate::python;
 use crate::shapes::Shapes;
 
 pub const IMPORT: Scenario = Scenario {
@@ -58,17 +59,12 @@ pub const CLIENT: Scenario = Scenario {
 fn run(script: &str, credentials: &Path, context: &Context) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&ClusterOptions::default().patient_members().gateways(1))?;
-    let dfsctl = cluster.command::<&str>([]);
-    let mut command = Command::new(python);
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3").join(script));
-    command.arg(std::path::absolute(dfsctl.get_program())?).arg(credentials);
+    let mut command = python::script(Command::new(python), &format!("s3/{script}"), &cluster);
+    command.arg(credentials);
     command.arg(cluster.data_dir().join("s3.env")).arg(amount("CHAOS_IMPORT_KEYS", 30, 3000).to_string());
     command.arg(context.seed.to_string());
     command.args(std::env::var("CHAOS_IMPORT_CASES").unwrap_or_default().split_whitespace());
-    command.envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    command.envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")));
-    command.env("AWS_EC2_METADATA_DISABLED", "true").env("PYTHONDONTWRITEBYTECODE", "1");
-    let reports = checked(script, command.current_dir(cluster.scratch()).stdin(Stdio::null()).output()?)?;
+    let reports = checked(script, command.stdin(Stdio::null()).output()?)?;
     let shapes = Shapes::documented()?;
     for report in String::from_utf8(reports)?.lines() {
         shapes.check(shapes.of("import")?, &serde_json::from_str(report)?, &[])?;

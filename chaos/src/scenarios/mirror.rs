@@ -1,7 +1,6 @@
 //! `dfsctl mirror` between two real clusters.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,6 +10,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::membership::{PATIENCE, replace_all_members};
+use crate::python;
 use crate::shapes::Shapes;
 use crate::wait::until;
 use crate::{coded, content};
@@ -35,14 +35,9 @@ fn fail_back(context: &Context) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let options = ClusterOptions::default().metadata(1);
     let (site, standby) = (Cluster::start(&options)?, Cluster::start(&options)?);
-    let dfsctl = site.command::<&str>([]);
-    let mut command = Command::new(python);
+    let mut command = python::script(Command::new(python), "mirror/fail_back.py", &site);
     command
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("mirror/fail_back.py"))
-        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
         .envs([("SITE", site.data_dir()), ("STANDBY", standby.data_dir())])
-        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
-        .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("ROUNDS", amount("CHAOS_FAIL_BACK_ROUNDS", 4, 100).to_string())
         .env("SEED", context.seed.to_string());
     print!("{}", String::from_utf8(checked("fail_back.py", command.output()?)?)?);

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::needs;
+use crate::python;
 use crate::scenario::Weight;
 
 /// A script's exit code if no case has failed, but this machine cannot run one.
@@ -68,21 +69,20 @@ fn run_script(context: &Context, script: &str, members: usize, tools: Option<&Pa
     }
     let python = needs::program(&["python3"], "python3 python3-venv")?;
     let cluster = Cluster::start(&ClusterOptions::default().metadata(members))?;
-    let dfsctl = cluster.command::<&str>([]);
-    let status = Command::new("setpriv")
+    let mut isolated = Command::new("setpriv");
+    isolated
         .args(["--pdeathsig", "TERM", "unshare", "--mount", "--propagation", "private"])
         .arg(python)
-        .args(["-B", "-u"])
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("mount").join(script))
+        .args(["-B", "-u"]);
+    let status = python::script(isolated, &format!("mount/{script}"), &cluster)
         .args(std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace())
-        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
+        // A virtual environment on the mount writes its bytecode there.
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .envs(tools.map(|tools| ("TOOLS", tools)))
-        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
         .env("FSX_OPERATIONS", amount("CHAOS_FSX_OPERATIONS", 2000, 100_000).to_string())
         .env("FILES", amount("CHAOS_MOUNT_FILES", 30, 1500).to_string())
         .env("ROUNDS", amount("CHAOS_MOUNT_ROUNDS", 1, 10).to_string())
         .env("SEED", context.seed.to_string())
-        .current_dir(cluster.scratch())
         .status()?;
     if status.code() == Some(LACKS) {
         return needs::missing(format!("see the line with LACKS of {script}"));

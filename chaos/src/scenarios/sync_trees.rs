@@ -8,6 +8,7 @@ use anyhow::Result;
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
+use crate::python;
 
 pub const TREES: Scenario = Scenario {
     name: "sync-trees",
@@ -40,18 +41,11 @@ pub const EXFAT: Scenario = Scenario {
 fn run_script(context: &Context, script: &str) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
-    let dfsctl = cluster.command::<&str>([]);
-    let mut command = Command::new(python);
+    let mut command = python::script(Command::new(python), &format!("sync/{script}"), &cluster);
     command
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("sync").join(script))
-        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
         .envs(cluster.s3_variables()?)
-        .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
-        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
-        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
         .env("ROUNDS", amount("CHAOS_SYNC_ROUNDS", 12, 300).to_string())
-        .env("SEED", context.seed.to_string())
-        .current_dir(cluster.scratch());
+        .env("SEED", context.seed.to_string());
     print!("{}", String::from_utf8(checked(script, command.output()?)?)?);
     Ok(())
 }

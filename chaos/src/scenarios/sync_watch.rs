@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
+use crate::python;
 use crate::{content, wait};
 
 pub const SYNC_WATCH: Scenario = Scenario {
@@ -128,17 +129,10 @@ fn run(context: &Context) -> Result<()> {
 fn run_cases(context: &Context, group: &str) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let cluster = Cluster::start(&ClusterOptions::default().metadata(1).gateways(1))?;
-    let dfsctl = cluster.command::<&str>([]);
-    let mut command = Command::new(python);
+    let mut command = python::script(Command::new(python), "sync/watch.py", &cluster);
     command
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("sync/watch.py"))
         .args(std::env::var("CHAOS_CASES").unwrap_or_else(|_| group.to_owned()).split_whitespace())
-        .envs(dfsctl.get_envs().filter_map(|(name, value)| Some((name, value?))))
-        .envs(["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"].map(|name| (name, "/dev/null")))
-        .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
-        .env("DFSCTL", std::path::absolute(dfsctl.get_program())?)
-        .env("SEED", context.seed.to_string())
-        .current_dir(cluster.scratch());
+        .env("SEED", context.seed.to_string());
     print!("{}", String::from_utf8(checked("watch.py", command.output()?)?)?);
     Ok(())
 }
