@@ -25,15 +25,15 @@ pub(super) fn metrics_for_servers() -> Router {
 }
 
 /// gRPC reflection, which lists the calls of this server, for servers of the cluster.
-pub(super) fn reflection_for_servers(services: &'static [ServiceHealth]) -> Result<Router, DfsError> {
-    let routes = server_kit::grpc_reflection::routes(dfs_proto::DESCRIPTORS, services)?;
-    Ok(routes.layer(axum::middleware::from_fn(
-        async |request: Request, next: middleware::Next| match request.extensions().get::<PeerIdentity>() {
+pub(super) fn reflection_for_servers(services: &'static [ServiceHealth]) -> Router {
+    let routes = server_kit::grpc_reflection::routes(dfs_proto::DESCRIPTORS, services);
+    routes.layer(axum::middleware::from_fn(async |request: Request, next: middleware::Next| {
+        match request.extensions().get::<PeerIdentity>() {
             Some(PeerIdentity(Some(_))) => next.run(request).await,
             _ => {
                 let message = "only servers of the cluster may use reflection here; ask a metadata server";
                 to_status(&DfsError::new(ErrorCode::Unauthenticated, message)).into_http()
             }
-        },
-    )))
+        }
+    }))
 }

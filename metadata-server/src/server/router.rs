@@ -63,7 +63,7 @@ pub(super) fn router(
     let cluster = ClusterServer::new(ClusterService(operations.clone())).max_decoding_message_size(most);
     let raft = operations.parts.consensus.raft_service(Arc::new(operations.clone()));
     let health_service = GrpcHealth::service(health.clone(), SERVICES);
-    let reflection = server_kit::grpc_reflection::routes(dfs_proto::DESCRIPTORS, SERVICES)?;
+    let reflection = server_kit::grpc_reflection::routes(dfs_proto::DESCRIPTORS, SERVICES);
 
     let grpc = || Routes::from(Router::new());
     // Callers who take no answers keep their part of this room, so no other calls depend on it.
